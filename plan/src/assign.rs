@@ -278,7 +278,8 @@ impl Operation {
     /// What the values make of it; none where the column is left alone.
     fn bind(&self, values: &BoundValues<'_>) -> Result<Option<Edit>, PlanError> {
         let bound = |expression: &Expression| expression.bind(values).map(owned);
-        let at = |at: &Expression| at.bind_value(values).map(|at| Bytes::from(at.into_owned()));
+        let at =
+            |at: &Expression| at.bind_proper_value(values).map(|at| Bytes::from(at.into_owned()));
         Ok(match self {
             Self::Clear => Some(Edit::Clear),
             Self::Set(value) => match value.bind(values)? {

@@ -20,7 +20,7 @@ use types::collection::{elements, normalise};
 use types::{CqlType, UserType, vector};
 
 use super::error::PlanError;
-use super::functions::{Calls, Function, has_empty_null, is_as_good};
+use super::functions::{Calls, Function, is_as_good};
 
 use self::json::{JsonRow, ReadRow};
 
@@ -382,9 +382,6 @@ impl Expression {
             Slot::Marker(index) => match values.get(*index) {
                 wire::Value::Null => return Ok(Bound::Null),
                 wire::Value::Unset => return Ok(Bound::Unset),
-                wire::Value::Bytes([]) if has_empty_null(self.kind.thawed()) => {
-                    return Ok(Bound::Null);
-                }
                 wire::Value::Bytes(bytes) => self.normal(bytes)?,
             },
             Slot::Elements(each) => Cow::Owned(self.joined(each.len(), each, values)?),
@@ -413,6 +410,23 @@ impl Expression {
         self.there(self.bind(values)?)
     }
 
+    /// A number that steers the statement, or a key of a collection: the empty value is as little of
+    /// one as null.
+    fn bind_proper<'a>(&'a self, values: &BoundValues<'a>) -> Result<Bound<'a>, PlanError> {
+        Ok(match self.bind(values)? {
+            Bound::Value(value) if self.kind.is_empty_value(&value) => Bound::Null,
+            bound => bound,
+        })
+    }
+
+    /// Such a number or key, which must be there.
+    pub(super) fn bind_proper_value<'a>(
+        &'a self,
+        values: &BoundValues<'a>,
+    ) -> Result<Cow<'a, [u8]>, PlanError> {
+        self.there(self.bind_proper(values)?)
+    }
+
     fn there<'a>(&self, bound: Bound<'a>) -> Result<Cow<'a, [u8]>, PlanError> {
         match bound {
             Bound::Value(value) => Ok(value),
@@ -423,7 +437,7 @@ impl Expression {
 
     /// The value of an `int`; none where it is not set.
     pub(super) fn bind_int(&self, values: &BoundValues<'_>) -> Result<Option<i32>, PlanError> {
-        let value = match self.bind(values)? {
+        let value = match self.bind_proper(values)? {
             Bound::Value(value) => value,
             Bound::Unset => return Ok(None),
             Bound::Null => return Err(PlanError::Null { name: self.name.clone() }),
@@ -436,12 +450,12 @@ impl Expression {
         &self,
         values: &BoundValues<'_>,
     ) -> Result<Option<i32>, PlanError> {
-        if self.bind(values)? == Bound::Null { Ok(None) } else { self.bind_int(values) }
+        if self.bind_proper(values)? == Bound::Null { Ok(None) } else { self.bind_int(values) }
     }
 
     /// The value of a `bigint`; none where it is not set.
     pub(super) fn bind_bigint(&self, values: &BoundValues<'_>) -> Result<Option<i64>, PlanError> {
-        let value = match self.bind(values)? {
+        let value = match self.bind_proper(values)? {
             Bound::Value(value) => value,
             Bound::Unset => return Ok(None),
             Bound::Null => return Err(PlanError::Null { name: self.name.clone() }),
@@ -512,7 +526,7 @@ impl Expression {
         let elements = elements.collect::<Result<Vec<_>, _>>()?;
         let of = each.first().map_or(&self.kind, |element| &element.kind);
         let joined = vector::joined(of, elements.iter().map(AsRef::as_ref));
-        self.normal(&joined).map(Cow::into_owned)
+        self.normal(&joined.map_err(|source| self.refused(source))?).map(Cow::into_owned)
     }
 
     /// The tuple of the fields, some of which may be null.

@@ -83,6 +83,7 @@ impl Definition {
             *default_conflict = request.limits.default_conflict;
         }
         plan.warnings.extend(idle_option(&plan.change));
+        plan.warnings.extend(keyspace::too_few_nodes(&plan.change, &request.snapshot.value));
         let mut warnings = Warnings::default();
         request.limits.guardrails.check_schema(&plan.change, request.snapshot, &mut warnings)?;
         plan.warnings.append(&mut warnings.into_vec());

@@ -347,6 +347,9 @@ pub enum PlanError {
     /// `token()` in the WHERE of a write.
     #[error("The token function cannot be used in WHERE clauses of writes")]
     TokenInWrite,
+    /// `token(k) IN (…)`.
+    #[error("token() is compared by =, <, <=, > or >=")]
+    TokenRelation,
     /// Lists after IN that make too many combinations.
     #[error(
         "the IN relations select more than {max} rows or ranges of rows, or very long ones: split \

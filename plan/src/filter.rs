@@ -9,8 +9,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use types::collection::elements;
-use types::key::encode_component;
-use types::{CqlType, Order, ValueError};
+use types::key::encode_comparable;
+use types::{CqlType, ValueError};
 
 use super::error::PlanError;
 use super::project::{Of, Shown};
@@ -139,11 +139,9 @@ impl Passes {
 
 /// Appends bytes that compare as a value does.
 pub(super) fn comparable(kind: &CqlType, value: &[u8], out: &mut Vec<u8>) -> Result<(), PlanError> {
-    match encode_component(kind, value, Order::Ascending, out) {
+    match encode_comparable(kind, value, out) {
         // Without an order values are compared as they are.
         Err(ValueError::NoOrder { .. }) => out.extend_from_slice(value),
-        // An empty value lies before all others.
-        Err(_) if value.is_empty() => {}
         Err(source) => return Err(refused(source)),
         Ok(()) => {}
     }

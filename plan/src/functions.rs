@@ -152,7 +152,7 @@ impl Function {
         }
     }
 
-    /// What a call gives. Of null nearly all functions make null.
+    /// What a call gives. Of null and of the empty value nearly all functions make null.
     ///
     /// # Errors
     /// [`PlanError::Value`] for bytes that are no value of the type that they should be, and what an
@@ -162,6 +162,9 @@ impl Function {
         arguments: &[Option<Vec<u8>>],
         calls: &Calls,
     ) -> Result<Option<Vec<u8>>, PlanError> {
+        if self.computes_with_empty(arguments) {
+            return Ok(None);
+        }
         let there: Option<Vec<&[u8]>> = arguments.iter().map(Option::as_deref).collect();
         Ok(Some(match (self, there.as_deref()) {
             (Self::Named { id, takes, gives }, _) => {
@@ -188,6 +191,29 @@ impl Function {
             }
             _ => return Ok(None),
         }))
+    }
+
+    /// Whether an argument is the empty value, and not one that is only handed on, spelled or hidden.
+    fn computes_with_empty(&self, arguments: &[Option<Vec<u8>>]) -> bool {
+        let kinds = match self {
+            Self::Named {
+                id:
+                    FunctionId::AsBlob
+                    | FunctionId::MaskDefault
+                    | FunctionId::MaskHash
+                    | FunctionId::MaskReplace
+                    | FunctionId::ToJson,
+                ..
+            }
+            | Self::Made(_)
+            | Self::Slice { .. }
+            | Self::JsonRow(_) => return false,
+            Self::Named { takes, .. } => takes,
+            Self::Arithmetic(_, kinds, _) => &kinds[..],
+            Self::Cast(kind, _) | Self::Negated(kind) => std::slice::from_ref(kind),
+        };
+        let mut each = kinds.iter().zip(arguments);
+        each.any(|(kind, value)| value.as_ref().is_some_and(|value| kind.is_empty_value(value)))
     }
 }
 
@@ -252,8 +278,6 @@ fn named(
         FunctionId::MaskInner => mask::part("mask_inner", &text(), arguments, true)?.into_bytes(),
         FunctionId::MaskOuter => mask::part("mask_outer", &text(), arguments, false)?.into_bytes(),
         FunctionId::MaskHash => mask::hash(value, arguments.get(1).and_then(Option::as_deref))?,
-        // Where there is an empty value it is worth as much as null.
-        FunctionId::BlobAs if value.is_empty() && has_empty_null(gives) => return Ok(None),
         FunctionId::BlobAs => {
             validate(gives, value).map_err(refused(format!("blob_as_{gives}()")))?;
             value.clone()
@@ -267,24 +291,6 @@ fn named(
         // The bytes of a value.
         _ => value.clone(),
     }))
-}
-
-/// Whether a type has a value of no bytes in Cassandra that stands for nothing.
-pub(super) fn has_empty_null(kind: &CqlType) -> bool {
-    matches!(
-        kind,
-        CqlType::Bigint
-            | CqlType::Boolean
-            | CqlType::Decimal
-            | CqlType::Double
-            | CqlType::Float
-            | CqlType::Inet
-            | CqlType::Int
-            | CqlType::Timestamp
-            | CqlType::Timeuuid
-            | CqlType::Uuid
-            | CqlType::Varint
-    )
 }
 
 impl Calls {

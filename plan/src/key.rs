@@ -28,13 +28,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ring::{KeyError, Token};
 use schema::{Column, KeyRange, PartitionPrefix, RowKey, Table, TableEpoch};
-use types::key::encode_component;
+use types::CqlType;
 use types::tuple::fields;
-use types::{CqlType, Order};
 
 pub(super) use self::filter::FilterPlan;
 use super::bind::{BoundValues, Expression};
 use super::error::PlanError;
+use super::filter::comparable;
 
 /// The rows of a statement, before its values are known.
 #[derive(Debug, Clone)]
@@ -323,7 +323,7 @@ impl KeyPlan {
             for (sorts_as, key) in &keys {
                 for value in chosen.iter().flatten() {
                     let mut sorts_as = sorts_as.clone();
-                    put_value(column, value, Order::Ascending, &mut sorts_as)?;
+                    comparable(&column.ty, value, &mut sorts_as)?;
                     let key = key.iter().chain([value]).cloned().collect();
                     longer.insert(sorts_as, key);
                 }
@@ -479,7 +479,7 @@ impl TokenTerm {
     fn bind(&self, values: &BoundValues<'_>) -> Result<Token, PlanError> {
         match self {
             Self::Number(number) => {
-                let bytes = number.bind_value(values)?;
+                let bytes = number.bind_proper_value(values)?;
                 let number = bytes.as_ref().try_into().map_or(0, i64::from_be_bytes);
                 Ok(Token::new(number))
             }
@@ -584,17 +584,6 @@ fn check_product(these: usize, those: usize, max: u32) -> Result<(), PlanError> 
         return Err(PlanError::TooManyCombinations { max });
     }
     Ok(())
-}
-
-/// Appends the encoding of a column's value.
-fn put_value(
-    column: &Column,
-    value: &[u8],
-    order: Order,
-    out: &mut Vec<u8>,
-) -> Result<(), PlanError> {
-    encode_component(&column.ty, value, order, out)
-        .map_err(|source| PlanError::Value { name: column.name.clone(), source })
 }
 
 fn partition_key_missing(columns: String) -> PlanError {

@@ -1,12 +1,12 @@
 //! Aggregates: what all rows of a result have together.
 //!
-//! Null counts for nothing. Of no rows `count`, `sum` and `avg` are zero, as in Cassandra, `min` and
+//! Null counts for nothing, nor does the empty value in a sum or mean. Of no rows `count`, `sum` and `avg` are zero, as in Cassandra, `min` and
 //! `max` null. A sum is of the type of what it sums; where that cannot hold it the statement fails
 //! (Cassandra's integers wrap around). Callers: `project` names them, `page` and `answer` add rows.
 //! Pure.
 
-use types::key::encode_component;
-use types::{BigInt, CqlType, Decimal, NUMBER_BYTES_MAX, Order, Value, ValueError};
+use types::key::encode_comparable;
+use types::{BigInt, CqlType, Decimal, NUMBER_BYTES_MAX, Value, ValueError};
 
 use super::error::PlanError;
 
@@ -98,6 +98,9 @@ impl Running {
     /// Adds one value.
     pub(super) fn add(&mut self, value: Option<&[u8]>) -> Result<(), PlanError> {
         let Some(value) = value else { return Ok(()) };
+        if matches!(self.total, Total::Sum | Total::Avg) && self.kind.is_empty_value(value) {
+            return Ok(());
+        }
         self.count += 1;
         match self.total {
             Total::Count => Ok(()),
@@ -146,8 +149,8 @@ impl Running {
     }
 
     fn compare(&mut self, value: &[u8]) -> Result<(), PlanError> {
-        let mut sorts_as = Vec::with_capacity(value.len() + 2);
-        encode_component(&self.kind, value, Order::Ascending, &mut sorts_as)
+        let mut sorts_as = Vec::with_capacity(value.len() + 3);
+        encode_comparable(&self.kind, value, &mut sorts_as)
             .map_err(|source| self.refused(source))?;
         let is_better = match &self.best {
             None => true,

@@ -7,7 +7,7 @@
 //! ALWAYS  NONE  NEVER          at once, or never
 //! ```
 //!
-//! Source: Cassandra, whose words these are; its `MIN()` and `MAX()` of two are refused. Pure.
+//! Source: Cassandra, whose words these are. Pure.
 
 use std::fmt;
 use std::str::FromStr;
@@ -111,11 +111,11 @@ impl FromStr for SpeculativeRetry {
     }
 }
 
-/// Whole milliseconds; Cassandra's drivers write some with a fraction of zeros.
+/// Whole milliseconds: a fraction is cut off, as in Cassandra.
 fn milliseconds(text: &str) -> Option<u32> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    let is_zero = !fraction.is_empty() && fraction.bytes().all(|digit| digit == b'0');
-    if is_zero { digits(whole)?.parse().ok() } else { None }
+    digits(fraction)?;
+    digits(whole)?.parse().ok()
 }
 
 fn percentile(text: &str) -> Option<Percentile> {
@@ -151,6 +151,7 @@ mod tests {
             ("100p", "100p"),
             ("50ms", "50ms"),
             ("50.0MS", "50ms"),
+            ("10.5ms", "10ms"),
             ("always", "ALWAYS"),
             ("NONE", "NEVER"),
             ("Never", "NEVER"),
@@ -175,7 +176,7 @@ mod tests {
             "1e2p",
             ".5p",
             "99.p",
-            "1.5ms",
+            "1.ms",
             "-5ms",
             "5000000000ms",
             "MIN(99p,50ms)",

@@ -135,10 +135,15 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "changes the columns or options of a table",
     ),
     topic(
+        &["ALTER TYPE"],
+        "ALTER TYPE name ADD field type | RENAME field TO field [AND …];",
+        "changes the fields of a user-defined type; values that are stored have null for a new one",
+    ),
+    topic(
         &["BATCH", "BEGIN", "APPLY"],
         "BEGIN [UNLOGGED] BATCH insert; update; delete; … APPLY BATCH;",
-        "sends several writes at once; a batch answers nothing, so the shell forgets the contexts of \
-         its rows",
+        "sends several writes at once, which all happen or none unless it is UNLOGGED; a batch \
+         answers nothing, so the shell forgets the contexts of its rows",
     ),
     topic(
         &["CREATE KEYSPACE"],
@@ -148,10 +153,15 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     ),
     topic(
         &["CREATE TABLE"],
-        "CREATE TABLE [IF NOT EXISTS] name (column type, …, PRIMARY KEY ((partition key), clustering \
-         key)) [WITH conflict = 'siblings'|'lww' AND CLUSTERING ORDER BY (column DESC) AND …];",
+        "CREATE TABLE [IF NOT EXISTS] name (column type [STATIC], …, PRIMARY KEY ((partition key), \
+         clustering key)) [WITH conflict = 'siblings'|'lww' AND CLUSTERING ORDER BY (column DESC) AND …];",
         "makes a table; with siblings it keeps concurrent writes until a client that has read them \
          writes again, with lww the last write wins",
+    ),
+    topic(
+        &["CREATE TYPE"],
+        "CREATE TYPE [IF NOT EXISTS] name (field type, …);",
+        "makes a user-defined type, whose values are written {field: value, …}",
     ),
     topic(
         &["DELETE"],
@@ -165,15 +175,21 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     ),
     topic(&["DROP TABLE"], "DROP TABLE [IF EXISTS] name;", "removes a table with its rows"),
     topic(
+        &["DROP TYPE"],
+        "DROP TYPE [IF EXISTS] name;",
+        "removes a user-defined type that no table and no other type uses",
+    ),
+    topic(
         &["INSERT"],
-        "INSERT INTO table (column, …) VALUES (value, …) [USING CONTEXT blob AND TTL n AND …] \
-         [RETURNING *];",
+        "INSERT INTO table (column, …) VALUES (value, …) | JSON 'text' [USING CONTEXT blob AND TTL n \
+         AND …] [RETURNING *];",
         "writes a row: a new version of it, which replaces those that the context covers",
     ),
     topic(
         &["SELECT"],
-        "SELECT columns FROM table [WHERE relations] [ORDER BY …] [LIMIT n] [USING CONSISTENCY \
-         level AND CONTEXT blob];",
+        "SELECT [JSON] [DISTINCT] columns FROM table [WHERE relations] [GROUP BY …] [ORDER BY …] \
+         [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING] [USING CONSISTENCY level AND CONTEXT \
+         blob];",
         "reads rows, every living version of each; context(), sibling_count(), writetime() and \
          writenode() can be selected",
     ),
@@ -203,8 +219,9 @@ const OTHERS: &[Topic] = &[
     topic(
         &["TYPES"],
         "ascii bigint blob boolean date decimal double duration float inet int list<t> map<t, u> \
-         set<t> smallint text time timestamp timeuuid tinyint tuple<t, …> uuid varint frozen<t>",
-        "the types that columns can have",
+         set<t> smallint text time timestamp timeuuid tinyint tuple<t, …> uuid varchar varint \
+         vector<t, n> frozen<t>",
+        "the types that columns can have; CREATE TYPE makes more",
     ),
     topic(
         &["KEYS", "EDITING"],
@@ -291,6 +308,8 @@ fn list<'a>(text: &mut String, names: impl Iterator<Item = &'a str>) {
 
 #[cfg(test)]
 mod tests {
+    use types::native::{NATIVES, OTHER_NAMES};
+
     use super::*;
     use crate::command::Command;
 
@@ -315,6 +334,15 @@ mod tests {
         assert!(create.contains("CREATE KEYSPACE") && create.contains("CREATE TABLE"), "{create}");
         assert!(!help("CREATE TABLE").unwrap().contains("KEYSPACE"));
         assert_eq!(help("NOSUCH"), None);
+    }
+
+    #[test]
+    fn every_type_is_named() {
+        let text = help("TYPES").unwrap();
+        let words: Vec<_> = text.split_inclusive([' ', '\n', '<']).map(str::trim).collect();
+        for name in NATIVES.iter().map(|native| native.name).chain(OTHER_NAMES) {
+            assert!(words.contains(&name), "{name}");
+        }
     }
 
     #[test]

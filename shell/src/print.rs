@@ -215,20 +215,7 @@ fn spelt(text: &str, is_spelt: impl Fn(char) -> bool) -> Cow<'_, str> {
 
 /// Whether people read values of the column as numbers, which stand to the right.
 fn is_number(column: &Column) -> bool {
-    let is_one = |kind: &CqlType| {
-        matches!(
-            kind,
-            CqlType::Tinyint
-                | CqlType::Smallint
-                | CqlType::Int
-                | CqlType::Bigint
-                | CqlType::Varint
-                | CqlType::Float
-                | CqlType::Double
-                | CqlType::Decimal
-        )
-    };
-    column.kind.as_ref().is_some_and(is_one)
+    column.kind.as_ref().is_some_and(CqlType::is_number)
 }
 
 /// Prints the pages of one result.

@@ -81,11 +81,6 @@ impl Literal {
     pub fn value(&self, kind: &CqlType) -> Result<Option<Value>, ConstantError> {
         let Some(form) = self.literal_form() else { return Ok(None) };
         let kind = kind.thawed();
-        // They have an empty value, which is worth as much as null.
-        let has_empty = matches!(kind, CqlType::Inet | CqlType::Timestamp);
-        if has_empty && *self == Self::Text(String::new()) {
-            return Ok(None);
-        }
         if !kind.native().is_some_and(|native| native.literals.contains(&form)) {
             return Err(ConstantError::WrongKind { kind: kind.clone(), given: self.form() });
         }
@@ -93,6 +88,9 @@ impl Literal {
             Self::Null => return Ok(None),
             Self::Boolean(claim) => return Ok(Some(Value::Boolean(*claim))),
             Self::Blob(bytes) => return Ok(Some(Value::Blob(bytes.clone()))),
+            Self::Text(text) if kind.is_empty_value(text.as_bytes()) => {
+                return Ok(Some(Value::EMPTY));
+            }
             Self::Text(text) | Self::Integer(text) | Self::Float(text) | Self::Duration(text) => {
                 text
             }

@@ -159,7 +159,7 @@ impl Parser {
         self.definition()
     }
 
-    /// Whether `MASKED WITH f(…)` or `MASKED WITH DEFAULT` comes anywhere.
+    /// Whether `MASKED WITH f(…)`, `MASKED WITH DEFAULT` or `ALTER c DROP MASKED` comes anywhere.
     fn masks_columns(&mut self) -> bool {
         // A look ahead costs as much as it is far: so this goes there, and comes back.
         let mut steps = 0_usize;
@@ -175,6 +175,9 @@ impl Parser {
     }
 
     fn is_mask(&self) -> bool {
+        if self.is_word(0, "ALTER") && self.is_word(2, "DROP") && self.is_word(3, "MASKED") {
+            return true;
+        }
         let is_default = self.is_word(2, "DEFAULT") && *self.peek_nth(3) != Token::Eq;
         self.are_words(&["MASKED", "WITH"]) && (is_default || *self.peek_nth(3) == Token::LParen)
     }

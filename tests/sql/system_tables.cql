@@ -23,5 +23,21 @@ SELECT flags FROM system_schema.tables WHERE keyspace_name = 'system_tables' AND
 SELECT type FROM system_schema.columns
     WHERE keyspace_name = 'system_tables' AND table_name = 't' AND column_name = 'tags';
 --> set<text>
+SELECT DISTINCT keyspace_name FROM system_schema.columns WHERE keyspace_name = 'system_tables';
+--> system_tables
+SELECT DISTINCT table_name FROM system_schema.columns;
+--! 2200 must only request partition key columns
+CREATE TABLE u (a int, b int, c int, PRIMARY KEY (a, b));
+SELECT table_name, count(*), max(column_name) FROM system_schema.columns
+    WHERE keyspace_name = 'system_tables' GROUP BY table_name;
+--> t | 2 | tags
+--> u | 3 | c
+SELECT count(*) FROM system_schema.columns
+    WHERE keyspace_name = 'system_tables' GROUP BY keyspace_name, table_name LIMIT 1;
+--> 2
+SELECT count(*) FROM system_schema.columns GROUP BY kind;
+--! 2200 only supported on the columns of the PRIMARY KEY
+SELECT * FROM system.table_estimates WHERE keyspace_name = 'system_tables';
+-->
 UPDATE system.local SET rack = 'mine' WHERE key = 'local';
 --! 2100 system

@@ -73,6 +73,12 @@ impl CqlType {
         NATIVES.iter().find(|native| native.kind == *self)
     }
 
+    /// Whether these bytes are the [empty value](crate::Value::EMPTY) of the type. Those of a text
+    /// or blob without content are not: that is a proper value.
+    pub fn is_empty_value(&self, bytes: &[u8]) -> bool {
+        bytes.is_empty() && self.thawed().native().is_some_and(|native| native.has_empty)
+    }
+
     /// Whether the type is one of numbers.
     pub fn is_number(&self) -> bool {
         matches!(

@@ -18,6 +18,7 @@
 //! tuples                   01 before each field, 00 for null
 //! user-defined types       02 before each field, 01 for null, 00 behind the last that is not null
 //! vectors                  their elements
+//! an empty value           03 in the place of an element or field with its mark; alone it has no key
 //! ```
 //!
 //! Values that compare as equal have one key, and what is read back is one form of them: of numbers
@@ -95,6 +96,9 @@ const ELEMENT: u8 = 0x01;
 const NULL_FIELD: u8 = 0x01;
 /// The byte before a field of a user-defined type.
 const FIELD: u8 = 0x02;
+/// The byte for an element or field that is the empty value. Cassandra sorts that before all others,
+/// but no byte is free between the marks above.
+const EMPTY: u8 = 0x03;
 
 /// Appends the key bytes of `value`, a value of `kind`, to `out`.
 ///
@@ -115,6 +119,21 @@ pub fn encode_component(
         out[start..].iter_mut().for_each(|byte| *byte = !*byte);
     }
     Ok(())
+}
+
+/// Appends bytes that compare as `value` does, the empty value before all others. They are for
+/// comparisons in memory, and never stored.
+///
+/// # Errors
+/// As [`encode_component`].
+pub fn encode_comparable(
+    kind: &CqlType,
+    value: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), ValueError> {
+    let is_proper = !kind.is_empty_value(value);
+    out.push(u8::from(is_proper));
+    if is_proper { encode_component(kind, value, Order::Ascending, out) } else { Ok(()) }
 }
 
 /// Reads back one component of `kind` from the front of `input`: the value's bytes.
@@ -153,6 +172,7 @@ fn put(kind: &CqlType, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Result<
         return Err(ValueError::TooDeep);
     }
     match kind {
+        _ if kind.is_empty_value(value) => return Err(ValueError::Empty { kind: kind.clone() }),
         CqlType::Int => {
             let number = u32::from_be_bytes(fixed(kind, value)?);
             out.extend_from_slice(&(number ^ SIGN_32).to_be_bytes());
@@ -219,10 +239,7 @@ fn put_fields(
     for field in fields(kind, value) {
         missing -= 1;
         match field? {
-            (of, Some(field)) => {
-                out.push(ELEMENT);
-                put(of, field, depth + 1, out)?;
-            }
+            (of, Some(field)) => put_part(ELEMENT, of, field, depth, out)?,
             (_, None) => out.push(0),
         }
     }
@@ -245,8 +262,7 @@ fn put_user(
             continue;
         };
         out.resize(out.len() + std::mem::take(&mut nulls), NULL_FIELD);
-        out.push(FIELD);
-        put(of, field, depth + 1, out)?;
+        put_part(FIELD, of, field, depth, out)?;
     }
     out.push(0);
     Ok(())
@@ -262,11 +278,26 @@ fn put_elements(
     out: &mut Vec<u8>,
 ) -> Result<(), ValueError> {
     for (place, element) in elements(kind, value)?.enumerate() {
-        out.push(ELEMENT);
-        put(if place % 2 == 0 { even } else { odd }, element?, depth + 1, out)?;
+        put_part(ELEMENT, if place % 2 == 0 { even } else { odd }, element?, depth, out)?;
     }
     out.push(0);
     Ok(())
+}
+
+/// Writes an element or a field behind its mark.
+fn put_part(
+    mark: u8,
+    of: &CqlType,
+    value: &[u8],
+    depth: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), ValueError> {
+    if of.is_empty_value(value) {
+        out.push(EMPTY);
+        return Ok(());
+    }
+    out.push(mark);
+    put(of, value, depth + 1, out)
 }
 
 fn take(
@@ -306,7 +337,13 @@ fn take(
             out.extend_from_slice(&time_back(high).to_be_bytes());
             out.extend_from_slice(&(low ^ SIGN_8X8).to_be_bytes());
         }
-        CqlType::Ascii | CqlType::Text | CqlType::Blob | CqlType::Inet => reader.take_bytes(out)?,
+        CqlType::Ascii | CqlType::Text | CqlType::Blob | CqlType::Inet => {
+            let start = out.len();
+            reader.take_bytes(out)?;
+            if kind.is_empty_value(&out[start..]) {
+                return Err(KeyError::Form { kind: kind.clone() });
+            }
+        }
         CqlType::Frozen(inner) => take(inner, depth + 1, reader, out)?,
         CqlType::List(of) | CqlType::Set(of) => take_elements(kind, &[of], depth, reader, out)?,
         CqlType::Map(key, of) => take_elements(kind, &[key, of], depth, reader, out)?,
@@ -321,9 +358,7 @@ fn take(
         CqlType::Duration => return Err(KeyError::NoOrder { kind: kind.clone() }),
         CqlType::Tuple(of) => {
             for of in of {
-                if reader.has_element(kind)? {
-                    take_element(of, depth, reader, out)?;
-                } else {
+                if !take_marked(kind, of, depth, reader, out)? {
                     put_null(out);
                 }
             }
@@ -361,6 +396,7 @@ fn take_user(
         }
         match (mark, fields.next()) {
             ([FIELD], Some(of)) => take_element(of, depth, reader, out)?,
+            ([EMPTY], Some(of)) if of.is_empty_value(&[]) => out.extend_from_slice(&[0; 4]),
             ([NULL_FIELD], Some(_)) => put_null(out),
             ([0], _) => {
                 if out.len() == start {
@@ -384,18 +420,33 @@ fn take_elements(
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
     let mut count = 0_i32;
-    while reader.has_element(kind)? {
+    while take_marked(kind, of[0], depth, reader, out)? {
         count = count.checked_add(1).ok_or(KeyError::Truncated)?;
-        take_element(of[0], depth, reader, out)?;
         for side in &of[1..] {
-            if !reader.has_element(kind)? {
+            if !take_marked(kind, side, depth, reader, out)? {
                 return Err(KeyError::Truncated);
             }
-            take_element(side, depth, reader, out)?;
         }
     }
     out[start..start + 4].copy_from_slice(&count.to_be_bytes());
     Ok(())
+}
+
+/// Reads a mark of a collection or tuple, and what it stands before; whether there was anything.
+fn take_marked(
+    kind: &CqlType,
+    of: &CqlType,
+    depth: usize,
+    reader: &mut Reader<'_, '_>,
+    out: &mut Vec<u8>,
+) -> Result<bool, KeyError> {
+    match reader.take()? {
+        [0] => return Ok(false),
+        [ELEMENT] => take_element(of, depth, reader, out)?,
+        [EMPTY] if of.is_empty_value(&[]) => out.extend_from_slice(&[0; 4]),
+        [byte] => return Err(KeyError::Mark { kind: kind.clone(), byte }),
+    }
+    Ok(true)
 }
 
 fn take_element(
@@ -444,14 +495,6 @@ impl Reader<'_, '_> {
                 },
                 [byte] => out.push(byte),
             }
-        }
-    }
-
-    fn has_element(&mut self, kind: &CqlType) -> Result<bool, KeyError> {
-        match self.take()? {
-            [ELEMENT] => Ok(true),
-            [0] => Ok(false),
-            [byte] => Err(KeyError::Mark { kind: kind.clone(), byte }),
         }
     }
 }

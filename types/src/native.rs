@@ -20,6 +20,8 @@ pub struct Native {
     pub literals: &'static [LiteralForm],
     /// How many bytes its values have inside a vector, where all have as many and Cassandra writes no lengths.
     pub vector_bytes: Option<usize>,
+    /// Whether it has the [empty value](crate::Value::EMPTY) beside its proper ones.
+    pub has_empty: bool,
 }
 
 /// How a constant is written.
@@ -46,24 +48,26 @@ use LiteralForm::{Blob, Boolean, Duration, Float, Integer, Text, Uuid};
 /// All types without parameters, by name.
 pub static NATIVES: [Native; 19] = [
     native(CqlType::Ascii, "ascii", 0x01, "AsciiType", &[Text]),
-    native(CqlType::Bigint, "bigint", 0x02, "LongType", &[Integer]).of_bytes(8),
+    native(CqlType::Bigint, "bigint", 0x02, "LongType", &[Integer]).of_bytes(8).or_empty(),
     native(CqlType::Blob, "blob", 0x03, "BytesType", &[Blob]),
-    native(CqlType::Boolean, "boolean", 0x04, "BooleanType", &[Boolean]).of_bytes(1),
+    native(CqlType::Boolean, "boolean", 0x04, "BooleanType", &[Boolean]).of_bytes(1).or_empty(),
     native(CqlType::Date, "date", 0x11, "SimpleDateType", &[Text, Integer]),
-    native(CqlType::Decimal, "decimal", 0x06, "DecimalType", &[Integer, Float]),
-    native(CqlType::Double, "double", 0x07, "DoubleType", &[Integer, Float]).of_bytes(8),
+    native(CqlType::Decimal, "decimal", 0x06, "DecimalType", &[Integer, Float]).or_empty(),
+    native(CqlType::Double, "double", 0x07, "DoubleType", &[Integer, Float]).of_bytes(8).or_empty(),
     native(CqlType::Duration, "duration", 0x15, "DurationType", &[Duration]),
-    native(CqlType::Float, "float", 0x08, "FloatType", &[Integer, Float]).of_bytes(4),
-    native(CqlType::Inet, "inet", 0x10, "InetAddressType", &[Text]),
-    native(CqlType::Int, "int", 0x09, "Int32Type", &[Integer]).of_bytes(4),
+    native(CqlType::Float, "float", 0x08, "FloatType", &[Integer, Float]).of_bytes(4).or_empty(),
+    native(CqlType::Inet, "inet", 0x10, "InetAddressType", &[Text]).or_empty(),
+    native(CqlType::Int, "int", 0x09, "Int32Type", &[Integer]).of_bytes(4).or_empty(),
     native(CqlType::Smallint, "smallint", 0x13, "ShortType", &[Integer]),
     native(CqlType::Text, "text", 0x0D, "UTF8Type", &[Text]),
     native(CqlType::Time, "time", 0x12, "TimeType", &[Text, Integer]),
-    native(CqlType::Timestamp, "timestamp", 0x0B, "TimestampType", &[Text, Integer]).of_bytes(8),
-    native(CqlType::Timeuuid, "timeuuid", 0x0F, "TimeUUIDType", &[Uuid]).of_bytes(16),
+    native(CqlType::Timestamp, "timestamp", 0x0B, "TimestampType", &[Text, Integer])
+        .of_bytes(8)
+        .or_empty(),
+    native(CqlType::Timeuuid, "timeuuid", 0x0F, "TimeUUIDType", &[Uuid]).of_bytes(16).or_empty(),
     native(CqlType::Tinyint, "tinyint", 0x14, "ByteType", &[Integer]),
-    native(CqlType::Uuid, "uuid", 0x0C, "UUIDType", &[Uuid]).of_bytes(16),
-    native(CqlType::Varint, "varint", 0x0E, "IntegerType", &[Integer]),
+    native(CqlType::Uuid, "uuid", 0x0C, "UUIDType", &[Uuid]).of_bytes(16).or_empty(),
+    native(CqlType::Varint, "varint", 0x0E, "IntegerType", &[Integer]).or_empty(),
 ];
 
 /// Names of types that are not those of [`NATIVES`]: another one of `text`, and those that take parameters.
@@ -77,12 +81,17 @@ const fn native(
     class: &'static str,
     literals: &'static [LiteralForm],
 ) -> Native {
-    Native { kind, name, code, class, literals, vector_bytes: None }
+    Native { kind, name, code, class, literals, vector_bytes: None, has_empty: false }
 }
 
 impl Native {
     const fn of_bytes(mut self, len: usize) -> Self {
         self.vector_bytes = Some(len);
+        self
+    }
+
+    const fn or_empty(mut self) -> Self {
+        self.has_empty = true;
         self
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! The bytes carry no type of their own, so every function here takes the [`CqlType`] beside them.
 //! All of them are total: bytes come from clients and disks, and wrong ones end in a [`ValueError`].
-//! Null is the absence of a value and stays outside; an empty value is legal for `text`, `ascii` and
-//! `blob` only.
+//! Null is the absence of a value and stays outside; [`Value::EMPTY`] is a value.
 //!
 //! ```text
 //! int 7              00 00 00 07
@@ -42,7 +41,7 @@ pub enum Value {
     Int(i32),
     /// An `inet`.
     Inet(IpAddr),
-    /// A `text` or an `ascii`.
+    /// A `text` or an `ascii`; of other types [`Value::EMPTY`].
     Text(String),
     /// A `timestamp`: milliseconds since 1970-01-01T00:00:00Z.
     Timestamp(i64),
@@ -134,6 +133,12 @@ pub enum ValueError {
         /// The type.
         kind: CqlType,
     },
+    /// The empty value where values are stored in their order, or side by side.
+    #[error("an empty {kind} cannot be a clustering value, a key of a map, or in a set or vector")]
+    Empty {
+        /// The type.
+        kind: CqlType,
+    },
     /// A collection or tuple that ends before all its elements were there.
     #[error("{kind} ends inside an element")]
     Truncated {
@@ -216,6 +221,7 @@ fn validate_at(kind: &CqlType, bytes: &[u8], depth: usize) -> Result<(), ValueEr
         }),
         CqlType::Vector(of, _) => vector::elements(kind, bytes)
             .try_for_each(|element| validate_at(of, element?, depth + 1)),
+        scalar if scalar.is_empty_value(bytes) => Ok(()),
         scalar => validate_scalar(scalar, bytes),
     }
 }
@@ -240,6 +246,12 @@ fn validate_scalar(kind: &CqlType, bytes: &[u8]) -> Result<(), ValueError> {
 }
 
 impl Value {
+    /// The value of no bytes that Cassandra's older types have: `int`, `timestamp`, `uuid` and others.
+    ///
+    /// It is not null, and less than every other value. Go's drivers send it for a zero time. CQL
+    /// and JSON write it as an empty text.
+    pub const EMPTY: Self = Self::Text(String::new());
+
     /// Reads the bytes of a value of `kind`.
     pub fn decode(kind: &CqlType, bytes: &[u8]) -> Result<Self, ValueError> {
         Self::decode_at(kind, bytes, 0)
@@ -250,6 +262,7 @@ impl Value {
             return Err(ValueError::TooDeep);
         }
         Ok(match kind {
+            _ if kind.is_empty_value(bytes) => Self::EMPTY,
             CqlType::Ascii => Self::Text(ascii(bytes)?.to_owned()),
             CqlType::Text => Self::Text(text(bytes)?.to_owned()),
             CqlType::Bigint => Self::Bigint(i64::from_be_bytes(fixed(kind, bytes)?)),
@@ -357,6 +370,7 @@ impl Value {
             (CqlType::Ascii, Self::Text(text)) => {
                 out.extend_from_slice(ascii(text.as_bytes())?.as_bytes());
             }
+            (_, Self::Text(text)) if kind.is_empty_value(text.as_bytes()) => {}
             (CqlType::Bigint, Self::Bigint(number))
             | (CqlType::Timestamp, Self::Timestamp(number)) => {
                 out.extend_from_slice(&number.to_be_bytes());

@@ -19,13 +19,14 @@ pub fn elements<'a>(kind: &'a CqlType, bytes: &'a [u8]) -> Elements<'a> {
         CqlType::Vector(of, len) => (of.as_ref(), *len),
         _ => (kind, 0),
     };
-    Elements { kind, fixed: fixed_len(of), left, rest: bytes }
+    Elements { kind, of, fixed: fixed_len(of), left, rest: bytes }
 }
 
 /// A walk over the elements of a vector; see [`elements`].
 #[derive(Debug, Clone)]
 pub struct Elements<'a> {
     kind: &'a CqlType,
+    of: &'a CqlType,
     fixed: Option<usize>,
     left: u16,
     rest: &'a [u8],
@@ -38,7 +39,10 @@ impl<'a> Iterator for Elements<'a> {
         let item = match self.left.checked_sub(1) {
             Some(left) => {
                 self.left = left;
-                self.take().ok_or_else(|| ValueError::Truncated { kind: self.kind.clone() })
+                let element = self.take();
+                let element =
+                    element.ok_or_else(|| ValueError::Truncated { kind: self.kind.clone() });
+                element.and_then(|element| proper(self.of, element))
             }
             None if self.rest.is_empty() => return None,
             None => Err(ValueError::Trailing { kind: self.kind.clone(), len: self.rest.len() }),
@@ -63,15 +67,29 @@ impl<'a> Elements<'a> {
 }
 
 /// The bytes of a vector of these elements, each a value of type `of`.
-pub fn joined<'a>(of: &CqlType, elements: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+///
+/// # Errors
+/// [`ValueError::Empty`] for an element that is the empty value.
+pub fn joined<'a>(
+    of: &CqlType,
+    elements: impl Iterator<Item = &'a [u8]>,
+) -> Result<Vec<u8>, ValueError> {
     let mut out = Vec::new();
     for element in elements {
         if fixed_len(of).is_none() {
             put_length(element.len() as u64, &mut out);
         }
-        out.extend_from_slice(element);
+        out.extend_from_slice(proper(of, element)?);
     }
-    out
+    Ok(out)
+}
+
+fn proper<'a>(of: &CqlType, element: &'a [u8]) -> Result<&'a [u8], ValueError> {
+    if of.is_empty_value(element) {
+        Err(ValueError::Empty { kind: of.clone() })
+    } else {
+        Ok(element)
+    }
 }
 
 /// Appends one element of type `of`, which `write` adds to `out`.

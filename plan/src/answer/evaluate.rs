@@ -6,10 +6,10 @@ use std::sync::Arc;
 use repair::cells;
 use repair::version::{Expiry, Version};
 use schema::RowCopy;
+use types::CqlType;
 use types::collection::{elements, normalise};
-use types::key::encode_component;
+use types::key::encode_comparable;
 use types::tuple::{fields, with_fields};
-use types::{CqlType, Order};
 
 use crate::error::PlanError;
 use crate::functions::{Calls, cast};
@@ -161,8 +161,10 @@ impl Line<'_> {
                 function.call(&values, &self.execution.calls)?.map(Cow::Owned)
             }
             Of::Cast(shown, to) => match self.cell(&shown.of)? {
-                Some(value) => Some(Cow::Owned(cast(&shown.kind, to, &value)?)),
-                None => None,
+                Some(value) if !shown.kind.is_empty_value(&value) => {
+                    Some(Cow::Owned(cast(&shown.kind, to, &value)?))
+                }
+                _ => None,
             },
             Of::Field(shown, place) => {
                 let Some(value) = self.cell(&shown.of)? else { return Ok(None) };
@@ -241,7 +243,7 @@ impl Line<'_> {
             let mut place = Vec::new();
             match kind.thawed() {
                 CqlType::Set(of) | CqlType::Map(of, _) => {
-                    encode_component(of, path, Order::Ascending, &mut place).map_err(refused)?;
+                    encode_comparable(of, path, &mut place).map_err(refused)?;
                 }
                 _ => place.extend_from_slice(path),
             }

@@ -122,7 +122,7 @@ fn functions_give_values_of_their_types() {
         ("blobAsInt(0x00000007)", "int", &[], Some(seven.to_vec())),
         ("blobAsInt(intAsBlob(?))", "int", &[int(&seven)], Some(seven.to_vec())),
         ("blobAsInt(null)", "int", &[], None),
-        ("blobAsInt(0x)", "int", &[], None),
+        ("blobAsInt(0x)", "int", &[], Some(Vec::new())),
         ("mask_replace(0x01, 0x02)", "blob", &[], Some(vec![2])),
         ("1 + ? * (3 - 1)", "int", &[int(&seven)], Some(vec![0, 0, 0, 15])),
         ("-(3 + ?)", "int", &[int(&seven)], Some(vec![255, 255, 255, 246])),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use ring::Strategy;
-use schema::{Conflict, Keyspace, MetadataChange, Snapshot};
+use schema::{ClusterMetadata, Conflict, Keyspace, MetadataChange, Snapshot};
 use sql::{AlterKeyspace, CreateKeyspace, DropKeyspace, Properties};
 
 use super::{created, dropped, new_keyspace_name, own_keyspace, property, updated};
@@ -89,6 +89,33 @@ impl Options {
             }
         }
         Ok(options)
+    }
+}
+
+/// What a client is warned of that asks for more copies than there are nodes: levels go by that number.
+pub(super) fn too_few_nodes(change: &MetadataChange, value: &ClusterMetadata) -> Option<String> {
+    let (name, strategy) = match change {
+        MetadataChange::CreateKeyspace { keyspace, .. } => (&keyspace.name, &keyspace.strategy),
+        MetadataChange::AlterKeyspace { name, strategy, .. } => (name, strategy.as_ref()?),
+        _ => return None,
+    };
+    let warning = |datacenter: Option<&String>, factor: u8| {
+        let owners = value.members.iter().filter(|member| value.stays(member.host));
+        let nodes =
+            owners.filter(|it| datacenter.is_none_or(|name| *name == it.datacenter)).count();
+        (usize::from(factor) > nodes).then(|| {
+            let place = datacenter.map_or(String::new(), |name| format!(" for datacenter {name}"));
+            format!(
+                "Your replication factor {factor} for keyspace {name} is higher than the number of \
+                 nodes {nodes}{place}"
+            )
+        })
+    };
+    match strategy {
+        Strategy::Simple { replication_factor } => warning(None, *replication_factor),
+        Strategy::NetworkTopology(factors) => {
+            factors.iter().find_map(|(datacenter, factor)| warning(Some(datacenter), *factor))
+        }
     }
 }
 

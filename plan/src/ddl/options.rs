@@ -140,15 +140,11 @@ fn bloom_filter_chance(property: &Property) -> Result<String, DefinitionError> {
 /// As `speculative_retry`, and of two such policies the earlier or the later.
 fn write_policy(property: &Property) -> Result<String, DefinitionError> {
     let given = property::text(property)?;
-    let one = |text: &str| text.parse::<SpeculativeRetry>().ok().map(|policy| policy.to_string());
-    let two = |text: &str| {
-        let (which, both) = text.trim().strip_suffix(')')?.split_once('(')?;
-        let which = which.trim().to_ascii_uppercase();
-        let (first, second) = both.split_once(',')?;
-        let is_known = matches!(which.as_str(), "MIN" | "MAX");
-        is_known.then_some(format!("{which}({},{})", one(first)?, one(second)?))
+    let hybrid = || {
+        let (which, [part, time]) = property::hybrid_policy(&given)?;
+        Some(format!("{which}({part},{time})"))
     };
-    let policy = one(&given).or_else(|| two(&given));
+    let policy = given.parse::<SpeculativeRetry>().ok().map(|one| one.to_string()).or_else(hybrid);
     policy.ok_or(DefinitionError::WritePolicy { given })
 }
 

@@ -71,10 +71,25 @@ pub(super) fn conflict(property: &Property) -> Result<Conflict, PlanError> {
     }
 }
 
-/// When reads ask one replica more.
+/// When reads ask one replica more. Of `MIN()` and `MAX()` the percentile counts.
 pub(super) fn speculative_retry(property: &Property) -> Result<SpeculativeRetry, PlanError> {
     let given = text(property)?;
-    given.parse().map_err(|_| DefinitionError::SpeculativeRetry { given }.into())
+    let policy = given.parse().ok().or_else(|| hybrid_policy(&given).map(|(_, [first, _])| first));
+    policy.ok_or_else(|| DefinitionError::SpeculativeRetry { given }.into())
+}
+
+/// `MIN(99p,50ms)` or `MAX(…)`: that word, the percentile and the time, which may come in any order.
+pub(super) fn hybrid_policy(text: &str) -> Option<(String, [SpeculativeRetry; 2])> {
+    use SpeculativeRetry::{After, Percentile};
+    let (which, both) = text.trim().strip_suffix(')')?.split_once('(')?;
+    let which = which.trim().to_ascii_uppercase();
+    let (first, second) = both.split_once(',')?;
+    let both = match (first.parse().ok()?, second.parse().ok()?) {
+        (part @ Percentile(_), time @ After { .. })
+        | (time @ After { .. }, part @ Percentile(_)) => [part, time],
+        _ => return None,
+    };
+    matches!(which.as_str(), "MIN" | "MAX").then_some((which, both))
 }
 
 /// An option that nothing has.

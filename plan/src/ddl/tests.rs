@@ -96,6 +96,17 @@ fn options_of_storage_are_kept_and_change_nothing_else() {
 }
 
 #[test]
+fn more_copies_than_nodes_are_warned_of() {
+    let warnings = |verb: &str, copies: u8| {
+        let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {copies}}}");
+        change(&Fixture::new(), &format!("{verb} WITH replication = {replication}")).warnings
+    };
+    assert_eq!(warnings("CREATE KEYSPACE other", 4), [""; 0]);
+    let warning = "Your replication factor 5 for keyspace app is higher than the number of nodes 4";
+    assert_eq!(warnings("ALTER KEYSPACE app", 5), [warning]);
+}
+
+#[test]
 fn statements_become_changes_and_events() {
     let fixture = Fixture::new();
     let keyspace = |keyspace: &str| Schema::Keyspace { keyspace: keyspace.to_owned() };
@@ -268,9 +279,9 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
         "not 'sometimes'",
     ),
     (
-        "CREATE TABLE x (k int PRIMARY KEY) WITH speculative_retry = 'MIN(99p,50ms)'",
+        "CREATE TABLE x (k int PRIMARY KEY) WITH speculative_retry = 'MIN(99p,95p)'",
         ErrorCode::Config,
-        "a percentile like '99p', a time like '50ms', 'ALWAYS' or 'NEVER', not 'MIN(99p,50ms)'",
+        "a percentile like '99p', a time like '50ms', 'ALWAYS' or 'NEVER', not 'MIN(99p,95p)'",
     ),
     (
         "CREATE TABLE x (k int PRIMARY KEY) WITH sloppy_quorum = 'often'",

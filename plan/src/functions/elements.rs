@@ -5,9 +5,9 @@
 use std::borrow::Cow;
 
 use sql::FunctionId;
+use types::CqlType;
 use types::collection::{elements, normalise};
-use types::key::encode_component;
-use types::{CqlType, Order, Value};
+use types::key::encode_comparable;
 
 use crate::error::PlanError;
 use crate::total::Total;
@@ -83,8 +83,8 @@ pub(super) fn slice(
         _ => (&CqlType::Int, 1),
     };
     let order = |key: &[u8]| {
-        let mut sorts_as = Vec::with_capacity(key.len() + 2);
-        encode_component(by, key, Order::Ascending, &mut sorts_as).map_err(refused)?;
+        let mut sorts_as = Vec::with_capacity(key.len() + 3);
+        encode_comparable(by, key, &mut sorts_as).map_err(refused)?;
         Ok::<_, PlanError>(sorts_as)
     };
     let (from, to) = (from.map(order).transpose()?, to.map(order).transpose()?);
@@ -131,11 +131,10 @@ pub(super) fn made(kind: &CqlType, values: &[Option<Vec<u8>>]) -> Result<Vec<u8>
 fn vector(kind: &CqlType, of: &CqlType, values: &[Option<Vec<u8>>]) -> Result<Vec<u8>, PlanError> {
     let null = || PlanError::Null { name: format!("an element of {kind}") };
     let refused = |source| PlanError::Value { name: kind.to_string(), source };
-    let value = |value: &Option<Vec<u8>>| {
-        Value::decode(of, value.as_deref().ok_or_else(null)?).map_err(refused)
-    };
-    let values = values.iter().map(value).collect::<Result<_, _>>()?;
-    Value::List(values).encode(kind).map_err(refused)
+    let values: Vec<_> =
+        values.iter().map(Option::as_deref).collect::<Option<_>>().ok_or_else(null)?;
+    let joined = types::vector::joined(of, values.into_iter()).map_err(refused)?;
+    normalise(kind, &joined).map(Cow::into_owned).map_err(refused)
 }
 
 fn put(part: &[u8], out: &mut Vec<u8>) {
@@ -150,6 +149,8 @@ fn length(len: usize) -> [u8; 4] {
 
 #[cfg(test)]
 mod tests {
+    use types::Value;
+
     use super::*;
     use crate::functions::Function;
 

@@ -75,6 +75,7 @@ impl Json {
                 | CqlType::Vector(..)
                 | CqlType::User(_)),
             ) => return Self::parse(text)?.value(kind),
+            (Self::Text(text), kind) if kind.is_empty_value(text.as_bytes()) => Value::EMPTY,
             (Self::Text(text), kind) => Value::parse(kind, text)?,
             (Self::Boolean(claim), CqlType::Boolean) => Value::Boolean(*claim),
             (Self::Number(text), kind) if kind.is_number() || *kind == CqlType::Timestamp => {

@@ -181,7 +181,7 @@ impl<'t, 'm> Reader<'t, 'm> {
             return Err(PlanError::TokenOrder { columns: key.join(", ") });
         }
         let Test::Compare(comparison, term) = &relation.test else {
-            return Err(PlanError::unsupported("a relation of token() other than a comparison"));
+            return Err(PlanError::TokenRelation);
         };
         let limit = |value: &TokenTerm, is_inclusive| {
             Some(TokenLimit { value: value.clone(), is_inclusive })
@@ -211,14 +211,18 @@ impl<'t, 'm> Reader<'t, 'm> {
 
     /// What a token is compared with: a number, or `token(…)` of values.
     fn token(&mut self, term: &Term) -> Result<TokenTerm, PlanError> {
-        let TermKind::Call { function, arguments } = &term.kind else {
-            let number = self.markers.expression(term, "partition key token", &CqlType::Bigint)?;
-            return Ok(TokenTerm::Number(number));
+        let arguments = match &term.kind {
+            TermKind::Call { function, arguments }
+                if function.name.text == "token"
+                    && function.keyspace.as_ref().is_none_or(|name| name.text == "system") =>
+            {
+                arguments
+            }
+            _ => {
+                let number = self.markers.expression(term, "partition key token", &CqlType::Bigint);
+                return number.map(TokenTerm::Number);
+            }
         };
-        let is_system = function.keyspace.as_ref().is_none_or(|name| name.text == "system");
-        if !is_system || function.name.text != "token" {
-            return Err(PlanError::unsupported(format!("function {function}() as a token")));
-        }
         let key: Vec<Column> = self.table.partition_key().cloned().collect();
         if key.len() != arguments.len() {
             let takes = format!("a value for each column of the partition key: {}", names_of(&key));

@@ -16,8 +16,9 @@ use bytes::Bytes;
 use ring::KEY_BYTES_MAX;
 use schema::{Column, KeyRange};
 use types::Order;
+use types::key::encode_component;
 
-use super::{Limit, check_product, put_value};
+use super::{Limit, check_product};
 use crate::bind::BoundValues;
 use crate::column::order_of;
 use crate::error::PlanError;
@@ -122,6 +123,11 @@ impl BoundLimit<'_> {
         let mut pieces = Vec::with_capacity(self.values.len());
         let mut outer = prefix.to_vec();
         for (at, (column, value)) in self.values.iter().enumerate() {
+            if column.ty.is_empty_value(value) {
+                // No row has it, and all lie above it.
+                pieces.extend((side == Side::Above).then(|| KeyRange::prefix(outer)));
+                break;
+            }
             let is_last = at + 1 == self.values.len();
             let mut encoded = outer.clone();
             put_component(column, value, &mut encoded)?;
@@ -194,5 +200,6 @@ pub(super) fn put_component(
     if value.len() > KEY_BYTES_MAX {
         return Err(PlanError::KeyTooLong { len: value.len() });
     }
-    put_value(column, value, order_of(column), out)
+    encode_component(&column.ty, value, order_of(column), out)
+        .map_err(|source| PlanError::Value { name: column.name.clone(), source })
 }

@@ -2,7 +2,7 @@
 //!
 //! Callers: `select` makes it, `node` and `conflicts` keep it until they have the rows. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,6 +23,8 @@ pub(super) struct BoundSelect {
     pub(super) shown: BoundShown,
     /// Which values each tested column may have.
     pub(super) filters: Vec<(usize, BTreeSet<Vec<u8>>)>,
+    /// The columns that the rows of a group have in common; none where there are no groups.
+    pub(super) group_by: Vec<usize>,
     /// How many rows LIMIT allows.
     pub(super) limit: usize,
 }
@@ -34,24 +36,50 @@ impl BoundSelect {
     /// What a function refuses.
     pub(super) fn rows(&self, records: Vec<Record>) -> Result<LocalRows, PlanError> {
         let rows = cells(self.table, records).filter(|cells| self.passes(cells));
-        let rows = match &self.shown {
+        let rows = if self.group_by.is_empty() {
+            self.show(rows, self.limit)?
+        } else {
+            let groups = self.groups(rows).into_iter().take(self.limit);
+            let each = groups.map(|group| self.show(group.into_iter(), 1));
+            each.collect::<Result<Vec<_>, _>>()?.concat()
+        };
+        Ok(LocalRows { columns: self.columns.clone(), rows, paging_state: None })
+    }
+
+    /// The rows of each group, in the order in which the groups first come.
+    fn groups(&self, rows: impl Iterator<Item = Cells>) -> Vec<Vec<Cells>> {
+        let (mut groups, mut places) = (Vec::<Vec<Cells>>::new(), BTreeMap::new());
+        for cells in rows {
+            let place = *places.entry(pick(&cells, &self.group_by)).or_insert(groups.len());
+            if place == groups.len() {
+                groups.push(Vec::new());
+            }
+            groups[place].push(cells);
+        }
+        groups
+    }
+
+    fn show(
+        &self,
+        rows: impl Iterator<Item = Cells>,
+        limit: usize,
+    ) -> Result<Vec<Vec<Option<Bytes>>>, PlanError> {
+        Ok(match &self.shown {
             BoundShown::Columns(shown) => {
-                rows.take(self.limit).map(|cells| pick(&cells, shown)).collect()
+                rows.take(limit).map(|cells| pick(&cells, shown)).collect()
             }
             BoundShown::Count => {
                 let count = i64::try_from(rows.count()).unwrap_or(i64::MAX);
                 vec![vec![Some(Bytes::copy_from_slice(&count.to_be_bytes()))]]
             }
-            BoundShown::Computed(table, answer) => {
-                return computed::rows(answer, table, rows, self.limit);
-            }
-        };
-        Ok(LocalRows { columns: self.columns.clone(), rows, paging_state: None })
+            BoundShown::Computed(table, answer) => computed::rows(answer, table, rows, limit)?,
+        })
     }
 
     /// Whether it needs all rows at once.
     pub(super) fn is_total(&self) -> bool {
         match &self.shown {
+            _ if !self.group_by.is_empty() => true,
             BoundShown::Columns(_) => false,
             BoundShown::Count => true,
             BoundShown::Computed(_, answer) => answer.is_total(),

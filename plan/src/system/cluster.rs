@@ -99,6 +99,21 @@ pub(super) const TABLES: &[SystemTable] = &[
         ],
         rows: Rows::Of(none),
     },
+    SystemTable {
+        keyspace: "system",
+        name: "table_estimates",
+        comment: "per-table range size estimates",
+        columns: &[
+            partition("keyspace_name", "text"),
+            clustering("table_name", "text"),
+            clustering("range_type", "text"),
+            clustering("range_start", "text"),
+            clustering("range_end", "text"),
+            regular("mean_partition_size", "bigint"),
+            regular("partitions_count", "bigint"),
+        ],
+        rows: Rows::Of(none),
+    },
 ];
 
 fn local(view: &View<'_>) -> Vec<Record> {

@@ -20,7 +20,6 @@ use types::{CqlType, Order};
 use super::table::{Cells, Part, SystemColumn, SystemTable};
 use crate::answer::ResultFormat;
 use crate::error::{DamagedKey, PlanError};
-use crate::rows::LocalRows;
 
 /// The table as one of last-write-wins; the number of a column is its place.
 pub(super) fn as_stored(system: &SystemTable) -> Arc<Table> {
@@ -73,7 +72,7 @@ pub(super) fn rows(
     table: &Table,
     rows: impl Iterator<Item = Cells>,
     limit: usize,
-) -> Result<LocalRows, PlanError> {
+) -> Result<Vec<Vec<Option<Bytes>>>, PlanError> {
     let mut shown = Shown::default();
     let mut totals = answer.is_total().then(|| answer.totals());
     for cells in rows.take(if totals.is_some() { usize::MAX } else { limit }) {
@@ -87,8 +86,7 @@ pub(super) fn rows(
         totals.write(&mut shown)?;
     }
     let width = answer.columns().len().max(1);
-    let rows = shown.0.chunks(width).map(<[_]>::to_vec).collect();
-    Ok(LocalRows { columns: answer.columns().clone(), rows, paging_state: None })
+    Ok(shown.0.chunks(width).map(<[_]>::to_vec).collect())
 }
 
 fn as_row(table: &Table, cells: &Cells) -> Result<(RowKey, RowCopy), PlanError> {

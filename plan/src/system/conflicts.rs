@@ -68,7 +68,7 @@ pub struct ConflictsOp {
 impl ConflictsOp {
     pub(super) fn new(select: BoundSelect, request: &BindContext<'_>) -> Result<Self, PlanError> {
         if select.is_total() {
-            return Err(PlanError::unsupported("count(*) of system_views.conflicts"));
+            return Err(PlanError::unsupported("counting or grouping system_views.conflicts"));
         }
         let rows_max = request.limits.page_rows_max;
         let page_rows = request.page_size.map_or(rows_max, |size| size.get().min(rows_max));

@@ -20,6 +20,7 @@ use crate::answer::ResultFormat;
 use crate::bind::{BoundValues, Expression, Markers};
 use crate::context::BindContext;
 use crate::error::PlanError;
+use crate::group::groups;
 use crate::limit::{bind_limit, limit};
 use crate::project::{COLUMNS_MAX, Projection};
 use crate::rows::LocalRows;
@@ -32,6 +33,7 @@ pub(crate) struct SystemSelect {
     columns: wire::Columns,
     shown: Shown,
     filters: Vec<Filter>,
+    group_by: Vec<usize>,
     limit: Option<Expression>,
 }
 
@@ -79,7 +81,9 @@ impl SystemSelect {
         table: &'static SystemTable,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
-        refuse_clauses(select)?;
+        if select.per_partition_limit.is_some() {
+            return Err(PlanError::unsupported("PER PARTITION LIMIT on a system table"));
+        }
         if !select.order_by.is_empty() {
             return Err(PlanError::unsupported("ORDER BY on a system table"));
         }
@@ -95,8 +99,9 @@ impl SystemSelect {
         let (shown, columns) = shown(table, select, markers)?;
         let filter = |relation| Filter::new(table, relation, markers);
         let filters = select.relations.iter().map(filter).collect::<Result<_, _>>()?;
+        let group_by = group_by(table, select, markers)?;
         let limit = limit(select, markers)?;
-        Ok(Self { table, columns, shown, filters, limit })
+        Ok(Self { table, columns, shown, filters, group_by, limit })
     }
 
     /// The columns of the result.
@@ -125,8 +130,8 @@ impl SystemSelect {
                 BoundShown::Computed(Arc::clone(&shown.table), Box::new(answer))
             }
         };
-        let (table, columns) = (self.table, self.columns.clone());
-        let bound = BoundSelect { table, columns, shown, filters, limit };
+        let (table, columns, group_by) = (self.table, self.columns.clone(), self.group_by.clone());
+        let bound = BoundSelect { table, columns, shown, filters, group_by, limit };
         if let Rows::Node(NodeTable::Conflicts) = table.rows {
             return Ok(SystemAnswer::Conflicts(Box::new(ConflictsOp::new(bound, request)?)));
         }
@@ -147,17 +152,27 @@ impl SystemSelect {
     }
 }
 
-/// Refuses the clauses of SELECT that only stored tables have.
-fn refuse_clauses(select: &Select) -> Result<(), PlanError> {
-    let clauses = [
-        (select.is_distinct, "SELECT DISTINCT"),
-        (!select.group_by.is_empty(), "GROUP BY"),
-        (select.per_partition_limit.is_some(), "PER PARTITION LIMIT"),
-    ];
-    match clauses.iter().find(|(is_there, _)| *is_there) {
-        Some((_, clause)) => Err(PlanError::unsupported(format!("{clause} on a system table"))),
-        None => Ok(()),
+/// The columns that the rows of a group have in common; none without GROUP BY and DISTINCT.
+fn group_by(
+    table: &SystemTable,
+    select: &Select,
+    markers: &mut Markers,
+) -> Result<Vec<usize>, PlanError> {
+    let column = |selector: &Selector| match selector {
+        Selector::Column(name) => position(table, name),
+        other => Err(PlanError::unsupported(format!("a group of {other} on a system table"))),
+    };
+    if !select.group_by.is_empty() {
+        groups(select, &computed::as_stored(table), markers)?;
     }
+    if !select.is_distinct {
+        return select.group_by.iter().map(column).collect();
+    }
+    let of_partition = |selection: &Selection| match column(&selection.selector)? {
+        at if table.columns[at].part == Part::Partition => Ok(at),
+        at => Err(PlanError::DistinctOther { name: table.columns[at].name.to_owned() }),
+    };
+    select.selections.iter().map(of_partition).collect()
 }
 
 impl Filter {

@@ -370,7 +370,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "SELECT v FROM t WHERE token(k) IN (1, 2)",
         ErrorCode::Invalid,
-        "a relation of token() other than a comparison is not supported yet",
+        "token() is compared by =, <, <=, > or >=",
     ),
     (
         "SELECT v FROM t WHERE token(k) > token(1, 2)",

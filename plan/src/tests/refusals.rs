@@ -110,13 +110,12 @@ fn bytes_that_are_no_value_of_the_type_are_refused() {
 }
 
 #[test]
-fn bytes_of_nothing_are_null_where_cassandra_has_an_empty_value() {
-    let fixture = Fixture::new();
-    let empty = fixture.plan_with("INSERT INTO t (k, w) VALUES (1, ?)", &[Sent::Bytes(&[])]);
-    let null = fixture.plan_with("INSERT INTO t (k, w) VALUES (1, ?)", &[Sent::Null]);
-    assert_eq!(format!("{:?}", empty.unwrap()), format!("{:?}", null.unwrap()));
-    let key = fixture.plan_with("INSERT INTO t (k) VALUES (?)", &[Sent::Bytes(&[])]).unwrap_err();
-    assert_eq!(key, PlanError::Null { name: "k".to_owned() });
+fn the_empty_value_is_no_key_and_steers_no_statement() {
+    let refusal = |text| Fixture::new().plan_with(text, &[Sent::Bytes(&[])]).unwrap_err();
+    assert_eq!(refusal("INSERT INTO t (k) VALUES (?)"), PlanError::EmptyKey);
+    for text in ["SELECT k FROM t LIMIT ?", "SELECT k FROM t WHERE token(k) > ?"] {
+        assert!(matches!(refusal(text), PlanError::Null { .. }), "{text}");
+    }
 }
 
 #[test]

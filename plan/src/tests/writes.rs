@@ -10,7 +10,6 @@ use types::{Consistency, CqlType};
 use crate::fixture::{
     Fixture, NOW_US, OneWrite, Sent, dot, hex, one_write, row, shown, specs, version,
 };
-use crate::functions::has_empty_null;
 use crate::{BindContext, ChangesOp, ChangesRead, Plan, PlanError, Round};
 
 fn write(plan: Result<Plan, PlanError>) -> OneWrite {
@@ -87,13 +86,7 @@ proptest! {
         let text = format!("INSERT INTO things (id, {column}) VALUES ('x', ?)");
         let plan = fixture.plan_with(&text, &[Sent::Bytes(&bytes)]);
         let kind = fixture.snapshot.table("app", "things").unwrap().column(column).unwrap().ty.clone();
-        let is_null = bytes.is_empty() && has_empty_null(&kind);
         let Ok(value) = types::Value::decode(&kind, &bytes) else {
-            if is_null {
-                let (columns, _) = inserted(&write(plan));
-                prop_assert!(!columns.contains_key(column));
-                return Ok(());
-            }
             let is_refused = matches!(plan, Err(PlanError::Value { .. }));
             prop_assert!(is_refused, "{:?}", plan);
             return Ok(());

@@ -42,6 +42,7 @@ pub(super) fn read(
     };
     Ok(Some(match (kind, json) {
         (_, Json::Null) => return Ok(None),
+        (_, Json::String(text)) if kind.is_empty_value(text.as_bytes()) => Value::EMPTY,
         (_, Json::String(text)) => value::read(kind, text, booleans)?,
         (CqlType::Boolean, Json::Bool(claim)) => Value::Boolean(*claim),
         (_, Json::Bool(_)) => return Err(mismatch("a boolean")),

@@ -63,7 +63,7 @@ impl Spelling {
                     Ok(Value::Date(day))
                 }
             },
-            (kind, _) if is_number(kind) => match self.number(text.trim()) {
+            (kind, _) if kind.is_number() => match self.number(text.trim()) {
                 Some(text) => plain(&text),
                 None => Err(FieldError::Number { text: text.to_owned() }),
             },
@@ -144,7 +144,10 @@ fn explained(error: FieldError, text: &str) -> FieldError {
             "DATETIMEFORMAT says how times are written"
         }
         CqlType::Boolean => "BOOLSTYLE says how true and false are written",
-        kind if is_number(kind) && has_digits && text.contains([',', '.', ' ', '\'', '\u{a0}']) => {
+        kind if kind.is_number()
+            && has_digits
+            && text.contains([',', '.', ' ', '\'', '\u{a0}']) =>
+        {
             "DECIMALSEP and THOUSANDSSEP say how numbers are written"
         }
         _ => return error,
@@ -153,11 +156,6 @@ fn explained(error: FieldError, text: &str) -> FieldError {
         FieldError::Literal(error) => FieldError::Spelled { error, options },
         error => error,
     }
-}
-
-fn is_number(kind: &CqlType) -> bool {
-    use CqlType::{Bigint, Decimal, Double, Float, Int, Smallint, Tinyint, Varint};
-    matches!(kind, Bigint | Decimal | Double | Float | Int | Smallint | Tinyint | Varint)
 }
 
 fn is_numeric(value: &Value) -> bool {

@@ -177,7 +177,8 @@ impl Nested<'_> {
     fn constant(&mut self, kind: &CqlType, ends: &[char]) -> Result<Value, FieldError> {
         if self.rest().starts_with('\'') {
             let text = self.quoted(kind)?;
-            return scalar(kind, &text, self.booleans);
+            let is_empty = kind.is_empty_value(text.as_bytes());
+            return if is_empty { Ok(Value::EMPTY) } else { scalar(kind, &text, self.booleans) };
         }
         // cqlsh writes times without quotes; as the key of a map one ends at a colon with a space.
         let has_colons = matches!(kind, CqlType::Time | CqlType::Timestamp | CqlType::Inet);

@@ -304,6 +304,7 @@ const UNSUPPORTED_ONES: &[(&str, &str)] = &[
         "a masked column",
     ),
     ("ALTER TABLE t ALTER v MASKED WITH DEFAULT", "a masked column"),
+    ("ALTER TABLE t ALTER v DROP MASKED", "a masked column"),
     (
         "CREATE MATERIALIZED VIEW v AS SELECT * FROM t WHERE a IS NOT NULL PRIMARY KEY (a)",
         "CREATE MATERIALIZED VIEW",

@@ -57,4 +57,4 @@ INSERT INTO t (k, at) VALUES (30, 'Thu Feb 03 2011');
 INSERT INTO t (k, at) VALUES (30, '2011/02/03');
 --! 2200 Invalid value for at: '2011/02/03' is not a timestamp; write 1815-12-10 08:30:00
 SELECT k, at FROM t WHERE k IN (29, 30);
---> 30 | null
+--> 30 | ''

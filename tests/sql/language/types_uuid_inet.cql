@@ -34,7 +34,7 @@ INSERT INTO u (k, a) VALUES (12, '');
 INSERT INTO u (k, a) VALUES (12, '1.2.3');
 --! 2200 Invalid value for a: '1.2.3' is not an inet
 SELECT k, u, a FROM u WHERE k IN (10, 11, 12);
---> 12 | null | null
+--> 12 | null | ''
 -- Order of time first, not of bytes
 CREATE TABLE events (k int, t timeuuid, PRIMARY KEY (k, t));
 INSERT INTO events (k, t) VALUES (1, ffffffff-29bb-11e5-b345-feff819cdc9f);

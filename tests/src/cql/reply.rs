@@ -138,6 +138,7 @@ impl Rows {
 /// A value as people write it; a type that tests do not know yet shows its bytes.
 fn show(types: &[u16], kind: Option<&CqlType>, bytes: &[u8]) -> Result<String> {
     Ok(match types {
+        _ if kind.is_some_and(|kind| kind.is_empty_value(bytes)) => "''".to_owned(),
         [0x02 | 0x0B] => i64::from_be_bytes(bytes.try_into()?).to_string(),
         [0x04] => (bytes == [1]).to_string(),
         [0x09] => i32::from_be_bytes(bytes.try_into()?).to_string(),

@@ -1,9 +1,9 @@
 //! The language, as [scripts](script) of statements and what they answer.
 //!
 //! `sql/*.cql` and `DIFFERENCES.md` say on which kind of tables they are. `sql/language/*.cql` is a tour of CQL
-//! and runs on both kinds; its answers are Cassandra's, but for what `DIFFERENCES.md` tells. After a change,
-//! or for a new script of mere statements, `SQL_ANSWERS=write` writes what is answered now into them, to be
-//! read over.
+//! and `sql/schemas/*.cql` are schemas as applications keep them. These run on both kinds; their answers are
+//! Cassandra's, but for what `DIFFERENCES.md` tells. After a change, or for a new script of mere statements,
+//! `SQL_ANSWERS=write` writes what is answered now into them, to be read over.
 
 mod script;
 
@@ -113,7 +113,8 @@ fn the_language_is_that_of_the_scripts_on_both_kinds_of_tables() -> Result<()> {
     let cluster = Cluster::builder("language").nodes(1).seeds(0).start()?;
     let mut wrong = Vec::new();
     let writes = std::env::var_os("SQL_ANSWERS").is_some_and(|what| what == "write");
-    for script in scripts_in(&folder().join("language"))? {
+    let [tour, schemas] = ["language", "schemas"].map(|name| scripts_in(&folder().join(name)));
+    for script in [tour?, schemas?].concat() {
         let text = fs::read_to_string(&script)?;
         let steps = read(&text)?;
         if writes {

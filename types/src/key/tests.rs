@@ -409,3 +409,33 @@ fn refused_values_leave_the_key_as_it_was() {
     assert!(matches!(error, Err(ValueError::Length { len: 1, .. })));
     assert_eq!(out, [7]);
 }
+
+#[test]
+fn the_empty_value_is_read_back_from_inside_a_key_and_is_no_key_alone() {
+    let (names, kinds) = (vec!["a".to_owned(), "b".to_owned()], vec![CqlType::Uuid, CqlType::Int]);
+    let user = crate::UserType { keyspace: "ks".to_owned(), name: "u".to_owned(), names, kinds };
+    let (empty, seven) = (Some(Value::EMPTY), Some(Value::Int(7)));
+    let fields = vec![("a".to_owned(), empty.clone()), ("b".to_owned(), seven.clone())];
+    let parsed = |kind: &str| kind.parse::<CqlType>().unwrap();
+    for (kind, value, key) in [
+        (parsed("tuple<inet, int>"), Value::Tuple(vec![empty, seven]), &[3, 1, 128, 0, 0, 7][..]),
+        (CqlType::User(Box::new(user)), Value::User(fields), &[3, 2, 128, 0, 0, 7, 0]),
+        (parsed("list<int>"), Value::List(vec![Value::EMPTY; 2]), &[3, 3, 0]),
+        (
+            parsed("map<int, float>"),
+            Value::Map(vec![(Value::Int(7), Value::EMPTY)]),
+            &[1, 128, 0, 0, 7, 3, 0],
+        ),
+    ] {
+        let bytes = value.encode(&kind).unwrap();
+        assert_eq!(key_of(&kind, &bytes, Order::Ascending), key, "{kind}");
+        for order in [Order::Ascending, Order::Descending] {
+            let key = key_of(&kind, &bytes, order);
+            assert_eq!(decode_component(&kind, order, &mut &key[..]), Ok(bytes.clone()), "{kind}");
+        }
+    }
+    let alone = encode_component(&CqlType::Int, &[], Order::Ascending, &mut Vec::new());
+    assert_eq!(alone, Err(ValueError::Empty { kind: CqlType::Int }));
+    let of_text = decode_component(&parsed("list<text>"), Order::Ascending, &mut &[3, 0][..]);
+    assert_eq!(of_text, Err(KeyError::Mark { kind: parsed("list<text>"), byte: 3 }));
+}

@@ -23,8 +23,8 @@ const ROWS: [&str; 4] = [
      50554d6e-29bb-11e5-b345-feff819cdc9f, -128, 550e8400-e29b-41d4-a716-446655440000, \
      123456789012345678901234567890, [3, 1, 2], {'it''s', 'b, c', '}'}, {'x: y': 1, 'z': 2}, \
      ['', 'one'], '2011-02-03', (7, 'it''s'), 1y2mo3d4h)",
-    "INSERT INTO app.t (k, a, c, f, g, h, j, y) VALUES \
-     (2, '', 0x, NaN, -Infinity, '::1', '', (null, 'b'))",
+    "INSERT INTO app.t (k, a, c, f, g, h, j, r, t, y) VALUES \
+     (2, '', 0x, NaN, -Infinity, '::1', '', [blobAsInt(0x), 1], {'': blobAsInt(0x)}, (null, 'b'))",
     "INSERT INTO app.t (k) VALUES (3)",
     "INSERT INTO app.t (k, j, m) VALUES (4, '\nline\r\nline\t\\', -62135596800000)",
 ];
