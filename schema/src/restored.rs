@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use super::change::ChangeError;
 use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnKind, Table, TableId};
+use super::user_types;
 use super::value::ClusterMetadata;
 
 /// Why the rows of one table cannot be those of another.
@@ -48,16 +49,18 @@ impl Table {
             let (there, stored) = (self.conflict.name(), stored.conflict.name());
             return Err(Misfit::Conflict { there, stored });
         }
-        let key = |table: &Self| -> Vec<_> {
-            let columns = table.partition_key().chain(table.clustering_key());
-            columns.map(|column| (column.kind, column.ty.clone())).collect()
-        };
-        if key(self) != key(stored) {
+        let [key, stored_key]: [Vec<_>; 2] =
+            [self, stored].map(|it| it.partition_key().chain(it.clustering_key()).collect());
+        let takes =
+            |own: &Column, it: &Column| own.kind == it.kind && own.ty.takes_values_of(&it.ty);
+        if key.len() != stored_key.len()
+            || !key.iter().zip(stored_key).all(|(own, it)| takes(own, it))
+        {
             return Err(Misfit::Key);
         }
         for column in stored.statics().chain(stored.regular()) {
             match self.column(&column.name) {
-                Some(own) if own.ty == column.ty && own.kind == column.kind => {
+                Some(own) if takes(own, column) => {
                     if own.id != column.id {
                         return Err(Misfit::Numbers);
                     }
@@ -108,6 +111,7 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
         return Err(ChangeError::NoTable { keyspace, table });
     }
     keyspace.tables.insert(stored.name.clone(), Table { id, epoch: 0, ..stored.clone() });
+    user_types::resolve_table(keyspace, &stored.name)?;
     next.schema.next_table += 1;
     Ok(())
 }

@@ -1,7 +1,10 @@
 //! User-defined types: made, altered and dropped.
 //!
 //! A type is written out in every column and type that uses it, so a change of it is one of all of them, in one
-//! step. Its fields are never dropped nor reordered: a stored value stays what it was. Pure.
+//! step. Its fields are never dropped nor reordered: a stored value stays what it was. Whatever comes
+//! into a keyspace gets its types from there, for it may have been planned, or backed up, before they changed. Pure.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{CqlType, UserType};
@@ -46,7 +49,34 @@ pub(super) fn create(
     if keyspace.types.len() >= TYPES_MAX {
         return Err(ChangeError::TooManyTypes { max: TYPES_MAX });
     }
-    keyspace.types.insert(user.name.clone(), user.clone());
+    let mut user = user.clone();
+    user.kinds.iter_mut().try_for_each(|kind| resolve(&keyspace.name, &keyspace.types, kind))?;
+    keyspace.types.insert(user.name.clone(), user);
+    Ok(())
+}
+
+/// Gives the columns of a table, if there is one of this name, the keyspace's types as they are now.
+pub(super) fn resolve_table(keyspace: &mut Keyspace, table: &str) -> Result<(), ChangeError> {
+    let Keyspace { name, types, tables, .. } = keyspace;
+    let mut columns = tables.get_mut(table).into_iter().flat_map(|table| &mut table.columns);
+    columns.try_for_each(|column| resolve(name, types, &mut column.ty))
+}
+
+/// Puts a keyspace's types in the place of those with their names, whose values they have to take.
+fn resolve(
+    keyspace: &str,
+    types: &BTreeMap<String, UserType>,
+    kind: &mut CqlType,
+) -> Result<(), ChangeError> {
+    let CqlType::User(given) = kind else {
+        return kind.parts_mut().into_iter().try_for_each(|of| resolve(keyspace, types, of));
+    };
+    let kind = format!("{keyspace}.{}", given.name);
+    match types.get(&given.name) {
+        Some(own) if own.takes_values_of(given) => own.clone_into(given),
+        Some(_) => return Err(ChangeError::OtherFields { kind }),
+        None => return Err(ChangeError::NoType { kind }),
+    }
     Ok(())
 }
 
@@ -74,7 +104,12 @@ pub(super) fn alter(
                 return Err(ChangeError::TypeOfKey { kind: full_name(&user), column });
             }
             user.names.push(name.clone());
-            user.kinds.push(kind.clone());
+            let mut kind = kind.clone();
+            resolve(&keyspace.name, &keyspace.types, &mut kind)?;
+            if kind.has(&user) {
+                return Err(ChangeError::OtherFields { kind: full_name(&user) });
+            }
+            user.kinds.push(kind);
         }
         TypeAlteration::Rename { fields, if_exists } => {
             fields.iter().try_for_each(|(from, to)| rename(&mut user, from, to, *if_exists))?;
@@ -140,22 +175,10 @@ fn replace_everywhere(keyspace: &mut Keyspace, user: &UserType) {
 
 fn replace(kind: &mut CqlType, user: &UserType) {
     match kind {
-        CqlType::User(other) => {
-            if (&other.keyspace, &other.name) == (&user.keyspace, &user.name) {
-                **other = user.clone();
-            } else {
-                other.kinds.iter_mut().for_each(|kind| replace(kind, user));
-            }
+        CqlType::User(other) if (&other.keyspace, &other.name) == (&user.keyspace, &user.name) => {
+            user.clone_into(other);
         }
-        CqlType::List(of) | CqlType::Set(of) | CqlType::Frozen(of) | CqlType::Vector(of, _) => {
-            replace(of, user);
-        }
-        CqlType::Map(key, value) => {
-            replace(key, user);
-            replace(value, user);
-        }
-        CqlType::Tuple(of) => of.iter_mut().for_each(|kind| replace(kind, user)),
-        _ => {}
+        kind => kind.parts_mut().into_iter().for_each(|kind| replace(kind, user)),
     }
 }
 
@@ -197,6 +220,27 @@ mod tests {
             Err(Declined::Refused(error)) => error.to_string(),
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn a_table_that_was_planned_before_its_type_changed_gets_the_type_as_it_is() {
+        let (keyspace, name) = ("app".to_owned(), "rich".to_owned());
+        let without =
+            after(with_type(), &[MetadataChange::DropTable { keyspace, name, if_exists: false }]);
+        let value = after(without.clone(), &[add("number"), create_rich_table()]);
+        let app = &value.schema.keyspaces["app"];
+        let of_column = &app.tables["rich"].column("v").unwrap().ty;
+        assert_eq!(*of_column, CqlType::User(Box::new(app.types["address"].clone())));
+        let (keyspace, name) = ("app".to_owned(), "address".to_owned());
+        let dropped =
+            after(without, &[MetadataChange::DropType { keyspace, name, if_exists: false }]);
+        assert_eq!(refusal(&dropped, &create_rich_table()), "Type app.address doesn't exist");
+        let user = UserType { kinds: vec![CqlType::Int; 2], ..app.types["address"].clone() };
+        let other = after(dropped, &[MetadataChange::CreateType { user, if_not_exists: false }]);
+        assert_eq!(
+            refusal(&other, &create_rich_table()),
+            "Type app.address has other fields by now"
+        );
     }
 
     #[test]

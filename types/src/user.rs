@@ -34,13 +34,54 @@ impl UserType {
         self.kinds.iter().any(|kind| kind.has(other))
     }
 
+    /// Whether values of `earlier` mean the same in this type: it has that name, in whichever keyspace, and its
+    /// fields begin with those.
+    pub fn takes_values_of(&self, earlier: &Self) -> bool {
+        let own = self.kinds.get(..earlier.kinds.len());
+        self.name == earlier.name && own.is_some_and(|own| take_values_of(own, &earlier.kinds))
+    }
+
     /// The fields in order: name and type.
     pub fn fields(&self) -> impl Iterator<Item = (&str, &CqlType)> {
         self.names.iter().map(String::as_str).zip(&self.kinds)
     }
 }
 
+fn take_values_of(own: &[CqlType], earlier: &[CqlType]) -> bool {
+    own.len() == earlier.len() && own.iter().zip(earlier).all(|(own, it)| own.takes_values_of(it))
+}
+
 impl CqlType {
+    /// Whether values of `earlier` mean the same in this type: the two are equal, but for
+    /// [user-defined types](UserType::takes_values_of) in them.
+    pub fn takes_values_of(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            (Self::User(own), Self::User(earlier)) => own.takes_values_of(earlier),
+            (Self::List(own), Self::List(earlier))
+            | (Self::Set(own), Self::Set(earlier))
+            | (Self::Frozen(own), Self::Frozen(earlier)) => own.takes_values_of(earlier),
+            (Self::Vector(own, len), Self::Vector(earlier, earlier_len)) => {
+                len == earlier_len && own.takes_values_of(earlier)
+            }
+            (Self::Map(key, value), Self::Map(earlier_key, earlier_value)) => {
+                key.takes_values_of(earlier_key) && value.takes_values_of(earlier_value)
+            }
+            (Self::Tuple(own), Self::Tuple(earlier)) => take_values_of(own, earlier),
+            _ => self == earlier,
+        }
+    }
+
+    /// The types that stand directly in this one.
+    pub fn parts_mut(&mut self) -> Vec<&mut Self> {
+        match self {
+            Self::List(of) | Self::Set(of) | Self::Frozen(of) | Self::Vector(of, _) => vec![of],
+            Self::Map(key, value) => vec![key, value],
+            Self::Tuple(of) => of.iter_mut().collect(),
+            Self::User(user) => user.kinds.iter_mut().collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Whether values of the type are, or hold, values of a user-defined one.
     pub fn has(&self, user: &UserType) -> bool {
         match self {

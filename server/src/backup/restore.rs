@@ -24,6 +24,7 @@ use schema::{
 };
 use serde::Serialize;
 use tokio::sync::Mutex;
+use types::UserType;
 
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -121,6 +122,15 @@ pub enum RestoreError {
         /// Why.
         why: Misfit,
     },
+    /// The user-defined type that is there cannot take the values.
+    #[error(
+        "type {kind} has other fields than that of the backup. Drop it, or restore into another \
+         keyspace with --into"
+    )]
+    OtherType {
+        /// The type that is there.
+        kind: String,
+    },
     /// What was deleted and purged since would come back.
     #[error(
         "table {into} has lived on since this backup was taken, {days} days ago: rows that were \
@@ -135,7 +145,7 @@ pub enum RestoreError {
     /// The schema could not be changed.
     #[error("cannot make {what}: {why}")]
     NotMade {
-        /// The keyspace or the table.
+        /// The keyspace, the type or the table.
         what: String,
         /// What the register says.
         why: ProposeFailure,
@@ -182,10 +192,24 @@ impl Restore {
         for (table, into) in &wanted {
             self.check(&now, stored, table, into, taken_us)?;
         }
-        for (table, into) in &wanted {
-            if now.table(&into.keyspace, &into.name).is_none() {
-                self.make(&now, &stored.schema.keyspaces[&table.keyspace], into).await?;
-            }
+        let lacks = |(_, into): &&(Table, Table)| now.table(&into.keyspace, &into.name).is_none();
+        let lacking = wanted.iter().filter(lacks);
+        let keyspaces: BTreeMap<_, _> =
+            lacking.clone().map(|(table, into)| (&table.keyspace, &into.keyspace)).collect();
+        let mut changes = Vec::new();
+        for (name, into) in keyspaces {
+            changes.extend(selection.keyspace_changes(
+                &now,
+                &stored.schema.keyspaces[name],
+                into,
+            )?);
+        }
+        changes.extend(lacking.map(|(_, into)| {
+            let what = format!("table {}.{}", into.keyspace, into.name);
+            (MetadataChange::RestoreTable { table: into.clone() }, what)
+        }));
+        for (change, what) in changes {
+            self.propose(change, what).await?;
         }
         let now = self.snapshot()?;
         let restored = wanted.iter().map(|(table, into)| {
@@ -233,24 +257,6 @@ impl Restore {
         }
         let into = format!("{}.{}", there.keyspace, there.name);
         Err(RestoreError::TooOld { into, days: age_us / DAY_US })
-    }
-
-    /// Makes a table, and its keyspace where that lacks too.
-    async fn make(
-        &self,
-        now: &Snapshot,
-        keyspace: &Keyspace,
-        into: &Table,
-    ) -> Result<(), RestoreError> {
-        if !now.keyspaces.contains_key(&into.keyspace) {
-            let (name, tables) = (into.keyspace.clone(), BTreeMap::new());
-            let keyspace = Keyspace { name, tables, ..keyspace.clone() };
-            let what = format!("keyspace {}", keyspace.name);
-            let change = MetadataChange::CreateKeyspace { keyspace, if_not_exists: true };
-            self.propose(change, what).await?;
-        }
-        let what = format!("table {}.{}", into.keyspace, into.name);
-        self.propose(MetadataChange::RestoreTable { table: into.clone() }, what).await
     }
 
     async fn propose(&self, change: MetadataChange, what: String) -> Result<(), RestoreError> {
@@ -355,6 +361,43 @@ impl Selection {
             return Err(RestoreError::NotInBackup { wanted });
         }
         meant.into_iter().map(|table| Ok((table.clone(), self.renamed(table)?))).collect()
+    }
+
+    /// What has to be made before tables of `stored` can be in the keyspace `into`, each with its name: the
+    /// keyspace, and its types, inner ones first. One table brings only the types that it uses.
+    fn keyspace_changes(
+        &self,
+        now: &Snapshot,
+        stored: &Keyspace,
+        into: &str,
+    ) -> Result<Vec<(MetadataChange, String)>, RestoreError> {
+        let there = now.value.schema.keyspaces.get(into);
+        let mut changes = Vec::new();
+        if there.is_none() {
+            let (name, tables, types) = (into.to_owned(), BTreeMap::new(), BTreeMap::new());
+            let keyspace = Keyspace { name, tables, types, ..stored.clone() };
+            let change = MetadataChange::CreateKeyspace { keyspace, if_not_exists: true };
+            changes.push((change, format!("keyspace {into}")));
+        }
+        let table = self.table.as_ref().and_then(|name| stored.tables.get(name));
+        let is_meant = |user: &&UserType| {
+            table.is_none_or(|table| table.columns.iter().any(|column| column.ty.has(user)))
+        };
+        let mut types: Vec<_> = stored.types.values().filter(is_meant).collect();
+        types.sort_by_cached_key(|user| stored.types.values().filter(|it| user.uses(it)).count());
+        for user in types {
+            let kind = format!("{into}.{}", user.name);
+            match there.and_then(|there| there.types.get(&user.name)) {
+                Some(own) if own.takes_values_of(user) => {}
+                Some(_) => return Err(RestoreError::OtherType { kind }),
+                None => {
+                    let user = UserType { keyspace: into.to_owned(), ..user.clone() };
+                    let change = MetadataChange::CreateType { user, if_not_exists: true };
+                    changes.push((change, format!("type {kind}")));
+                }
+            }
+        }
+        Ok(changes)
     }
 
     fn renamed(&self, table: Table) -> Result<Table, RestoreError> {

@@ -167,6 +167,9 @@ impl RestoreArgs {
     fn run(&self, backup: &dyn StoredRows) -> Result<String, RestoreError> {
         if self.dry_run {
             let counts = self.check(backup)?;
+            if counts.is_empty() {
+                return Err(RestoreError::Backup("the backup has no such table".to_owned()));
+            }
             return Ok(self.shown(
                 counts.iter().map(|((keyspace, name), rows)| (format!("{keyspace}.{name}"), *rows)),
             ));

@@ -277,6 +277,61 @@ fn a_table_that_comes_back_to_its_own_cluster_keeps_all_that_is_written_to_it() 
     cluster.finish()
 }
 
+#[test]
+fn tables_come_back_with_their_types_into_any_keyspace() -> Result<()> {
+    const COPIES: &str = "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+    let home = place::scratch("backup-folders")?;
+    let folder = home.path().join("typed");
+    let name = folder.to_str().context("a text")?;
+    let cluster = Cluster::builder("typed-backup").nodes(1).seeds(0).start()?;
+    cluster.define(&[
+        &format!("CREATE KEYSPACE app {COPIES}"),
+        &format!("CREATE KEYSPACE ready {COPIES}"),
+        &format!("CREATE KEYSPACE other {COPIES}"),
+        "CREATE TYPE other.address (street int)",
+        "CREATE TYPE app.point (x int)",
+        "CREATE TYPE app.address (street text, at frozen<point>)",
+        "CREATE TYPE app.unused (n int)",
+        "CREATE TABLE app.t (k int PRIMARY KEY, homes list<frozen<address>>)",
+        "INSERT INTO app.t (k, homes) VALUES (1, [{street: 'Elm', at: {x: 2}}])",
+    ])?;
+    let (node, mut client) = (&cluster.nodes()[0], cluster.nodes()[0].client()?);
+    done(node, &["backup", name])?;
+    client.run("ALTER TYPE app.point ADD y int")?;
+    for (words, table, types, point) in [
+        (["--keyspace", "app", "--into", "new"], "new.t", "address point unused", "{x: 2}"),
+        (["--table", "app.t", "--into", "ready"], "ready.t", "address point", "{x: 2}"),
+        (
+            ["--table", "app.t", "--into", "app.u"],
+            "app.u",
+            "address point unused",
+            "{x: 2, y: null}",
+        ),
+    ] {
+        // The second time the table is there.
+        (0..2)
+            .try_for_each(|_| done(node, &[&["restore", name], &words[..]].concat()).map(drop))?;
+        let (keyspace, _) = table.split_once('.').context("a keyspace")?;
+        let select =
+            format!("SELECT type_name FROM system_schema.types WHERE keyspace_name = '{keyspace}'");
+        assert_eq!(client.rows(&select)?.shown()?.join(" "), types);
+        let homes = format!("SELECT homes FROM {table}");
+        assert_eq!(client.rows(&homes)?.shown()?, [format!("[{{street: 'Elm', at: {point}}}]")]);
+        client.run(&format!("ALTER TYPE {keyspace}.address ADD zip int"))?;
+        assert_eq!(
+            client.rows(&homes)?.shown()?,
+            [format!("[{{street: 'Elm', at: {point}, zip: null}}]")]
+        );
+    }
+    let refused = refusal(node, &["restore", name, "--keyspace", "app", "--into", "other"])?;
+    ensure!(refused.contains("type other.address has other fields"), "{refused}");
+    let made = "SELECT type_name FROM system_schema.types WHERE keyspace_name = 'other'";
+    assert_eq!(client.rows(made)?.shown()?, ["address"], "nothing was made");
+    let refused = refusal(node, &["restore", name, "--dry-run", "--table", "app.nope"])?;
+    ensure!(refused.contains("no such table"), "{refused}");
+    cluster.finish()
+}
+
 /// The disk that runs full.
 const DISK_BYTES: u64 = 64 << 20;
 
