@@ -50,6 +50,18 @@ impl ClusterMetadata {
         self.leaving.get(&host) == Some(&Leaving::Lost { accepts_loss: true })
     }
 
+    /// What operators call a member: `replica`, or `coordinator` where it owns nothing; `joining`, `leaving` or
+    /// `lost` while it comes or goes.
+    pub fn role_of(&self, host: HostId) -> &'static str {
+        match self.leaving.get(&host) {
+            Some(Leaving::HandsOver) => "leaving",
+            Some(Leaving::Lost { .. }) => "lost",
+            None if self.owns_partitions(host) => "replica",
+            None if self.layouts.iter().any(|layout| layout.names(host)) => "joining",
+            None => "coordinator",
+        }
+    }
+
     /// Whether a member owns nothing and is not about to, although it stays and there are partitions enough.
     pub fn lacks_share(&self, host: HostId) -> bool {
         let Some(member) = self.member(host) else { return false };

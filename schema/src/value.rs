@@ -114,10 +114,17 @@ impl ClusterMetadata {
     /// The other members that own partitions, in the order of their host ids: those that drivers are
     /// told of. One without any has no tokens, and drivers take a peer without tokens for a broken
     /// one. While partitions move these are the owners of the oldest plan, so that drivers hear of each plan
-    /// once, when it is carried out.
+    /// once, when it is carried out. Drivers know a node by its address: a lost one is left out where another
+    /// owner, or the node that they ask, has taken that.
     pub fn peers_of(&self, me: HostId) -> impl Iterator<Item = &Member> {
-        let is_peer =
-            move |member: &&Member| member.host != me && self.owns_partitions(member.host);
+        let is_replaced = move |old: &Member| {
+            let is_told = |new: &Member| new.host == me || self.owns_partitions(new.host);
+            let is_there = |new: &Member| new.cql == old.cql && !self.is_lost(new.host);
+            self.is_lost(old.host) && self.members.iter().any(|new| is_there(new) && is_told(new))
+        };
+        let is_peer = move |member: &&Member| {
+            member.host != me && self.owns_partitions(member.host) && !is_replaced(member)
+        };
         self.members.iter().filter(is_peer)
     }
 
@@ -152,5 +159,23 @@ impl ClusterMetadata {
     /// Whether enough members own partitions for the cluster to serve.
     pub fn is_formed(&self) -> bool {
         self.owner_count() >= self.nodes_min as usize
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::MetadataChange;
+    use crate::testing::{after, formed, host, member};
+
+    #[test]
+    fn drivers_are_not_told_of_a_lost_node_whose_address_another_one_has() {
+        let new = Member { cql: member(3).cql, ..member(4) };
+        let mut value = after(formed(), &[MetadataChange::Join(new)]);
+        value.leaving.insert(host(3), Leaving::Lost { accepts_loss: false });
+        let peers = |me| value.peers_of(host(me)).map(|peer| peer.host).collect::<Vec<_>>();
+        assert!(value.owns_partitions(host(3)));
+        assert_eq!(peers(1), [2, 4].map(host));
+        assert_eq!(peers(4), [1, 2].map(host));
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct Cluster {
     liveness: watch::Sender<u64>,
     met: Mutex<BTreeMap<StoreId, SocketAddr>>,
     /// Where the configured seeds were found last, by the names of the configuration.
-    seeds: Mutex<BTreeMap<String, SocketAddr>>,
+    seeds: Mutex<BTreeMap<String, Seed>>,
     peer_metadata: ArcSwap<BTreeMap<HostId, PeerMetadata>>,
     clock_bounds: Mutex<BTreeMap<StoreId, i64>>,
     /// `tables.default_conflict` of each node, as it is configured there.
@@ -39,7 +39,6 @@ pub struct Cluster {
     formats: Mutex<BTreeMap<HostId, u8>>,
     /// The nodes that keep logged batches for others.
     batch_keepers: Mutex<BTreeSet<HostId>>,
-    is_seed: AtomicBool,
     /// Since when nodes that do not answer are known not to.
     silent: Mutex<BTreeMap<HostId, Instant>>,
     /// The nodes that were alive at some earlier time since this one started.
@@ -52,6 +51,15 @@ const MET_MAX: usize = 4_096;
 
 /// How long the first heartbeat of a live member may take to arrive.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_secs(3);
+
+/// A seed of this node's configuration, as it was found last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Seed {
+    /// Where its name has led.
+    pub address: SocketAddr,
+    /// Who has answered there; none where nobody has since this node started.
+    pub host: Option<HostId>,
+}
 
 impl Cluster {
     /// A node that knows nothing yet, and nobody but itself.
@@ -70,7 +78,6 @@ impl Cluster {
             default_conflicts: Mutex::default(),
             formats: Mutex::default(),
             batch_keepers: Mutex::default(),
-            is_seed: AtomicBool::new(false),
             silent: Mutex::default(),
             heard: Mutex::default(),
             deaths: AtomicU64::new(0),
@@ -142,7 +149,20 @@ impl Cluster {
     /// Remembers where a configured seed is: a name may lead to another address after each start.
     pub fn note_seed(&self, name: &str, address: SocketAddr) {
         let mut seeds = self.seeds.lock().expect("nothing panics while it holds this lock");
-        seeds.insert(name.to_owned(), address);
+        seeds.entry(name.to_owned()).or_insert(Seed { address, host: None }).address = address;
+    }
+
+    /// Remembers who has answered there.
+    pub fn note_seed_host(&self, name: &str, host: HostId) {
+        let mut seeds = self.seeds.lock().expect("nothing panics while it holds this lock");
+        if let Some(seed) = seeds.get_mut(name) {
+            seed.host = Some(host);
+        }
+    }
+
+    /// The configured seeds whose names have led somewhere.
+    pub fn seeds(&self) -> BTreeMap<String, Seed> {
+        self.seeds.lock().expect("nothing panics while it holds this lock").clone()
     }
 
     /// Where somebody of the cluster may be found: its seeds and its members.
@@ -150,7 +170,11 @@ impl Cluster {
         let seeds = self.seeds.lock().expect("nothing panics while it holds this lock");
         let snapshot = self.snapshot.load();
         let members = snapshot.iter().flat_map(|snapshot| &snapshot.value.members);
-        seeds.values().copied().chain(members.map(|member| member.internode)).collect()
+        seeds
+            .values()
+            .map(|seed| seed.address)
+            .chain(members.map(|member| member.internode))
+            .collect()
     }
 
     /// What other nodes told of their metadata last.
@@ -238,16 +262,6 @@ impl Cluster {
     pub fn clock_bound_of(&self, store: StoreId) -> Option<i64> {
         let bounds = self.clock_bounds.lock().expect("nothing panics while it holds this lock");
         bounds.get(&store).copied()
-    }
-
-    /// Whether this node answers at the address of a configured seed.
-    pub fn is_seed(&self) -> bool {
-        self.is_seed.load(Ordering::Relaxed)
-    }
-
-    /// This node has answered itself at the address of a configured seed.
-    pub fn note_is_seed(&self) {
-        self.is_seed.store(true, Ordering::Relaxed);
     }
 
     /// The nodes that answer, this one included.

@@ -54,12 +54,16 @@ pub(super) const TABLES: &[SystemTable] = &[
         columns: &[
             partition("host_id", "uuid"),
             regular("address", "inet"),
+            regular("copies", "int"),
+            regular("copies_planned", "int"),
+            regular("copies_to_fetch", "int"),
             regular("data_center", "text"),
             regular("native_address", "inet"),
             regular("native_port", "int"),
             regular("partitions", "int"),
             regular("port", "int"),
             regular("rack", "text"),
+            regular("role", "text"),
             regular("state", "text"),
             regular("store_id", "text"),
         ],
@@ -182,13 +186,19 @@ fn moves_to(snapshot: &Snapshot, partition: PartitionId) -> Option<Value> {
 
 /// A row for each member.
 pub fn nodes(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Vec<Record> {
+    let copies = snapshot.copies();
     let record = |member: &Member| {
         let owned = snapshot.value.owned_by(member.host);
+        let copies = copies.get(&member.host).copied().unwrap_or_default();
         let mut record = vec![
             ("host_id", Value::Uuid(member.host.0)),
             ("native_address", Value::Inet(member.cql.ip())),
             ("native_port", Value::Int(member.cql.port().into())),
             ("partitions", count(owned)),
+            ("role", text(snapshot.value.role_of(member.host))),
+            ("copies", count(copies.held)),
+            ("copies_planned", count(copies.planned)),
+            ("copies_to_fetch", count(copies.to_copy)),
             ("state", state(alive.contains(&member.host))),
             ("store_id", text(member.store.to_string())),
         ];

@@ -51,6 +51,8 @@ struct Share {
     planned: usize,
     /// How many of these it has to copy.
     to_copy: usize,
+    /// About how many bytes these are, by the size of the asked node's copies; none where it has none.
+    bytes_to_copy: Option<u64>,
 }
 
 async fn leave(
@@ -120,7 +122,7 @@ async fn stand(
     let planned = match change.apply(&snapshot.value, ChangeId(0)) {
         Ok(next) => Snapshot::new(next),
         Err(Declined::Nothing) => {
-            return Json(json!({ "shares": shares(&snapshot) })).into_response();
+            return Json(json!({ "shares": shares(state, &snapshot) })).into_response();
         }
         Err(Declined::Refused(error)) => return refused(&error.to_string()),
     };
@@ -131,7 +133,7 @@ async fn stand(
             return refused(&error.to_string());
         }
     }
-    Json(json!({ "shares": shares(&planned) })).into_response()
+    Json(json!({ "shares": shares(state, &planned) })).into_response()
 }
 
 /// The member that is meant: by its host id or the beginning of it, its address, or its address without port.
@@ -160,8 +162,10 @@ fn find<'a>(
     }
 }
 
-fn shares(snapshot: &Snapshot) -> Vec<Share> {
+fn shares(state: &AdminState, snapshot: &Snapshot) -> Vec<Share> {
     let copies = snapshot.copies();
+    let held = copies.get(&state.cluster.me()).map_or(0, |own| own.held as u64);
+    let copy_bytes = state.engine.space().ok().and_then(|space| space.used_bytes.checked_div(held));
     let shares = snapshot.value.members.iter().map(|member| {
         let of = copies.get(&member.host).copied().unwrap_or_default();
         Share {
@@ -170,6 +174,7 @@ fn shares(snapshot: &Snapshot) -> Vec<Share> {
             copies: of.held,
             planned: of.planned,
             to_copy: of.to_copy,
+            bytes_to_copy: copy_bytes.map(|bytes| bytes.saturating_mul(of.to_copy as u64)),
         }
     });
     shares.collect()

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use ring::HostId;
 use schema::{Copies, Leaving, Snapshot};
 use serde::Serialize;
 
@@ -22,7 +21,7 @@ use crate::replica::Replica;
 use crate::store::engine::Engine;
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::handoff::HandOffProgress;
-use crate::upkeep::membership::{Phase, remark};
+use crate::upkeep::membership::{Phase, Remarks};
 use crate::upkeep::moves::MoveProgress;
 use crate::upkeep::purge::PurgeCounters;
 
@@ -207,14 +206,16 @@ impl AdminState {
     }
 
     fn remarks(&self, snapshot: &Snapshot) -> Vec<String> {
-        let own = remark(snapshot, &self.commits.standing(), self.cluster.is_seed());
-        own.into_iter().chain(self.differing_conflicts(snapshot)).collect()
+        let members = Remarks::of(&self.cluster, &snapshot.value).on_members();
+        members.into_iter().chain(self.differing_conflicts(snapshot)).collect()
     }
 
     fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
         let outage = outage(Sight { snapshot, alive: &alive, me });
-        outage.into_iter().chain(self.remarks(snapshot)).chain(self.late_batches()).collect()
+        let settings = Remarks::of(&self.cluster, &snapshot.value).on_settings();
+        let remarks = self.remarks(snapshot).into_iter().chain(settings);
+        outage.into_iter().chain(remarks).chain(self.late_batches()).collect()
     }
 
     /// Says that batches wait for nodes that do not take their part.
@@ -258,7 +259,7 @@ impl AdminState {
                     rack: member.rack.clone(),
                     state: if alive.contains(&member.host) { "up" } else { "down" },
                     partitions,
-                    role: role(snapshot, member.host, partitions),
+                    role: snapshot.value.role_of(member.host),
                 }
             })
             .collect()
@@ -278,16 +279,6 @@ impl AdminState {
     }
 }
 
-fn role(snapshot: &Snapshot, host: HostId, partitions: usize) -> &'static str {
-    match snapshot.value.leaving.get(&host) {
-        Some(Leaving::HandsOver) => "leaving",
-        Some(Leaving::Lost { .. }) => "lost",
-        None if partitions > 0 => "replica",
-        None if snapshot.value.layouts.iter().any(|layout| layout.names(host)) => "joining",
-        None => "coordinator",
-    }
-}
-
 /// What moves, for operators: who gets copies of partitions, and who is to go.
 fn moves(snapshot: &Snapshot) -> Vec<String> {
     let copies = snapshot.copies();
@@ -304,7 +295,7 @@ fn moves(snapshot: &Snapshot) -> Vec<String> {
                 Some(format!("{address} is leaving: it has {gives} copies to hand over"))
             }
             Some(Leaving::Lost { .. }) => {
-                Some(format!("{address} is gone: {gives} of its copies are still to be made anew"))
+                Some(format!("{address} is gone: {gives} of its copies are still to be made again"))
             }
             None if to_copy > 0 => Some(format!("{address} has {has} of {planned} copies")),
             None => None,

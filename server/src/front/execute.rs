@@ -270,7 +270,7 @@ impl Front {
             Ok(Proposed::Chosen { .. }) => {
                 let snapshot = self.parts.cluster.snapshot();
                 let moves = replicates && snapshot.is_some_and(|it| !it.value.is_settled());
-                let warning = "copies are being made: `starling status` shows how far they are";
+                let warning = "partitions are moving: `starling status` shows how far they are";
                 let mut warnings = plan.warnings;
                 warnings.extend(moves.then(|| warning.to_owned()));
                 Ok(Done { warnings, ..Outcome::Schema(plan.event).into() })

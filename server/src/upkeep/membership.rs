@@ -13,6 +13,7 @@
 //! seed delays formation and never splits it.
 
 mod phase;
+mod remarks;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,9 +29,10 @@ use schema::{Founding, Member, MetadataChange, PeerMetadata, Secret, Secrets, Sn
 use tokio::time::{Instant, timeout};
 
 pub use self::phase::Phase;
+pub use self::remarks::Remarks;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
-use crate::commits::{Commits, Standing};
+use crate::commits::Commits;
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
 use crate::register::{Keeper, Proposals, ProposeFailure};
 use crate::replica::Fence;
@@ -126,7 +128,7 @@ impl Membership {
         let mut listens_since = self.clock.now();
         let mut all_answered_at = None;
         let mut looked_at = None;
-        let (mut told, mut was_ready) = (None, false);
+        let (mut told, mut was_ready) = (Vec::new(), false);
         let (mut has_joined, mut is_weighed, mut asked_at) = (false, false, None);
         loop {
             let mut phase = self.advance(&mut all_answered_at).await;
@@ -151,7 +153,7 @@ impl Membership {
                 is_weighed = is_weighed || self.ask_for_weight().await;
             }
             let is_calm = phase == Phase::Member || phase.obstacle().is_some();
-            self.enter(phase);
+            self.enter(phase, has_joined);
             if self.should_look(looked_at) {
                 self.look_around().await;
                 looked_at = Some(self.clock.now());
@@ -183,11 +185,13 @@ impl Membership {
         self.clock.now().saturating_duration_since(looked_at) >= pause
     }
 
-    fn enter(&self, phase: Phase) {
+    fn enter(&self, phase: Phase, has_joined: bool) {
         if **self.phase.load() == phase {
             return;
         }
-        if let Some(obstacle) = phase.obstacle() {
+        if has_joined && self.was_member().is_some() {
+            // It has left or was removed just now: `moves` says which, and ends the node.
+        } else if let Some(obstacle) = phase.obstacle() {
             tracing::warn!("not a member of the cluster yet: {obstacle}");
         } else if let Some(waits_for) = phase.waits_for() {
             tracing::info!("{waits_for}");
@@ -213,16 +217,14 @@ impl Membership {
         if is_confirmed { self.register().await } else { Phase::Confirming }
     }
 
-    /// Logs what an operator should know of this member, when it is another thing than last time.
-    fn tell(&self, told: &mut Option<String>) {
+    /// Logs what an operator should know of the members, where it was not so last time.
+    fn tell(&self, told: &mut Vec<String>) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
-        let remark = remark(&snapshot, &self.commits.standing(), self.cluster.is_seed());
-        if remark != *told {
-            if let Some(remark) = &remark {
-                tracing::info!("{remark}");
-            }
-            *told = remark;
+        let remarks = Remarks::of(&self.cluster, &snapshot.value).on_members();
+        for remark in remarks.iter().filter(|remark| !told.contains(remark)) {
+            tracing::info!("{remark}");
         }
+        *told = remarks;
     }
 
     /// How many members the cluster has to get before it serves.
@@ -261,8 +263,8 @@ impl Membership {
         let Some(address) = resolve(seed).await else { return (seed.to_owned(), None) };
         self.cluster.note_seed(seed, address);
         let reply = self.ask(Target { address, host: None }, PeerRequest::Ping).await;
-        if reply.as_ref().is_some_and(|reply| reply.from.host == self.cluster.me()) {
-            self.cluster.note_is_seed();
+        if let Some(reply) = &reply {
+            self.cluster.note_seed_host(seed, reply.from.host);
         }
         (seed.to_owned(), reply)
     }
@@ -509,23 +511,6 @@ fn moved_under_data(snapshot: &Snapshot, known: &Member, member: &Member) -> Opt
             "this node is registered in {was} and configured as {is}: its rows would have to move"
         )
     })
-}
-
-/// What an operator should know of a member that serves; none where all is as it should be.
-pub fn remark(snapshot: &Snapshot, standing: &Standing, is_seed: bool) -> Option<String> {
-    snapshot.member(standing.host)?;
-    let mut remarks = Vec::new();
-    if !snapshot.value.owns_partitions(standing.host) {
-        remarks.push("this node coordinates requests and owns no partitions yet".to_owned());
-    }
-    let store = standing.store;
-    if is_seed && !snapshot.value.acceptors.now().contains(store) {
-        remarks.push(format!(
-            "this seed cannot vote on cluster metadata: its store {store} is new; \
-             run `starling seed replace OLD {store}` to restore its vote"
-        ));
-    }
-    (!remarks.is_empty()).then(|| remarks.join("; "))
 }
 
 async fn resolve(seed: &str) -> Option<SocketAddr> {

@@ -73,9 +73,11 @@ struct Plan {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 struct Share {
     address: String,
+    host_id: String,
     copies: u64,
     planned: u64,
     to_copy: u64,
+    bytes_to_copy: Option<u64>,
 }
 
 /// What a node tells of moves.
@@ -154,13 +156,19 @@ fn wait(admin: &AdminArgs, end: End) -> Exit {
 
 impl Plan {
     fn text(&self) -> String {
-        let mut table = Table::new(["address", "copies", "planned", "to copy"]);
+        let mut table =
+            Table::new(["address", "copies", "planned", "to copy", "about MiB", "host id"]);
         for share in &self.shares {
             let [copies, planned, to_copy] =
                 [share.copies, share.planned, share.to_copy].map(|count| count.to_string());
-            table.line([share.address.as_str(), &copies, &planned, &to_copy]);
+            let size = share.bytes_to_copy.map(|bytes| bytes.div_ceil(1 << 20).to_string());
+            let size = size.unwrap_or_default();
+            table.line(
+                [&share.address, &copies, &planned, &to_copy, &size, &share.host_id]
+                    .map(String::as_str),
+            );
         }
-        (1..4).for_each(|column| table.align_right(column));
+        (1..5).for_each(|column| table.align_right(column));
         table.text()
     }
 }
@@ -173,13 +181,14 @@ mod tests {
     fn a_plan_says_what_each_node_holds_and_has_to_copy() {
         let answer = r#"{"shares": [
             {"address": "a:7000", "host_id": "h", "copies": 256, "planned": 0, "to_copy": 0},
-            {"address": "b:7000", "host_id": "i", "copies": 0, "planned": 256, "to_copy": 256}]}"#;
+            {"address": "b:7000", "host_id": "i", "copies": 0, "planned": 256, "to_copy": 256,
+             "bytes_to_copy": 3000000}]}"#;
         let plan: Plan = serde_json::from_str(answer).unwrap();
         let expected = concat!(
-            " address | copies | planned | to copy\n",
-            "---------+--------+---------+---------\n",
-            " a:7000  |    256 |       0 |       0\n",
-            " b:7000  |      0 |     256 |     256\n",
+            " address | copies | planned | to copy | about MiB | host id\n",
+            "---------+--------+---------+---------+-----------+---------\n",
+            " a:7000  |    256 |       0 |       0 |           | h\n",
+            " b:7000  |      0 |     256 |     256 |         3 | i\n",
         );
         assert_eq!(plan.text(), expected);
     }

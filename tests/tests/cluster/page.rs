@@ -62,6 +62,35 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
 }
 
 #[test]
+fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
+    if !Browser::is_installed() {
+        eprintln!("not tested: there is no chromium on this machine");
+        return Ok(());
+    }
+    // The new node begins to copy only after the test.
+    let builder = Cluster::builder("page-moves").nodes(4).set_on(3, "moves.settle=10min");
+    let mut cluster = builder.set("cluster.nodes_min=3").build()?;
+    (0..3).try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_ready()?;
+    cluster.define(DEFINITIONS)?;
+    let url = format!("http://{}:{}/", cluster.node(0).address(), place::ADMIN_PORT);
+    let mut page = Browser::open(&url, 1200, 900)?;
+    page.wait_for("3 of 3")?;
+    assert_eq!(page.value("document.body.innerText.includes('Moves under way')")?, false);
+    cluster.node(3).start()?;
+    page.value("document.querySelector('[data-view=ring]').open = true")?;
+    let progress = format!("{}:7000 has 0 of 192 copies", cluster.node(3).address());
+    for text in ["joining", "Moves under way", &progress, "is getting copies"] {
+        page.wait_for(text)?;
+    }
+    ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
+    let select = "SELECT copies, copies_planned, copies_to_fetch FROM system_views.nodes \
+                  WHERE role = 'joining'";
+    assert_eq!(cluster.node(0).client()?.rows(select)?.shown()?, ["0 | 192 | 192"]);
+    cluster.finish()
+}
+
+#[test]
 fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<()> {
     if !Browser::is_installed() {
         eprintln!("not tested: there is no chromium on this machine");
