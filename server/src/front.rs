@@ -94,12 +94,15 @@ pub struct Front {
     /// One permit a connection.
     places: Arc<Semaphore>,
     draining: CancellationToken,
+    /// Ends the connections: when the node drains, and before it leaves. A child of `draining`.
+    dismissed: ArcSwap<CancellationToken>,
 }
 
 impl Front {
     /// A front without connections.
     pub fn new(parts: FrontParts) -> Self {
         let places = Arc::new(Semaphore::new(parts.config.cql.connections_max as usize));
+        let draining = CancellationToken::new();
         Self {
             limits: parts.config.limits(),
             statements: StatementCache::new(parts.config.cql.prepared_max),
@@ -108,7 +111,8 @@ impl Front {
             collectors: Collectors::default(),
             slow: SlowQueries::default(),
             places,
-            draining: CancellationToken::new(),
+            dismissed: ArcSwap::from_pointee(draining.child_token()),
+            draining,
             parts,
         }
     }
@@ -137,10 +141,23 @@ impl Front {
     /// Takes no more requests, and waits for those in flight, but not longer than `most`.
     pub async fn drain(&self, most: Duration) {
         self.draining.cancel();
+        self.dismiss(most).await;
+    }
+
+    /// The same, until clients are [admitted](Self::admit) again.
+    pub async fn dismiss(&self, most: Duration) {
+        self.dismissed.load().cancel();
         let all = self.parts.config.cql.connections_max;
         let empty = self.places.acquire_many(all);
         if tokio::time::timeout(most, empty).await.is_err() {
             tracing::warn!("clients were still waiting for answers when the node stopped");
+        }
+    }
+
+    /// Takes connections again, unless the node drains.
+    pub fn admit(&self) {
+        if self.dismissed.load().is_cancelled() {
+            self.dismissed.store(Arc::new(self.draining.child_token()));
         }
     }
 

@@ -27,6 +27,9 @@ impl Front {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
+            if self.dismissed.load().is_cancelled() {
+                continue;
+            }
             let place = Arc::clone(&self.places).try_acquire_owned();
             let Ok(place) = place else {
                 FrontCounters::count(&self.counters.connections_refused);

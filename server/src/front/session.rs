@@ -25,6 +25,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::codec::Decoder;
+use tokio_util::sync::CancellationToken;
 use wire::{
     Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, FramingError, Overrides,
     ReplyWriter, Request, SegmentReader, Startup, Version,
@@ -210,7 +211,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     pub(super) async fn run(mut self) {
         let startup_by = self.front.parts.clock.now() + STARTUP_MAX;
         // One that lasts, for each that is created enters a list under a lock.
-        let mut draining = pin!(self.front.draining.clone().cancelled_owned());
+        let mut draining =
+            pin!(CancellationToken::clone(&self.front.dismissed.load()).cancelled_owned());
         while self.has_work() {
             self.take_finished();
             if !self.out.is_empty() && self.in_flight() > 0 {
@@ -568,7 +570,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             Err(error) => return self.refuse(stream, &error.into()),
         };
         if self.front.serving().is_none() {
-            let text = "this node is not ready yet: the cluster is being formed";
+            let why = self.front.parts.phase.load().waits_for();
+            let why = why.as_deref().unwrap_or("the cluster is being formed");
+            let text = format!("this node is not ready yet: {why}");
             return self.refuse(stream, &ErrorReply::new(ErrorKind::IsBootstrapping, text));
         }
         self.codec.ready(compression);

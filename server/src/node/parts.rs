@@ -306,7 +306,7 @@ impl Parts {
         }
     }
 
-    pub(super) fn moves(&self) -> Moves {
+    pub(super) fn moves(&self, front: &Arc<Front>) -> Moves {
         Moves {
             cluster: Arc::clone(&self.cluster),
             proposals: Arc::clone(&self.proposals),
@@ -316,6 +316,7 @@ impl Parts {
             random: self.random.clone(),
             settle: self.config.moves.settle,
             progress: Arc::clone(&self.moves),
+            clients: front.clone(),
             gone: Arc::clone(&self.gone),
             removing: Mutex::default(),
             bugs: Bugs::new(self.config.testing.planted),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -26,6 +27,7 @@ use crate::store::{self, Opened};
 use crate::upkeep;
 use crate::upkeep::dropped_rows::DroppedRows;
 use crate::upkeep::gossip::{self, Ahead, GossipOptions, Heartbeat, INBOX_MAX};
+use crate::upkeep::moves::Clients;
 
 /// How long a stopping node waits for the requests that it has begun.
 const DRAIN_MAX: Duration = Duration::from_secs(6);
@@ -155,6 +157,16 @@ async fn serve(
     Ok(outcome?)
 }
 
+impl Clients for Front {
+    fn dismiss(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.dismiss(DRAIN_MAX))
+    }
+
+    fn admit(&self) {
+        self.admit();
+    }
+}
+
 /// Waits until the store is found damaged.
 async fn damaged(engine: &dyn Engine) -> String {
     let mut damage = engine.watch_damage();
@@ -255,7 +267,7 @@ impl Parts {
         jobs.start("logged batches", async move { coordinator.replay_batches(age_max).await });
         let purge = self.purge();
         jobs.start_on(&bulk, "purge", async move { purge.run().await });
-        let moves = self.moves();
+        let moves = self.moves(front);
         jobs.start_on(&bulk, "moves", async move { moves.run().await });
         let anti_entropy = Arc::clone(&self.anti_entropy);
         jobs.start_on(&bulk, "anti-entropy", async move { anti_entropy.run().await });

@@ -31,7 +31,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::duties::{Source, Sources, View};
-pub use self::leave::to_leave;
+pub use self::leave::{Clients, to_leave};
 pub use self::planted::Bugs;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
@@ -103,6 +103,8 @@ pub struct Moves {
     pub settle: Duration,
     /// What was done.
     pub progress: Arc<MoveProgress>,
+    /// Who is sent away before this node leaves.
+    pub clients: Arc<dyn Clients>,
     /// Told when this node is no member any more.
     pub gone: Arc<Gone>,
     /// Held while rows are removed of partitions that this node holds no more.

@@ -9,8 +9,8 @@ mod kills;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use starling_tests::{Chance, Cluster, Consistency, Node, admin, log, wait};
+use anyhow::{Context as _, Result, bail, ensure};
+use starling_tests::{Chance, Client, Cluster, Consistency, Node, Reply, admin, log, wait};
 
 use super::chaos::load::{DEFINITIONS, Load};
 use super::chaos::settle;
@@ -94,6 +94,40 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> 
     ensure!(wrong.is_empty(), "while nodes came and went: {wrong:#?}");
     settle::wait_equal(&cluster)?;
     settle::check(&cluster, &load)?;
+    cluster.finish()
+}
+
+/// Drivers hear that a node goes, but may still ask it; other clients know no other node.
+#[test]
+fn a_node_that_leaves_answers_its_own_clients_or_closes_their_connections() -> Result<()> {
+    let builder = Cluster::builder("last-clients").nodes(4).listed(log::PEER_LOSS);
+    let mut cluster = builder.set("cluster.nodes_min=4").set("moves.settle=200ms").start()?;
+    cluster.define(application::DEFINITIONS)?;
+    let ask = |mut client: Client, number: usize| {
+        let statements = (number * 1_000_000..).flat_map(|key| {
+            [
+                format!("INSERT INTO app.kept (k, v) VALUES ({key}, '')"),
+                format!("INSERT INTO app.last (k, v) VALUES ({key}, '')"),
+                format!("SELECT v FROM app.kept WHERE k = {key}"),
+            ]
+        });
+        let begun = wait::now();
+        for statement in statements.take_while(|_| begun.elapsed() < MOVED_WITHIN) {
+            match client.query_at(&statement, Consistency::Quorum) {
+                Ok(Reply::Refused(refusal)) => bail!("{statement}: {refusal:?}"),
+                Ok(_) => {}
+                Err(_) => return Ok(()),
+            }
+        }
+        bail!("the connection stays open")
+    };
+    let clients = (0..4).map(|_| cluster.nodes()[3].client()).collect::<Result<Vec<_>>>()?;
+    std::thread::scope(|scope| {
+        let asking = clients.into_iter().zip(0..);
+        let asking: Vec<_> = asking.map(|(it, at)| scope.spawn(move || ask(it, at))).collect();
+        leave(&mut cluster, 3)?;
+        asking.into_iter().try_for_each(|client| client.join().expect("no client panics"))
+    })?;
     cluster.finish()
 }
 
@@ -277,10 +311,17 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
         cluster.node(2).empty()?;
         cluster.node(2).start()?;
         cluster.node(2).wait_ready(MOVED_WITHIN)?;
-        wait::until_ok("the old node to be taken for dead", MOVED_WITHIN, || {
-            cluster.command(0, &["remove", &old]).map(|_| ())
+        wait::until_ok("the advice to remove the old node", MOVED_WITHIN, || {
+            let problems = admin::api(cluster.addresses()[0], "status")?["problems"].to_string();
+            ensure!(problems.contains(&format!("`starling remove {old}`")), "{problems}");
+            Ok(())
         })?;
-        wait_settled(&cluster, 3)
+        let (dry, begun) = (cluster.command(0, &["remove", "--dry-run", &old])?, wait::now());
+        ensure!(dry.contains("about MiB") && dry.contains(&old), "{dry}");
+        cluster.command(0, &["remove", &old])?;
+        wait_settled(&cluster, 3)?;
+        eprintln!("all copies are back {:.1?} after `starling remove`", begun.elapsed());
+        Ok(())
     })?;
     eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node was replaced: {wrong:#?}");

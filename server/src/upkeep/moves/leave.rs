@@ -9,12 +9,14 @@
 //! Law: a node takes no rows from before it looks whether others have all until it ends, or stays after all; so
 //! nothing that it has acknowledged goes with it. Where somebody is dead from the beginning no other node hands
 //! anything over before this one is gone, for the dead could not. A node goes ahead of a dead one only where the
-//! others are a majority without it, so that a quorum of them has what any quorum had.
+//! others are a majority without it, so that a quorum of them has what any quorum had. Its clients have their answers
+//! before it asks to go: from then on the others refuse what it coordinates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ring::HostId;
 use schema::{KeyRange, Leaving, MetadataChange, Order, Snapshot};
 use tokio::time::sleep;
@@ -27,6 +29,15 @@ const CLOSED_MAX: Duration = Duration::from_secs(4);
 
 /// How often it is looked whether they are delivered.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// The connections of a node's clients.
+pub trait Clients: Send + Sync {
+    /// Answers what they have asked, closes them, and takes no new ones.
+    fn dismiss(&self) -> BoxFuture<'_, ()>;
+
+    /// Takes new ones again.
+    fn admit(&self);
+}
 
 /// The change by which a member is to hand over and go, as long as `alive` answer.
 pub fn to_leave(snapshot: &Snapshot, alive: &BTreeSet<HostId>, host: HostId) -> MetadataChange {
@@ -59,11 +70,13 @@ impl Moves {
             return;
         }
         if self.has_given_all(snapshot).await {
+            self.clients.dismiss().await;
             // It may be agreed on later than this node waits.
             self.gone.has_told.store(true, Ordering::Relaxed);
             if self.propose(MetadataChange::Left { host: me }).await && self.is_out().await {
                 return;
             }
+            self.clients.admit();
         }
         if let Err(error) = self.replica.take_rows(true).await {
             tracing::warn!(%error, "this node is to leave, cannot yet, and takes no rows");
