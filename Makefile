@@ -15,6 +15,7 @@
 #   make fuzz         every fuzz target for FUZZ_S seconds
 #   make image        the image starling:latest of this program, for docker/compose.yaml
 #   make docker-test  the containers on a real engine; CONTAINER_STARTS=10: from nothing to five nodes ten times
+#   make prove-image  the image is built from the sources, and five nodes of it start ten times
 #   make prove-kubernetes docker/k8s on a Kubernetes of its own; as root, with what docker/test/kubernetes names
 #   make package      a tarball and a Debian package, into target/package or OUT=DIRECTORY
 #   make prove-install what docs/install.md says, with cargo and on a Debian of its own; as root
@@ -27,7 +28,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test prove proofs sim cluster prove-repair prove-network prove-power prove-copy prove-growth prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
+.PHONY: playground test prove proofs sim cluster prove-repair prove-network prove-power prove-copy prove-growth prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -155,6 +156,12 @@ image: build
 docker-test: deps build
 	CONTAINER_STARTS=$(or $(CONTAINER_STARTS),3) cargo nextest run --release --locked --workspace --profile prove \
 	    -E 'test(/^containers::/)'
+
+prove-image: deps build
+	$(call apt,debootstrap)
+	docker/test/sources starling:from-sources
+	CONTAINER_IMAGE=starling:from-sources CONTAINER_STARTS=10 \
+	cargo nextest run --release --locked --workspace --profile prove -E 'test(/^containers::(five_nodes_are|the_image_is)/)'
 
 prove-kubernetes: image
 	$(call apt,busybox-static containernetworking-plugins iproute2 jq openssl)

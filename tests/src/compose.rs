@@ -17,6 +17,8 @@ pub const NODES: [&str; 5] = ["north1", "north2", "north3", "south1", "south2"];
 
 /// The image that the tests make of the program under test.
 const IMAGE: &str = "starling:under-test";
+/// Names an image that is tested in its place.
+const OTHER_IMAGE: &str = "CONTAINER_IMAGE";
 /// That of Debian's Prometheus.
 pub const PROMETHEUS: &str = "prometheus:under-test";
 
@@ -68,7 +70,11 @@ impl Compose {
         // The layers are the same for every test, and the engine makes them once.
         let _one_at_a_time = place::lock("image")?;
         let (script, program) = (place::repository().join("docker/image"), place::binary()?);
-        let words = [script.to_str(), program.to_str(), Some(IMAGE)];
+        let other = std::env::var_os(OTHER_IMAGE);
+        let words = match &other {
+            Some(other) => vec![Some("docker"), Some("tag"), other.to_str(), Some(IMAGE)],
+            None => vec![script.to_str(), program.to_str(), Some(IMAGE)],
+        };
         let words: Option<Vec<&str>> = words.into_iter().collect();
         run(&words.context("a path is no text")?, &BTreeMap::new())?;
         // Ports that the engine chooses: several projects may run at once.
@@ -135,7 +141,8 @@ impl Compose {
         Ok(id.to_owned())
     }
 
-    fn inspect(&self, node: &str, what: &str) -> Result<String> {
+    /// What the engine knows of a node's container; `what` is one of its templates.
+    pub fn inspect(&self, node: &str, what: &str) -> Result<String> {
         Ok(docker(&["inspect", "--format", what, &self.container(node)?])?.trim().to_owned())
     }
 
@@ -201,6 +208,11 @@ impl Compose {
         docker(&[&run[..], &settings, &[IMAGE, "serve", "--insecure"]].concat())?;
         self.strangers.push(name);
         Ok(())
+    }
+
+    /// The size of the nodes' image, in bytes.
+    pub fn image_bytes() -> Result<u64> {
+        Ok(docker(&["image", "inspect", "--format", "{{.Size}}", IMAGE])?.trim().parse()?)
     }
 
     /// What a node has logged.

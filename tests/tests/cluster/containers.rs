@@ -20,6 +20,8 @@ use load::Load;
 /// From nothing to five healthy nodes, three times that on a busy machine.
 const UP: Duration = Duration::from_secs(30);
 
+const IMAGE_BYTES_MAX: u64 = 60_000_000;
+
 /// How often `make docker-test` starts them.
 const STARTS: &str = "CONTAINER_STARTS";
 
@@ -64,6 +66,34 @@ fn five_nodes_are_there_in_half_a_minute_and_form_one_ring() -> Result<()> {
     }
     eprintln!("from nothing to five healthy nodes: {}", times.join(", "));
     Ok(())
+}
+
+#[test]
+fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Result<()> {
+    if !has_engine()? {
+        return Ok(());
+    }
+    let compose = Compose::new("image")?;
+    let bytes = Compose::image_bytes()?;
+    ensure!(bytes < IMAGE_BYTES_MAX, "the image has {bytes} bytes");
+    compose.up()?;
+    let locked = compose.inspect("north2", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}")?;
+    assert_eq!(locked, "10001:10001 true");
+    let mut client = Client::connect(compose.address("north1")?)?;
+    DEFINITIONS.iter().try_for_each(|definition| client.run(definition))?;
+    let load = Load::new(&compose)?;
+    load.run_while(|load| {
+        load.during("a node gets SIGTERM", || {
+            let begun = wait::now();
+            compose.act("stop", &["north2"])?;
+            eprintln!("an image of {} MB stops in {:.1?}", bytes / 1_000_000, begun.elapsed());
+            // The engine kills a node that takes too long, and that is another code.
+            assert_eq!(compose.inspect("north2", "{{.State.ExitCode}}")?, "0");
+            compose.act("start", &["north2"])?;
+            compose.wait_ready()
+        })
+    })?;
+    find_all(&compose, &load)
 }
 
 #[test]
