@@ -99,11 +99,15 @@ pub enum Planted {
     SkipLastPiece,
     /// Cells that an exchange brings are stored as if their row were new here.
     OverwriteCells,
+    /// A replica that is to be repaired in the place of another one counts without being sent the row.
+    SkipSpareRow,
+    /// The same for the rows of a range.
+    SkipSparePage,
 }
 
 impl Planted {
     /// Every bug that can be planted.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 36] = [
         Self::AcknowledgeBeforeSync,
         Self::AcknowledgeUnmade,
         Self::ReuseDot,
@@ -138,6 +142,8 @@ impl Planted {
         Self::LeaveUndelivered,
         Self::SkipLastPiece,
         Self::OverwriteCells,
+        Self::SkipSpareRow,
+        Self::SkipSparePage,
     ];
 
     /// Whether this is the bug that is planted.
@@ -183,6 +189,8 @@ impl Planted {
             Self::LeaveUndelivered => "leave_undelivered",
             Self::SkipLastPiece => "skip_last_piece",
             Self::OverwriteCells => "overwrite_cells",
+            Self::SkipSpareRow => "skip_spare_row",
+            Self::SkipSparePage => "skip_spare_page",
         }
     }
 

@@ -30,6 +30,7 @@ mod place;
 mod places;
 mod planted;
 mod range;
+mod range_repair;
 mod read;
 mod replay;
 mod spare;

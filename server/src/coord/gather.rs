@@ -3,6 +3,7 @@
 //! As many replicas as the level needs are asked at first; for each that fails, and once when they
 //! are slow, one more that the level can use: at `EACH_QUORUM` one of the data center that lacks
 //! answers. While a partition moves it takes two to replace a replica that is in both lists.
+//! Replicas that fail or are slow while they are repaired are replaced in the same way.
 //! Callers: `read` for rows, and `drive` for ranges of a partition. Pure.
 
 use std::iter::from_fn;
@@ -33,6 +34,17 @@ impl Gather {
         let first = tally.fewest(replicas.iter().copied());
         let unasked = replicas.iter().copied().filter(|host| !first.contains(host)).collect();
         (Self { unasked, asked: first.clone(), answered: Hosts::new(), tally }, first)
+    }
+
+    /// The repairs of a read: the `stale` replicas are sent what it has found, and `tally` counts who has that
+    /// already. A replica needs no reading before it is repaired, so any of `unheard` can replace one of them.
+    pub(super) fn of_repairs(stale: Hosts, unheard: Hosts, tally: Tally) -> Self {
+        Self { unasked: unheard, asked: stale, answered: Hosts::new(), tally }
+    }
+
+    /// Who has neither answered nor failed: those that were not asked first, for the others are slow.
+    pub(super) fn unheard(&self) -> impl Iterator<Item = HostId> {
+        self.unasked.iter().chain(&self.asked).copied()
     }
 
     /// A replica has answered.

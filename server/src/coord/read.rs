@@ -6,7 +6,8 @@
 //! gather  until enough have answered; whose digest is another one is asked for its row
 //! merge   their rows: a join, so the order does not matter
 //! repair  whose row is behind gets the merged one: at QUORUM and above before the answer, until a
-//!         write quorum has it, so that no later quorum misses it; at ONE behind the answer's back
+//!         write quorum has it, so that no later quorum misses it; another replica gets it for
+//!         each that fails or is slow; at ONE behind the answer's back
 //! answer  or, where the client's context names more than was found, ask all others first
 //! ```
 //!
@@ -119,11 +120,16 @@ enum Stage {
 #[derive(Debug)]
 struct Repairing {
     found: FoundRow,
-    /// Who has the merged row.
-    tally: Tally,
-    /// Who was sent it and has not acknowledged it yet.
-    open: Hosts,
-    has_failed: bool,
+    /// Who has the merged row, who is sent it, and who could be.
+    repairs: Gather,
+    /// Who was found behind and has not acknowledged it.
+    stale: Hosts,
+}
+
+impl Repairing {
+    fn send_to(&self, hosts: Hosts) -> ReadSteps {
+        hosts.into_iter().map(|to| ReadStep::Repair { to, row: self.found.row.clone() }).collect()
+    }
 }
 
 impl ReadOp {
@@ -170,26 +176,40 @@ impl ReadOp {
         steps
     }
 
-    /// A node that was asked takes long: another one is asked too.
+    /// A node that was asked, or is being repaired, takes long: another one is too.
     pub fn on_slow(&mut self) -> ReadSteps {
-        let is_gathering = matches!(self.stage, Stage::Gathering);
-        let others = if is_gathering { self.gather.on_slow() } else { Hosts::new() };
-        others.into_iter().map(|of| self.ask_row(of)).collect()
+        match &mut self.stage {
+            Stage::Gathering => {
+                let others = self.gather.on_slow();
+                others.into_iter().map(|of| self.ask_row(of)).collect()
+            }
+            Stage::Repairing(repairing) => {
+                let others = repairing.repairs.on_slow();
+                repairing.send_to(others)
+            }
+            Stage::Answered => ReadSteps::new(),
+        }
     }
 
     /// A replica has the merged row on disk, or will not have it in time.
     pub fn on_repaired(&mut self, to: HostId, is_repaired: bool) -> ReadSteps {
         let mut steps = ReadSteps::new();
         if let Stage::Repairing(repairing) = &mut self.stage {
-            repairing.open.retain(|host| *host != to);
             if is_repaired {
-                repairing.tally.acknowledge(to);
+                repairing.stale.retain(|host| *host != to);
+                repairing.repairs.on_answer(to);
             } else {
-                repairing.has_failed = true;
+                let others = repairing.repairs.on_failed(to);
+                steps = repairing.send_to(others);
             }
             self.settle(&mut steps);
         }
         steps
+    }
+
+    /// Whether the answer only waits for repairs.
+    pub fn is_repairing(&self) -> bool {
+        matches!(self.stage, Stage::Repairing(_))
     }
 
     /// The deadline has come. Where enough have answered, and too few have the merged row or none
@@ -198,7 +218,9 @@ impl ReadOp {
         let mut steps = ReadSteps::new();
         let answered = self.gather.counted();
         let error = match &self.stage {
-            Stage::Repairing(repairing) => ReadError::unrepaired(&answered, &repairing.tally),
+            Stage::Repairing(repairing) => {
+                ReadError::unrepaired(&answered, &repairing.repairs.counted())
+            }
             _ if answered.is_met() => ReadError::behind(&answered),
             _ => ReadError::timeout(&answered),
         };
@@ -218,13 +240,13 @@ impl ReadOp {
         match &mut self.stage {
             Stage::Gathering => self.settle_gathering(steps),
             Stage::Repairing(repairing) => {
-                let Repairing { found, tally, open, has_failed } = repairing.as_ref();
+                let Repairing { found, repairs, stale } = repairing.as_ref();
                 // A stand-in whose copy is behind cannot be repaired and so never counts.
-                let all_done = open.is_empty() && !*has_failed && found.ack_count.stand_ins > 0;
-                if tally.is_met() || all_done {
+                let all_done = stale.is_empty() && found.ack_count.stand_ins > 0;
+                if repairs.is_met() || all_done {
                     let found = found.clone();
                     self.answer(Ok(found), steps);
-                } else if open.is_empty() {
+                } else if !repairs.is_waiting() {
                     steps.extend(self.on_deadline());
                 }
             }
@@ -280,8 +302,10 @@ impl ReadOp {
             steps.extend(stale.into_iter().map(later));
             return;
         }
-        steps.extend(stale.iter().map(|to| ReadStep::Repair { to: *to, row: row.clone() }));
-        let repairing = Repairing { found, tally, open: stale, has_failed: false };
+        let unheard = self.gather.unheard().filter(|host| !self.stands_in(*host)).collect();
+        let repairs = Gather::of_repairs(stale.clone(), unheard, tally);
+        let repairing = Repairing { found, repairs, stale: stale.clone() };
+        steps.extend(repairing.send_to(stale));
         self.stage = Stage::Repairing(Box::new(repairing));
     }
 

@@ -20,6 +20,7 @@
 //!                  in one all of this happens
 //! seed mod 32 = 17 rows, and logged batches over some of them
 //! seed mod 16 = 9  one of a few scenarios while a partition moves, each in its turn, and no random faults
+//! seed mod 128 = 97, 99   the scenario of a repair that fails: in reads of a partition, and of a row
 //! ```
 //!
 //! In most seeds of the kinds 4 to 6, and in those with batches, partitions move now and then too, nodes leave, and
@@ -52,7 +53,7 @@ pub(crate) enum Plan {
     Unhinted,
     /// Rows whose partitions go from node to node.
     Moves,
-    /// Rows of a partition that moves just when something certain goes wrong.
+    /// Rows of a partition for which something certain goes wrong, mostly just when it moves.
     Scenario(Scenario),
 }
 
@@ -73,6 +74,7 @@ impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
         match seed % 8 {
+            _ if matches!(seed % 128, 97 | 99) => Self::Scenario(Scenario::SpareRepair),
             0 => Self::Definitions,
             2 => Self::StandIns,
             3 => Self::LastCopies,
@@ -98,7 +100,10 @@ impl Plan {
     /// How often something has partitions move in the run of a seed, beside all else.
     pub(crate) fn moves(self, seed: u64) -> u32 {
         match self {
-            Self::Definitions | Self::LastCopies | Self::StandIns => 0,
+            Self::Definitions
+            | Self::LastCopies
+            | Self::StandIns
+            | Self::Scenario(Scenario::SpareRepair) => 0,
             Self::Moves => 60,
             Self::Rows => 4 * u32::from((seed / 16) % 2 == 1),
             Self::Scenario(_) => 1,

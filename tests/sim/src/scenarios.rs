@@ -1,4 +1,4 @@
-//! Scenarios: what random faults hardly ever bring about, done on purpose while a partition moves.
+//! Scenarios: what random faults hardly ever bring about, done on purpose, most while a partition moves.
 //!
 //! A scenario waits for a certain step of the move, cuts nodes off from others, and writes and reads what must not
 //! be lost. The seed decides which nodes, partition and rows these are, what clients do before and after, and how
@@ -11,6 +11,7 @@ mod left_first;
 mod purged;
 mod roles;
 mod shown_once;
+mod spare_repair;
 mod two_sides;
 
 use std::cell::RefCell;
@@ -66,6 +67,8 @@ pub(crate) enum Scenario {
     Purged,
     /// A node leaves while another one is down, and has the only copy of what that one has missed.
     LeftFirst,
+    /// A read finds a replica behind that cannot be repaired.
+    SpareRepair,
 }
 
 impl Scenario {
@@ -110,6 +113,7 @@ impl Testbed {
             Scenario::FewerAndMore => fewer_and_more::run(self, clients).await,
             Scenario::Purged => purged::run(self, clients).await,
             Scenario::LeftFirst => left_first::run(self, clients).await,
+            Scenario::SpareRepair => spare_repair::run(self, clients).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
         let all: Vec<u8> = (0..NODES).collect();

@@ -205,13 +205,13 @@ impl Writer {
         };
     }
 
-    /// Reads a row, and notes what is wrong with it.
-    pub(crate) async fn read_of(&mut self, row: RowId) {
-        let _ = if row.0.keeps_siblings() {
-            self.read_siblings(row).await.map(|_| ())
+    /// Reads a row, and notes what is wrong with it; whether the read was answered.
+    pub(crate) async fn read_of(&mut self, row: RowId) -> bool {
+        if row.0.keeps_siblings() {
+            self.read_siblings(row).await.is_ok()
         } else {
-            self.read_latest(row).await
-        };
+            self.read_latest(row).await.is_ok()
+        }
     }
 
     async fn act(&mut self) -> Result<()> {

@@ -167,20 +167,25 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// Merges rows into it that were read at `made_us`; whether they are on its disk, and that counts.
-    pub(super) async fn apply(&self, rows: Rows, made_us: i64) -> bool {
+    /// Merges rows into it that were read at `made_us`, until they are on its disk and that counts.
+    ///
+    /// # Errors
+    /// As [`ReplicaClient::row`].
+    pub(super) async fn apply(&self, rows: Rows, made_us: i64) -> Result<(), News> {
         if let Some(replica) = self.here() {
-            let is_applied = replica.apply(rows, &[]).await.is_ok();
+            let applied = replica.apply(rows, &[]).await;
             let trace = &self.coordinator.trace;
             trace.note(Room::Replica, || "Repaired this node's own copy".to_owned());
-            return is_applied && self.coordinator.judge_own(self.place.sighted()).is_ok();
+            self.coordinator.judge_own(self.place.sighted())?;
+            return applied.map(drop).map_err(|_| News::default());
         }
         let reply = self.ask(apply_request(made_us), Body::from_iter([row_list(&rows)]));
         match tokio::time::timeout_at(self.deadline, reply).await {
             Ok(Ok(reply)) if reply.answer == PeerAnswer::Applied => {
-                self.judge(self.place.sighted(), &reply).await.is_ok()
+                self.judge(self.place.sighted(), &reply).await
             }
-            _ => false,
+            Ok(other) => Err(self.news(other)),
+            Err(_) => Err(News::default()),
         }
     }
 

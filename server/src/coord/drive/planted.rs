@@ -1,4 +1,4 @@
-//! The bugs that tests plant into operations on partitions that move; without one all of this does what is right.
+//! The bugs that tests plant into operations; without one all of this does what is right.
 
 use std::borrow::Cow;
 
@@ -8,6 +8,7 @@ use schema::{CopyChange, PartitionWrite};
 use super::Coordinator;
 use super::place::Place;
 use crate::config::Planted;
+use crate::coord::read::{ReadOp, ReadStep, ReadSteps};
 
 impl Coordinator {
     /// The tally of a place; where `bug` is planted the new list of a partition that moves counts as met.
@@ -39,4 +40,13 @@ impl Coordinator {
         }
         Cow::Owned(write)
     }
+}
+
+/// The steps of a read whose repairs count without being sent.
+pub(super) fn as_if_repaired(op: &mut ReadOp, steps: ReadSteps) -> ReadSteps {
+    let after = |step| match step {
+        ReadStep::Repair { to, .. } => op.on_repaired(to, true),
+        step => ReadSteps::from_iter([step]),
+    };
+    steps.into_iter().flat_map(after).collect()
 }

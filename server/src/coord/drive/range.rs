@@ -10,15 +10,14 @@ use ring::stand_ins;
 use schema::{RangeRead, Snapshot, TableEpoch};
 use tokio::time::{Instant, timeout_at};
 
+use super::Coordinator;
 use super::place::{News, Place, keyspace_of};
-use super::read::encoded;
+use super::range_repair::{Lacking, RangeRepair};
 use super::spare::Spare;
-use super::{CoordCounters, Coordinator};
 use crate::coord::error::{PlaceError, ReadError};
 use crate::coord::gather::{Gather, Hosts};
 use crate::coord::latency::Kind;
 use crate::coord::page::{Answers, Found, MergedPage, behind, merge_pages};
-use crate::coord::read::repairs_first;
 use crate::coord::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::replica::ReplicaPage;
 
@@ -165,20 +164,24 @@ impl Coordinator {
         }
         let begun_us = self.clock.wall_us();
         let (retry, nearest) = (piece_read.read.table.speculative_retry, self.nearest(place));
-        let spare = self.spare(retry, &nearest, Kind::Range, deadline);
+        let mut spare = self.spare(retry, &nearest, Kind::Range, deadline);
         let at_last = spare.at_last();
         let helpers = self.helpers(place, piece_read).into_iter();
         let ask =
             async |of| self.client(place, of, at_last).page(piece_read, Wanted::HeldPage).await;
         // Nobody else gives up on a stand-in that is silent.
         let held = helpers.map(|of| timeout_at(at_last, ask(of)));
-        let asked = self.ask_replicas(place, nearest, piece_read, spare, deadline, news);
-        let (answers, held) = join(asked, join_all(held)).await;
+        let asked = self.ask_replicas(place, nearest, piece_read, &mut spare, deadline, news);
+        let (asked, held) = join(asked, join_all(held)).await;
+        let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
             Ok(Ok(Found::Page(page))) => Some(page),
             _ => None,
         });
-        self.merge_and_repair(place, piece_read, answers?, held.collect(), begun_us, deadline).await
+        let (merged, lacking) = self.merge(piece_read, answers, held.collect());
+        let repair = RangeRepair { coordinator: self, place, lacking, begun_us, deadline };
+        repair.run(piece_read.read, &gather, spare, news).await?;
+        Ok(merged)
     }
 
     /// Asks as many replicas as the level needs: one for its page, the others for digests of theirs, and
@@ -188,10 +191,10 @@ impl Coordinator {
         place: &Place,
         nearest: Hosts,
         piece_read: &PieceRead<'_>,
-        mut spare: Spare,
+        spare: &mut Spare,
         deadline: Instant,
         news: &mut News,
-    ) -> Result<Answers, ReadError> {
+    ) -> Result<(Answers, Gather), ReadError> {
         let (mut gather, first) = Gather::begin(&nearest, place.tally().clone());
         let ask = |(of, wanted)| async move {
             (of, self.client(place, of, deadline).page(piece_read, wanted).await)
@@ -203,7 +206,7 @@ impl Coordinator {
             if gather.is_met() {
                 let different = gather.on_different(answers.take_different());
                 if different.is_empty() {
-                    return Ok(answers);
+                    return Ok((answers, gather));
                 }
                 asked.extend(different.into_iter().map(|of| ask((of, Wanted::Page))));
             }
@@ -235,53 +238,27 @@ impl Coordinator {
         }
     }
 
-    /// Merges the pages of the replicas, and what stand-ins hold for others; and brings those up to
-    /// date that are behind, before the answer where the level promises that later reads see no less.
-    async fn merge_and_repair(
+    /// Merges the pages of the replicas, and what stand-ins hold for others; and says what the replicas lack of
+    /// that, unless all have the same.
+    fn merge(
         &self,
-        place: &Place,
         piece_read: &PieceRead<'_>,
         answers: Answers,
         held: Vec<ReplicaPage>,
-        begun_us: i64,
-        deadline: Instant,
-    ) -> Result<MergedPage, ReadError> {
+    ) -> (MergedPage, Vec<Lacking>) {
         let order = piece_read.read.order;
         let pages = answers.into_pages();
         if held.is_empty() && pages.len() == 1 {
             self.note(|| "All answers are equal".to_owned());
-            return Ok(merge_pages(pages.into_iter().map(|(_, page)| page).collect(), order));
+            let pages = pages.into_iter().map(|(_, page)| page).collect();
+            return (merge_pages(pages, order), Vec::new());
         }
         let all = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
         let merged = merge_pages(all, order);
         self.note(|| format!("Merged the answers: {} rows", merged.rows.len()));
-        let lacking = pages.iter().map(|(hosts, page)| (hosts, behind(page, &merged)));
-        let lacking: Vec<_> = lacking.collect();
-        let each = lacking.iter().flat_map(|(hosts, rows)| hosts.iter().map(move |it| (*it, rows)));
-        let (whole, stale): (Vec<_>, Vec<_>) = each.partition(|(_, rows)| rows.is_empty());
-        let mut tally = Self::write_quorum_of(place, piece_read.read);
-        for (host, _) in whole {
-            tally.acknowledge(host);
-        }
-        if tally.is_met() || !repairs_first(piece_read.read.level) {
-            for (host, rows) in stale {
-                self.repair_later(place, host, rows, begun_us);
-            }
-            return Ok(merged);
-        }
-        let repairs = stale.into_iter().map(async |(host, rows)| {
-            CoordCounters::count(&self.counters.repairs_awaited);
-            (host, self.client(place, host, deadline).apply(encoded(rows), begun_us).await)
-        });
-        let mut repairs: FuturesUnordered<_> = repairs.collect();
-        while !tally.is_met() {
-            match timeout_at(deadline, repairs.next()).await {
-                Ok(Some((host, true))) => drop(tally.acknowledge(host)),
-                Ok(Some((_, false))) => {}
-                Ok(None) | Err(_) => return Err(ReadError::timeout(&tally)),
-            }
-        }
-        Ok(merged)
+        let lacking = |(hosts, page)| Lacking { hosts, rows: behind(&page, &merged) };
+        let lacking = pages.into_iter().map(lacking).collect();
+        (merged, lacking)
     }
 
     /// Who stands in now for dead replicas of the partitions of a range, where others may.

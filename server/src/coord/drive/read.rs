@@ -8,6 +8,7 @@ use types::Consistency;
 
 use super::few::Few;
 use super::place::{News, Place};
+use super::planted::as_if_repaired;
 use super::{CoordCounters, Coordinator};
 use crate::config::Planted;
 use crate::coord::error::ReadError;
@@ -21,7 +22,7 @@ enum Heard {
     Digest(ReadDigest),
     /// Of a failure only what it tells of newer metadata matters: another node is asked then.
     Failed(News),
-    Repaired(bool),
+    Repaired(Result<(), News>),
 }
 
 impl Coordinator {
@@ -63,8 +64,15 @@ impl Coordinator {
         let (retry, nearest) = (read.table.speculative_retry, self.nearest(place));
         let mut spare = self.spare(retry, &nearest, Kind::Row, deadline);
         let (mut op, mut steps) = ReadOp::ask(self.asking(place, read, nearest));
-        let mut asked = Few::new();
+        let (mut asked, mut is_repairing) = (Few::new(), false);
         loop {
+            if is_repairing && self.planted.is(Planted::SkipSpareRow) {
+                steps = as_if_repaired(&mut op, steps);
+            }
+            if !is_repairing && op.is_repairing() {
+                is_repairing = true;
+                spare.on_repairs(self.clock.now());
+            }
             let mut outcome = None;
             for step in steps {
                 if matches!(step, ReadStep::Repair { .. }) {
@@ -73,12 +81,8 @@ impl Coordinator {
                 match step {
                     ReadStep::Answer(answer) => outcome = Some(answer),
                     ReadStep::RepairLater { to, row } => {
-                        self.repair_later(
-                            place,
-                            to,
-                            &[(read.key.as_bytes().clone(), row)],
-                            begun_us,
-                        );
+                        let rows = encoded(&[(read.key.as_bytes().clone(), row)]);
+                        self.repair_later(place, to, rows, begun_us);
                     }
                     step => asked
                         .push(self.carry_out(place, conflict, &read.key, step, begun_us, deadline)),
@@ -102,13 +106,15 @@ impl Coordinator {
                     spare.note_answered(from);
                     op.on_digest(from, digest)
                 }
-                Ok(Some((to, Heard::Repaired(is_repaired)))) => op.on_repaired(to, is_repaired),
-                Ok(Some((_, Heard::Failed(told)))) if told.is_some() => {
+                Ok(Some((_, Heard::Failed(told) | Heard::Repaired(Err(told)))))
+                    if told.is_some() =>
+                {
                     // Others may hold the row by now: all begins again.
                     news.note(told);
                     return Err(ReadError::timeout(place.tally()));
                 }
                 Ok(Some((from, Heard::Failed(_)))) => op.on_failed(from),
+                Ok(Some((to, Heard::Repaired(outcome)))) => op.on_repaired(to, outcome.is_ok()),
                 Err(_) => match spare.on_slow() {
                     Some(true) => {
                         self.note(|| "Replicas are slow: asking one more".to_owned());
@@ -174,7 +180,7 @@ impl Coordinator {
                 (of, digest.map_or_else(Heard::Failed, Heard::Digest))
             }
             ReadStep::Repair { to, .. } if self.planted.is(Planted::SkipReadRepair) => {
-                (to, Heard::Repaired(true))
+                (to, Heard::Repaired(Ok(())))
             }
             ReadStep::Repair { to, row } => {
                 let rows = encoded(&[(key.as_bytes().clone(), row)]);
@@ -192,12 +198,12 @@ impl Coordinator {
         &self,
         place: &Place,
         to: HostId,
-        rows: &[(Bytes, RowCopy)],
+        rows: Vec<(Bytes, Bytes)>,
         made_us: i64,
     ) {
         CoordCounters::count(&self.counters.repairs_behind);
         let deadline = self.clock.now() + self.timeouts.write;
-        self.client(place, to, deadline).apply_later(encoded(rows), made_us);
+        self.client(place, to, deadline).apply_later(rows, made_us);
     }
 }
 

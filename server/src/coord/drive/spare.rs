@@ -33,6 +33,8 @@ pub(super) const SLOW_PART: u32 = 10;
 pub(super) struct Spare {
     latencies: Arc<Latencies>,
     is_free: bool,
+    /// For how long repairs are waited for before one replica more is; none where the table wants no spares.
+    repair_delay: Option<Duration>,
     at: Instant,
     at_last: Instant,
     deadline: Instant,
@@ -58,6 +60,7 @@ impl Coordinator {
         Spare {
             latencies: Arc::clone(&self.latencies),
             is_free: !matches!(retry, SpeculativeRetry::Percentile(_)),
+            repair_delay: retry_delay.map(|_| usual),
             at,
             at_last: (now + usual).min(deadline),
             deadline,
@@ -101,6 +104,13 @@ impl Spare {
         let may_ask = self.is_free || self.at >= self.at_last || self.latencies.spend();
         self.at = if may_ask { self.deadline } else { self.at_last };
         Some(may_ask)
+    }
+
+    /// The read begins to wait for repairs. They take an fsync, of which the times of reads say nothing.
+    pub(super) fn on_repairs(&mut self, now: Instant) {
+        let slow_at = self.repair_delay.map(|delay| (now + delay).min(self.deadline));
+        self.at = slow_at.unwrap_or(self.deadline);
+        self.at_last = self.at;
     }
 
     /// This one was asked then.

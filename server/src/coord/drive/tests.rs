@@ -38,6 +38,7 @@ use crate::trace::Trace;
 mod batches;
 mod cells;
 mod ranges;
+mod repairs;
 mod rows;
 
 const WAIT: Duration = Duration::from_secs(20);
@@ -81,6 +82,10 @@ struct Peer {
     stored: Mutex<BTreeMap<Bytes, Bytes>>,
     /// What it answers instead of merging or reading.
     refusal: OnceLock<Refusal>,
+    /// What it answers instead of merging alone.
+    refusal_to_merge: OnceLock<Refusal>,
+    /// The epoch that it answers from once it has been sent rows.
+    epoch_when_sent: AtomicU64,
     /// Metadata that it has and this node has not.
     metadata: OnceLock<Bytes>,
     /// The epoch that it answers from.
@@ -123,7 +128,10 @@ impl Handler for Peer {
             _ => {
                 self.applied.lock().unwrap().extend(RowList::read(received.body));
                 self.was_sent.notify_one();
-                let refusal = self.refusal.get().cloned().map(PeerAnswer::Refused);
+                let epoch = self.epoch_when_sent.load(Ordering::Relaxed);
+                self.epoch.fetch_max(epoch, Ordering::Relaxed);
+                let refusal = self.refusal.get().or(self.refusal_to_merge.get());
+                let refusal = refusal.cloned().map(PeerAnswer::Refused);
                 return Some((refusal.unwrap_or(PeerAnswer::Applied), Body::new()));
             }
         }

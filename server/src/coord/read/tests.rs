@@ -156,16 +156,48 @@ fn what_a_write_quorum_has_is_answered_before_the_last_one_is_repaired() {
     assert_eq!(steps[..], [found(row(5), 3, 0), repair_later(3, row(5))]);
 }
 
+/// A read at QUORUM that waits for the repair of replica 1.
+fn repairing(dead: &[u128], stand_ins: &[(u128, u128)]) -> ReadOp {
+    let (mut op, _) = op_with(Consistency::Quorum, dead, stand_ins, None);
+    op.on_row(host(1), Some(row(2)));
+    op.on_digest(host(2), row(5).digest());
+    assert_eq!(op.on_row(host(2), Some(row(5)))[..], [repair(1, row(5))]);
+    op
+}
+
 #[test]
-fn a_repair_that_fails_leaves_the_read_without_an_answer_and_tells_who_has_the_row() {
+fn another_replica_is_repaired_where_one_fails_or_is_slow() {
+    for is_slow in [true, false] {
+        let mut op = repairing(&[], &[]);
+        let steps = if is_slow { op.on_slow() } else { op.on_repaired(host(1), false) };
+        assert_eq!(steps[..], [repair(3, row(5))]);
+        assert_eq!(op.on_repaired(host(3), true)[..], [found(row(5), 2, 0)]);
+    }
+}
+
+#[test]
+fn a_replica_that_was_slow_to_read_is_repaired_in_the_place_of_another_one() {
+    let (mut op, _) = op(Consistency::Quorum);
+    op.on_row(host(1), Some(row(2)));
+    assert_eq!(op.on_slow()[..], [ask_row(3)]);
+    assert_eq!(op.on_row(host(3), Some(row(5)))[..], [repair(1, row(5))]);
+    assert_eq!(op.on_repaired(host(1), false)[..], [repair(2, row(5))]);
+}
+
+#[test]
+fn too_few_repairs_leave_the_read_without_an_answer_and_tell_who_has_the_row() {
     for is_late in [true, false] {
-        let (mut op, _) = op(Consistency::Quorum);
-        op.on_row(host(1), Some(row(2)));
-        op.on_digest(host(2), row(5).digest());
-        op.on_row(host(2), Some(row(5)));
-        let steps = if is_late { op.on_deadline() } else { op.on_repaired(host(1), false) };
+        let mut op = repairing(&[], &[]);
+        op.on_repaired(host(1), false);
+        let steps = if is_late { op.on_deadline() } else { op.on_repaired(host(3), false) };
         assert_eq!(steps[..], [timeout(Consistency::Quorum, 1, 2)]);
     }
+}
+
+#[test]
+fn no_stand_in_is_repaired_in_the_place_of_a_replica() {
+    let mut op = repairing(&[3], &[(3, 9)]);
+    assert_eq!(op.on_repaired(host(1), false)[..], [timeout(Consistency::Quorum, 1, 2)]);
 }
 
 #[test]

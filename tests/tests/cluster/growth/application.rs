@@ -15,11 +15,13 @@ use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::errors::{ExecutionError, RequestAttemptError};
+use scylla::observability::history::HistoryCollector;
 use scylla::policies::retry::FallthroughRetryPolicy;
 use scylla::response::query_result::QueryResult;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
 use starling_tests::place::CQL_PORT;
+use starling_tests::wait;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::chaos::load::lock;
@@ -57,12 +59,22 @@ struct Table {
 /// What went wrong.
 #[derive(Debug, Default)]
 pub(crate) struct Errors {
-    /// Errors that nodes answered, by their text, and how often.
-    pub(crate) refused: BTreeMap<String, usize>,
+    /// Errors that nodes answered, in the order of their coming.
+    pub(crate) refused: Vec<Refused>,
     /// Requests whose connection ended.
     pub(crate) cut_off: usize,
     /// Reads that broke a promise.
     wrong: Vec<String>,
+}
+
+/// A request that has failed.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    pub(crate) text: String,
+    /// Its coordinator, if it was sent to any.
+    pub(crate) by: Option<IpAddr>,
+    /// When the error came, in microseconds since 1970.
+    pub(crate) at_us: i64,
 }
 
 /// A session at QUORUM that tries nothing twice, so that every error is seen.
@@ -156,14 +168,23 @@ impl Application {
     }
 
     async fn execute(&self, statement: &PreparedStatement, key: i64) -> Option<QueryResult> {
-        match self.session.execute_unpaged(statement, (key,)).await {
+        let (mut statement, history) = (statement.clone(), Arc::new(HistoryCollector::new()));
+        statement.set_history_listener(history.clone());
+        match self.session.execute_unpaged(&statement, (key,)).await {
             Ok(result) => return Some(result),
             Err(ExecutionError::LastAttemptError(RequestAttemptError::BrokenConnectionError(
                 _,
             ))) => {
                 lock(&self.errors).cut_off += 1;
             }
-            Err(error) => *lock(&self.errors).refused.entry(error.to_string()).or_default() += 1,
+            Err(error) => {
+                let requests = history.take_structured_history().requests;
+                let mut attempts =
+                    requests.iter().flat_map(|it| &it.non_speculative_fiber.attempts);
+                let by = attempts.next().map(|attempt| attempt.node_addr.ip());
+                let refused = Refused { text: error.to_string(), by, at_us: wait::wall_us() };
+                lock(&self.errors).refused.push(refused);
+            }
         }
         None
     }

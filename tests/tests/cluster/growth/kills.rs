@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::{Cluster, admin, log, wait};
 
-use super::application::{Application, DEFINITIONS};
+use super::application::{Application, DEFINITIONS, Refused};
 use super::{MOVED_WITHIN, wait_settled};
 use crate::chaos::settle;
 
@@ -151,9 +151,9 @@ fn newcomer_source_and_proposer_are_killed_in_every_state_and_nothing_is_lost() 
     })?;
     eprintln!("{errors:#?}");
     // A request that was under way at a killed node may time out. But one node is never needed for a quorum.
-    let is_explained = |text: &String| text.contains("in time") || text.contains("are alive");
-    let refused: usize = errors.refused.values().sum();
-    ensure!(errors.refused.keys().all(is_explained), "an error that no kill explains");
+    let is_explained = |it: &Refused| it.text.contains("in time") || it.text.contains("are alive");
+    let refused = errors.refused.len();
+    ensure!(errors.refused.iter().all(is_explained), "an error that no kill explains");
     ensure!(refused <= UNDER_WAY_MAX, "{refused} requests were refused");
     application.check()?;
     settle::wait_equal(&cluster)?;

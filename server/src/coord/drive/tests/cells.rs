@@ -49,7 +49,7 @@ impl Restarted {
 impl Restarted {
     /// Both peers merge and answer, and know that the partitions have other lists of replicas by now, or that
     /// something else has changed.
-    fn go_ahead_at_the_peers(&self, has_moved: bool) -> u64 {
+    pub(super) fn go_ahead_at_the_peers(&self, has_moved: bool) -> u64 {
         let mut value = self.coordinator.cluster.snapshot().unwrap().value.clone();
         value.epoch += 1;
         if has_moved {

@@ -1,0 +1,107 @@
+//! Bringing the replicas up to date that a read of a range has found behind.
+//!
+//! As for a row: at QUORUM and above before the answer, until a write quorum has the merged rows. A replica that
+//! was not read gets them for each that fails or is slow. Caller: `range`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use ring::HostId;
+use schema::{RangeRead, RowCopy};
+use tokio::time::{Instant, timeout_at};
+
+use super::place::{News, Place};
+use super::read::encoded;
+use super::spare::Spare;
+use super::{CoordCounters, Coordinator};
+use crate::config::Planted;
+use crate::coord::error::ReadError;
+use crate::coord::gather::{Gather, Hosts};
+use crate::coord::read::repairs_first;
+
+/// Replicas that have sent the same page, and the merged rows that it lacks.
+pub(super) struct Lacking {
+    pub(super) hosts: Hosts,
+    pub(super) rows: Vec<(Bytes, RowCopy)>,
+}
+
+/// The repairs after one round of a range.
+pub(super) struct RangeRepair<'a> {
+    pub(super) coordinator: &'a Coordinator,
+    pub(super) place: &'a Place,
+    pub(super) lacking: Vec<Lacking>,
+    /// When the round began.
+    pub(super) begun_us: i64,
+    pub(super) deadline: Instant,
+}
+
+impl RangeRepair<'_> {
+    /// Sends the rows, and waits where the level promises that later reads see no less. `gather` has read them.
+    pub(super) async fn run(
+        &self,
+        read: &RangeRead,
+        gather: &Gather,
+        mut spare: Spare,
+        news: &mut News,
+    ) -> Result<(), ReadError> {
+        let Self { coordinator, place, lacking, begun_us, .. } = self;
+        let (whole, stale): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.rows.is_empty());
+        if stale.is_empty() {
+            return Ok(());
+        }
+        let mut tally = Coordinator::write_quorum_of(place, read);
+        for host in whole.iter().flat_map(|it| &it.hosts) {
+            tally.acknowledge(*host);
+        }
+        let stale: Hosts = stale.iter().flat_map(|it| &it.hosts).copied().collect();
+        if tally.is_met() || !repairs_first(read.level) {
+            for host in stale {
+                coordinator.repair_later(place, host, self.rows_for(host), *begun_us);
+            }
+            return Ok(());
+        }
+        spare.on_repairs(coordinator.clock.now());
+        let mut sent: FuturesUnordered<_> = stale.iter().map(|to| self.send(*to)).collect();
+        let mut repairs = Gather::of_repairs(stale, gather.unheard().collect(), tally);
+        while !repairs.is_met() {
+            let others = match timeout_at(spare.until(), sent.next()).await {
+                Ok(Some((to, Ok(())))) => {
+                    repairs.on_answer(to);
+                    Hosts::new()
+                }
+                Ok(Some((_, Err(told)))) if told.is_some() => {
+                    // Others may hold the rows by now: all begins again.
+                    news.note(told);
+                    return Err(repairs.timeout());
+                }
+                Ok(Some((to, Err(_)))) => repairs.on_failed(to),
+                Err(_) if spare.on_slow().is_some() => repairs.on_slow(),
+                Ok(None) | Err(_) => return Err(repairs.timeout()),
+            };
+            if coordinator.planted.is(Planted::SkipSparePage) {
+                others.into_iter().for_each(|to| repairs.on_answer(to));
+            } else {
+                sent.extend(others.into_iter().map(|to| self.send(to)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&self, to: HostId) -> (HostId, Result<(), News>) {
+        CoordCounters::count(&self.coordinator.counters.repairs_awaited);
+        let client = self.coordinator.client(self.place, to, self.deadline);
+        (to, client.apply(self.rows_for(to), self.begun_us).await)
+    }
+
+    /// What a replica lacks; for one that was not read, what any lacks. All other rows are with all who
+    /// were read, and those are a quorum.
+    fn rows_for(&self, host: HostId) -> Vec<(Bytes, Bytes)> {
+        if let Some(own) = self.lacking.iter().find(|it| it.hosts.contains(&host)) {
+            return encoded(&own.rows);
+        }
+        let all: BTreeMap<_, _> = self.lacking.iter().flat_map(|it| encoded(&it.rows)).collect();
+        all.into_iter().collect()
+    }
+}

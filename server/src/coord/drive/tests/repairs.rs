@@ -1,0 +1,84 @@
+//! Reads of a row that this node has and the two other replicas lack.
+
+use schema::{Order, RangeRead};
+
+use super::*;
+
+/// How the row is read.
+#[derive(Debug, Clone, Copy)]
+enum By {
+    Key,
+    Range,
+}
+
+impl Restarted {
+    async fn ahead(seed: u64) -> Self {
+        let ahead = Self::with_peers([true, true], seed).await;
+        let store = ahead.commits.standing().store;
+        ahead.commits.handle().confirm(store, None, StoreId(9)).await.unwrap();
+        let seen = VersionVector::from_iter([Dot::first_of(Actor { store: StoreId(2), epoch: 1 })]);
+        let row = Siblings::from_parts(seen, Vec::new(), 0).unwrap().encode().into();
+        ahead.coordinator.replica.apply(vec![(ahead.key(b"a").into(), row)], &[]).await.unwrap();
+        ahead
+    }
+
+    async fn read_at_quorum(&self, by: By) -> Result<RowCopy, ReadError> {
+        let (table, key, level) = (Arc::clone(&self.table), self.key(b"a"), Consistency::Quorum);
+        if let By::Key = by {
+            let read = RowRead { table, key, level, at_least: None };
+            return self.coordinator.read_row(read).await.map(|found| found.row);
+        }
+        let (tokens, range) = (key.token()..=key.token(), key.partition().range());
+        let read = RangeRead { table, tokens, range, rows_max: 5, order: Order::Forward, level };
+        let page = self.coordinator.read_range(&read, self.coordinator.read_deadline()).await;
+        page.map(|mut page| page.rows.remove(0).1)
+    }
+
+    /// How often each peer was sent the row.
+    fn repairs(&self) -> [usize; 2] {
+        let row = (self.key(b"a").into(), self.fetch(b"a").unwrap().encode().into());
+        let is_the_row = |rows: &&Vec<(Bytes, Bytes)>| rows[..] == *std::slice::from_ref(&row);
+        [0, 1].map(|at| self.peers[at].applied.lock().unwrap().iter().filter(is_the_row).count())
+    }
+}
+
+#[tokio::test]
+async fn a_replica_that_was_not_read_is_repaired_in_the_place_of_one_that_fails() {
+    for by in [By::Key, By::Range] {
+        let mut repairs = BTreeSet::new();
+        for seed in 0..8 {
+            let ahead = Restarted::ahead(seed).await;
+            ahead.peers[0].refusal_to_merge.set(Refusal::StoreFailed).unwrap();
+            assert_eq!(ahead.read_at_quorum(by).await.ok(), ahead.fetch(b"a"), "{by:?}");
+            repairs.insert(ahead.repairs());
+        }
+        assert_eq!(repairs, [[0, 1], [1, 1]].into(), "each of them is read at some seed");
+    }
+}
+
+#[tokio::test]
+async fn a_read_that_can_repair_nobody_is_a_timeout() {
+    for by in [By::Key, By::Range] {
+        let ahead = Restarted::ahead(1).await;
+        for peer in &ahead.peers {
+            peer.refusal_to_merge.set(Refusal::StoreFailed).unwrap();
+        }
+        let timeout = ReadError::Timeout { level: Consistency::Quorum, received: 1, required: 2 };
+        assert_eq!(ahead.read_at_quorum(by).await, Err(timeout), "{by:?}");
+        assert_eq!(ahead.repairs(), [1, 1]);
+    }
+}
+
+#[tokio::test]
+async fn a_read_begins_again_where_a_repair_tells_of_other_lists() {
+    for by in [By::Key, By::Range] {
+        let ahead = Restarted::ahead(1).await;
+        let epoch = ahead.go_ahead_at_the_peers(true);
+        for peer in &ahead.peers {
+            peer.epoch_when_sent.store(peer.epoch.swap(0, Ordering::Relaxed), Ordering::Relaxed);
+        }
+        assert_eq!(ahead.read_at_quorum(by).await.ok(), ahead.fetch(b"a"), "{by:?}");
+        assert_eq!(ahead.coordinator.cluster.epoch(), epoch);
+        assert_eq!(ahead.repairs().iter().sum::<usize>(), 2, "the first one did not count");
+    }
+}

@@ -1,0 +1,52 @@
+//! A read finds a replica behind that cannot be repaired. Nothing moves.
+//!
+//! ```text
+//! a write comes to A alone, for the disks of B and C are full: nobody is promised anything
+//! C has room again; the disk of B stays full, or hangs
+//! a read asks A and B                                   it must be answered, and not before C has the row
+//! A is cut off, and a read asks B and C
+//! ```
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use server::store::memory::Room;
+
+use super::roles::lists;
+use super::{Testbed, read, write};
+use crate::writer::Writer;
+
+/// How much longer a disk takes that hangs: more than the timeout of a read.
+const HANGS: Duration = Duration::from_secs(2);
+
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+    let metadata = testbed.metadata()?;
+    let partitions: Vec<_> = metadata.ring.partitions().iter().collect();
+    let partition = partitions[testbed.random.below(partitions.len())];
+    let [ahead, broken, spare] = lists(&metadata, partition)?.0.try_into().ok()?;
+    let rows = testbed.rows(partition, clients.len())?;
+    for client in &mut *clients {
+        client.speak_to(ahead);
+    }
+    for node in [broken, spare] {
+        testbed.host(node).set_room(Room::ReserveOnly);
+    }
+    write(clients, &rows).await;
+    testbed.host(spare).set_room(Room::Ample);
+    if testbed.random.below(2) == 0 {
+        testbed.host(broken).slow_down(HANGS);
+    }
+    let reads = clients.iter_mut().zip(&rows).map(|(client, row)| client.read_of(*row));
+    if join_all(reads).await.contains(&false) {
+        testbed.ledger.is_wrong("a read was refused although two replicas work".to_owned());
+    }
+    testbed.part(&[ahead], &[broken, spare]);
+    testbed.host(broken).slow_down(Duration::ZERO);
+    testbed.host(broken).set_room(Room::Ample);
+    for client in &mut *clients {
+        client.speak_to(spare);
+    }
+    testbed.pause(HANGS).await;
+    read(clients, &rows).await;
+    Some(())
+}
