@@ -103,11 +103,13 @@ pub enum Planted {
     SkipSpareRow,
     /// The same for the rows of a range.
     SkipSparePage,
+    /// A node that has dropped a partition at once goes on trusting its digests of it.
+    KeepDigestsOfDropped,
 }
 
 impl Planted {
     /// Every bug that can be planted.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::AcknowledgeBeforeSync,
         Self::AcknowledgeUnmade,
         Self::ReuseDot,
@@ -144,6 +146,7 @@ impl Planted {
         Self::OverwriteCells,
         Self::SkipSpareRow,
         Self::SkipSparePage,
+        Self::KeepDigestsOfDropped,
     ];
 
     /// Whether this is the bug that is planted.
@@ -191,6 +194,7 @@ impl Planted {
             Self::OverwriteCells => "overwrite_cells",
             Self::SkipSpareRow => "skip_spare_row",
             Self::SkipSparePage => "skip_spare_page",
+            Self::KeepDigestsOfDropped => "keep_digests_of_dropped",
         }
     }
 

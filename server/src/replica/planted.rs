@@ -63,6 +63,11 @@ impl Bugs {
         self.0.is(Planted::OverwriteCells)
     }
 
+    /// Whether digests outlive a range that was removed.
+    pub(super) fn keeps_marks_of_removed(self) -> bool {
+        self.0.is(Planted::KeepDigestsOfDropped)
+    }
+
     /// Whether rows that have come are to be acknowledged and forgotten.
     pub(super) fn leaves_unmade(self, rows: &[(Bytes, Bytes)]) -> bool {
         let digest = |(_, row): &(Bytes, Bytes)| crc32fast::hash(row);

@@ -19,13 +19,13 @@ use repair::tombstone::{Confirmed, Verdict, is_removed};
 use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 
-use super::bulk::{REMOVE_COST, yield_between_rows};
+use super::bulk::REMOVE_COST;
 use super::{FetchFailure, Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// This many rows are read between two rests, and at most this many go or are noted in one commit.
-const PIECE: usize = 1_000;
+pub(super) const PIECE: usize = 1_000;
 
 /// The commit loop is left to clients for this long between two pieces of rows that go: until the next tick of the
 /// timers, which is a millisecond or so.
@@ -34,10 +34,10 @@ const REST: Duration = Duration::from_micros(1);
 /// This many removed rows of a partition are looked after in one round; those that only wait for
 /// their second confirmation do not count. And so many are given to other nodes before they go here, for
 /// the partition is compared once for all of them.
-const TOGETHER_MAX: usize = 16_384;
+pub(super) const TOGETHER_MAX: usize = 16_384;
 
 /// No more bytes of keys are taken together in one round, but for the last ones.
-const TOGETHER_BYTES_MAX: usize = 4 << 20;
+pub(super) const TOGETHER_BYTES_MAX: usize = 4 << 20;
 
 /// What of a partition is removed, and has to be looked after.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -276,9 +276,6 @@ impl Mutation for Purge {
     }
 }
 
-/// Keys and digests of rows that other nodes hold now.
-pub type RowsToGive = Vec<(Bytes, Digest)>;
-
 impl Replica {
     /// What is removed at `now` of a range of tokens of an epoch of a table and has to be looked
     /// after, where confirmations are old enough after `age`; both in microseconds. At most
@@ -369,7 +366,7 @@ impl Replica {
     }
 
     /// Whether a hint is kept that a host has missed any of these rows.
-    fn has_hints_for(&self, host: HostId, rows: &KeyRange) -> Result<bool, EngineError> {
+    pub(super) fn has_hints_for(&self, host: HostId, rows: &KeyRange) -> Result<bool, EngineError> {
         let prefix = Hint::prefix(host);
         let first = Bytes::from([&prefix[..], rows.start()].concat());
         let range = match rows.end() {
@@ -414,57 +411,7 @@ impl Replica {
         self.drop_unchanged(&rows, false, true).await
     }
 
-    /// The next rows of a range that other nodes hold now, with their digests, and what is left of the range; without
-    /// those that this node keeps for one of these `owners`. At most `TOGETHER_MAX` rows, but for the last ones.
-    ///
-    /// # Errors
-    /// Rows or hints cannot be read.
-    pub async fn to_give(
-        &self,
-        range: &KeyRange,
-        owners: &[HostId],
-    ) -> Result<(RowsToGive, Option<KeyRange>), EngineError> {
-        let (mut rows, mut bytes, mut rest) = (RowsToGive::new(), 0, Some(range.clone()));
-        while let Some(range) =
-            rest.take_if(|_| rows.len() < TOGETHER_MAX && bytes < TOGETHER_BYTES_MAX)
-        {
-            let mut piece = RowsToGive::new();
-            self.engine().scan(Family::Rows, &range, Order::Forward, &mut |key, row| {
-                piece.push((Bytes::copy_from_slice(key), Digest::of_row(key, row)));
-                yield_between_rows();
-                if piece.len() < PIECE { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            })?;
-            rest = piece.last().filter(|_| piece.len() == PIECE).map(|(last, _)| range.after(last));
-            // Mostly there are no hints: that takes one look for each owner, not one for each row.
-            let mut hinted = Vec::new();
-            for owner in owners.iter().filter(|_| !piece.is_empty()) {
-                hinted.extend(self.has_hints_for(*owner, &range)?.then_some(*owner));
-            }
-            for (key, digest) in piece {
-                if !self.keeps_hint(&key, &hinted)? {
-                    bytes += key.len();
-                    rows.push((key, digest));
-                }
-            }
-            tokio::task::yield_now().await;
-        }
-        Ok((rows, rest))
-    }
-
-    /// Takes these rows away, which other nodes hold now and have; answers how many went. What has changed since
-    /// it was given stays. A copy that `serves_clients` takes its time.
-    ///
-    /// # Errors
-    /// The store failed, or a row cannot be read: some may be gone all the same.
-    pub async fn drop_given(
-        &self,
-        rows: &RowsToGive,
-        serves_clients: bool,
-    ) -> Result<usize, CommitError> {
-        self.drop_unchanged(rows, true, serves_clients).await
-    }
-
-    async fn drop_unchanged(
+    pub(super) async fn drop_unchanged(
         &self,
         rows: &[(Bytes, Digest)],
         are_given: bool,

@@ -19,6 +19,7 @@
 //! the loop.
 
 mod queue;
+mod removal;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use ring::StoreId;
 use tokio::sync::oneshot;
 
 pub use queue::{CommitHandle, CommitLoop, Pending, QueueLimits, queue};
+pub use removal::Removal;
 
 use super::Opened;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
@@ -81,6 +83,7 @@ pub struct View<'a> {
     identity: &'a mut Identity,
     peers: &'a mut PeerEpochs,
     counters: &'a CommitCounters,
+    marks: &'a Marks,
     sequence: u64,
 }
 
@@ -541,6 +544,7 @@ impl Committer {
             identity: &mut self.identity,
             peers: &mut self.peers,
             counters: &self.counters,
+            marks: &self.marks,
             batch,
         }
     }

@@ -356,7 +356,7 @@ pub trait Engine: Send + Sync + 'static {
     /// batch may or may not be on disk, and every later commit fails too.
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError>;
 
-    /// Takes all rows of `range` away at once, for rows that nobody reads any more.
+    /// Takes all rows of `range` away at once: those of a table that has ended, or that other nodes hold now.
     ///
     /// Waits for no sync: a power cut may bring all of them back, never some.
     ///

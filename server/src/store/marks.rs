@@ -44,7 +44,16 @@ impl Marks {
     /// Raises the marks of all rows that `batch` changes to `sequence`, the store's own after the
     /// batch was committed.
     pub(super) fn raise(&self, batch: &Batch, sequence: u64) {
-        let mut changed = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
+        let changed = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
+        self.raise_slices(changed, sequence);
+    }
+
+    /// The same for these slices.
+    pub(super) fn raise_slices(
+        &self,
+        mut changed: impl Iterator<Item = (TableEpoch, Slice)>,
+        sequence: u64,
+    ) {
         let Some(first) = changed.next() else { return };
         let mut blocks = self.blocks();
         for (table_epoch, slice) in std::iter::once(first).chain(changed) {

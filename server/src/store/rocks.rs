@@ -367,6 +367,7 @@ impl Engine for RocksEngine {
         let how = WriteOptions::default();
         let family = self.family(family);
         let removed = self.db.delete_range_cf_opt(family, range.start().to_vec(), end, &how);
+        self.reclaimed.note_removed();
         removed.map_err(|error| self.refused(&mut log, &error))
     }
 

@@ -8,6 +8,7 @@
 //! get     cached ─> answer          else ─> engine ─> remembered, unless something was committed meanwhile
 //! commit  rows are marked ─> engine ─> those that are remembered become what was written
 //!         (marked rows are read from the engine)
+//! remove  engine ─> the range is noted; a row in it is forgotten when it is next looked for
 //! ```
 //!
 //! Law: a reader never sees a row go back: from the moment at which a commit may be seen, nobody is shown what
@@ -41,6 +42,9 @@ const ENTRY_BYTES: usize = 128;
 
 const SHARDS: usize = 64;
 
+/// When so many ranges were removed, all rows are forgotten.
+const REMOVED_MAX: u16 = 256;
+
 /// An engine behind a cache of its rows.
 pub struct RowCache {
     engine: Arc<dyn Engine>,
@@ -63,6 +67,8 @@ struct Shard {
     changes: u64,
     /// Hashes of the rows that are being committed.
     marked: Vec<u64>,
+    /// Ranges that were removed, oldest first: to look for their rows would hold up the commit loop.
+    removed: Vec<KeyRange>,
 }
 
 struct Entry {
@@ -74,6 +80,8 @@ struct Entry {
     is_read: bool,
     /// When it was used last.
     round: u32,
+    /// It has outlived so many of the shard's removed ranges.
+    outlived: u16,
 }
 
 impl Entry {
@@ -85,12 +93,35 @@ impl Entry {
 impl Shard {
     fn find(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
         let is_it = |entry: &Entry| entry.hash == hash && *entry.key == *key;
-        let entry = self.rows.find_mut(hash, is_it)?;
+        let outlived = self.removals();
+        let found = self.rows.find_entry(hash, is_it).ok()?;
+        if self.removed[found.get().outlived.into()..].iter().any(|range| range.contains(key)) {
+            found.remove();
+            return None;
+        }
+        let entry = found.into_mut();
+        entry.outlived = outlived;
         if entry.round != self.round {
             entry.round = self.round;
             self.used_bytes += entry.bytes();
         }
         Some(entry)
+    }
+
+    fn removals(&self) -> u16 {
+        u16::try_from(self.removed.len()).expect("they are bounded")
+    }
+
+    /// Forgets the rows of a range that was removed.
+    fn forget(&mut self, range: &KeyRange) {
+        self.changes += 1;
+        if self.removals() < REMOVED_MAX {
+            self.removed.push(range.clone());
+        } else {
+            self.removed.clear();
+            self.rows.clear();
+            self.used_bytes = 0;
+        }
     }
 
     /// Remembers a row, unless it would take most of the room.
@@ -188,15 +219,6 @@ impl RowCache {
             }
         }
     }
-
-    fn clear(&self) {
-        for shard in &self.shards {
-            let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
-            shard.changes += 1;
-            shard.used_bytes = 0;
-            shard.rows.clear();
-        }
-    }
 }
 
 impl Engine for RowCache {
@@ -221,7 +243,8 @@ impl Engine for RowCache {
             let mut shard = self.shard(hash);
             if changes == Some(shard.changes) {
                 let (key, value, round) = (key.into(), found.clone(), shard.round);
-                let entry = Entry { hash, key, value, is_read: true, round };
+                let outlived = shard.removals();
+                let entry = Entry { hash, key, value, is_read: true, round, outlived };
                 shard.insert(entry, self.shard_bytes_max);
             }
         }
@@ -279,7 +302,9 @@ impl Engine for RowCache {
 
     fn remove_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
         let removed = self.engine.remove_range(family, range);
-        self.clear();
+        for shard in self.shards.iter().filter(|_| family == Family::Rows) {
+            shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
+        }
         removed
     }
 

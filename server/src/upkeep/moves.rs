@@ -5,7 +5,8 @@
 //!           meanwhile                                                                     ──> Ready
 //! complete  both lists count now: everything that the old list has acknowledged, from every leaver and from
 //!           half of the old list in each data center                                      ──> Complete
-//! clean up  what this node holds no more goes to the replicas that lack it, and then from its disk
+//! clean up  what this node holds no more goes to the replicas that lack it, and then from its disk:
+//!           see `moves/clean_up`
 //! leave     a node that has nothing left which others lack: see `moves/leave`             ──> Left
 //! ```
 //!
@@ -14,6 +15,7 @@
 //! others. Every node looks after its own part, so nobody's crash stops a move. The rules are those of
 //! [`schema`].
 
+mod clean_up;
 mod duties;
 mod leave;
 mod planted;
@@ -23,10 +25,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use ring::{HostId, PartitionId};
-use schema::{KeyRange, Layout, Leaving, MetadataChange, Place, Snapshot, Table, TableEpoch};
+use schema::{Layout, Leaving, MetadataChange, Place, Snapshot};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -53,9 +54,6 @@ const SOURCES_MAX: usize = 4;
 
 /// The same while it copies ahead: one reads while the rows of the other are written here.
 const SOURCES_AHEAD_MAX: usize = 2;
-
-/// How many partitions a node gives away at the same time when no client needs its rows any more; else one.
-const GIVEN_TOGETHER: usize = 8;
 
 /// A pass that took no longer than this has left so little to copy that both lists may count.
 const LAST_PASS_MAX: Duration = Duration::from_secs(2);
@@ -418,82 +416,5 @@ impl Moves {
             }
             let _ = timeout(PAUSE, epochs.changed()).await;
         }
-    }
-
-    /// Gives away what this node has and neither holds nor is to hold; whether nothing of it is left.
-    async fn clean_up(&self, snapshot: &Snapshot) -> bool {
-        let alive = self.cluster.alive();
-        let foreign = self.view(snapshot, &alive).foreign();
-        let given = foreign.map(|(keyspace, partition, owners)| {
-            self.give_partition(snapshot, keyspace, partition, owners)
-        });
-        let given: Vec<_> = given.collect();
-        let at_once = if snapshot.value.is_free(self.cluster.me()) { GIVEN_TOGETHER } else { 1 };
-        let given = stream::iter(given).buffer_unordered(at_once);
-        given.fold(true, async |is_clean, it| is_clean && it).await
-    }
-
-    /// The same for one partition of a keyspace.
-    async fn give_partition(
-        &self,
-        snapshot: &Snapshot,
-        keyspace: &str,
-        partition: PartitionId,
-        owners: &[HostId],
-    ) -> bool {
-        let tokens = snapshot.ring.partitions().tokens_of(partition);
-        let mut is_clean = true;
-        for table in snapshot.keyspaces[keyspace].tables.values() {
-            let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
-            let mut rest = Some(table_epoch.range_of_tokens(&tokens));
-            while let Some(range) = rest {
-                match self.give_some(table, partition, &range, owners).await {
-                    Ok(behind) => rest = behind,
-                    Err(why) => {
-                        tracing::debug!(why, "rows that other nodes hold now stay here for now");
-                        (rest, is_clean) = (None, false);
-                    }
-                }
-            }
-            tokio::task::yield_now().await;
-        }
-        is_clean
-    }
-
-    /// Gives the next rows of a range to those who hold them now, and takes them away here if they are still
-    /// theirs alone; answers what is left of the range.
-    async fn give_some(
-        &self,
-        table: &Table,
-        partition: PartitionId,
-        range: &KeyRange,
-        owners: &[HostId],
-    ) -> Result<Option<KeyRange>, String> {
-        let found = self.replica.to_give(range, owners).await;
-        let (rows, behind) = found.map_err(|error| error.to_string())?;
-        if rows.is_empty() {
-            return Ok(behind);
-        }
-        let alive = self.cluster.alive();
-        let living: Vec<HostId> = owners.iter().copied().filter(|it| alive.contains(it)).collect();
-        if living.is_empty() {
-            return Err("nobody is there to take them".to_owned());
-        }
-        let given = living.iter().map(async |peer| {
-            let is_given = self.anti_entropy.give(table, *peer, &[partition.number()]).await;
-            is_given.then_some(()).ok_or_else(|| format!("{peer} does not take them"))
-        });
-        try_join_all(given).await?;
-        let _removing = self.removing.lock().await;
-        // They may have become this node's own meanwhile: then it needs them.
-        let now = self.snapshot().ok_or("this node is no member now")?;
-        if !self.view(&now, &alive).is_foreign(&table.keyspace, partition) {
-            return Err("the partition comes back to this node".to_owned());
-        }
-        let serves_clients = !now.value.is_free(self.cluster.me());
-        let removed = self.replica.drop_given(&rows, serves_clients).await;
-        let removed = removed.map_err(|error| error.to_string())?;
-        tracing::debug!(count = removed, "removed rows that other nodes hold now");
-        Ok(behind)
     }
 }

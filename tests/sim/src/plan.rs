@@ -21,6 +21,7 @@
 //! seed mod 32 = 17 rows, and logged batches over some of them
 //! seed mod 16 = 9  one of a few scenarios while a partition moves, each in its turn, and no random faults
 //! seed mod 128 = 97, 99   the scenario of a repair that fails: in reads of a partition, and of a row
+//! seed mod 128 = 98       the scenario of a partition that comes back to a node that has just dropped it
 //! ```
 //!
 //! In most seeds of the kinds 4 to 6, and in those with batches, partitions move now and then too, nodes leave, and
@@ -75,6 +76,7 @@ impl Plan {
     pub(crate) fn of(seed: u64) -> Self {
         match seed % 8 {
             _ if matches!(seed % 128, 97 | 99) => Self::Scenario(Scenario::SpareRepair),
+            _ if seed % 128 == 98 => Self::Scenario(Scenario::DroppedAndBack),
             0 => Self::Definitions,
             2 => Self::StandIns,
             3 => Self::LastCopies,

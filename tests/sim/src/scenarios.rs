@@ -4,6 +4,7 @@
 //! be lost. The seed decides which nodes, partition and rows these are, what clients do before and after, and how
 //! long all of this takes. A node passes every scenario, unless the bug of the scenario is planted in it.
 
+mod dropped_and_back;
 mod fewer_and_more;
 mod fewer_copies;
 mod late_answer;
@@ -69,6 +70,8 @@ pub(crate) enum Scenario {
     LeftFirst,
     /// A read finds a replica behind that cannot be repaired.
     SpareRepair,
+    /// A node drops a partition at once, and is to hold it again a moment later.
+    DroppedAndBack,
 }
 
 impl Scenario {
@@ -114,6 +117,7 @@ impl Testbed {
             Scenario::Purged => purged::run(self, clients).await,
             Scenario::LeftFirst => left_first::run(self, clients).await,
             Scenario::SpareRepair => spare_repair::run(self, clients).await,
+            Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
         let all: Vec<u8> = (0..NODES).collect();

@@ -5,6 +5,7 @@
 
 pub(crate) mod application;
 mod cost;
+mod dropping;
 mod kills;
 
 use std::time::Duration;

@@ -3,6 +3,7 @@
 //! The released program is too large for the repository: where it does not lie beside the checkout, this
 //! says so and tests nothing.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
@@ -13,7 +14,7 @@ use starling_tests::{Cluster, admin, log, place, wait};
 use tempfile::TempDir;
 
 use crate::chaos::settle;
-use crate::growth::application::{Application, DEFINITIONS};
+use crate::growth::application::{Application, DEFINITIONS, Refused};
 use crate::growth::wait_settled;
 
 /// The first release, beside the checkout.
@@ -21,6 +22,8 @@ const RELEASED: &str = "../shared/released/starling-72afc4c.zst";
 
 /// What a change of the members is told while a released node answers.
 const UPGRADE_FIRST: &str = "is of an earlier release: upgrade all nodes";
+
+const READ_TIMEOUT: &str = "1 of 2 replicas answered in time";
 
 /// The released program and the folder that it is in, if there is one.
 fn released() -> Result<Option<(PathBuf, TempDir)>> {
@@ -45,6 +48,7 @@ fn a_released_cluster_is_upgraded_under_load_and_then_grows_and_shrinks() -> Res
     cluster.wait_ready()?;
     cluster.define(DEFINITIONS)?;
     let application = Application::connect(cluster.addresses()[0])?;
+    let mut upgraded_us = BTreeMap::new();
     let errors = application.run_while(|| {
         for node in (0..4).rev() {
             cluster.node(node).stop()?;
@@ -53,6 +57,7 @@ fn a_released_cluster_is_upgraded_under_load_and_then_grows_and_shrinks() -> Res
                 refuse_leave(&cluster)?;
             }
             cluster.node(node).replace_program(place::binary()?);
+            upgraded_us.insert(cluster.node(node).address(), wait::wall_us());
             cluster.node(node).start()?;
             cluster.wait_ready()?;
             wait_all_up(&cluster)?;
@@ -68,7 +73,12 @@ fn a_released_cluster_is_upgraded_under_load_and_then_grows_and_shrinks() -> Res
         wait_settled(&cluster, 4)
     })?;
     eprintln!("{errors:?}");
-    ensure!(errors.refused.is_empty(), "{errors:#?}");
+    // As a coordinator the released program gives a read up when the replica stops that it is repairing.
+    let is_of_released = |it: &Refused| {
+        let upgraded_us = it.by.and_then(|node| upgraded_us.get(&node));
+        upgraded_us.is_some_and(|at_us| it.at_us < *at_us) && it.text.contains(READ_TIMEOUT)
+    };
+    ensure!(errors.refused.len() <= 1 && errors.refused.iter().all(is_of_released), "{errors:#?}");
     application.check()?;
     settle::wait_equal(&cluster)?;
     cluster.finish()

@@ -134,6 +134,8 @@ pub(super) fn set_house(whole: &mut Options, options: &RocksOptions) {
     whole.set_paranoid_checks(true);
     whole.set_max_open_files(i32::from(options.open_files_max));
     whole.set_max_background_jobs(2);
+    // Else the last reader of a table that was compacted deletes its file, while a client waits.
+    whole.set_avoid_unnecessary_blocking_io(true);
     whole.set_bytes_per_sync(1 << 20);
     whole.set_stats_dump_period_sec(0);
     whole.set_stats_persist_period_sec(0);
@@ -155,7 +157,8 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
     blocks.set_bloom_filter(10.0, false);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    let mut own = Options::default();
+    let own = Options::default().get_options_from_string(REMOVED_RANGES_MAX);
+    let mut own = own.expect("RocksDB knows the option");
     own.set_block_based_table_factory(&blocks);
     own.set_compression_type(DBCompressionType::Lz4);
     own.set_bottommost_compression_type(DBCompressionType::Zstd);
@@ -172,6 +175,10 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
     }
     own
 }
+
+/// Each removed range in a memtable makes the next read sort all of them; a flush ends that, and has their room
+/// given back.
+const REMOVED_RANGES_MAX: &str = "memtable_max_range_deletions=256";
 
 /// This many new tables are joined with the first level.
 const NEW_TABLES: i32 = 4;

@@ -28,6 +28,13 @@ pub(super) struct Reclaimed {
     has_removed: AtomicBool,
 }
 
+impl Reclaimed {
+    /// A range was removed, which takes little of the log and may free much.
+    pub(super) fn note_removed(&self) {
+        self.has_removed.store(true, Ordering::Relaxed);
+    }
+}
+
 /// The first key of a table, and the last.
 type Ends = (Vec<u8>, Vec<u8>);
 
@@ -84,7 +91,6 @@ impl RocksEngine {
                 self.db.delete_file_in_range_cf(self.family(family), range.start().to_vec(), end);
             dropped.map_err(|error| self.noted(read_error(error)))?;
         }
-        self.reclaimed.has_removed.store(true, Ordering::Relaxed);
         Ok(())
     }
 

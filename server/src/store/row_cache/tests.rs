@@ -51,6 +51,23 @@ fn a_row_is_read_from_the_engine_once_and_is_what_was_written_last() {
 }
 
 #[test]
+fn a_removed_range_takes_its_own_rows_out_of_the_cache_and_no_others() {
+    let disk = MemoryDisk::new();
+    let cache = cached(&disk, 1 << 20);
+    commit(&cache, |batch| batch.put(Family::Rows, "other", row(1)));
+    assert_eq!(get(&cache, "other"), Some(row(1)));
+    disk.lose(Family::Rows, b"other");
+    for removal in 0..=2 * REMOVED_MAX {
+        commit(&cache, |batch| batch.put(Family::Rows, "k", row(2)));
+        assert_eq!(get(&cache, "k"), Some(row(2)));
+        cache.remove_range(Family::Rows, &KeyRange::prefix("k")).unwrap();
+        assert_eq!(cache.known(Family::Rows, b"k"), None);
+        assert_eq!(get(&cache, "k"), None);
+        assert_eq!(get(&cache, "other").is_some(), removal < REMOVED_MAX, "{removal}");
+    }
+}
+
+#[test]
 fn what_is_lost_from_the_disk_is_seen_past_the_cache() {
     let disk = MemoryDisk::new();
     let cache = cached(&disk, 1 << 20);

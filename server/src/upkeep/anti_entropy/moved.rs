@@ -1,9 +1,10 @@
 //! Rows of partitions that go from one node to another: they come or go as in any exchange.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use repair::exchange::Mode;
-use ring::HostId;
+use ring::{HostId, Token};
 use schema::Table;
 
 use super::AntiEntropy;
@@ -50,6 +51,19 @@ impl AntiEntropy {
     /// Gives a peer what this node has of partitions of a table and the peer lacks; whether it has all now.
     pub async fn give(&self, table: &Table, peer: HostId, partitions: &[u16]) -> bool {
         self.exchange_moved(table, peer, partitions, Mode::Give).await.failure.is_none()
+    }
+
+    /// How many rows of a partition of a table this node has; none where some cannot be read. What is read for
+    /// this, giving them need not read again.
+    pub async fn count_rows(
+        &self,
+        table: &Table,
+        partition: u16,
+        tokens: &RangeInclusive<Token>,
+    ) -> Option<u64> {
+        let table_epoch = table_epoch_of(table);
+        let held = self.digests.of(table_epoch, partition, tokens, IN_A_HURRY).await;
+        self.digests.are_readable(table_epoch, &[partition]).then_some(held.rows)
     }
 
     async fn exchange_moved(

@@ -107,13 +107,12 @@ fn until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
     })
 }
 
-/// Leaves a node only those processors that would be idle.
-fn run_when_idle(node: &Node) -> Result<()> {
+/// Has the kernel schedule a node by a policy of `chrt`: `--idle` leaves it only what others do not want.
+fn schedule(node: &Node, policy: &str) -> Result<()> {
     until("its threads to run", || Ok(admin::readiness(node.address()).is_ok()))?;
     let id = node.process_id()?.to_string();
-    let status =
-        Command::new("chrt").args(["--all-tasks", "--idle", "--pid", "0", &id]).status()?;
-    ensure!(status.success(), "chrt ended with {status}");
+    let status = Command::new("chrt").args(["--all-tasks", policy, "--pid", "0", &id]).status()?;
+    ensure!(status.success(), "chrt {policy} ended with {status}");
     Ok(())
 }
 
@@ -145,12 +144,16 @@ fn a_fourth_node_takes_its_share_while_clients_are_timed() -> Result<()> {
     let joining = load.during(&format!("{rows} rows go from three nodes to four"), || {
         cluster.node(3).start()?;
         if own_disk.is_some() {
-            run_when_idle(cluster.node(3))?;
+            schedule(cluster.node(3), "--idle")?;
         }
         until("the fourth node to have its share", || {
             Ok(admin::api(nodes[0], "status")?["members"][3]["role"] == "replica")
         })
     })?;
+    // Clients wait for it from now on.
+    if own_disk.is_some() && schedule(cluster.node(3), "--other").is_err() {
+        eprintln!("the fourth node stays behind all others: only root may bring it back");
+    }
     let dropping = load.during("the three drop what has moved", || {
         until("the rows to be dropped", || {
             let given =

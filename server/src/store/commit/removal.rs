@@ -1,0 +1,141 @@
+//! All rows of a range of tokens go at once, unless one of them was written since they were looked at.
+//!
+//! This is compare and delete for a whole range: what is compared is the newest mark of its slices, which only the
+//! commit loop raises. It costs one record of the log, however many rows there are. Caller: `replica/given`.
+
+use std::ops::RangeInclusive;
+
+use repair::bucket::slices_of;
+use ring::Token;
+use schema::TableEpoch;
+
+use super::{Mutation, View};
+use crate::store::engine::{EngineError, Family};
+
+/// The removal of the rows of some tokens of a table.
+#[derive(Debug)]
+pub struct Removal {
+    /// The table.
+    pub table_epoch: TableEpoch,
+    /// The tokens.
+    pub tokens: RangeInclusive<Token>,
+    /// Their [newest mark](crate::store::marks::Marks::newest), as read before the rows were looked at.
+    pub mark: u64,
+    /// Tests plant this bug: the marks stay, and with them the digests of rows that are gone.
+    pub keeps_marks: bool,
+}
+
+impl Mutation for Removal {
+    /// Whether the rows went.
+    type Answer = Result<bool, EngineError>;
+
+    fn size(&self) -> usize {
+        size_of::<Self>()
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, view: &mut View<'_>) -> Self::Answer {
+        let Self { table_epoch, tokens, mark, keeps_marks } = self;
+        let range = table_epoch.range_of_tokens(&tokens);
+        // What this group has written has raised no mark yet.
+        let is_being_written = view.batch.keys(Family::Rows).any(|key| range.contains(key));
+        if is_being_written || view.marks.newest(table_epoch, &tokens) != mark {
+            return Ok(false);
+        }
+        let removed = view.engine.remove_range(Family::Rows, &range);
+        if !keeps_marks {
+            let slices = slices_of(&tokens).map(|slice| (table_epoch, slice));
+            view.marks.raise_slices(slices, view.engine.sequence());
+        }
+        // It is no part of the batch, which may be empty and is not synced then.
+        removed.and_then(|()| view.engine.sync()).map(|()| true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use schema::{KeyRange, Order, RowKey};
+
+    use super::*;
+    use crate::store::commit::{Committer, Job, Promise};
+    use crate::store::engine::Engine;
+    use crate::store::memory::MemoryDisk;
+    use crate::store::open_in_memory;
+
+    const TABLE: TableEpoch = TableEpoch { table: 3, epoch: 0 };
+
+    fn tokens() -> RangeInclusive<Token> {
+        Token::new(0)..=Token::new((1 << 56) - 1)
+    }
+
+    fn key(token: i64) -> Bytes {
+        RowKey::new(TABLE, Token::new(token), b"p", b"").into()
+    }
+
+    /// The write of a row with this token.
+    struct Put(i64);
+
+    impl Mutation for Put {
+        type Answer = ();
+
+        fn size(&self) -> usize {
+            1
+        }
+
+        fn run(self, view: &mut View<'_>) {
+            view.put(Family::Rows, key(self.0), "row");
+        }
+    }
+
+    /// Rows at both ends of the tokens and beside them, and the removal of those between.
+    fn filled(disk: &MemoryDisk) -> (Committer, Removal) {
+        let opened = open_in_memory(disk, &mut || 1).unwrap();
+        let mut committer = Committer::new(opened, Promise::AfterSync).unwrap();
+        for token in [-1, 0, (1 << 56) - 1, 1 << 56] {
+            committer.run(Put(token)).unwrap();
+        }
+        let mark = committer.marks().newest(TABLE, &tokens());
+        (committer, Removal { table_epoch: TABLE, tokens: tokens(), mark, keeps_marks: false })
+    }
+
+    fn keys(engine: &dyn Engine) -> Vec<Bytes> {
+        let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, 9).unwrap();
+        rows.into_iter().map(|(key, _)| key).collect()
+    }
+
+    #[test]
+    fn the_rows_of_the_tokens_go_for_good_and_their_digests_are_out_of_date() {
+        let disk = MemoryDisk::new();
+        let (mut committer, removal) = filled(&disk);
+        committer.run(Put(-1)).unwrap();
+        let before = committer.engine.sequence();
+        assert_eq!(committer.run(removal), Ok(Ok(true)));
+        assert!(committer.marks().of(TABLE, &tokens()).iter().all(|mark| *mark > before));
+        disk.crash(0);
+        assert_eq!(keys(&disk.open()), [key(-1), key(1 << 56)]);
+    }
+
+    #[test]
+    fn nothing_goes_where_a_row_was_written_since() {
+        let (mut committer, removal) = filled(&MemoryDisk::new());
+        committer.run(Put(7)).unwrap();
+        assert_eq!(committer.run(removal), Ok(Ok(false)));
+        assert_eq!(keys(committer.engine.as_ref()).len(), 5);
+    }
+
+    #[test]
+    fn a_write_in_the_same_group_stays_whether_it_comes_before_or_after() {
+        for is_before in [true, false] {
+            let (mut committer, removal) = filled(&MemoryDisk::new());
+            let ((put, _), (removal, answer)) = (Job::new(Put(7)), Job::new(removal));
+            committer.run_group(if is_before { [put, removal] } else { [removal, put] }).unwrap();
+            assert_eq!(answer.given(), Ok(Ok(!is_before)));
+            let keys = keys(committer.engine.as_ref());
+            assert!(keys.contains(&key(7)) && keys.contains(&key(0)) == is_before);
+        }
+    }
+}

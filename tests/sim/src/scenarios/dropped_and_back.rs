@@ -1,0 +1,37 @@
+//! A node drops a partition at once, and is to hold it again a moment later.
+//!
+//! ```text
+//! A B C are to become A B. C gives its rows, for which it digests them, and drops them all at once
+//! A B are to become A B C                                  C must not take its digests for rows
+//! ```
+
+use super::roles::lists;
+use super::{STEP_MAX, Testbed, copies_of_all, read, write};
+use crate::writer::Writer;
+
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+    let fewer = copies_of_all(2);
+    let after = testbed.after(&[&fewer])?;
+    let partitions: Vec<_> = after.ring.partitions().iter().collect();
+    let partition = partitions[testbed.random.below(partitions.len())];
+    let (all, stay) = lists(&after, partition)?;
+    let drops = all.iter().copied().find(|node| !stay.contains(node))?;
+    let rows = testbed.rows(partition, clients.len())?;
+    for client in &mut *clients {
+        client.speak_to(drops);
+    }
+    write(clients, &rows).await;
+    let metadata = testbed.metadata()?;
+    let count = || testbed.count_at(&metadata, drops, &rows);
+    let had = count();
+    testbed.agree(drops, fewer).await?;
+    testbed.until_at_most(STEP_MAX, || count() == 0).await?;
+    testbed.agree(drops, copies_of_all(3)).await?;
+    testbed.until(|now| now.value.is_settled()).await?;
+    testbed.until_held(partition, &all).await?;
+    if count() < had {
+        testbed.ledger.is_wrong("a replica lacks rows that it has dropped before".to_owned());
+    }
+    read(clients, &rows).await;
+    Some(())
+}

@@ -1,0 +1,71 @@
+//! Large partitions leave the disks of their former replicas at once, and can come back.
+
+use anyhow::{Result, ensure};
+use starling_tests::{Cluster, Consistency, Node, admin, log, wait};
+
+use super::application::DEFINITIONS;
+use super::{MOVED_WITHIN, wait_settled};
+use crate::chaos::settle;
+
+/// In each of eight partitions well over the thousand that go at once.
+const ROWS: u64 = 16_000;
+
+const ROWS_A_BATCH: u64 = 50;
+
+fn total(cluster: &Cluster, counter: &str) -> Result<u64> {
+    cluster.running().map(|node| admin::counter(node.address(), counter)).sum()
+}
+
+fn replicate(cluster: &Cluster, factor: u8) -> Result<()> {
+    cluster.define(&[&format!(
+        "ALTER KEYSPACE app WITH replication = \
+         {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
+    )])
+}
+
+fn fill(node: &Node) -> Result<()> {
+    let mut client = node.client()?;
+    for batch in 0..ROWS / ROWS_A_BATCH {
+        let keys = batch * ROWS_A_BATCH..(batch + 1) * ROWS_A_BATCH;
+        let inserts = keys.map(|key| format!("INSERT INTO app.last (k, v) VALUES ({key}, 'v');"));
+        let inserts = inserts.collect::<Vec<_>>().concat();
+        client.run(&format!("BEGIN UNLOGGED BATCH {inserts} APPLY BATCH"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
+    let builder = Cluster::builder("dropping").listed(log::PEER_LOSS).set("cluster.partitions=8");
+    let mut cluster = builder.set("moves.settle=200ms").start()?;
+    cluster.define(DEFINITIONS)?;
+    fill(&cluster.nodes()[0])?;
+    for is_killed in [false, true] {
+        settle::wait_equal(&cluster)?;
+        let given = total(&cluster, "starling_moved_rows_given_total")?;
+        let committed = total(&cluster, "starling_commit_bytes_total")?;
+        replicate(&cluster, 1)?;
+        wait::until("two copies of each row to be dropped", MOVED_WITHIN, || {
+            let given = total(&cluster, "starling_moved_rows_given_total")? - given;
+            Ok((given == 2 * ROWS).then_some(()))
+        })?;
+        // A key alone has 16 bytes for its table and its token.
+        let committed = total(&cluster, "starling_commit_bytes_total")? - committed;
+        ensure!(committed < 16 * ROWS, "{committed} bytes were committed: rows went one by one");
+        for node in (0..3).filter(|_| is_killed) {
+            cluster.node(node).kill()?;
+            cluster.node(node).start()?;
+        }
+        cluster.wait_ready()?;
+        replicate(&cluster, 3)?;
+        wait_settled(&cluster, 3)?;
+        for node in cluster.running() {
+            // At this level a node answers from its own copy, and repairs nothing.
+            let found =
+                node.client()?.rows_at("SELECT count(*) FROM app.last", Consistency::One)?;
+            let count = found.cells[0][0].as_deref();
+            ensure!(count == Some(&ROWS.to_be_bytes()), "{count:?} rows at {}", node.address());
+        }
+    }
+    cluster.finish()
+}
