@@ -63,8 +63,7 @@ impl Replica {
     /// # Errors
     /// The store failed: they may be gone all the same.
     pub async fn drop_at_once(&self, removal: Removal, count: u64) -> Result<bool, CommitError> {
-        let removed = self.commits.submit(removal).await?;
-        let are_gone = removed.map_err(|source| CommitError::Failed { source })?;
+        let are_gone = self.commits.submit(removal).await?;
         if are_gone {
             let count = usize::try_from(count).unwrap_or(usize::MAX);
             ReplicaCounters::count(&self.counters.given_rows, count);

@@ -18,17 +18,19 @@
 //! and runs without queue or thread in tests. No clock. Callers: `replica` submits, `node` starts
 //! the loop.
 
+mod job;
 mod queue;
 mod removal;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use repair::bucket::Slice;
 use ring::StoreId;
-use tokio::sync::oneshot;
+use schema::TableEpoch;
 
+pub use job::{Job, Listener};
 pub use queue::{CommitHandle, CommitLoop, Pending, QueueLimits, queue};
 pub use removal::Removal;
 
@@ -57,25 +59,6 @@ pub trait Mutation: Send + 'static {
     fn run(self, view: &mut View<'_>) -> Self::Answer;
 }
 
-/// Who hears of a mutation where the loop runs, so that it must be quick, and may not block or panic.
-pub trait Listener<A>: Send + 'static {
-    /// The change is made and will be committed now. Others may be told of it, but not that it is done.
-    /// Not called where a crash could not be told from a store that was rolled back. Answers whether others are
-    /// told: then whatever the group has made may live on, for what they hear of may build on it.
-    fn on_made(&mut self, _answer: &A) -> bool {
-        false
-    }
-
-    /// The change is durable, or it is known why not.
-    fn on_ended(self, outcome: Result<A, CommitError>);
-}
-
-impl<A, T: FnOnce(Result<A, CommitError>) + Send + 'static> Listener<A> for T {
-    fn on_ended(self, outcome: Result<A, CommitError>) {
-        self(outcome);
-    }
-}
-
 /// The rows as a mutation sees them: those on disk under the batch being built.
 pub struct View<'a> {
     engine: &'a dyn Engine,
@@ -84,6 +67,7 @@ pub struct View<'a> {
     peers: &'a mut PeerEpochs,
     counters: &'a CommitCounters,
     marks: &'a Marks,
+    emptied: &'a mut Vec<(TableEpoch, Slice)>,
     sequence: u64,
 }
 
@@ -295,104 +279,6 @@ fn count(counter: &AtomicU64, by: u64) {
     counter.fetch_add(by, Ordering::Relaxed);
 }
 
-/// A mutation on its way through the loop, with the caller that waits for its answer.
-pub struct Job(Box<dyn Errand>);
-
-/// A mutation of any kind, so that rows and the register's records share one log.
-trait Errand: Send {
-    fn size(&self) -> usize;
-    fn may_use_reserve(&self) -> bool;
-    /// Answers whether others hear of it before it is durable.
-    fn run(&mut self, view: &mut View<'_>) -> bool;
-    fn end(&mut self, outcome: Result<(), CommitError>);
-}
-
-/// A mutation, then its answer, then nothing.
-struct Awaited<M: Mutation, T: Listener<M::Answer>> {
-    mutation: Option<M>,
-    answer: Option<M::Answer>,
-    listener: Option<T>,
-}
-
-impl<M: Mutation, T: Listener<M::Answer>> Errand for Awaited<M, T> {
-    fn size(&self) -> usize {
-        self.mutation.as_ref().map_or(0, Mutation::size)
-    }
-
-    fn may_use_reserve(&self) -> bool {
-        self.mutation.as_ref().is_some_and(Mutation::may_use_reserve)
-    }
-
-    fn run(&mut self, view: &mut View<'_>) -> bool {
-        self.answer = self.mutation.take().map(|mutation| mutation.run(view));
-        match (&mut self.listener, &self.answer) {
-            (Some(listener), Some(answer)) if view.identity.may_send_early() => {
-                listener.on_made(answer)
-            }
-            _ => false,
-        }
-    }
-
-    fn end(&mut self, outcome: Result<(), CommitError>) {
-        if let Some(listener) = self.listener.take() {
-            listener.on_ended(outcome.and_then(|()| self.answer.take().ok_or(CommitError::Lost)));
-        }
-    }
-}
-
-impl<M: Mutation, T: Listener<M::Answer>> Drop for Awaited<M, T> {
-    /// The loop has ended without a message: those that wait hear at least that.
-    fn drop(&mut self) {
-        if let Some(listener) = self.listener.take() {
-            listener.on_ended(Err(CommitError::Lost));
-        }
-    }
-}
-
-/// A listener whose panics concern nobody else: one answer that cannot be given is no reason to stop a node.
-struct Guarded<T>(T);
-
-impl<A, T: Listener<A>> Listener<A> for Guarded<T> {
-    fn on_made(&mut self, answer: &A) -> bool {
-        // One that has panicked may have told somebody before.
-        guarded(|| self.0.on_made(answer)).unwrap_or(true)
-    }
-
-    fn on_ended(self, outcome: Result<A, CommitError>) {
-        guarded(|| self.0.on_ended(outcome));
-    }
-}
-
-fn guarded<T>(tell: impl FnOnce() -> T) -> Option<T> {
-    let told = catch_unwind(AssertUnwindSafe(tell)).ok();
-    if told.is_none() {
-        tracing::error!("panicked while reporting the outcome of a write");
-    }
-    told
-}
-
-impl Job {
-    /// A job, and where to wait for its answer.
-    pub fn new<M: Mutation>(mutation: M) -> (Self, Pending<M::Answer>) {
-        let (reply, answer) = oneshot::channel();
-        let job = Self::heard(mutation, move |answer| {
-            // A caller that does not wait for the answer needs none.
-            let _ = reply.send(answer);
-        });
-        (job, Pending::new(answer))
-    }
-
-    /// A job that a listener hears of.
-    pub fn heard<M: Mutation>(mutation: M, listener: impl Listener<M::Answer>) -> Self {
-        let (mutation, listener) = (Some(mutation), Some(Guarded(listener)));
-        Self(Box::new(Awaited { mutation, answer: None, listener }))
-    }
-
-    fn refuse(mut self, error: CommitError) {
-        self.0.end(Err(error));
-    }
-}
-
 /// Jobs that have run, and what they want committed.
 struct Group {
     batch: Batch,
@@ -408,6 +294,8 @@ pub struct Committer {
     peers: PeerEpochs,
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
+    /// The slices of the ranges that the group being made removes.
+    emptied: Vec<(TableEpoch, Slice)>,
     promise: Promise,
     failure: Option<EngineError>,
 }
@@ -417,8 +305,8 @@ impl Committer {
     pub fn new(opened: Opened, promise: Promise) -> Result<Self, EngineError> {
         let Opened { engine, identity } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
-        let (counters, marks) = (Arc::default(), Arc::default());
-        Ok(Self { engine, identity, peers, counters, marks, promise, failure: None })
+        let (counters, marks, emptied) = (Arc::default(), Arc::default(), Vec::new());
+        Ok(Self { engine, identity, peers, counters, marks, emptied, promise, failure: None })
     }
 
     /// Whose store it is.
@@ -545,6 +433,7 @@ impl Committer {
             peers: &mut self.peers,
             counters: &self.counters,
             marks: &self.marks,
+            emptied: &mut self.emptied,
             batch,
         }
     }
@@ -567,7 +456,9 @@ impl Committer {
         }
         let committed = self.engine.commit(batch, durability);
         // Also where it failed: nobody knows then what of it is there.
-        self.marks.raise(batch, self.engine.sequence());
+        let sequence = self.engine.sequence();
+        self.marks.raise(batch, sequence);
+        self.marks.raise_slices(self.emptied.drain(..), sequence);
         committed?;
         self.peers.committed();
         if self.identity.committed()? {

@@ -9,7 +9,8 @@
 //! Callers: everybody reads; only the commit loop and the boot of the identity commit. All calls
 //! block; none waits for another reader.
 
-use std::collections::BTreeMap;
+mod batch;
+
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -19,7 +20,8 @@ use bytes::Bytes;
 use schema::{KeyRange, Order};
 use tokio::sync::watch;
 
-use super::merge::merge;
+pub use batch::{Batch, StoreOp};
+
 use crate::durations::Durations;
 
 /// A fixed part of the store with an order of keys of its own.
@@ -77,125 +79,6 @@ pub enum Recovery {
     Damaged,
     /// This is what could be read of a damaged store; see [`super::salvage`].
     Salvaged,
-}
-
-/// What a batch does to one key.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StoreOp {
-    /// Sets its value.
-    Put(Bytes),
-    /// Joins this operand into its value; see [`repair::cells`].
-    Merge(Bytes),
-    /// Takes it away.
-    Delete,
-}
-
-impl StoreOp {
-    /// The value or the operand; empty for a deletion.
-    pub fn bytes(&self) -> &[u8] {
-        match self {
-            Self::Put(value) | Self::Merge(value) => value,
-            Self::Delete => &[],
-        }
-    }
-
-    /// What the key holds afterwards, if it held `value` before.
-    pub fn applied_to(&self, value: Option<&[u8]>) -> Option<Bytes> {
-        match self {
-            Self::Put(value) => Some(value.clone()),
-            Self::Merge(operand) => Some(merge(value, &[operand]).value.into()),
-            Self::Delete => None,
-        }
-    }
-}
-
-/// Changes that reach the disk together. There is one change of a key: a later put or deletion
-/// takes the place of an earlier one, a merge is folded into it.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Batch {
-    families: [BTreeMap<Bytes, StoreOp>; Family::ALL.len()],
-    bytes: usize,
-    unreadable: usize,
-}
-
-impl Batch {
-    /// Sets the value of `key`.
-    pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        self.set(family, key.into(), StoreOp::Put(value.into()));
-    }
-
-    /// Joins `operand` into the value of `key`, whatever that is.
-    pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
-        let (key, operand) = (key.into(), operand.into());
-        let change = match self.families[family.index()].get(&key) {
-            None => StoreOp::Merge(operand),
-            Some(StoreOp::Merge(first)) => StoreOp::Merge(self.fold(&[&first.clone(), &operand])),
-            Some(StoreOp::Put(value)) => StoreOp::Put(self.fold(&[&value.clone(), &operand])),
-            Some(StoreOp::Delete) => StoreOp::Put(self.fold(&[&operand])),
-        };
-        self.set(family, key, change);
-    }
-
-    /// Takes `key` away; nothing happens if it is not there.
-    pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
-        self.set(family, key.into(), StoreOp::Delete);
-    }
-
-    /// What the batch does to `key`, if anything.
-    pub fn get(&self, family: Family, key: &[u8]) -> Option<&StoreOp> {
-        self.families[family.index()].get(key)
-    }
-
-    /// All changes, by family and key.
-    pub fn iter(&self) -> impl Iterator<Item = (Family, &Bytes, &StoreOp)> {
-        Family::ALL.into_iter().flat_map(|family| {
-            self.families[family.index()].iter().map(move |(key, change)| (family, key, change))
-        })
-    }
-
-    /// The changes of one family, by key.
-    pub fn changes(&self, family: Family) -> impl Iterator<Item = (&Bytes, &StoreOp)> {
-        self.families[family.index()].iter()
-    }
-
-    /// The keys of a family that the batch changes, ascending.
-    pub fn keys(&self, family: Family) -> impl Iterator<Item = &Bytes> {
-        self.families[family.index()].keys()
-    }
-
-    /// How many keys the batch changes.
-    pub fn len(&self) -> usize {
-        self.families.iter().map(BTreeMap::len).sum()
-    }
-
-    /// Whether the batch changes nothing.
-    pub fn is_empty(&self) -> bool {
-        self.families.iter().all(BTreeMap::is_empty)
-    }
-
-    /// The bytes of all keys, values and operands.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// How many values and operands could not be read when they were folded.
-    pub fn unreadable(&self) -> usize {
-        self.unreadable
-    }
-
-    fn fold(&mut self, operands: &[&[u8]]) -> Bytes {
-        let merged = merge(None, operands);
-        self.unreadable += merged.unreadable;
-        merged.value.into()
-    }
-
-    fn set(&mut self, family: Family, key: Bytes, change: StoreOp) {
-        let key_len = key.len();
-        self.bytes += key_len + change.bytes().len();
-        if let Some(old) = self.families[family.index()].insert(key, change) {
-            self.bytes -= key_len + old.bytes().len();
-        }
-    }
 }
 
 /// Why the store could not do what it was asked.
@@ -356,13 +239,17 @@ pub trait Engine: Send + Sync + 'static {
     /// batch may or may not be on disk, and every later commit fails too.
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError>;
 
-    /// Takes all rows of `range` away at once: those of a table that has ended, or that other nodes hold now.
+    /// Takes all rows of `range` away at once, beside the commit loop: those of a table that has ended.
     ///
     /// Waits for no sync: a power cut may bring all of them back, never some.
     ///
     /// # Errors
     /// As [`Engine::commit`].
-    fn remove_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError>;
+    fn remove_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+        let mut batch = Batch::default();
+        batch.remove_range(family, range.clone());
+        self.commit(&batch, Durability::Unsynced)
+    }
 
     /// Gives the room back of a range that was removed, as far as that is quickly done. After this no power cut
     /// brings it back.

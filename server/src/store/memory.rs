@@ -7,17 +7,18 @@
 //!
 //! ```text
 //! synced rows | record | record | rec…     a cut here loses the third batch whole
-//! record = length u32, crc32 u32, { family u8, key length u32, key, kind u8, [length u32, value] }
-//! kind   = 0 delete | 1 put | 2 merge
 //! ```
 //!
 //! Faults on demand: full disk, unreadable rows, values that vanish, failing syncs, damage, files
 //! that cannot be replaced. Deterministic; no I/O, no clock. Callers: tests, simulated nodes.
 
+mod record;
+
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use schema::{KeyRange, Order};
 
 use super::directory::Directory;
@@ -26,6 +27,7 @@ use super::engine::{
     StoreOp, Visitor,
 };
 use super::merge::MergeCounters;
+use record::{decode, encode};
 
 type Rows = [BTreeMap<Bytes, Bytes>; Family::ALL.len()];
 
@@ -298,31 +300,16 @@ impl Engine for MemoryEngine {
         if state.faults.room == Room::None {
             return Err(no_space());
         }
-        encode(batch, &mut state.log.unsynced);
-        state.log.sequence += batch.len() as u64;
+        let by_keys = by_keys(batch, &state.visible);
+        encode(&by_keys, &mut state.log.unsynced);
+        state.log.sequence += by_keys.len() as u64;
         state.stats.log_bytes += batch.bytes() as u64;
         if durability == Durability::Synced {
             state.sync()?;
         }
-        apply(&mut state.visible, batch, &state.merges);
+        apply(&mut state.visible, &by_keys, &state.merges);
         state.merges.note_unreadable(batch.unreadable());
         state.stats.commits += 1;
-        Ok(())
-    }
-
-    fn remove_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        let mut batch = Batch::default();
-        for (key, _) in self.rows(family, range, Order::Forward, usize::MAX)? {
-            batch.delete(family, key);
-        }
-        let mut state = self.for_write()?;
-        let state = &mut *state;
-        if state.faults.room == Room::None {
-            return Err(no_space());
-        }
-        encode(&batch, &mut state.log.unsynced);
-        state.log.sequence += batch.len() as u64;
-        apply(&mut state.visible, &batch, &state.merges);
         Ok(())
     }
 
@@ -383,6 +370,27 @@ impl State {
     }
 }
 
+/// The same changes of `rows`, with a deletion for each key of a removed range.
+fn by_keys<'a>(batch: &'a Batch, rows: &Rows) -> Cow<'a, Batch> {
+    if batch.removed().next().is_none() {
+        return Cow::Borrowed(batch);
+    }
+    let mut by_keys = Batch::default();
+    for (family, range) in batch.removed() {
+        for key in rows[family.index()].keys().filter(|key| range.contains(key)) {
+            by_keys.delete(family, key.clone());
+        }
+    }
+    for (family, key, change) in batch.iter() {
+        match change {
+            StoreOp::Put(value) => by_keys.put(family, key.clone(), value.clone()),
+            StoreOp::Merge(operand) => by_keys.merge(family, key.clone(), operand.clone()),
+            StoreOp::Delete => by_keys.delete(family, key.clone()),
+        }
+    }
+    Cow::Owned(by_keys)
+}
+
 fn apply(rows: &mut Rows, batch: &Batch, merges: &MergeCounters) {
     for (family, key, change) in batch.iter() {
         let rows = &mut rows[family.index()];
@@ -395,68 +403,6 @@ fn apply(rows: &mut Rows, batch: &Batch, merges: &MergeCounters) {
             }
         };
     }
-}
-
-/// Length and checksum in front of a record's changes.
-const RECORD_HEAD: usize = 8;
-
-/// What a change of a record does.
-const DELETE: u8 = 0;
-const PUT: u8 = 1;
-const MERGE: u8 = 2;
-
-fn encode(batch: &Batch, log: &mut Vec<u8>) {
-    let head = log.len();
-    log.put_bytes(0, RECORD_HEAD);
-    for (family, key, change) in batch.iter() {
-        log.put_u8(u8::try_from(family.index()).expect("there are five families"));
-        put_length(log, key.len());
-        log.put_slice(key);
-        log.put_u8(match change {
-            StoreOp::Delete => DELETE,
-            StoreOp::Put(_) => PUT,
-            StoreOp::Merge(_) => MERGE,
-        });
-        if let StoreOp::Put(value) | StoreOp::Merge(value) = change {
-            put_length(log, value.len());
-            log.put_slice(value);
-        }
-    }
-    let body = &log[head + RECORD_HEAD..];
-    let (checksum, length) = (crc32fast::hash(body), body.len());
-    let mut head = &mut log[head..head + RECORD_HEAD];
-    put_length(&mut head, length);
-    head.put_u32(checksum);
-}
-
-fn put_length(out: &mut impl BufMut, length: usize) {
-    out.put_u32(u32::try_from(length).expect("a batch in memory is smaller than 4 GiB"));
-}
-
-/// The next record, unless it is torn.
-fn decode(log: &mut &[u8]) -> Option<Batch> {
-    let (length, checksum) = (log.try_get_u32().ok()?, log.try_get_u32().ok()?);
-    let mut body = log.split_off(..usize::try_from(length).ok()?)?;
-    if crc32fast::hash(body) != checksum {
-        return None;
-    }
-    let mut batch = Batch::default();
-    while body.has_remaining() {
-        let family = Family::ALL[usize::from(body.get_u8())];
-        let key = take_bytes(&mut body);
-        match body.get_u8() {
-            DELETE => batch.delete(family, key),
-            PUT => batch.put(family, key, take_bytes(&mut body)),
-            _ => batch.merge(family, key, take_bytes(&mut body)),
-        }
-    }
-    Some(batch)
-}
-
-/// A length and as many bytes: they are there, for the checksum of the record is right.
-fn take_bytes(body: &mut &[u8]) -> Bytes {
-    let length = body.get_u32() as usize;
-    body.copy_to_bytes(length)
 }
 
 fn no_space() -> EngineError {

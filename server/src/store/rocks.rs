@@ -48,7 +48,7 @@ use open::Reading;
 use reclaim::Reclaimed;
 use room::{Room, free_bytes, is_out_of_room};
 
-/// The removal of a range may take so much of the floor.
+/// A batch that only removes ranges makes room, so it has to leave only this part of the floor.
 const REMOVAL_PART: u64 = 8;
 
 /// How much memory and disk RocksDB may take.
@@ -209,8 +209,15 @@ impl RocksEngine {
         self.db.cf_handle(family.name()).expect("every family was opened with the database")
     }
 
-    fn write_batch(&self, batch: &Batch, chains: &mut Chains) -> WriteBatch {
+    fn write_batch(&self, batch: &Batch, chains: &mut Chains) -> Result<WriteBatch, EngineError> {
         let mut out = WriteBatch::with_capacity_bytes(batch.bytes() + 16 * batch.len());
+        for (family, range) in batch.removed() {
+            let end =
+                range.end().map_or_else(|| self.behind_all(family), |end| Ok(end.to_vec()))?;
+            if *range.start() < end {
+                out.delete_range_cf(self.family(family), range.start().as_ref(), end.as_slice());
+            }
+        }
         for of in Family::ALL {
             let family = self.family(of);
             for (key, change) in batch.changes(of) {
@@ -230,7 +237,7 @@ impl RocksEngine {
                 }
             }
         }
-        out
+        Ok(out)
     }
 
     /// The value of `key` with one operand more; none where it cannot be read: that is for the
@@ -336,12 +343,17 @@ impl Engine for RocksEngine {
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
         let mut log = self.log();
         log.check()?;
-        self.room_for(batch.bytes(), self.options.floor_bytes)?;
+        let removed = batch.removed().count();
+        let part = if removed == batch.len() { REMOVAL_PART } else { 1 };
+        self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
         let mut how = WriteOptions::default();
         how.set_sync(durability == Durability::Synced);
         let stopwatch = Stopwatch::start();
-        let written = self.db.write_opt(self.write_batch(batch, &mut log.chains), &how);
+        let written = self.db.write_opt(self.write_batch(batch, &mut log.chains)?, &how);
         written.map_err(|error| self.refused(&mut log, &error))?;
+        if removed > 0 {
+            self.reclaimed.note_removed();
+        }
         log.stats.commits += 1;
         log.stats.log_bytes += batch.bytes() as u64;
         self.merges.note_unreadable(batch.unreadable());
@@ -350,25 +362,6 @@ impl Engine for RocksEngine {
             log.synced_up_to(self.db.latest_sequence_number())?;
         }
         Ok(())
-    }
-
-    fn remove_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        let end = match range.end() {
-            Some(end) => end.to_vec(),
-            None => self.behind_all(family)?,
-        };
-        let mut log = self.log();
-        log.check()?;
-        if *range.start() >= end {
-            return Ok(());
-        }
-        // It makes room, so it may take some of what is kept from all others.
-        self.room_for(range.start().len() + end.len(), self.options.floor_bytes / REMOVAL_PART)?;
-        let how = WriteOptions::default();
-        let family = self.family(family);
-        let removed = self.db.delete_range_cf_opt(family, range.start().to_vec(), end, &how);
-        self.reclaimed.note_removed();
-        removed.map_err(|error| self.refused(&mut log, &error))
     }
 
     fn give_back(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {

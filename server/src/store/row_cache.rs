@@ -8,7 +8,7 @@
 //! get     cached ─> answer          else ─> engine ─> remembered, unless something was committed meanwhile
 //! commit  rows are marked ─> engine ─> those that are remembered become what was written
 //!         (marked rows are read from the engine)
-//! remove  engine ─> the range is noted; a row in it is forgotten when it is next looked for
+//!         a removed range is noted; a row in it is forgotten when it is next looked for
 //! ```
 //!
 //! Law: a reader never sees a row go back: from the moment at which a commit may be seen, nobody is shown what
@@ -296,16 +296,13 @@ impl Engine for RowCache {
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
         let hashes = self.mark(batch);
         let committed = self.engine.commit(batch, durability);
+        for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
+            for shard in &self.shards {
+                shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
+            }
+        }
         self.unmark(batch, &hashes, committed.is_ok());
         committed
-    }
-
-    fn remove_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        let removed = self.engine.remove_range(family, range);
-        for shard in self.shards.iter().filter(|_| family == Family::Rows) {
-            shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
-        }
-        removed
     }
 
     fn give_back(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {

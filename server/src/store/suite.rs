@@ -14,7 +14,7 @@ use rand::{Rng, SeedableRng};
 use repair::cells::{DecodeError, Expiry, Row, WriteStamp, merge_encoded, salvage};
 use schema::{KeyRange, Order};
 
-use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
+use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery, StoreOp};
 
 /// An engine on a disk that obeys the test.
 pub(super) trait Lab: Sized {
@@ -82,6 +82,7 @@ macro_rules! conformance {
                 batch_is_one_over_all_families
                 last_change_of_a_key_wins
                 a_range_is_removed_whole_and_nothing_beside_it
+                a_batch_with_ranges_does_what_its_calls_would_do_in_turn
                 a_removed_range_may_come_back_whole_after_a_power_cut
                 empty_value_is_a_value
                 scan_ends_when_its_visitor_breaks
@@ -218,6 +219,43 @@ pub(super) fn a_range_is_removed_whole_and_nothing_beside_it(mut lab: impl Lab) 
         if round == 30 {
             lab.reopen();
         }
+    }
+}
+
+/// Puts, merges and removed ranges in any order against a map.
+pub(super) fn a_batch_with_ranges_does_what_its_calls_would_do_in_turn(mut lab: impl Lab) {
+    let mut random = StdRng::seed_from_u64(0xBA7C);
+    let mut model = BTreeMap::<Bytes, Bytes>::new();
+    for round in 0..120 {
+        let mut batch = Batch::default();
+        for _ in 0..12 {
+            let key = some_key(&mut random);
+            let written = cell(random.next_u32() % 3, round, "value");
+            match random.next_u32() % 12 {
+                0 => {
+                    let range = some_range(&mut random);
+                    model.retain(|key, _| !range.contains(key));
+                    batch.remove_range(Family::Rows, range);
+                }
+                1..6 => {
+                    model.insert(key.clone(), written.clone());
+                    batch.put(Family::Rows, key, written);
+                }
+                _ => {
+                    let merge = StoreOp::Merge(written.clone());
+                    let joined = merge.applied_to(model.get(&key).map(AsRef::as_ref)).unwrap();
+                    model.insert(key.clone(), joined);
+                    batch.merge(Family::Rows, key, written);
+                }
+            }
+        }
+        lab.commit(&batch, Durability::Synced);
+        match round % 20 {
+            9 => lab.flush(),
+            19 => lab.crash(0),
+            _ => {}
+        }
+        assert_eq!(lab.rows(Family::Rows), model.iter().map(own).collect::<Vec<_>>(), "{batch:?}");
     }
 }
 

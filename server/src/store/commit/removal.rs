@@ -10,7 +10,7 @@ use ring::Token;
 use schema::TableEpoch;
 
 use super::{Mutation, View};
-use crate::store::engine::{EngineError, Family};
+use crate::store::engine::Family;
 
 /// The removal of the rows of some tokens of a table.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub struct Removal {
 
 impl Mutation for Removal {
     /// Whether the rows went.
-    type Answer = Result<bool, EngineError>;
+    type Answer = bool;
 
     fn size(&self) -> usize {
         size_of::<Self>()
@@ -43,15 +43,13 @@ impl Mutation for Removal {
         // What this group has written has raised no mark yet.
         let is_being_written = view.batch.keys(Family::Rows).any(|key| range.contains(key));
         if is_being_written || view.marks.newest(table_epoch, &tokens) != mark {
-            return Ok(false);
+            return false;
         }
-        let removed = view.engine.remove_range(Family::Rows, &range);
+        view.batch.remove_range(Family::Rows, range);
         if !keeps_marks {
-            let slices = slices_of(&tokens).map(|slice| (table_epoch, slice));
-            view.marks.raise_slices(slices, view.engine.sequence());
+            view.emptied.extend(slices_of(&tokens).map(|slice| (table_epoch, slice)));
         }
-        // It is no part of the batch, which may be empty and is not synced then.
-        removed.and_then(|()| view.engine.sync()).map(|()| true)
+        true
     }
 }
 
@@ -61,7 +59,7 @@ mod tests {
     use schema::{KeyRange, Order, RowKey};
 
     use super::*;
-    use crate::store::commit::{Committer, Job, Promise};
+    use crate::store::commit::{CommitError, Committer, Job, Promise};
     use crate::store::engine::Engine;
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
@@ -113,7 +111,7 @@ mod tests {
         let (mut committer, removal) = filled(&disk);
         committer.run(Put(-1)).unwrap();
         let before = committer.engine.sequence();
-        assert_eq!(committer.run(removal), Ok(Ok(true)));
+        assert_eq!(committer.run(removal), Ok(true));
         assert!(committer.marks().of(TABLE, &tokens()).iter().all(|mark| *mark > before));
         disk.crash(0);
         assert_eq!(keys(&disk.open()), [key(-1), key(1 << 56)]);
@@ -123,7 +121,7 @@ mod tests {
     fn nothing_goes_where_a_row_was_written_since() {
         let (mut committer, removal) = filled(&MemoryDisk::new());
         committer.run(Put(7)).unwrap();
-        assert_eq!(committer.run(removal), Ok(Ok(false)));
+        assert_eq!(committer.run(removal), Ok(false));
         assert_eq!(keys(committer.engine.as_ref()).len(), 5);
     }
 
@@ -133,9 +131,27 @@ mod tests {
             let (mut committer, removal) = filled(&MemoryDisk::new());
             let ((put, _), (removal, answer)) = (Job::new(Put(7)), Job::new(removal));
             committer.run_group(if is_before { [put, removal] } else { [removal, put] }).unwrap();
-            assert_eq!(answer.given(), Ok(Ok(!is_before)));
+            assert_eq!(answer.given(), Ok(!is_before));
             let keys = keys(committer.engine.as_ref());
             assert!(keys.contains(&key(7)) && keys.contains(&key(0)) == is_before);
         }
+    }
+
+    #[test]
+    fn a_removal_shares_the_sync_of_its_group() {
+        let (mut committer, removal) = filled(&MemoryDisk::new());
+        let before = committer.engine.stats().log_syncs;
+        committer.run_group([Job::new(removal).0, Job::new(Put(-2)).0]).unwrap();
+        assert_eq!(committer.engine.stats().log_syncs, before + 1);
+    }
+
+    #[test]
+    fn a_removal_that_cannot_be_synced_ends_the_loop() {
+        let disk = MemoryDisk::new();
+        let (mut committer, removal) = filled(&disk);
+        disk.set_syncs_fail(true);
+        let (removal, answer) = Job::new(removal);
+        assert!(committer.run_group([removal]).is_err());
+        assert!(matches!(answer.given(), Err(CommitError::Failed { .. })));
     }
 }

@@ -54,3 +54,17 @@ fn operands_that_cannot_be_read_are_counted_when_they_are_folded() {
     batch.merge(Family::Rows, "k", row(1, "x").1);
     assert_eq!(batch.unreadable(), 1);
 }
+
+#[test]
+fn a_removed_range_takes_the_place_of_the_changes_in_it() {
+    let mut batch = Batch::default();
+    batch.put(Family::Rows, "a1", "v");
+    batch.put(Family::Rows, "b1", "v");
+    batch.remove_range(Family::Rows, KeyRange::prefix("a"));
+    assert_eq!((batch.len(), batch.bytes()), (2, 3 + 2));
+    for key in [b"a1", b"a2"] {
+        assert_eq!(batch.get(Family::Rows, key), Some(&StoreOp::Delete));
+        assert_eq!(batch.get(Family::Marks, key), None);
+    }
+    assert_eq!(batch.get(Family::Rows, b"b2"), None);
+}

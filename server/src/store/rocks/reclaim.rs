@@ -91,6 +91,8 @@ impl RocksEngine {
                 self.db.delete_file_in_range_cf(self.family(family), range.start().to_vec(), end);
             dropped.map_err(|error| self.noted(read_error(error)))?;
         }
+        // The room that they leave may let a compaction through that had none.
+        self.reclaimed.note_removed();
         Ok(())
     }
 

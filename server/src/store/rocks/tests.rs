@@ -362,6 +362,18 @@ fn a_removed_range_gives_its_room_back_at_once() {
 }
 
 #[test]
+fn many_removed_ranges_leave_the_memtable() {
+    let lab = RocksLab::new();
+    let engine = lab.engine.as_ref().unwrap();
+    for number in 0..300_u32 {
+        engine.remove_range(Family::Rows, &KeyRange::prefix(number.to_string())).unwrap();
+    }
+    let entries = properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
+    let entries = engine.db.property_int_value_cf(engine.family(Family::Rows), entries).unwrap();
+    assert!(entries.is_some_and(|entries| entries < 100), "{entries:?}");
+}
+
+#[test]
 fn damage_of_a_table_is_found_although_a_cache_has_its_rows() {
     let lab = lab_with_tables();
     join_tables(&lab);

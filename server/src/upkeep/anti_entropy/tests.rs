@@ -1,5 +1,7 @@
 //! Nodes in one process, each with a store in memory, that exchange over real connections.
 
+mod given;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};

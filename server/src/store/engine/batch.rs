@@ -1,0 +1,151 @@
+//! Changes that reach the disk together.
+//!
+//! Law: a batch does what its calls would do one after the other. An engine gets there by removing its ranges
+//! first and then making the one change of each key. Callers: the commit loop builds batches, engines commit them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use schema::KeyRange;
+
+use super::Family;
+use crate::store::merge::merge;
+
+/// What a batch does to one key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StoreOp {
+    /// Sets its value.
+    Put(Bytes),
+    /// Joins this operand into its value; see [`repair::cells`].
+    Merge(Bytes),
+    /// Takes it away.
+    Delete,
+}
+
+impl StoreOp {
+    /// The value or the operand; empty for a deletion.
+    pub fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Put(value) | Self::Merge(value) => value,
+            Self::Delete => &[],
+        }
+    }
+
+    /// What the key holds afterwards, if it held `value` before.
+    pub fn applied_to(&self, value: Option<&[u8]>) -> Option<Bytes> {
+        match self {
+            Self::Put(value) => Some(value.clone()),
+            Self::Merge(operand) => Some(merge(value, &[operand]).value.into()),
+            Self::Delete => None,
+        }
+    }
+}
+
+/// Changes that reach the disk together. There is one change of a key: a later put or deletion
+/// takes the place of an earlier one, a merge is folded into it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Batch {
+    families: [BTreeMap<Bytes, StoreOp>; Family::ALL.len()],
+    removed: Vec<(Family, KeyRange)>,
+    bytes: usize,
+    unreadable: usize,
+}
+
+impl Batch {
+    /// Sets the value of `key`.
+    pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
+        self.set(family, key.into(), StoreOp::Put(value.into()));
+    }
+
+    /// Joins `operand` into the value of `key`, whatever that is.
+    pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
+        let (key, operand) = (key.into(), operand.into());
+        let change = match self.get(family, &key) {
+            None => StoreOp::Merge(operand),
+            Some(StoreOp::Merge(first)) => StoreOp::Merge(self.fold(&[&first.clone(), &operand])),
+            Some(StoreOp::Put(value)) => StoreOp::Put(self.fold(&[&value.clone(), &operand])),
+            Some(StoreOp::Delete) => StoreOp::Put(self.fold(&[&operand])),
+        };
+        self.set(family, key, change);
+    }
+
+    /// Takes `key` away; nothing happens if it is not there.
+    pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
+        self.set(family, key.into(), StoreOp::Delete);
+    }
+
+    /// Takes all keys of `range` away, at a cost that does not depend on how many they are.
+    pub fn remove_range(&mut self, family: Family, range: KeyRange) {
+        self.families[family.index()].retain(|key, change| {
+            let is_removed = range.contains(key);
+            if is_removed {
+                self.bytes -= key.len() + change.bytes().len();
+            }
+            !is_removed
+        });
+        self.bytes += range.start().len() + range.end().map_or(0, Bytes::len);
+        self.removed.push((family, range));
+    }
+
+    /// What the batch does to `key`, if anything.
+    pub fn get(&self, family: Family, key: &[u8]) -> Option<&StoreOp> {
+        let is_removed = || self.removed().any(|(of, range)| of == family && range.contains(key));
+        self.families[family.index()].get(key).or_else(|| is_removed().then_some(&StoreOp::Delete))
+    }
+
+    /// The ranges that go before the changes of single keys are made.
+    pub fn removed(&self) -> impl Iterator<Item = (Family, &KeyRange)> {
+        self.removed.iter().map(|(family, range)| (*family, range))
+    }
+
+    /// All changes of single keys, by family and key.
+    pub fn iter(&self) -> impl Iterator<Item = (Family, &Bytes, &StoreOp)> {
+        Family::ALL.into_iter().flat_map(|family| {
+            self.families[family.index()].iter().map(move |(key, change)| (family, key, change))
+        })
+    }
+
+    /// The changes of one family, by key.
+    pub fn changes(&self, family: Family) -> impl Iterator<Item = (&Bytes, &StoreOp)> {
+        self.families[family.index()].iter()
+    }
+
+    /// The keys of a family that the batch changes singly, ascending.
+    pub fn keys(&self, family: Family) -> impl Iterator<Item = &Bytes> {
+        self.families[family.index()].keys()
+    }
+
+    /// How many keys the batch changes singly, and ranges it removes.
+    pub fn len(&self) -> usize {
+        self.families.iter().map(BTreeMap::len).sum::<usize>() + self.removed.len()
+    }
+
+    /// Whether the batch changes nothing.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The bytes of all keys, values and operands.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// How many values and operands could not be read when they were folded.
+    pub fn unreadable(&self) -> usize {
+        self.unreadable
+    }
+
+    fn fold(&mut self, operands: &[&[u8]]) -> Bytes {
+        let merged = merge(None, operands);
+        self.unreadable += merged.unreadable;
+        merged.value.into()
+    }
+
+    fn set(&mut self, family: Family, key: Bytes, change: StoreOp) {
+        let key_len = key.len();
+        self.bytes += key_len + change.bytes().len();
+        if let Some(old) = self.families[family.index()].insert(key, change) {
+            self.bytes -= key_len + old.bytes().len();
+        }
+    }
+}

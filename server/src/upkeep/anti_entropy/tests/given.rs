@@ -1,0 +1,37 @@
+//! Which rows that have moved may go as one range.
+
+use super::*;
+
+#[tokio::test]
+async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
+    let node = &cluster(1, Conflict::Lww).await[0];
+    let snapshot = node.all.cluster.snapshot().unwrap();
+    let table = snapshot.keyspaces["app"].tables.values().next().unwrap();
+    let count = async |number| {
+        let partition = snapshot.ring.partition_of(key(number).token());
+        let tokens = snapshot.ring.partitions().tokens_of(partition);
+        node.all.count_rows(table, partition.number(), &tokens).await
+    };
+    node.write([1], 1).await;
+    node.behind_its_back([2], Some(&Bytes::from_static(b"\x01 no row")));
+    assert_eq!((count(1).await, count(2).await), (Some(1), None));
+}
+
+#[tokio::test]
+async fn rows_go_one_by_one_while_an_owner_has_missed_one_of_them() {
+    let nodes = cluster(3, Conflict::Lww).await;
+    let (replica, missed, other) = (&nodes[0].all.replica, nodes[1].host, nodes[2].host);
+    nodes[0].write(0..1_000, 1).await;
+    replica.keep_hints(vec![key(7).into()], &[missed]).await.unwrap();
+    let tokens = Token::MIN..=Token::MAX;
+    let at_once = |owners: &[HostId]| replica.to_give_at_once(TABLE_EPOCH, &tokens, 1_000, owners);
+    assert!(at_once(&[other]).unwrap().is_some());
+    assert!(at_once(&[other, missed]).unwrap().is_none());
+    let mut rest = Some(TABLE_EPOCH.range());
+    while let Some(range) = rest {
+        let (rows, behind) = replica.to_give(&range, &[other, missed]).await.unwrap();
+        replica.drop_given(&rows, false).await.unwrap();
+        rest = behind;
+    }
+    assert_eq!(nodes[0].rows(), [(key(7).into(), cells(1, "value"))]);
+}
