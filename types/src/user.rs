@@ -35,10 +35,15 @@ impl UserType {
     }
 
     /// Whether values of `earlier` mean the same in this type: it has that name, in whichever keyspace, and its
-    /// fields begin with those.
+    /// fields begin with those. They may have been renamed, but a name in another place is another meaning.
     pub fn takes_values_of(&self, earlier: &Self) -> bool {
         let own = self.kinds.get(..earlier.kinds.len());
-        self.name == earlier.name && own.is_some_and(|own| take_values_of(own, &earlier.kinds))
+        let stays = |(place, name): (usize, &String)| {
+            self.names.get(place) == Some(name) || self.place_of(name).is_none()
+        };
+        self.name == earlier.name
+            && earlier.names.iter().enumerate().all(stays)
+            && own.is_some_and(|own| take_values_of(own, &earlier.kinds))
     }
 
     /// The fields in order: name and type.
