@@ -37,4 +37,4 @@ mod take;
 pub use manifest::{NodeName, PartError};
 pub use parts::{Parts, PartsError, Piece};
 pub use restore::{Restore, RestoreError, RestoreParts, Restored, Selection};
-pub use take::{BackupError, BackupParts, Backups, Copied, CopyOrder};
+pub use take::{BackupError, BackupParts, BackupRequest, Backups, Copied, CopyOrder};

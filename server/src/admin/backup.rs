@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::http::refuse_stranger;
 use super::status::AdminState;
-use crate::backup::{RestoreError, Selection};
+use crate::backup::{BackupRequest, RestoreError, Selection};
 
 /// A piece has about a megabyte, or one row, which may be as long as a frame between nodes.
 const PIECE_BYTES_MAX: usize = 64 << 20;
@@ -32,29 +32,15 @@ pub(super) fn routes() -> Router<AdminState> {
         .layer(DefaultBodyLimit::max(PIECE_BYTES_MAX))
 }
 
-/// Where to, and of whom.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Wanted {
-    folder: String,
-    /// Whether only this node's store is copied.
-    #[serde(default)]
-    this_node: bool,
-    /// Whether members may lack.
-    #[serde(default)]
-    accept_missing: bool,
-}
-
 async fn take(
     State(state): State<AdminState>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(wanted): Json<Wanted>,
+    Json(request): Json<BackupRequest>,
 ) -> Response {
     if let Some(refusal) = refuse_stranger(from) {
         return refusal;
     }
-    let Wanted { folder, this_node, accept_missing } = wanted;
-    match state.backups.take(folder, this_node, accept_missing).await {
+    match state.backups.take(request).await {
         Ok(parts) => Json(json!({ "parts": parts })).into_response(),
         Err(error) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),
     }

@@ -50,7 +50,7 @@ pub struct NodeName {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
     format: u32,
-    /// Drawn for each backup: the parts of all nodes have the same.
+    /// Drawn for each run of a backup: the parts that it makes have the same.
     pub(super) backup: Uuid,
     /// The name of the cluster.
     pub(super) cluster: String,
@@ -195,7 +195,6 @@ impl Manifest {
             let name = format!("{ROWS}/{}", name.to_string_lossy());
             files.insert(name.clone(), FileMark::of(part, &name)?);
         }
-        let bytes = files.values().map(|file| file.bytes).sum();
         let Heading { backup, node, members, taken_us, epoch, gc_age_us } = heading;
         let manifest = Self {
             format: FORMAT,
@@ -215,7 +214,12 @@ impl Manifest {
         for folder in [&rows, part] {
             File::open(folder).and_then(|it| it.sync_all()).map_err(failed("sync", folder))?;
         }
-        Ok(bytes)
+        Ok(manifest.bytes())
+    }
+
+    /// How many bytes the files of the part have.
+    pub(super) fn bytes(&self) -> u64 {
+        self.files.values().map(|file| file.bytes).sum()
     }
 
     /// Reads the list of a part, and holds its files against it; with the metadata of the cluster.

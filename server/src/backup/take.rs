@@ -1,7 +1,8 @@
 //! Taking a backup: each node copies its own store, into a folder of its own machine.
 //!
 //! Law: a part is there whole or not at all, for it gets its name when all of it is on disk; nothing that
-//! was there before is touched. Whoever asks names a new folder, and nodes that share a machine share it.
+//! was there before is touched, but for a node's own unfinished part where a backup is resumed. Whoever asks names
+//! a new folder, and nodes that share a machine share it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
@@ -57,12 +58,29 @@ pub struct Backups {
     copying: Arc<Mutex<()>>,
 }
 
+/// Where a backup goes, and of whom it is.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupRequest {
+    folder: String,
+    /// Whether only this node's store is copied.
+    #[serde(default)]
+    this_node: bool,
+    /// Whether members may lack.
+    #[serde(default)]
+    accept_missing: bool,
+    /// Whether finished parts in the folder count. Never unasked: an old backup would pass for a new one.
+    #[serde(default)]
+    resume: bool,
+}
+
 /// What each node is asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyOrder {
     folder: String,
     backup: u128,
     members: Vec<NodeName>,
+    resume: bool,
 }
 
 /// The copy of one node.
@@ -76,6 +94,8 @@ pub struct Copied {
     pub bytes: u64,
     /// The epoch of its metadata before the copy was made.
     epoch: u64,
+    /// When that was, in microseconds since the Unix epoch.
+    taken_us: i64,
 }
 
 /// Why there is no backup.
@@ -92,6 +112,12 @@ pub enum BackupError {
     #[error("{} is there already: name a new folder", path.display())]
     Exists {
         /// What is there.
+        path: PathBuf,
+    },
+    /// This node has begun or finished a part there.
+    #[error("{} is there already: name a new folder, or --resume finishes that backup", path.display())]
+    Begun {
+        /// The part.
         path: PathBuf,
     },
     /// Rows of this node may be older than their removal, and others be missing.
@@ -122,7 +148,7 @@ pub enum BackupError {
         nodes: Vec<String>,
     },
     /// Some nodes have made no copy.
-    #[error("no backup, for nodes have made no copy: {}", nodes.join("; "))]
+    #[error("no backup yet, for nodes have made no copy: {}. Mend that, and run it again with --resume", nodes.join("; "))]
     Failed {
         /// Where each is reached, and why it has none.
         nodes: Vec<String>,
@@ -130,6 +156,9 @@ pub enum BackupError {
     /// Rows may have been on their way past all copies.
     #[error("partitions moved from node to node meanwhile: take another backup")]
     Moved,
+    /// What was deleted and purged between two copies would come back.
+    #[error("the copies were made more than half of gc.age apart: take another backup")]
+    Apart,
 }
 
 impl Backups {
@@ -138,30 +167,26 @@ impl Backups {
         Self { parts, copying: Arc::default() }
     }
 
-    /// Has all members copy their stores into `folder`, each on its own machine, or this node alone.
+    /// Has all members copy their stores into a folder, each on its own machine, or this node alone.
     ///
     /// # Errors
     /// [`BackupError`]: some nodes may have made their copies all the same, which are no whole backup.
-    pub async fn take(
-        &self,
-        folder: String,
-        is_alone: bool,
-        accepts_missing: bool,
-    ) -> Result<Vec<Copied>, BackupError> {
+    pub async fn take(&self, request: BackupRequest) -> Result<Vec<Copied>, BackupError> {
+        let BackupRequest { folder, this_node, accept_missing, resume } = request;
         checked(&folder)?;
         let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
         let snapshot = snapshot.ok_or(BackupError::NoCluster)?;
         let (alive, me) = (self.parts.cluster.alive(), self.parts.cluster.me());
         let members = snapshot.value.members.iter();
         let (asked, down): (Vec<_>, Vec<_>) = members
-            .filter(|member| !is_alone || member.host == me)
+            .filter(|member| !this_node || member.host == me)
             .partition(|member| member.host == me || alive.contains(&member.host));
-        if !down.is_empty() && !accepts_missing {
+        if !down.is_empty() && !accept_missing {
             let nodes = down.iter().map(|member| member.internode.to_string()).collect();
             return Err(BackupError::Down { nodes });
         }
         let members = snapshot.value.members.iter().map(name_of).collect();
-        let order = CopyOrder { folder, backup: self.parts.random.next_u128(), members };
+        let order = CopyOrder { folder, backup: self.parts.random.next_u128(), members, resume };
         tracing::info!(folder = order.folder, nodes = asked.len(), "taking a backup");
         let copies = join_all(asked.iter().map(|member| self.copy_at(member, &snapshot, &order)));
         let (mut copied, mut nodes) = (Vec::new(), Vec::new());
@@ -173,6 +198,11 @@ impl Backups {
         }
         if !nodes.is_empty() {
             return Err(BackupError::Failed { nodes });
+        }
+        let times = copied.iter().map(|copy| copy.taken_us);
+        let apart_us = times.clone().max().unwrap_or(0).abs_diff(times.min().unwrap_or(0));
+        if Duration::from_micros(apart_us) > self.parts.gc_age / 2 {
+            return Err(BackupError::Apart);
         }
         let oldest = copied.iter().map(|copy| copy.epoch).min().unwrap_or(0);
         let now = self.parts.cluster.snapshot().ok_or(BackupError::NoCluster)?;
@@ -264,19 +294,28 @@ impl Copying {
         let folder = checked(&self.order.folder)?;
         let is_new = make_folder(&folder, &self.order.members)?;
         let [part, partial] = places(&folder, &self.node.host);
+        let (node, shown) = (self.node.address.clone(), part.display().to_string());
+        if self.order.resume && part.exists() {
+            let (kept, _) = Manifest::read(&part)?;
+            // The node may have ended between the part's getting its name and the sync of that.
+            sync_folder(&folder)?;
+            let (bytes, epoch, taken_us) = (kept.bytes(), kept.epoch, kept.taken_us);
+            return Ok(Copied { node, folder: shown, bytes, epoch, taken_us });
+        }
         let made = self.make(&part, &partial);
         if made.is_err() && is_new {
             // Another node may have put its own part there: then it stays.
             let _ = fs::remove_dir(&folder);
         }
-        let bytes = made?;
-        let folder = part.display().to_string();
-        Ok(Copied { node: self.node.address, folder, bytes, epoch: self.epoch })
+        Ok(Copied { node, folder: shown, bytes: made?, epoch: self.epoch, taken_us: self.taken_us })
     }
 
     fn make(&self, part: &Path, partial: &Path) -> Result<u64, BackupError> {
-        if part.exists() {
-            return Err(BackupError::Exists { path: part.to_owned() });
+        if self.order.resume && partial.exists() {
+            fs::remove_dir_all(partial).map_err(failed("remove", partial))?;
+        }
+        if let Some(begun) = [part, partial].into_iter().find(|path| path.exists()) {
+            return Err(BackupError::Begun { path: begun.to_owned() });
         }
         make_new(partial)?;
         let filled = self.fill(partial).and_then(|bytes| {
@@ -288,8 +327,7 @@ impl Copying {
             let _ = fs::remove_dir_all(partial);
         }
         let bytes = filled?;
-        let folder = part.parent().unwrap_or(part);
-        File::open(folder).and_then(|it| it.sync_all()).map_err(failed("sync", folder))?;
+        sync_folder(part.parent().unwrap_or(part))?;
         Ok(bytes)
     }
 
@@ -307,6 +345,10 @@ impl Copying {
         };
         Ok(Manifest::write(partial, heading, &snapshot.value)?)
     }
+}
+
+fn sync_folder(folder: &Path) -> Result<(), PartError> {
+    File::open(folder).and_then(|it| it.sync_all()).map_err(failed("sync", folder))
 }
 
 fn name_of(member: &Member) -> NodeName {

@@ -26,6 +26,9 @@ pub struct BackupArgs {
     /// Go on although nodes are down: writes that nobody else has are missing then.
     #[arg(long)]
     accept_missing: bool,
+    /// Finish the backup in DIR: nodes keep the copies that they have made, the others make theirs.
+    #[arg(long)]
+    resume: bool,
 }
 
 /// What is asked for.
@@ -34,6 +37,7 @@ struct Request<'a> {
     folder: &'a str,
     this_node: bool,
     accept_missing: bool,
+    resume: bool,
 }
 
 /// The copies that were made.
@@ -51,9 +55,9 @@ struct Part {
 
 /// Runs `starling backup`.
 pub fn backup(args: &BackupArgs) -> Exit {
-    let BackupArgs { admin, folder, this_node, accept_missing } = args;
-    let (this_node, accept_missing) = (*this_node, *accept_missing);
-    let request = Request { folder, this_node, accept_missing };
+    let BackupArgs { admin, folder, this_node, accept_missing, resume } = args;
+    let (this_node, accept_missing, resume) = (*this_node, *accept_missing, *resume);
+    let request = Request { folder, this_node, accept_missing, resume };
     let answer = Answer::post_within(admin, "/api/backup", &request, LIMIT);
     ended(answer.and_then(|answer| answer.text(admin, |taken: Taken| taken.text())))
 }

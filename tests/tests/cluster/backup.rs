@@ -232,6 +232,39 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     target.finish()
 }
 
+#[test]
+fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
+    let home = place::scratch("backup-folders")?;
+    let (folder, late) = (home.path().join("resumed"), home.path().join("late"));
+    let (name, late) = (folder.to_str().context("a text")?, late.to_str().context("a text")?);
+    let cluster = Cluster::builder("resumed-backup").nodes(3).set("gc.age=20s").start()?;
+    let one_copy = DEFINITIONS[0].replace(": 3", ": 1");
+    cluster.define(&[&one_copy, DEFINITIONS[4]])?;
+    let (node, mut client) = (&cluster.nodes()[0], cluster.nodes()[0].client()?);
+    (0..100)
+        .try_for_each(|k| client.run(&format!("INSERT INTO app.log (k, v) VALUES ({k}, '')")))?;
+    done(node, &["backup", late, "--this-node"])?;
+    let begun = wait::now();
+    done(node, &["backup", name])?;
+    // One node has finished, one has ended while it copied, and one never began.
+    let made = parts(&folder)?;
+    let finished = fs::read(made[0].join("MANIFEST"))?;
+    fs::remove_file(made[1].join("MANIFEST"))?;
+    fs::rename(&made[1], made[1].with_extension("partial"))?;
+    fs::remove_dir_all(&made[2])?;
+    done(node, &["backup", name, "--resume"])?;
+    ensure!(parts(&folder)?.len() == 3, "{:?}", parts(&folder)?);
+    ensure!(fs::read(made[0].join("MANIFEST"))? == finished, "a finished part was made again");
+    assert_eq!(count_of(&done(node, &["restore", name, "--dry-run"])?, "app.log")?, 100);
+    fs::remove_file(made[0].join("metadata"))?;
+    let damaged = refusal(node, &["backup", name, "--resume"])?;
+    ensure!(damaged.contains("metadata is missing"), "{damaged}");
+    thread::sleep(Duration::from_secs(11).saturating_sub(begun.elapsed()));
+    let apart = refusal(node, &["backup", late, "--resume"])?;
+    ensure!(apart.contains("half of gc.age apart"), "{apart}");
+    cluster.finish()
+}
+
 /// Rows come back to the stores that stamped them, which must not count on where their rows stood.
 #[test]
 fn a_table_that_comes_back_to_its_own_cluster_keeps_all_that_is_written_to_it() -> Result<()> {
@@ -327,6 +360,13 @@ fn tables_come_back_with_their_types_into_any_keyspace() -> Result<()> {
     ensure!(refused.contains("type other.address has other fields"), "{refused}");
     let made = "SELECT type_name FROM system_schema.types WHERE keyspace_name = 'other'";
     assert_eq!(client.rows(made)?.shown()?, ["address"], "nothing was made");
+    client.run("DROP TYPE other.address")?;
+    client.run("CREATE TYPE other.point (y int, x int)")?;
+    let refused = refusal(node, &["restore", name, "--keyspace", "app", "--into", "other"])?;
+    ensure!(
+        refused.contains("type other.point has other fields"),
+        "x would be read as y: {refused}"
+    );
     let refused = refusal(node, &["restore", name, "--dry-run", "--table", "app.nope"])?;
     ensure!(refused.contains("no such table"), "{refused}");
     cluster.finish()
