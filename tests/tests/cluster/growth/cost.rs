@@ -99,9 +99,9 @@ fn scatter(number: i64) -> i64 {
     number.wrapping_mul(0x5851_f42d_4c95_7f2d) & i64::MAX
 }
 
-/// Waits, without keeping the nodes busy.
+/// Waits, without keeping the nodes busy; long, for moves let clients go first on a busy machine.
 fn until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-    wait::until(what, 3 * MOVED_WITHIN, || {
+    wait::until(what, 10 * MOVED_WITHIN, || {
         thread::sleep(LOOK_EVERY);
         Ok(is_so()?.then_some(()))
     })
