@@ -7,7 +7,7 @@ use super::{Source, assert_none, rust_files};
 
 /// The first name of a file below a crate's `src`.
 fn part(source: &Source) -> String {
-    let name = source.path.components().nth(2).expect("it lies below src");
+    let name = source.path.components().nth(3).expect("it lies below src");
     name.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
 }
 
@@ -16,7 +16,7 @@ fn wanted(source: &Source) -> impl Iterator<Item = String> {
     let code = source.program().map(|(_, line)| line).collect::<Vec<_>>().join("\n");
     let mut found = imports(&code, "crate::");
     // Directly below `src` the parent is the crate.
-    if source.path.components().count() == 3 {
+    if source.path.components().count() == 4 {
         found.extend(imports(&code, "super::"));
     }
     let own = part(source);
@@ -42,7 +42,7 @@ fn circles(mut imports: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 #[test]
 fn parts_of_the_planner_import_one_way() {
     let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    let sources = rust_files(&["plan/src"]);
+    let sources = rust_files(&["cql/plan/src"]);
     let is_program = |source: &&Source| {
         !source.is_test() && !["lib", "fixture"].contains(&part(source).as_str())
     };

@@ -6,13 +6,13 @@ use super::{CRATES, Source, assert_none};
 
 /// What each crate may import of ours.
 const OURS: &[(&str, &[&str])] = &[
-    ("types", &[]),
+    ("cql/types", &[]),
     ("ring", &["types"]),
-    ("wire", &["types"]),
-    ("sql", &["types"]),
+    ("cql/wire", &["types"]),
+    ("cql/sql", &["types"]),
     ("repair", &["ring", "types"]),
-    ("schema", &["repair", "ring", "types"]),
-    ("plan", &["repair", "ring", "schema", "sql", "types", "wire"]),
+    ("cql/schema", &["repair", "ring", "types"]),
+    ("cql/plan", &["repair", "ring", "schema", "sql", "types", "wire"]),
     ("server", &["plan", "repair", "ring", "schema", "sql", "types", "wire"]),
     ("driver", &["types"]),
     ("shell", &["driver", "sql", "types"]),
@@ -47,6 +47,11 @@ fn keys(manifest: &Table, section: &str) -> Vec<String> {
     table.map(|table| table.keys().cloned().collect()).unwrap_or_default()
 }
 
+/// Whether a dependency's key is the folder name of a workspace crate.
+fn is_ours(key: &str) -> bool {
+    CRATES.iter().any(|folder| folder.rsplit('/').next() == Some(key))
+}
+
 #[test]
 fn every_member_of_the_workspace_is_known_here() {
     let root = manifest("");
@@ -65,8 +70,7 @@ fn our_crates_import_each_other_in_one_direction() {
     for (krate, allowed) in OURS {
         let manifest = manifest(krate);
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
-            let ours =
-                keys(&manifest, section).into_iter().filter(|key| CRATES.contains(&key.as_str()));
+            let ours = keys(&manifest, section).into_iter().filter(|key| is_ours(key));
             findings.extend(
                 ours.filter(|key| !allowed.contains(&key.as_str()))
                     .map(|key| format!("{krate} may not import {key} ([{section}])")),

@@ -14,13 +14,13 @@ use starling_tests::place::repository;
 
 /// The crates, as folders of the checkout.
 const CRATES: &[&str] = &[
-    "types",
-    "wire",
-    "sql",
+    "cql/types",
+    "cql/wire",
+    "cql/sql",
     "ring",
     "repair",
-    "schema",
-    "plan",
+    "cql/schema",
+    "cql/plan",
     "server",
     "driver",
     "shell",

@@ -5,8 +5,15 @@
 use super::{Source, assert_none, rust_files};
 
 /// Crates without side effects.
-const PURE_CRATES: &[&str] =
-    &["types/src", "ring/src", "repair/src", "wire/src", "sql/src", "schema/src", "plan/src"];
+const PURE_CRATES: &[&str] = &[
+    "cql/types/src",
+    "ring/src",
+    "repair/src",
+    "cql/wire/src",
+    "cql/sql/src",
+    "cql/schema/src",
+    "cql/plan/src",
+];
 /// The pure room of the server. `coord/drive` is the one part of it that runs things.
 const PURE_ROOM: &str = "server/src/coord";
 const DRIVER_OF_COORD: &str = "server/src/coord/drive";

@@ -97,7 +97,7 @@ fn the_first_stored_form_is_read_still() {
     let forming = decode(&golden(include_str!("../../../golden/acceptor-1.hex"))).unwrap();
     assert_eq!((forming.promised, forming.accepted), (Some(ballot(3)), None));
     // A value stood in it without a version byte: here that of the first form of the metadata.
-    let value = golden(include_str!("../../../../schema/golden/metadata-1.hex"));
+    let value = golden(include_str!("../../../../cql/schema/golden/metadata-1.hex"));
     let promised = postcard::to_stdvec(&Some(ballot(4))).unwrap();
     let vote = [&[1][..], &postcard::to_stdvec(&ballot(3)).unwrap(), &value[1..]].concat();
     let state = decode(&[&[1][..], &promised, &vote, &[0]].concat()).unwrap();
