@@ -43,7 +43,7 @@ const PASSES_MAX: u32 = 3;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
     /// Rows go both ways.
-    Mend,
+    Repair,
     /// Rows only come: this copy may be older than it should be, and spreads nothing.
     Pull,
     /// Rows stay where they are; they are only counted.
@@ -280,7 +280,7 @@ impl ExchangeOp {
     fn digest(&mut self, buckets: Vec<Bucket>, is_again: bool) -> Step {
         self.state = State::Digests { buckets: buckets.clone(), is_again };
         // Who only takes, or only gives, merges what is under way once more at most.
-        let is_mutual = matches!(self.mode, Mode::Mend | Mode::Preview);
+        let is_mutual = matches!(self.mode, Mode::Repair | Mode::Preview);
         Step::Digest { buckets, settles: is_mutual && !is_again }
     }
 
@@ -371,7 +371,7 @@ impl ExchangeOp {
         if self.passes == 1 {
             self.found.differences += page.keys.len() as u64;
         }
-        let gives = matches!(self.mode, Mode::Mend | Mode::Give);
+        let gives = matches!(self.mode, Mode::Repair | Mode::Give);
         if !gives || page.keys.is_empty() {
             return self.next_page(page.until);
         }

@@ -5,7 +5,7 @@
 
 pub use crate::store::commit::Listener;
 use crate::store::commit::{CommitError, CommitHandle, Mutation};
-pub use crate::store::identity::Standing;
+pub use crate::store::identity::StoreIdentity;
 
 /// Where mutations are handed in.
 #[derive(Clone)]
@@ -24,8 +24,8 @@ impl Commits {
     }
 
     /// Whose store it is, now.
-    pub fn standing(&self) -> Standing {
-        self.0.standing()
+    pub fn store_identity(&self) -> StoreIdentity {
+        self.0.store_identity()
     }
 
     /// The handle itself: for its counters, and for what concerns the identity of the store.
@@ -43,7 +43,11 @@ impl Commits {
     }
 
     /// The same for one who does not wait: a listener hears of it on the thread of the loop.
-    pub fn submit_heard<M: Mutation>(&self, mutation: M, listener: impl Listener<M::Answer>) {
-        self.0.submit_heard(mutation, listener);
+    pub fn submit_with_callback<M: Mutation>(
+        &self,
+        mutation: M,
+        listener: impl Listener<M::Answer>,
+    ) {
+        self.0.submit_with_callback(mutation, listener);
     }
 }

@@ -10,6 +10,7 @@
 //! read no clock. `drive` is the only place that does. A reader should begin with `write.rs`.
 
 mod ack_count;
+mod ack_tracker;
 mod availability;
 mod batch_dots;
 mod blind;
@@ -21,23 +22,22 @@ mod log_holders;
 mod page;
 mod read;
 mod scan;
-mod sends;
 mod timeouts;
 mod write;
 
 pub use ack_count::AckCount;
-pub use availability::{Extent, Sight};
+pub use ack_tracker::{KeepHint, SendTo, WriteTargets};
+pub use availability::{ClusterView, Extent};
 pub use blind::{BlindOp, BlindStep, BlindSteps};
 pub use drive::{
-    BACKGROUND_MAX, BegunWrite, CoordCounters, Coordinator, CoordinatorParts, LocalRead, OnSecond,
-    Places, Second, page_answer,
+    BACKGROUND_MAX, BegunWrite, CoordCounters, Coordinator, CoordinatorParts, DigestRequest,
+    LocalRead, OnSecond, ReplicaPlanCache, page_answer,
 };
 pub use error::{BatchError, ReadError, RowError, WriteError};
 pub use gather::Hosts;
 pub use latency::{Kind, Latencies};
 pub use page::{MergedPage, merge_pages};
-pub use read::{Asking, FoundRow, ReadOp, ReadStep, ReadSteps};
+pub use read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
 pub use scan::{Piece, ScanOp, ScanStep, ScanSteps, cut};
-pub use sends::{Holders, KeepHint, SendTo};
 pub use timeouts::Timeouts;
-pub use write::{Carried, WriteOp, WriteStep, WriteSteps, Written};
+pub use write::{WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};

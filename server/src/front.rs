@@ -12,7 +12,7 @@
 
 mod collectors;
 mod counters;
-mod direct;
+mod dispatch;
 mod errors;
 mod events;
 mod execute;

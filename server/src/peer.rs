@@ -19,7 +19,7 @@ mod silence;
 pub use codec::{CodecError, Frame};
 pub use counters::PeerCounters;
 pub use link::{CallError, OnReply, PeerReply};
-pub use listen::{Answers, Begun, Handler, Listener};
+pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{
     Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, Received, Refusal, RowList,
 };

@@ -10,9 +10,9 @@
 //! here reads it. Reads and writes of rows never wait for this module.
 
 mod acceptor;
-mod keeper;
+mod metadata_cache;
 mod propose;
 
 pub use acceptor::{Vote, VoteError};
-pub use keeper::{EpochRecord, Keeper, LoadError};
+pub use metadata_cache::{EpochRecord, LoadError, MetadataCache};
 pub use propose::{ProposalQueue, Proposals, ProposeFailure, Proposed};

@@ -16,20 +16,20 @@
 mod apply;
 mod batch_log;
 mod bulk;
+mod cleanup;
 mod digests;
-mod door;
 mod failure;
 mod fence;
 mod fetch;
-mod given;
 mod hints;
-mod mend;
 mod missed_unhinted;
 mod planted;
 mod purge;
+mod repair_rows;
 mod stamp;
 mod stand_in_quota;
 mod suspect_ranges;
+mod write_gate;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,23 +37,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub use apply::{Apply, Incoming};
 pub use batch_log::{BatchLog, BatchesWaiting};
 pub(crate) use bulk::yield_between_rows;
+pub use cleanup::UnownedRows;
 pub use digests::{DigestOptions, Digests, FoundRows, Holding, RowDigests};
 pub use failure::WriteFailure;
 pub use fence::Fence;
 pub use fetch::{FetchFailure, ReplicaPage};
-pub use given::RowsToGive;
 pub use hints::{Delivered, Missed};
-pub use mend::Mend;
 pub use missed_unhinted::MissedUnhinted;
 pub use purge::Removed;
-pub use stamp::{Made, OnMade, Stamp};
+pub use repair_rows::RepairRows;
+pub use stamp::{Stamp, StampListener, StampedRows};
 pub use stand_in_quota::StandInQuota;
 pub use suspect_ranges::OldRow;
 
 use tokio::sync::watch;
 
 use self::planted::Bugs;
-use crate::commits::{Commits, Standing};
+use crate::commits::{Commits, StoreIdentity};
 use crate::config::Planted;
 use crate::store::engine::Engine;
 
@@ -79,11 +79,11 @@ pub struct ReplicaCounters {
     /// Times that a stored row could not be read.
     pub damaged_rows: AtomicU64,
     /// Rows that could not be read and were mended from another copy.
-    pub mended_rows: AtomicU64,
+    pub repaired_rows: AtomicU64,
     /// Removed rows whose last traces were taken away.
     pub purged_rows: AtomicU64,
     /// Rows that went when other nodes held them.
-    pub given_rows: AtomicU64,
+    pub cleaned_up_rows: AtomicU64,
     /// Rows whose vector has more actors than it should.
     pub long_vectors: AtomicU64,
 }
@@ -98,7 +98,7 @@ impl Replica {
     /// The copies in `engine`, which change by way of `commits` only; of rows of other nodes at most
     /// `held` are taken in.
     pub fn new(engine: Arc<dyn Engine>, commits: Commits, stand_in_quota: StandInQuota) -> Self {
-        let me = commits.standing().host;
+        let me = commits.store_identity().host;
         let batch_log = BatchLog::load(Arc::clone(&engine), commits.clone(), me);
         Self {
             engine,
@@ -141,13 +141,13 @@ impl Replica {
     }
 
     /// Whose store holds them, now.
-    pub fn standing(&self) -> Standing {
-        self.commits.standing()
+    pub fn store_identity(&self) -> StoreIdentity {
+        self.commits.store_identity()
     }
 
     /// Tells when it is another store.
-    pub fn watch_standing(&self) -> watch::Receiver<Standing> {
-        self.commits.handle().watch_standing()
+    pub fn watch_store_identity(&self) -> watch::Receiver<StoreIdentity> {
+        self.commits.handle().watch_store_identity()
     }
 
     /// Whether they may lack what was acknowledged; see [`Fence`].

@@ -147,7 +147,7 @@ mod tests {
         let refused = open_at(home.path(), 2).err().unwrap();
         assert!(matches!(refused, OpenError::Directory(DirectoryError::Held { .. })), "{refused}");
         drop(serving);
-        assert_eq!(open_at(home.path(), 3).unwrap().standing().origin, Origin::Kept);
+        assert_eq!(open_at(home.path(), 3).unwrap().store_identity().origin, Origin::Kept);
     }
 
     #[test]
@@ -155,7 +155,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let mut committer = open_at(home.path(), 1).unwrap();
         write(&mut committer).unwrap();
-        let old = committer.standing();
+        let old = committer.store_identity();
         drop(committer);
         let mut logs: Vec<_> = std::fs::read_dir(home.path().join("rows"))
             .unwrap()
@@ -165,19 +165,19 @@ mod tests {
         logs.sort();
         let log = std::fs::OpenOptions::new().write(true).open(logs.last().unwrap()).unwrap();
         log.set_len(log.metadata().unwrap().len() - 20).unwrap();
-        let new = open_at(home.path(), 2).unwrap().standing();
+        let new = open_at(home.path(), 2).unwrap().store_identity();
         let (reason, retired) = (Renewal::LogDamaged, Some(old.store));
         assert_eq!((new.host, new.origin), (old.host, Origin::Drawn { reason, retired }));
         assert_ne!(new.store, old.store);
-        assert_eq!(open_at(home.path(), 3).unwrap().standing().origin, Origin::Kept);
+        assert_eq!(open_at(home.path(), 3).unwrap().store_identity().origin, Origin::Kept);
     }
 
     #[test]
     fn emptied_directory_of_rows_costs_the_store_its_id() {
         let home = tempfile::tempdir().unwrap();
-        let old = open_at(home.path(), 1).unwrap().standing();
+        let old = open_at(home.path(), 1).unwrap().store_identity();
         std::fs::remove_dir_all(home.path().join("rows")).unwrap();
-        let new = open_at(home.path(), 2).unwrap().standing();
+        let new = open_at(home.path(), 2).unwrap().store_identity();
         assert_eq!(new.host, old.host);
         let (reason, retired) = (Renewal::RecordMissing, Some(old.store));
         assert_eq!(new.origin, Origin::Drawn { reason, retired });

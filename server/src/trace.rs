@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 pub use kept::{TraceLimits, TracedSession, Traces, decode_kept, encode_kept};
-pub use schema::traced::{Asked, Event, Kept, Room};
+pub use schema::traced::{Asked, Component, Event, Kept};
 
 use crate::clock::Clock;
 
@@ -81,14 +81,14 @@ impl Trace {
     }
 
     /// Notes a step; its text is made only where the request is traced.
-    pub fn note(&self, room: Room, activity: impl FnOnce() -> String) {
+    pub fn note(&self, component: Component, activity: impl FnOnce() -> String) {
         let Some(recording) = &self.0 else { return };
         let at_us = recording.elapsed_us();
         let event = Event {
             at_us,
             source: recording.source,
             source_elapsed_us: at_us,
-            room,
+            component,
             activity: shortened(activity()),
         };
         recording.log().push(event);
@@ -132,8 +132,8 @@ impl Trace {
         if log.beyond > 0 {
             let at_us = events.iter().map(|event| event.at_us).max().unwrap_or_default();
             let activity = format!("{} further events were not kept", log.beyond);
-            let (source, room) = (recording.source, Room::Coord);
-            events.push(Event { at_us, source, source_elapsed_us: at_us, room, activity });
+            let (source, component) = (recording.source, Component::Coord);
+            events.push(Event { at_us, source, source_elapsed_us: at_us, component, activity });
         }
         drop(log);
         events.sort_by_key(|event| event.at_us);

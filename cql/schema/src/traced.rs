@@ -37,7 +37,7 @@ pub struct Asked {
 
 /// Which part of a node did something.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Room {
+pub enum Component {
     /// What speaks with clients.
     Front,
     /// What carries out operations on replicas.
@@ -46,7 +46,7 @@ pub enum Room {
     Replica,
 }
 
-impl Room {
+impl Component {
     /// Its name in an event.
     pub fn name(self) -> &'static str {
         match self {
@@ -67,7 +67,7 @@ pub struct Event {
     /// When, in microseconds since that node's own part began.
     pub source_elapsed_us: u64,
     /// Which part of it.
-    pub room: Room,
+    pub component: Component,
     /// What was done.
     pub activity: String,
 }

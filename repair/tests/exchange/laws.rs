@@ -38,7 +38,7 @@ proptest! {
     fn both_sides_hold_the_join_of_both_afterwards(one in rows(), other in rows(), page in 1..9_usize) {
         let (mut mine, mut peer) = (Model::new(one.clone()), Model::new(other.clone()));
         (mine.page_max, peer.page_max) = (10 - page, page);
-        let (found, _) = talk(Mode::Mend, &mut mine, &mut peer);
+        let (found, _) = talk(Mode::Repair, &mut mine, &mut peer);
         let all = union(&one, &other);
         prop_assert_eq!(&mine.rows, &all);
         prop_assert_eq!(&peer.rows, &all);
@@ -46,7 +46,7 @@ proptest! {
         let theirs = other.iter().filter(|(key, row)| one.get(*key) != Some(row)).count();
         prop_assert_eq!(found.pulled, theirs as u64);
         prop_assert_eq!(found.pushed, differences(&other, &all) as u64);
-        let (again, traffic) = talk(Mode::Mend, &mut mine, &mut peer);
+        let (again, traffic) = talk(Mode::Repair, &mut mine, &mut peer);
         prop_assert_eq!((again.differences, traffic.messages), (0, 1), "one message shows it");
     }
 
@@ -68,7 +68,7 @@ proptest! {
             peer.rows.remove(&keys[at.index(keys.len())]);
         }
         let missing = all.len() - peer.rows.len();
-        let (found, traffic) = talk(Mode::Mend, &mut mine, &mut peer);
+        let (found, traffic) = talk(Mode::Repair, &mut mine, &mut peer);
         prop_assert_eq!((found.differences, found.pushed), (missing as u64, missing as u64));
         prop_assert_eq!((traffic.rows, found.pulled), (missing, 0));
         prop_assert_eq!(peer.rows, all);
@@ -95,12 +95,12 @@ proptest! {
     fn what_the_peer_adds_to_a_row_that_it_gets_comes_back(one in rows(), other in rows()) {
         let (mut mine, mut peer) = (Model::new(one), Model::new(other));
         peer.renews = Some(100);
-        talk(Mode::Mend, &mut mine, &mut peer);
+        talk(Mode::Repair, &mut mine, &mut peer);
         prop_assert_eq!(&mine.rows, &peer.rows);
         peer.renews = None;
         mine.renews = Some(101);
         mine.rows.retain(|key, _| key[1] % 3 > 0);
-        talk(Mode::Mend, &mut mine, &mut peer);
+        talk(Mode::Repair, &mut mine, &mut peer);
         prop_assert_eq!(mine.rows, peer.rows);
     }
 
@@ -116,14 +116,14 @@ proptest! {
             peer.unreadable = there.iter().map(|at| keys[at.index(keys.len())]).collect();
         }
         let hopeless: BTreeSet<_> = mine.unreadable.intersection(&peer.unreadable).copied().collect();
-        talk(Mode::Mend, &mut mine, &mut peer);
+        talk(Mode::Repair, &mut mine, &mut peer);
         prop_assert_eq!((&mine.unreadable, &peer.unreadable), (&hopeless, &hopeless));
     }
 }
 
 fn begun() -> ExchangeOp {
     let mine = Model::new([([0, 0], [1].into())].into());
-    let (op, step) = ExchangeOp::compare(Mode::Mend, mine.trees(), 0);
+    let (op, step) = ExchangeOp::compare(Mode::Repair, mine.trees(), 0);
     assert!(matches!(step, Step::Ask(_)));
     op
 }

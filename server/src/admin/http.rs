@@ -21,7 +21,7 @@ use super::guard::refuse_pages;
 use super::metrics::render;
 use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
-use crate::register::{Keeper, ProposeFailure, Proposed};
+use crate::register::{MetadataCache, ProposeFailure, Proposed};
 
 /// How long a change of the acceptors may take.
 pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(10);
@@ -103,7 +103,7 @@ async fn ring(State(state): State<AdminState>) -> Response {
 }
 
 async fn epochs(State(state): State<AdminState>) -> Response {
-    match Keeper::history(state.engine.as_ref()) {
+    match MetadataCache::history(state.engine.as_ref()) {
         Ok(records) => Json(json!({ "epochs": records })).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }

@@ -68,7 +68,7 @@ fn store(registry: &mut Registry, state: &AdminState) {
     let dots = &replica.duplicate_dots;
     counter(registry, "duplicate_dots", "Dots received twice with different contents", dots);
     counter(registry, "damaged_rows", "Unreadable rows found by reads", &replica.damaged_rows);
-    let mended = &replica.mended_rows;
+    let mended = &replica.repaired_rows;
     counter(registry, "mended_rows", "Unreadable rows that were repaired", mended);
     counter(registry, "long_vectors", "Rows written with over 64 actors", &replica.long_vectors);
 }
@@ -123,7 +123,7 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     gauge(registry, "purge_waiting", "Tombstones that await confirmation", waiting);
     let blocked = state.purged.blocked.load(Ordering::Relaxed);
     gauge(registry, "purge_blocked", "Partitions whose purge waits for a node", blocked);
-    let given = &state.replica.counters().given_rows;
+    let given = &state.replica.counters().cleaned_up_rows;
     counter(registry, "moved_rows_given", "Rows removed here because other nodes hold them", given);
     let copied = "Bytes copied of partitions that moved to this node";
     counter(registry, "moved_bytes", copied, &state.moves.bytes);
@@ -180,7 +180,7 @@ fn repair(registry: &mut Registry, state: &AdminState) {
         registry,
         "repair_hurried",
         "Partitions that the next repair compares first",
-        all.hurry().waiting() as u64,
+        all.urgent().waiting() as u64,
     );
     gauge(registry, "unreadable_rows", "Stored rows known to be unreadable", all.unreadable());
     gauge(registry, "fenced", "1 while lost rows are recovered", u64::from(all.fence().is_up()));

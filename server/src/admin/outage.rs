@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use schema::Member;
 use types::Consistency;
 
-use crate::coord::{Extent, Sight};
+use crate::coord::{ClusterView, Extent};
 
 /// How many of the dead are named.
 const NAMED_MAX: usize = 3;
 
 /// What fails while nodes are down; none where all answer.
-pub(super) fn outage(sight: Sight<'_>) -> Option<String> {
+pub(super) fn outage(sight: ClusterView<'_>) -> Option<String> {
     let members = &sight.snapshot.value.members;
     let is_down = |member: &&Member| !sight.alive.contains(&member.host);
     let mut down: Vec<SocketAddr> = members.iter().filter(is_down).map(|it| it.internode).collect();
@@ -35,7 +35,7 @@ pub(super) fn outage(sight: Sight<'_>) -> Option<String> {
     Some(text)
 }
 
-fn consequences(sight: Sight<'_>) -> Vec<String> {
+fn consequences(sight: ClusterView<'_>) -> Vec<String> {
     let failing = sight.failing_levels();
     let at = |wanted: Extent| {
         let levels = failing.iter().filter(|(_, extent)| *extent == wanted);
@@ -60,7 +60,7 @@ fn failure(levels: &[Consistency], whom: &str) -> Option<String> {
 }
 
 /// Whether enough seeds answer for a change of members and schema.
-fn has_majority(sight: Sight<'_>) -> bool {
+fn has_majority(sight: ClusterView<'_>) -> bool {
     let seeds = sight.snapshot.value.acceptors.now();
     let members = sight.snapshot.value.members.iter();
     let alive = members.filter(|it| sight.alive.contains(&it.host) && seeds.contains(it.store));
@@ -87,7 +87,7 @@ mod tests {
         let snapshot = Snapshot::new(after(formed(), &schema)).unwrap();
         let alive = (1..=3).filter(|it| !down.contains(it)).map(|it| member(it).host);
         let alive: BTreeSet<_> = alive.collect();
-        outage(Sight { snapshot: &snapshot, alive: &alive, me: member(1).host })
+        outage(ClusterView { snapshot: &snapshot, alive: &alive, me: member(1).host })
     }
 
     #[test]

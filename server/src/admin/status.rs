@@ -12,7 +12,7 @@ use super::outage::outage;
 use crate::backup::{Backups, Restore};
 use crate::cluster::Cluster;
 use crate::commits::Commits;
-use crate::coord::{CoordCounters, Latencies, Sight};
+use crate::coord::{ClusterView, CoordCounters, Latencies};
 use crate::front::Front;
 use crate::node::Skews;
 use crate::peer::PeerCounters;
@@ -171,7 +171,7 @@ impl AdminState {
     /// The cluster as this node knows it.
     pub fn status(&self) -> Status {
         let snapshot = self.cluster.snapshot();
-        let standing = self.commits.standing();
+        let store_identity = self.commits.store_identity();
         let unready = self.unready_because();
         let space = self.engine.space().ok();
         let skews = self.skews.all().into_iter();
@@ -188,8 +188,8 @@ impl AdminState {
             disk_used_bytes: space.map(|space| space.used_bytes),
             disk_free_bytes: space.map(|space| space.free_bytes),
             version: self.version.to_owned(),
-            host_id: standing.host.to_string(),
-            store_id: standing.store.to_string(),
+            host_id: store_identity.host.to_string(),
+            store_id: store_identity.store.to_string(),
             fenced: self.anti_entropy.fence().is_up(),
             members: snapshot.as_ref().map_or(Vec::new(), |s| self.members(s)),
             acceptors: snapshot.as_ref().map_or(Vec::new(), |s| acceptors(s)),
@@ -212,7 +212,7 @@ impl AdminState {
 
     fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
-        let outage = outage(Sight { snapshot, alive: &alive, me });
+        let outage = outage(ClusterView { snapshot, alive: &alive, me });
         let settings = Remarks::of(&self.cluster, &snapshot.value).on_settings();
         let remarks = self.remarks(snapshot).into_iter().chain(settings);
         outage.into_iter().chain(remarks).chain(self.late_batches()).collect()

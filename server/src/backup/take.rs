@@ -23,7 +23,7 @@ use super::manifest::{Heading, Manifest, NodeName, PartError, ROWS, failed, is_p
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
-use crate::register::Keeper;
+use crate::register::MetadataCache;
 use crate::replica::Replica;
 use crate::store::engine::EngineError;
 
@@ -38,7 +38,7 @@ pub struct BackupParts {
     /// Who is a member, and who is alive.
     pub cluster: Arc<Cluster>,
     /// Newer metadata.
-    pub keeper: Arc<Keeper>,
+    pub metadata_cache: Arc<MetadataCache>,
     /// The other nodes.
     pub pool: Arc<Pool>,
     /// This node's copies.
@@ -227,7 +227,7 @@ impl Backups {
         let call = self.parts.pool.call(target, Class::Control, epoch, request, body, deadline);
         let reply = call.await.map_err(|error| error.to_string())?;
         // What it has learnt meanwhile may be that rows have moved.
-        self.parts.keeper.catch_up(member.internode, reply.epoch, deadline).await;
+        self.parts.metadata_cache.catch_up(member.internode, reply.epoch, deadline).await;
         match reply.answer {
             PeerAnswer::Copied => postcard::from_bytes(&reply.body)
                 .unwrap_or_else(|_| Err("it sent an unexpected answer".to_owned())),

@@ -10,7 +10,7 @@ use types::Consistency;
 
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, Copy)]
-pub struct Sight<'a> {
+pub struct ClusterView<'a> {
     /// The newest metadata that it knows.
     pub snapshot: &'a Snapshot,
     /// The nodes that answer.
@@ -28,7 +28,7 @@ pub enum Extent {
     All,
 }
 
-impl<'a> Sight<'a> {
+impl<'a> ClusterView<'a> {
     fn datacenter(&self, host: HostId) -> &'a str {
         self.snapshot.member(host).map_or("", |member| &member.datacenter)
     }
@@ -153,7 +153,7 @@ mod tests {
         let hosts = snapshot.value.members.iter().map(|member| member.host);
         let is_down = |host: &HostId| down.iter().any(|it| member(*it).host == *host);
         let alive = hosts.filter(|host| !is_down(host)).collect();
-        Sight { snapshot, alive: &alive, me: member(1).host }.failing_levels()
+        ClusterView { snapshot, alive: &alive, me: member(1).host }.failing_levels()
     }
 
     #[test]

@@ -16,8 +16,8 @@ use ring::{HOSTS_INLINE, HostId};
 use smallvec::SmallVec;
 
 use super::ack_count::AckCount;
+use super::ack_tracker::{AckTracker, KeepHint, SendTo, WriteOutcome, WriteTargets};
 use super::error::WriteError;
-use super::sends::{Holders, KeepHint, SendTo, Sends, WriteOutcome};
 
 /// What the runtime must do next for one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum BlindStep {
     /// Tell the client.
     Answer(Result<AckCount, WriteError>),
     /// Have hints kept of the write; nothing comes after this.
-    Mend(SmallVec<[KeepHint; 2]>),
+    StoreHints(SmallVec<[KeepHint; 2]>),
 }
 
 /// The steps after one event.
@@ -36,15 +36,15 @@ pub type BlindSteps = SmallVec<[BlindStep; HOSTS_INLINE]>;
 /// One write of cells. Sends nothing and waits for nothing itself.
 #[derive(Debug)]
 pub struct BlindOp {
-    sends: Sends,
+    sends: AckTracker,
     /// Whether some replica may have the write.
     may_have_applied: bool,
 }
 
 impl BlindOp {
-    /// A write to `holders`; `me` is served first.
-    pub fn place(me: HostId, holders: &Holders) -> (Self, BlindSteps) {
-        let op = Self { sends: Sends::new(holders, me), may_have_applied: false };
+    /// A write to `targets`; `me` is served first.
+    pub fn start(me: HostId, targets: &WriteTargets) -> (Self, BlindSteps) {
+        let op = Self { sends: AckTracker::new(targets, me), may_have_applied: false };
         let (near, far): (Vec<_>, Vec<_>) = op.sends.all().cloned().partition(|send| send.to == me);
         let steps = near.into_iter().chain(far).map(BlindStep::Send).collect();
         (op, steps)
@@ -88,7 +88,7 @@ impl BlindOp {
     fn told(&self, answer: Option<WriteOutcome>) -> BlindSteps {
         let mut steps: BlindSteps = answer.into_iter().map(BlindStep::Answer).collect();
         if self.sends.is_over() {
-            steps.push(BlindStep::Mend(self.sends.hints()));
+            steps.push(BlindStep::StoreHints(self.sends.hints()));
         }
         steps
     }
@@ -99,10 +99,10 @@ mod tests {
     use types::Consistency;
 
     use super::*;
-    use crate::coord::sends::tests::{holders, host, kept, send};
+    use crate::coord::ack_tracker::tests::{host, kept, send, targets};
 
     fn placed(me: u128, level: Consistency) -> (BlindOp, BlindSteps) {
-        BlindOp::place(host(me), &holders(level, &[], &[]))
+        BlindOp::start(host(me), &targets(level, &[], &[]))
     }
 
     fn sends(hosts: [u128; 3]) -> Vec<BlindStep> {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     fn mended(hints: &[(u128, u128)]) -> BlindStep {
-        BlindStep::Mend(hints.iter().map(|(missed, keeper)| kept(*missed, *keeper)).collect())
+        BlindStep::StoreHints(hints.iter().map(|(missed, keeper)| kept(*missed, *keeper)).collect())
     }
 
     fn timeout(level: Consistency, received: u32, required: u32) -> BlindStep {

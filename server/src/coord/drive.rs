@@ -21,19 +21,19 @@ mod client;
 mod counters;
 mod deadlines;
 mod everywhere;
-mod few;
 mod forward;
+mod future_set;
 mod in_flight;
 mod local_read;
 mod logged;
-mod place;
-mod places;
+mod plan_cache;
 mod planted;
 mod range;
 mod range_repair;
 mod read;
 mod replay;
-mod spare;
+mod replica_plan;
+mod speculation;
 mod stamp_ahead;
 mod tracing;
 mod write;
@@ -54,11 +54,11 @@ pub use self::begin::BegunWrite;
 pub use self::client::page_answer;
 pub use self::counters::CoordCounters;
 use self::deadlines::Deadlines;
-pub use self::local_read::{LocalRead, OnSecond, Second};
-use self::place::Place;
-pub use self::places::Places;
+pub use self::local_read::{DigestRequest, LocalRead, OnSecond};
+pub use self::plan_cache::ReplicaPlanCache;
+use self::replica_plan::ReplicaPlan;
 
-use self::spare::kind_of;
+use self::speculation::kind_of;
 use super::batch_dots::BatchDots;
 use super::latency::Latencies;
 use super::timeouts::Timeouts;
@@ -66,9 +66,9 @@ use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::config::Planted;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target};
-use crate::register::Keeper;
+use crate::register::MetadataCache;
 use crate::replica::{Missed, Replica};
-use crate::trace::{Room, Trace};
+use crate::trace::{Component, Trace};
 
 /// Carries out clients' operations on rows. Clones share all parts.
 #[derive(Debug, Clone)]
@@ -99,7 +99,7 @@ pub struct CoordinatorParts {
     /// This node's copies.
     pub replica: Arc<Replica>,
     /// Newer metadata, where an answer shows that there is some.
-    pub keeper: Arc<Keeper>,
+    pub metadata_cache: Arc<MetadataCache>,
     /// Deadlines.
     pub clock: Arc<dyn Clock>,
     /// Choices between equal replicas.
@@ -117,7 +117,7 @@ pub struct CoordinatorParts {
     /// How fast other nodes answer.
     pub latencies: Arc<Latencies>,
     /// Where rows were found to lie.
-    pub places: Places,
+    pub plans: ReplicaPlanCache,
     /// A bug that tests look for.
     pub planted: Planted,
 }
@@ -153,7 +153,7 @@ impl Coordinator {
 
     /// Notes a step of the request, where it is traced.
     fn note(&self, activity: impl FnOnce() -> String) {
-        self.trace.note(Room::Coord, activity);
+        self.trace.note(Component::Coord, activity);
     }
 
     /// Those of the replicas of which this node keeps hints: not of one that is down for longer than
@@ -173,31 +173,31 @@ impl Coordinator {
 
     /// Those of the replicas of which this node keeps hints beside a row of its own: of all where it
     /// only stands in, for such a hint is part of its copy, and without one nobody gives it back.
-    fn hinted_beside(&self, place: &Place, missed: &[HostId]) -> Missed {
-        if self.is_replica(place) { self.hinted(missed) } else { missed.into() }
+    fn hinted_beside(&self, plan: &ReplicaPlan, missed: &[HostId]) -> Missed {
+        if self.is_replica(plan) { self.hinted(missed) } else { missed.into() }
     }
 
-    fn is_replica(&self, place: &Place) -> bool {
-        place.holders.replicas.contains(&self.cluster.me())
+    fn is_replica(&self, plan: &ReplicaPlan) -> bool {
+        plan.targets.replicas.contains(&self.cluster.me())
     }
 
     /// Takes in rows of this size, unless this node only stands in and holds too much already.
-    fn admits(&self, place: &Place, bytes: impl IntoIterator<Item = usize>) -> bool {
-        self.is_replica(place) || self.replica.stand_in_quota().admit(bytes.into_iter().sum())
+    fn admits(&self, plan: &ReplicaPlan, bytes: impl IntoIterator<Item = usize>) -> bool {
+        self.is_replica(plan) || self.replica.stand_in_quota().admit(bytes.into_iter().sum())
     }
 
     /// Asks another node; the future waits for its answer as long as the caller does.
     fn ask(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         to: HostId,
         request: PeerRequest,
         body: Body,
         deadline: Instant,
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
-        let member = place.snapshot.member(to).expect("replicas are members of their epoch");
+        let member = plan.snapshot.member(to).expect("replicas are members of their epoch");
         let target = Target { address: member.internode, host: Some(to) };
-        let epoch = place.snapshot.epoch();
+        let epoch = plan.snapshot.epoch();
         let kind = kind_of(&request);
         let call = if self.trace.is_on() {
             // Boxed as whatever is seldom: every request has the size of the largest future in it.
@@ -209,12 +209,12 @@ impl Coordinator {
             Some(kind) => Either::Left(self.timed(to, kind, Box::pin(call), deadline)),
             None => Either::Right(call),
         };
-        let keeper = Arc::clone(&self.keeper);
+        let metadata_cache = Arc::clone(&self.metadata_cache);
         async move {
             let reply = call.await?;
             // The statement is carried out again, on the rows that the table has now.
             if let PeerAnswer::Refused(Refusal::TableEnded { epoch }) = reply.answer {
-                keeper.catch_up(reply.from.internode, epoch, deadline).await;
+                metadata_cache.catch_up(reply.from.internode, epoch, deadline).await;
             }
             Ok(reply)
         }
@@ -223,13 +223,13 @@ impl Coordinator {
     /// The same, but the answer is waited for until the deadline only.
     fn call(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         to: HostId,
         request: PeerRequest,
         body: Body,
         deadline: Instant,
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
-        let asked = self.ask(place, to, request, body, deadline);
+        let asked = self.ask(plan, to, request, body, deadline);
         async move { timeout_at(deadline, asked).await.unwrap_or(Err(CallError::Lost)) }
     }
 }

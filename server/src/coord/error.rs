@@ -236,27 +236,27 @@ impl BatchError {
 
 /// Where nobody can be asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum PlaceError {
+pub(super) enum PlacementError {
     /// Too few replicas are alive.
     Unavailable(Unavailable),
     /// The table was truncated, dropped or replaced since the statement was planned.
     Outdated,
 }
 
-impl From<PlaceError> for WriteError {
-    fn from(error: PlaceError) -> Self {
+impl From<PlacementError> for WriteError {
+    fn from(error: PlacementError) -> Self {
         match error {
-            PlaceError::Unavailable(unavailable) => unavailable.into(),
-            PlaceError::Outdated => Self::Outdated,
+            PlacementError::Unavailable(unavailable) => unavailable.into(),
+            PlacementError::Outdated => Self::Outdated,
         }
     }
 }
 
-impl From<PlaceError> for ReadError {
-    fn from(error: PlaceError) -> Self {
+impl From<PlacementError> for ReadError {
+    fn from(error: PlacementError) -> Self {
         match error {
-            PlaceError::Unavailable(unavailable) => unavailable.into(),
-            PlaceError::Outdated => Self::Outdated,
+            PlacementError::Unavailable(unavailable) => unavailable.into(),
+            PlacementError::Outdated => Self::Outdated,
         }
     }
 }

@@ -208,7 +208,7 @@ impl Latencies {
     }
 
     /// A read begins, which may pay for a part of a spare request.
-    pub fn earn(&self) {
+    pub fn refill(&self) {
         let full = SPARES_MAX * READS_A_SPARE;
         if self.budget.load(Ordering::Relaxed) < full {
             self.budget.fetch_add(1, Ordering::Relaxed);
@@ -216,7 +216,7 @@ impl Latencies {
     }
 
     /// Whether a spare request may be sent, which is paid for then.
-    pub fn spend(&self) -> bool {
+    pub fn try_acquire(&self) -> bool {
         let paid = |budget: i64| (budget >= READS_A_SPARE).then_some(budget - READS_A_SPARE);
         self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, paid).is_ok()
     }

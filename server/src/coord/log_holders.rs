@@ -10,7 +10,7 @@ pub(super) const HOLDERS: usize = 2;
 
 /// Where a node stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place<'a> {
+pub(super) struct Location<'a> {
     /// Its data center.
     pub(super) datacenter: &'a str,
     /// Its rack.
@@ -18,7 +18,7 @@ pub(super) struct Place<'a> {
 }
 
 /// The others in the order in which they are asked to keep a batch; of equals the order stays.
-pub(super) fn in_order(me: Place<'_>, others: &[(HostId, Place<'_>)]) -> Vec<HostId> {
+pub(super) fn in_order(me: Location<'_>, others: &[(HostId, Location<'_>)]) -> Vec<HostId> {
     let mut racks = vec![me];
     let (mut first, mut rest) = (Vec::new(), Vec::new());
     for (host, place) in others {
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     fn ordered(others: &[(&'static str, &'static str)]) -> Vec<u128> {
-        let place = |(datacenter, rack)| Place { datacenter, rack };
+        let place = |(datacenter, rack)| Location { datacenter, rack };
         let others: Vec<_> = (1..)
             .zip(others)
             .map(|(number, at)| (HostId(Uuid::from_u128(number)), place(*at)))

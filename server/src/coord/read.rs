@@ -70,7 +70,7 @@ pub struct FoundRow {
 
 /// Whom a read may ask, and what it wants.
 #[derive(Debug, Clone)]
-pub struct Asking {
+pub struct ReadTargets {
     /// The live replicas, best first.
     pub replicas: Hosts,
     /// Who stands in for dead ones.
@@ -134,9 +134,16 @@ impl Repairing {
 
 impl ReadOp {
     /// Begins a read.
-    pub fn ask(asking: Asking) -> (Self, ReadSteps) {
-        let Asking { mut replicas, stand_ins, others, tally, write_quorum, conflict, at_least } =
-            asking;
+    pub fn ask(asking: ReadTargets) -> (Self, ReadSteps) {
+        let ReadTargets {
+            mut replicas,
+            stand_ins,
+            others,
+            tally,
+            write_quorum,
+            conflict,
+            at_least,
+        } = asking;
         replicas.extend_from_slice(&stand_ins);
         let (gather, first) = Gather::begin(&replicas, tally);
         let (answers, stage) = (SmallVec::new(), Stage::Gathering);

@@ -26,14 +26,14 @@ use ring::HostId;
 use smallvec::{SmallVec, smallvec};
 
 use super::ack_count::AckCount;
+use super::ack_tracker::{AckTracker, KeepHint, SendTo, WriteOutcome, WriteTargets};
 use super::error::{RowError, WriteError};
 use super::gather::Hosts;
-use super::sends::{Holders, KeepHint, SendTo, Sends, WriteOutcome};
 use crate::replica::WriteFailure;
 
 /// What became of a change of one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
+pub struct WrittenRow {
     /// The row after the write.
     pub row: Siblings,
     /// How many versions the write replaced or removed.
@@ -46,21 +46,21 @@ pub struct Written {
 
 /// What became of a write, and on whom the answer stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Carried {
+pub struct WriteResult {
     /// What became of each versioned change, in order.
-    pub written: Vec<Written>,
+    pub written: Vec<WrittenRow>,
     /// Who has the write.
     pub ack_count: AckCount,
 }
 
-impl Carried {
+impl WriteResult {
     /// Of a write without versions.
     pub(super) fn by(ack_count: AckCount) -> Self {
         Self { written: Vec::new(), ack_count }
     }
 }
 
-impl From<Stamped> for Written {
+impl From<Stamped> for WrittenRow {
     fn from(stamped: Stamped) -> Self {
         let Stamped { row, replaced, has_equal_sibling, is_crowded, .. } = stamped;
         Self { row, replaced, has_equal_sibling, is_crowded }
@@ -85,7 +85,7 @@ pub enum WriteStep {
     /// Tell the client.
     Answer(Result<AckCount, WriteError>),
     /// Have hints kept of the write; nothing comes after this.
-    Mend(SmallVec<[KeepHint; 2]>),
+    StoreHints(SmallVec<[KeepHint; 2]>),
 }
 
 /// The steps after one event.
@@ -95,17 +95,17 @@ pub type WriteSteps = SmallVec<[WriteStep; 4]>;
 #[derive(Debug, Clone)]
 pub struct WriteOp {
     me: HostId,
-    sends: Sends,
+    sends: AckTracker,
     has_learnt: bool,
     is_stamped: bool,
 }
 
 impl WriteOp {
-    /// A write at `me`, one of the `holders`.
+    /// A write at `me`, one of the `targets`.
     ///
     /// `reads_first`: one of its statements is a DELETE without context.
-    pub fn place(me: HostId, holders: &Holders, reads_first: bool) -> (Self, WriteSteps) {
-        let sends = Sends::new(holders, me).waiting_for(me);
+    pub fn start(me: HostId, targets: &WriteTargets, reads_first: bool) -> (Self, WriteSteps) {
+        let sends = AckTracker::new(targets, me).waiting_for(me);
         let op = Self { me, sends, has_learnt: false, is_stamped: false };
         let first = if reads_first { WriteStep::Read } else { op.stamp() };
         (op, smallvec![first])
@@ -187,7 +187,7 @@ impl WriteOp {
     fn told(&self, answer: Option<WriteOutcome>) -> WriteSteps {
         let mut steps: WriteSteps = answer.into_iter().map(WriteStep::Answer).collect();
         if self.is_stamped && self.sends.is_over() {
-            steps.push(WriteStep::Mend(self.sends.hints()));
+            steps.push(WriteStep::StoreHints(self.sends.hints()));
         }
         steps
     }

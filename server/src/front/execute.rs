@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply, Execute, Prepare, Query, QueryParams, ReplyWriter, RowsHead};
 
-use super::direct::Recent;
-use super::memory::Share;
+use super::dispatch::Recent;
+use super::memory::MemoryPermit;
 use super::requests::{Ending, Operation, Series};
 use super::session::{ClientReply, RequestContext};
 use super::statement::{parse, unprepared};
@@ -47,7 +47,7 @@ pub(super) struct Done {
     /// Whether it was a batch that happens as a whole, and once.
     pub(super) is_logged: bool,
     /// What long rows take of the memory of all.
-    pub(super) _memory: Option<Share>,
+    pub(super) _memory: Option<MemoryPermit>,
 }
 
 impl From<Outcome> for Done {
@@ -324,7 +324,7 @@ impl Front {
         level: Consistency,
         page: &mut PageOp,
         coordinator: &Coordinator,
-    ) -> Result<Option<Share>, ErrorReply> {
+    ) -> Result<Option<MemoryPermit>, ErrorReply> {
         let mut deadline = coordinator.read_deadline();
         let mut memory = None;
         while let Some(round) = page.next_round() {

@@ -45,7 +45,7 @@ struct Reader {
 
 /// A part of the memory; given back when it is dropped.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(super) struct MemoryPermit {
     all: Arc<Memory>,
     bytes: usize,
 }
@@ -53,7 +53,7 @@ pub(super) struct Share {
 /// What a connection holds, and whether it takes its answers.
 #[derive(Debug)]
 pub(super) struct Holding {
-    share: Share,
+    share: MemoryPermit,
     reader: Option<(u64, Arc<Reader>)>,
 }
 
@@ -66,11 +66,14 @@ impl Memory {
     ///
     /// # Errors
     /// [`ErrorKind::Overloaded`] where there is no room for it.
-    pub(super) fn share(self: &Arc<Self>, bytes: usize) -> Result<Option<Share>, ErrorReply> {
+    pub(super) fn share(
+        self: &Arc<Self>,
+        bytes: usize,
+    ) -> Result<Option<MemoryPermit>, ErrorReply> {
         if bytes < LONG {
             return Ok(None);
         }
-        let mut share = Share { all: Arc::clone(self), bytes: 0 };
+        let mut share = MemoryPermit { all: Arc::clone(self), bytes: 0 };
         if share.resize(bytes) { Ok(Some(share)) } else { Err(overloaded()) }
     }
 
@@ -92,7 +95,7 @@ impl Memory {
     }
 }
 
-impl Share {
+impl MemoryPermit {
     /// Makes it so large; whether there is room for that. What is smaller than before always has.
     fn resize(&mut self, bytes: usize) -> bool {
         let bytes = if bytes < LONG { 0 } else { bytes };
@@ -114,7 +117,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for MemoryPermit {
     fn drop(&mut self) {
         self.all.used.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -123,7 +126,7 @@ impl Drop for Share {
 impl Holding {
     /// Of a new connection: nothing.
     pub(super) fn new(all: &Arc<Memory>) -> Self {
-        Self { share: Share { all: Arc::clone(all), bytes: 0 }, reader: None }
+        Self { share: MemoryPermit { all: Arc::clone(all), bytes: 0 }, reader: None }
     }
 
     /// The connection holds this many bytes; whether there is room for them.

@@ -31,10 +31,10 @@ use wire::{
     ReplyWriter, Request, SegmentReader, Startup, Version,
 };
 
-use super::direct::{Asked, Begun, Confirmations, Direct, Ended, Recent};
+use super::dispatch::{Confirmations, Dispatch, Ended, InFlightRequest, Recent, StatementRequest};
 use super::events::Subscription;
 use super::framing::{Sealed, write_some};
-use super::memory::{Holding, LONG, Share, overloaded};
+use super::memory::{Holding, LONG, MemoryPermit, overloaded};
 use super::statement::unprepared;
 use super::traced::Traced;
 use super::{Front, FrontCounters};
@@ -97,7 +97,7 @@ pub(super) struct RequestContext {
     /// Where it is noted how the request is carried out, if the client wants to know.
     pub(super) traced: Option<Arc<Traced>>,
     /// What a long request takes of the memory of all.
-    pub(super) _memory: Option<Arc<Share>>,
+    pub(super) _memory: Option<Arc<MemoryPermit>>,
 }
 
 impl RequestContext {
@@ -149,7 +149,7 @@ pub(super) struct Session<R, W> {
     sealed: Option<Box<Sealed>>,
     running: FuturesUnordered<Running>,
     /// Where requests come back that have no future.
-    outbox: Arc<Outbox<Arc<Direct>>>,
+    outbox: Arc<Outbox<Arc<InFlightRequest>>>,
     /// How many of them are under way.
     under_way: usize,
     confirmations: Confirmations,
@@ -453,7 +453,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    fn begin(&mut self, frame: Frame, memory: Option<Arc<Share>>) {
+    fn begin(&mut self, frame: Frame, memory: Option<Arc<MemoryPermit>>) {
         FrontCounters::count(&self.front.counters.requests);
         let (stream, is_traced) = (frame.stream, frame.is_traced);
         self.version = frame.version;
@@ -486,7 +486,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 if let Some(overrides) = &query.params.overrides {
                     context.heed(overrides);
                 }
-                self.carry_out(Asked::Query(query, None), context);
+                self.carry_out(StatementRequest::Query(query, None), context);
             }
             Request::Prepare(prepare) => {
                 let mut context = self.request_context(stream, is_traced, memory);
@@ -505,34 +505,34 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                     context.known_columns.clone_from(&execute.columns_id);
                     context.may_skip_columns = execute.params.skip_metadata;
                 }
-                self.carry_out(Asked::Execute(execute), context);
+                self.carry_out(StatementRequest::Execute(execute), context);
             }
         }
     }
 
-    fn carry_out(&mut self, request: Asked, context: RequestContext) {
+    fn carry_out(&mut self, request: StatementRequest, context: RequestContext) {
         match self.front.begin(request, context, &mut self.recent, &self.outbox) {
-            Begun::Answered(reply) => self.answer(&reply),
-            Begun::UnderWay(direct) => {
+            Dispatch::Answered(reply) => self.answer(&reply),
+            Dispatch::UnderWay(direct) => {
                 self.under_way += 1;
                 if direct.is_long() {
                     self.last = Work::Much;
                 }
                 self.confirmations.watch(direct);
             }
-            Begun::Later(request, context) => self.wait_for(request, context),
+            Dispatch::Later(request, context) => self.wait_for(request, context),
         }
     }
 
-    fn wait_for(&mut self, request: Asked, context: RequestContext) {
+    fn wait_for(&mut self, request: StatementRequest, context: RequestContext) {
         let front = Arc::clone(&self.front);
         self.running.push(Box::pin(async move { front.carry_out_asked(request, context).await }));
     }
 
     /// Takes a request that had no future, to its answer or to the future that it needs now.
-    fn end(&mut self, direct: &Arc<Direct>) {
+    fn end(&mut self, direct: &Arc<InFlightRequest>) {
         self.under_way -= 1;
-        let Direct { request, context, prepared, .. } = direct.as_ref();
+        let InFlightRequest { request, context, prepared, .. } = direct.as_ref();
         match direct.take() {
             Ended::Done(done) if self.front.is_current(prepared) => {
                 direct.count(&done);
@@ -622,7 +622,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         &self,
         stream: i16,
         is_traced: bool,
-        memory: Option<Arc<Share>>,
+        memory: Option<Arc<MemoryPermit>>,
     ) -> RequestContext {
         let traced = is_traced.then(|| self.front.begin_trace(self.client_address));
         RequestContext {

@@ -11,7 +11,7 @@ use types::Consistency;
 use wire::ErrorReply;
 
 use super::errors;
-use crate::coord::{Carried, Coordinator, FoundRow, ReadError, Written};
+use crate::coord::{Coordinator, FoundRow, ReadError, WriteResult, WrittenRow};
 
 /// Reads a row and, where the answer shows something of it, its partition's static row.
 pub(super) async fn read_with_static_row(
@@ -55,7 +55,7 @@ impl Returning {
     /// row; what was not written is read.
     pub(super) async fn settle(
         self,
-        carried: &mut Carried,
+        carried: &mut WriteResult,
         shown: &mut (RowKey, ResultFormat),
         coordinator: &Coordinator,
     ) -> Result<(), ErrorReply> {
@@ -70,7 +70,7 @@ impl Returning {
                 let row = self.row(key, carried, coordinator).await?;
                 let row = row.into_siblings().unwrap_or_default();
                 let (replaced, has_equal_sibling, is_crowded) = (0, false, false);
-                let shown = Written { row, replaced, has_equal_sibling, is_crowded };
+                let shown = WrittenRow { row, replaced, has_equal_sibling, is_crowded };
                 carried.written.insert(0, shown);
             }
         }
@@ -84,7 +84,7 @@ impl Returning {
     async fn row(
         &self,
         key: &RowKey,
-        carried: &Carried,
+        carried: &WriteResult,
         coordinator: &Coordinator,
     ) -> Result<RowCopy, ErrorReply> {
         if let Some(written) = self.place(key).and_then(|at| carried.written.get(at)) {

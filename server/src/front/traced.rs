@@ -12,7 +12,7 @@ use wire::QueryParams;
 use super::Front;
 use super::session::RequestContext;
 use crate::coord::Coordinator;
-use crate::trace::{Asked, Kept, Room, Trace, TracedSession};
+use crate::trace::{Asked, Component, Kept, Trace, TracedSession};
 
 /// The longest text of a statement that is kept beside its trace.
 const STATEMENT_BYTES_MAX: usize = 4 << 10;
@@ -29,7 +29,7 @@ impl RequestContext {
     /// Notes a step of the request, where it is traced.
     pub(super) fn note(&self, activity: impl FnOnce() -> String) {
         if let Some(traced) = &self.traced {
-            traced.session.trace.note(Room::Front, activity);
+            traced.session.trace.note(Component::Front, activity);
         }
     }
 

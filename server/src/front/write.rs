@@ -25,7 +25,7 @@ use super::statement::{parse, unprepared};
 use super::static_row::Returning;
 use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
 use super::{Front, FrontCounters, errors};
-use crate::coord::{AckCount, Carried, Coordinator, RowError, WriteError, Written};
+use crate::coord::{AckCount, Coordinator, RowError, WriteError, WriteResult, WrittenRow};
 
 /// How many partitions of one request are written at once.
 const WRITES_AT_ONCE: usize = 32;
@@ -172,7 +172,7 @@ impl Front {
     async fn write_all(
         writes: Vec<PartitionWrite>,
         coordinator: &Coordinator,
-    ) -> Result<Carried, ErrorReply> {
+    ) -> Result<WriteResult, ErrorReply> {
         let partitions = writes.len();
         let write = |write: PartitionWrite| async {
             let (level, first) = (write.level, Arc::clone(&write.changes[0].table));
@@ -194,19 +194,19 @@ impl Front {
     async fn write_side_by_side<F>(
         writes: Vec<PartitionWrite>,
         write: impl Fn(PartitionWrite) -> F,
-    ) -> Result<Carried, ErrorReply>
+    ) -> Result<WriteResult, ErrorReply>
     where
-        F: Future<Output = Result<Carried, (WriteError, Consistency, Arc<Table>)>>,
+        F: Future<Output = Result<WriteResult, (WriteError, Consistency, Arc<Table>)>>,
     {
         let partitions = writes.len();
         let mut waiting = writes.into_iter();
         let mut running: FuturesUnordered<_> =
             waiting.by_ref().take(WRITES_AT_ONCE).map(&write).collect();
-        let mut all = Carried { written: Vec::new(), ack_count: AckCount::default() };
+        let mut all = WriteResult { written: Vec::new(), ack_count: AckCount::default() };
         let (mut done, mut failed) = (0, None);
         while let Some(outcome) = running.next().await {
             match outcome {
-                Ok(Carried { written, ack_count }) => {
+                Ok(WriteResult { written, ack_count }) => {
                     done += 1;
                     all.written.extend(written);
                     all.ack_count = all.ack_count.and(ack_count);
@@ -249,7 +249,7 @@ pub(super) struct Writing {
 
 /// What a client is told of the write of one partition.
 pub(super) fn written(
-    outcome: Result<Carried, WriteError>,
+    outcome: Result<WriteResult, WriteError>,
     writing: Writing,
 ) -> Result<Done, ErrorReply> {
     let Writing { returning, warnings, level, table } = writing;
@@ -263,18 +263,18 @@ pub(super) fn written(
 }
 
 fn answered(
-    carried: Carried,
+    carried: WriteResult,
     returning: Option<(RowKey, ResultFormat)>,
     mut warnings: Vec<String>,
     table: Option<Arc<Table>>,
 ) -> Done {
-    let Carried { written, ack_count } = carried;
+    let WriteResult { written, ack_count } = carried;
     warnings.extend(ack_count.warning());
     let of_rows: BTreeSet<String> = written.iter().flat_map(warnings_of).collect();
     warnings.extend(of_rows.into_iter().take(WARNINGS_MAX));
     let collects = table.filter(|_| written.iter().any(|row| row.is_crowded));
     let outcome = match (returning, written.into_iter().next()) {
-        (Some((key, answer)), Some(Written { row, .. })) => {
+        (Some((key, answer)), Some(WrittenRow { row, .. })) => {
             Outcome::Row { answer, key, row: RowCopy::Siblings(row) }
         }
         _ => Outcome::Void,
@@ -290,7 +290,7 @@ fn only_table(writes: &[PartitionWrite]) -> Option<Arc<Table>> {
 }
 
 /// What the client is warned of after a write of a row.
-fn warnings_of(written: &Written) -> Vec<String> {
+fn warnings_of(written: &WrittenRow) -> Vec<String> {
     let mut warnings = Vec::new();
     if written.is_crowded {
         let siblings = written.row.versions().len();

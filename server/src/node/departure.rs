@@ -44,11 +44,11 @@ impl Departure {
     /// Waits until the node is told, and then has it leave if it can.
     pub(super) async fn begin_when(&self, told: impl Future<Output = ()>) -> Ended {
         told.await;
-        if self.carry_out().await { Ended::Left } else { Ended::Stopped }
+        if self.execute().await { Ended::Left } else { Ended::Stopped }
     }
 
     /// Hands over all rows and leaves; whether that is done, and the log says why if it cannot be.
-    async fn carry_out(&self) -> bool {
+    async fn execute(&self) -> bool {
         let me = self.cluster.me();
         let snapshot = self.cluster.snapshot();
         let member = snapshot.as_ref().and_then(|snapshot| snapshot.member(me));

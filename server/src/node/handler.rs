@@ -26,22 +26,22 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::coord::{Coordinator, page_answer};
 use crate::peer::{
-    Answers, Begun, Body, Class, Handler, Hello, PeerAnswer, PeerRequest, Pool, Received, Refusal,
-    RowList, Target,
+    Answers, Body, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Pool, Received,
+    Refusal, RowList, Target,
 };
-use crate::register::{Keeper, Proposals};
+use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Missed, Replica, ReplicaPage, WriteFailure};
 use crate::store::clock_bound::peer_bound;
 use crate::store::engine::Engine;
 use crate::store::peer_epochs::peer_epoch;
-use crate::trace::{Room, Trace, Traces, encode_kept};
+use crate::trace::{Component, Trace, Traces, encode_kept};
 use crate::upkeep::anti_entropy::{AntiEntropy, Asked};
 use crate::upkeep::gossip::Heartbeat;
 
 /// Carries out requests of other nodes.
 pub(crate) struct PeerHandler {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) metadata_cache: Arc<MetadataCache>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) coordinator: Arc<Coordinator>,
@@ -64,12 +64,12 @@ pub(crate) struct PeerHandler {
 }
 
 impl Handler for PeerHandler {
-    fn begin(&self, from: &Hello, received: Received, answers: &Arc<Answers>) -> Begun {
+    fn begin(&self, from: &Hello, received: Received, answers: &Arc<Answers>) -> HandlerStart {
         if received.trace.is_on() || received.epoch > self.cluster.epoch() {
-            return Begun::Later(received);
+            return HandlerStart::Later(received);
         }
         if is_about_rows(&received.request) && !self.is_member(from) {
-            return Begun::Done(PeerAnswer::Refused(Refusal::NotReady), Body::new());
+            return HandlerStart::Done(PeerAnswer::Refused(Refusal::NotReady), Body::new());
         }
         let (id, body) = (received.id, received.body.clone());
         let done = match &received.request {
@@ -81,7 +81,7 @@ impl Handler for PeerHandler {
                     Ok(Merge { rows, missed, table_epochs }) => {
                         let (cluster, answers) = (Arc::clone(&self.cluster), Arc::clone(answers));
                         let known = self.looks_once.then(|| cluster.epoch());
-                        self.replica.apply_then(rows, &missed, move |applied| {
+                        self.replica.apply_with_callback(rows, &missed, move |applied| {
                             let applied = applied.map_err(|failure| refusal(&failure));
                             let applied =
                                 applied.and_then(|()| still_current(&cluster, &table_epochs));
@@ -89,16 +89,16 @@ impl Handler for PeerHandler {
                                 applied.map_or_else(PeerAnswer::Refused, |()| PeerAnswer::Applied);
                             answers.put(id, known.unwrap_or_else(|| cluster.epoch()), answer);
                         });
-                        return Begun::UnderWay;
+                        return HandlerStart::UnderWay;
                     }
                     Err(refusal) => Err(refusal),
                 }
             }
-            _ => return Begun::Later(received),
+            _ => return HandlerStart::Later(received),
         };
         let (answer, body) =
             done.unwrap_or_else(|refusal| (PeerAnswer::Refused(refusal), Body::new()));
-        Begun::Done(answer, body)
+        HandlerStart::Done(answer, body)
     }
 
     async fn handle(&self, from: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
@@ -108,18 +108,20 @@ impl Handler for PeerHandler {
             return None;
         }
         let trace = received.trace.clone();
-        trace.note(Room::Replica, || format!("Asked by {}: {}", from.internode, work(&received)));
+        trace.note(Component::Replica, || {
+            format!("Asked by {}: {}", from.internode, work(&received))
+        });
         // A greeting is answered after that too: the node that made the change waits for it.
         let knows =
             received.request == PeerRequest::Register || self.catch_up(&from, &received).await;
         if is_about_rows(&received.request) && !(knows && self.is_member(&from)) {
             return Some((PeerAnswer::Refused(Refusal::NotReady), Body::new()));
         }
-        let (answer, body) = match self.carry_out(&from, received).await {
+        let (answer, body) = match self.execute(&from, received).await {
             Ok((answer, body)) => (answer, body),
             Err(refusal) => (PeerAnswer::Refused(refusal), Body::new()),
         };
-        trace.note(Room::Replica, || done(&answer, &body));
+        trace.note(Component::Replica, || done(&answer, &body));
         Some((answer, body))
     }
 
@@ -147,12 +149,12 @@ impl PeerHandler {
             return true;
         }
         let deadline = self.clock.now() + Duration::from_millis(received.wait_ms.into());
-        self.keeper.catch_up(from.internode, received.epoch, deadline).await
+        self.metadata_cache.catch_up(from.internode, received.epoch, deadline).await
     }
 
     /// What there is most of is carried out here, all else in a future of its own: each request has
     /// the size of the largest one.
-    async fn carry_out(&self, from: &Hello, received: Received) -> Outcome {
+    async fn execute(&self, from: &Hello, received: Received) -> Outcome {
         match received.request {
             PeerRequest::Apply { made_us, missed, as_stand_in } => {
                 self.apply(received.body, made_us, &missed, as_stand_in).await
@@ -160,7 +162,7 @@ impl PeerHandler {
             PeerRequest::ReadRow { as_stand_in, digest } => {
                 self.read_row(received.body, as_stand_in, digest)
             }
-            _ => Box::pin(self.carry_out_other(from, received)).await,
+            _ => Box::pin(self.execute_other(from, received)).await,
         }
     }
 
@@ -179,7 +181,7 @@ impl PeerHandler {
         Ok((PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect()))
     }
 
-    async fn carry_out_other(&self, from: &Hello, received: Received) -> Outcome {
+    async fn execute_other(&self, from: &Hello, received: Received) -> Outcome {
         let wait = Duration::from_millis(received.wait_ms.into());
         match received.request {
             PeerRequest::Ping | PeerRequest::Gossip => Ok((PeerAnswer::Pong, Body::new())),
@@ -206,7 +208,7 @@ impl PeerHandler {
             PeerRequest::Apply { .. } | PeerRequest::ReadRow { .. } => {
                 unreachable!("`carry_out` has carried them out")
             }
-            PeerRequest::Mend { made_us } => self.mend(received.body, made_us).await,
+            PeerRequest::RepairRows { made_us } => self.repair_rows(received.body, made_us).await,
             PeerRequest::ReadRange { .. } if self.anti_entropy.fence().is_up() => {
                 Err(Refusal::Fenced)
             }
@@ -448,7 +450,7 @@ fn is_about_rows(request: &PeerRequest) -> bool {
             | PeerRequest::ReadRange { .. }
             | PeerRequest::Hint { .. }
             | PeerRequest::Exchange { .. }
-            | PeerRequest::Mend { .. }
+            | PeerRequest::RepairRows { .. }
             | PeerRequest::HasHints { .. }
             | PeerRequest::Holding { .. }
             | PeerRequest::Purge { .. }

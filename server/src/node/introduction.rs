@@ -48,7 +48,7 @@ impl Introduce for Introduction {
             cluster_name: self.cluster_name.clone(),
             cluster_id: snapshot.as_ref().map(|snapshot| snapshot.value.cluster_id),
             host: self.cluster.me(),
-            store: self.commits.standing().store,
+            store: self.commits.store_identity().store,
             internode: self.internode,
             epoch: self.cluster.epoch(),
             wall_us: self.clock.wall_us(),

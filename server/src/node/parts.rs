@@ -21,10 +21,10 @@ use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::Cluster;
 use crate::commits::Commits;
 use crate::config::{Config, Planted};
-use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, Places, Timeouts};
+use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::front::{Front, FrontParts};
 use crate::peer::{Pool, PoolOptions};
-use crate::register::{Keeper, ProposalQueue, Proposals};
+use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
 use crate::store::commit::{CommitLoop, Promise, QueueLimits, queue};
 use crate::store::engine::Engine;
@@ -61,7 +61,7 @@ pub(super) struct Parts {
     pub(super) cluster: Arc<Cluster>,
     pub(super) introduction: Arc<Introduction>,
     pub(super) pool: Arc<Pool>,
-    pub(super) keeper: Arc<Keeper>,
+    pub(super) metadata_cache: Arc<MetadataCache>,
     pub(super) replica: Arc<Replica>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) anti_entropy: Arc<AntiEntropy>,
@@ -106,7 +106,7 @@ impl Parts {
             network,
         };
         let pool = Arc::new(Pool::new(introduction.clone(), pool_options));
-        let keeper = Arc::new(Keeper::new(
+        let metadata_cache = Arc::new(MetadataCache::new(
             Arc::clone(&cluster),
             commits.clone(),
             Arc::clone(&pool),
@@ -119,7 +119,7 @@ impl Parts {
         let replica = Arc::new(replica.plant(planted).in_pieces_of(threads.piece_rows()));
         let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
             cluster: Arc::clone(&cluster),
-            keeper: Arc::clone(&keeper),
+            metadata_cache: Arc::clone(&metadata_cache),
             pool: Arc::clone(&pool),
             replica: Arc::clone(&replica),
             digests: digests(&config, &engine, &commits, &pool, &clock),
@@ -133,7 +133,7 @@ impl Parts {
             cluster: Arc::clone(&cluster),
             pool: Arc::clone(&pool),
             replica: Arc::clone(&replica),
-            keeper: Arc::clone(&keeper),
+            metadata_cache: Arc::clone(&metadata_cache),
             clock: Arc::clone(&clock),
             random: random.clone(),
             timeouts: Timeouts { read: config.timeouts.read, write: config.timeouts.write },
@@ -142,12 +142,12 @@ impl Parts {
             counters: Arc::default(),
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
-            places: Places::default(),
+            plans: ReplicaPlanCache::default(),
             planted,
         }));
         let (proposals, queued) = Proposals::new(
             Arc::clone(&cluster),
-            Arc::clone(&keeper),
+            Arc::clone(&metadata_cache),
             commits.clone(),
             Arc::clone(&pool),
             Arc::clone(&clock),
@@ -155,7 +155,7 @@ impl Parts {
             seeds(&config)?,
         );
         let votes_blank = |_: &_| planted.is(Planted::LetBlankSeedVote);
-        let voter = commits.standing().retired().filter(votes_blank);
+        let voter = commits.store_identity().retired().filter(votes_blank);
         let parts = Self {
             clock,
             write_clock,
@@ -167,7 +167,7 @@ impl Parts {
             cluster,
             introduction,
             pool,
-            keeper,
+            metadata_cache,
             replica,
             coordinator,
             anti_entropy,
@@ -234,7 +234,7 @@ impl Parts {
     ) -> Arc<PeerHandler> {
         Arc::new(PeerHandler {
             cluster: Arc::clone(&self.cluster),
-            keeper: Arc::clone(&self.keeper),
+            metadata_cache: Arc::clone(&self.metadata_cache),
             pool: Arc::clone(&self.pool),
             proposals: Arc::clone(&self.proposals),
             coordinator: Arc::clone(&self.coordinator),
@@ -260,7 +260,7 @@ impl Parts {
     pub(super) fn backups(&self) -> Arc<Backups> {
         Arc::new(Backups::new(BackupParts {
             cluster: Arc::clone(&self.cluster),
-            keeper: Arc::clone(&self.keeper),
+            metadata_cache: Arc::clone(&self.metadata_cache),
             pool: Arc::clone(&self.pool),
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
@@ -337,7 +337,7 @@ impl Parts {
         let cluster = &self.config.cluster;
         Membership {
             cluster: Arc::clone(&self.cluster),
-            keeper: Arc::clone(&self.keeper),
+            metadata_cache: Arc::clone(&self.metadata_cache),
             proposals: Arc::clone(&self.proposals),
             commits: self.commits.clone(),
             engine: Arc::clone(&self.engine),
@@ -410,7 +410,7 @@ fn digests(
     }
     let options = DigestOptions {
         trusted_for: config.repair.scrub_interval,
-        host: commits.standing().host,
+        host: commits.store_identity().host,
         row_bytes_max: pool.row_bytes_max(),
         clears_marks: config.testing.planted.is(Planted::ClearMarkEarly),
     };
@@ -437,7 +437,7 @@ fn introduction(
 
 /// What this node knows of its cluster before it has heard of any other.
 fn view_of_cluster(config: &Config, commits: &Commits) -> Arc<Cluster> {
-    let me = commits.standing().host;
+    let me = commits.store_identity().host;
     let cluster = Cluster::new(me);
     cluster.note_default_conflict(me, config.tables.default_conflict.name());
     Arc::new(cluster)

@@ -20,7 +20,7 @@ use crate::config::Config;
 use crate::front::Front;
 use crate::network::{Listening, Purpose};
 use crate::peer::{Introduce, Listener};
-use crate::register::{Keeper, ProposalQueue, Proposals};
+use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::store::engine::Engine;
 use crate::store::rocks::RocksOptions;
 use crate::store::{self, Opened};
@@ -120,10 +120,10 @@ async fn serve(
     let threads = environment.threads.clone();
     let (parts, queued, commit_loop) = Parts::new(config, version, opened, environment)?;
     let mut committing = Committing::start(commit_loop, threads)?;
-    parts.keeper.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
-    let standing = parts.commits.standing();
+    parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
+    let store_identity = parts.commits.store_identity();
     tracing::info!(
-        host = %standing.host, store = %standing.store, origin = ?standing.origin,
+        host = %store_identity.host, store = %store_identity.store, origin = ?store_identity.origin,
         epoch = parts.cluster.epoch(), version, "started"
     );
     let front = parts.front();
@@ -271,14 +271,15 @@ impl Parts {
         jobs.start_on(&bulk, "moves", async move { moves.run().await });
         let anti_entropy = Arc::clone(&self.anti_entropy);
         jobs.start_on(&bulk, "anti-entropy", async move { anti_entropy.run().await });
-        let following = follow(Arc::clone(&self.keeper), Arc::clone(&self.clock), told_ahead);
+        let following =
+            follow(Arc::clone(&self.metadata_cache), Arc::clone(&self.clock), told_ahead);
         jobs.start("metadata", following);
         if let Threads::Own { .. } = self.threads {
             jobs.start("disk room", upkeep::disk_room::keep(Arc::clone(&self.engine)));
         }
         if let Threads::None { orders, .. } = &self.threads {
             let (proposals, clock) = (Arc::clone(&self.proposals), Arc::clone(&self.clock));
-            jobs.start("orders", carry_out(proposals, clock, orders.clone()));
+            jobs.start("orders", execute(proposals, clock, orders.clone()));
         }
         if let Some(port) = listeners.admin {
             let admin = self.admin(front, backups);
@@ -339,7 +340,7 @@ impl Parts {
 }
 
 /// Proposes what operators ask for.
-async fn carry_out(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: Orders) {
+async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: Orders) {
     orders.mark_unchanged();
     while orders.changed().await.is_ok() {
         let order = orders.borrow_and_update().clone();
@@ -354,14 +355,14 @@ async fn carry_out(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders:
 
 /// Fetches newer metadata whenever a heartbeat tells of some.
 async fn follow(
-    keeper: Arc<Keeper>,
+    metadata_cache: Arc<MetadataCache>,
     clock: Arc<dyn Clock>,
     mut told: watch::Receiver<Option<Ahead>>,
 ) {
     while told.changed().await.is_ok() {
         let ahead = *told.borrow_and_update();
         if let Some(Ahead { address, version }) = ahead {
-            keeper.catch_up_with(address, version, clock.now() + CATCH_UP_MAX).await;
+            metadata_cache.catch_up_with(address, version, clock.now() + CATCH_UP_MAX).await;
         }
     }
 }

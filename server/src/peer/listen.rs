@@ -62,7 +62,7 @@ const REMEMBERED_BYTES_MAX: usize = 4 << 20;
 pub struct Answers(Outbox<Infallible>);
 
 impl Answers {
-    /// Answers a request of which [`Begun::UnderWay`] was said, once.
+    /// Answers a request of which [`HandlerStart::UnderWay`] was said, once.
     pub fn put(&self, id: u64, epoch: u64, answer: PeerAnswer) {
         let head = Head::Answer { id, epoch, answer };
         self.0.answer(|out| codec::write(&head, &Body::new(), out));
@@ -71,7 +71,7 @@ impl Answers {
 
 /// How far a request has come at once.
 #[derive(Debug)]
-pub enum Begun {
+pub enum HandlerStart {
     /// It is carried out.
     Done(PeerAnswer, Body),
     /// Its answer comes by way of [`Answers`].
@@ -83,8 +83,8 @@ pub enum Begun {
 /// Who carries out what other nodes ask.
 pub trait Handler: Send + Sync + 'static {
     /// Begins what needs no future.
-    fn begin(&self, _from: &Hello, received: Received, _answers: &Arc<Answers>) -> Begun {
-        Begun::Later(received)
+    fn begin(&self, _from: &Hello, received: Received, _answers: &Arc<Answers>) -> HandlerStart {
+        HandlerStart::Later(received)
     }
 
     /// Carries out one request; none where it has no answer.
@@ -358,12 +358,12 @@ impl<H: Handler> Conversation<H> {
         let len = body.len();
         let received = Received { id, epoch, wait_ms, request, body, trace: trace.clone() };
         let received = match self.handler.begin(&self.from, received, &self.answers) {
-            Begun::Done(answer, body) => return self.answer(id, answer, body, &trace),
-            Begun::UnderWay => {
+            HandlerStart::Done(answer, body) => return self.answer(id, answer, body, &trace),
+            HandlerStart::UnderWay => {
                 self.under_way += 1;
                 return;
             }
-            Begun::Later(received) => received,
+            HandlerStart::Later(received) => received,
         };
         let (from, handler) = (Arc::clone(&self.from), Arc::clone(&self.handler));
         self.running_bytes += len;

@@ -182,7 +182,7 @@ pub enum PeerRequest {
     Recall,
     /// Merge these rows of one table, all or none, and mend what cannot be read of yours. Body: a
     /// [`RowList`].
-    Mend {
+    RepairRows {
         /// When the sender read the rows, by its wall clock, in microseconds.
         made_us: i64,
     },

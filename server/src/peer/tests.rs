@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::*;
 use crate::clock::{Clock, SystemClock};
 use crate::network::TcpNetwork;
-use crate::trace::{Room, Trace};
+use crate::trace::{Component, Trace};
 
 const READ: PeerRequest = PeerRequest::ReadRow { as_stand_in: false, digest: false };
 
@@ -444,7 +444,7 @@ struct Telling;
 
 impl Handler for Telling {
     async fn handle(&self, _: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
-        received.trace.note(Room::Replica, || "reading".to_owned());
+        received.trace.note(Component::Replica, || "reading".to_owned());
         Some((PeerAnswer::Row, Body::from_iter([received.body])))
     }
 
@@ -472,5 +472,5 @@ async fn a_traced_request_brings_back_what_the_peer_did() {
     let events = trace.events();
     let [event] = &events[..] else { panic!("{events:?}") };
     assert_eq!(event.source, ([127, 0, 0, 9], 7000).into());
-    assert_eq!((event.room, event.activity.as_str()), (Room::Replica, "reading"));
+    assert_eq!((event.component, event.activity.as_str()), (Component::Replica, "reading"));
 }

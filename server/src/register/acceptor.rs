@@ -14,7 +14,7 @@ use ring::StoreId;
 use ring::register::{Acceptor, AcceptorState, Call, RegisterAnswer, RegisterRequest, SeedList};
 use schema::{ClusterMetadata, FirstForm};
 
-use super::keeper::CHOSEN;
+use super::metadata_cache::CHOSEN;
 use crate::store::commit::{Mutation, View};
 use crate::store::engine::Family;
 

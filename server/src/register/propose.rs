@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::acceptor::{Vote, VoteError};
-use super::keeper::Keeper;
+use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::commits::Commits;
@@ -132,7 +132,7 @@ struct Waiting {
 #[derive(Debug)]
 pub struct Proposals {
     cluster: Arc<Cluster>,
-    keeper: Arc<Keeper>,
+    metadata_cache: Arc<MetadataCache>,
     commits: Commits,
     pool: Arc<Pool>,
     clock: Arc<dyn Clock>,
@@ -151,7 +151,7 @@ impl Proposals {
     /// The way to the register, and the queue that [`Proposals::work`] empties.
     pub fn new(
         cluster: Arc<Cluster>,
-        keeper: Arc<Keeper>,
+        metadata_cache: Arc<MetadataCache>,
         commits: Commits,
         pool: Arc<Pool>,
         clock: Arc<dyn Clock>,
@@ -161,8 +161,18 @@ impl Proposals {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let counter = AtomicU64::new(0);
         let voter = None;
-        let this =
-            Self { cluster, keeper, commits, pool, clock, random, seeds, voter, counter, queue };
+        let this = Self {
+            cluster,
+            metadata_cache,
+            commits,
+            pool,
+            clock,
+            random,
+            seeds,
+            voter,
+            counter,
+            queue,
+        };
         (this, ProposalQueue(waiting))
     }
 
@@ -264,7 +274,7 @@ impl Proposals {
         deadline: Instant,
     ) -> Result<Proposed, ProposeFailure> {
         let known = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?.value.clone();
-        let mine = self.commits.standing().store;
+        let mine = self.commits.store_identity().store;
         // A new store here has no other way to a vote where nobody else has one.
         let is_known =
             |store| store == mine || known.members.iter().any(|member| member.store == store);
@@ -328,7 +338,7 @@ impl Proposals {
             Err(CallError::Lost) => return Forwarded::Open { may_have_applied: true },
         };
         // The client of a change may ask this node next, whatever the answer is.
-        let is_here = self.keeper.catch_up(to.internode, reply.epoch, deadline).await;
+        let is_here = self.metadata_cache.catch_up(to.internode, reply.epoch, deadline).await;
         judge(&reply, is_here)
     }
 
@@ -382,9 +392,9 @@ impl Proposals {
     }
 
     fn terms(&self) -> Terms {
-        let standing = self.commits.standing();
+        let store_identity = self.commits.store_identity();
         Terms {
-            proposer: standing.store,
+            proposer: store_identity.store,
             seed: self.random.next_u64(),
             counter: self.counter.load(Ordering::Relaxed),
             pace: Pace::default(),
@@ -447,7 +457,7 @@ impl Proposals {
     }
 
     async fn learn(&self, value: ClusterMetadata) -> Result<(), ProposeFailure> {
-        self.keeper.learn(value).await.map_err(|error| ProposeFailure::NoAgreement {
+        self.metadata_cache.learn(value).await.map_err(|error| ProposeFailure::NoAgreement {
             why: format!("the store of this node failed: {error}"),
             may_have_applied: true,
         })
@@ -463,7 +473,7 @@ impl Proposals {
     ) -> Option<RegisterAnswer<ClusterMetadata>> {
         let request = postcard::to_stdvec(&request).expect("a request in memory can be written");
         let request = Bytes::from(request);
-        if to == self.commits.standing().store {
+        if to == self.commits.store_identity().store {
             return self.vote(request).await;
         }
         for target in self.targets_of(to, address) {

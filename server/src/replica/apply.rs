@@ -10,8 +10,8 @@ use ring::HostId;
 use schema::{RowKey, removes_only};
 
 use super::hints::{Missed, put_hints};
-use super::mend::{Local, local_row, stored_row};
 use super::planted::Rule;
+use super::repair_rows::{Local, local_row, stored_row};
 use super::stamp::{Epochs, put_row};
 use super::{Replica, ReplicaCounters, WriteFailure};
 use crate::store::commit::{CommitError, Mutation, View};
@@ -200,7 +200,7 @@ impl Replica {
 
     /// The same for one who does not wait: `then` hears the outcome, on the thread of the commit loop or, where
     /// nothing can be merged, at once.
-    pub fn apply_then(
+    pub fn apply_with_callback(
         &self,
         rows: Vec<(Bytes, Bytes)>,
         missed: &[HostId],
@@ -208,7 +208,7 @@ impl Replica {
     ) {
         match self.to_apply(rows, missed) {
             Ok(Some(apply)) => {
-                self.commits.submit_heard(apply, move |applied: Result<_, CommitError>| {
+                self.commits.submit_with_callback(apply, move |applied: Result<_, CommitError>| {
                     then(applied.unwrap_or_else(|error| Err(error.into())));
                 });
             }

@@ -51,13 +51,13 @@ impl Fence {
 
     /// Whether the store was exchanged with its peers since it was new.
     pub fn is_exchanged(&self) -> bool {
-        let store = self.commits.standing().store;
+        let store = self.commits.store_identity().store;
         self.exchanged.load().as_deref() == Some(&store)
     }
 
     /// Whether the store is from before this start, and no peer was asked yet whether it was rolled back.
     pub fn is_unasked(&self) -> bool {
-        !self.has_asked.load(Ordering::Acquire) && !self.commits.standing().is_confirmed
+        !self.has_asked.load(Ordering::Acquire) && !self.commits.store_identity().is_confirmed
     }
 
     /// Notes that the peers were asked, whether or not one has answered.
@@ -134,7 +134,7 @@ mod tests {
         let disk = MemoryDisk::new();
         let (fence, commit_loop) = opened(&disk, 10);
         assert!(fence.is_up(), "a new store");
-        let store = fence.commits.standing().store;
+        let store = fence.commits.store_identity().store;
         let lowering = async {
             fence.lower(store).await.unwrap();
             assert!(!fence.is_up());

@@ -270,7 +270,7 @@ impl Mutation for Purge {
                 purged += 1;
             }
         }
-        let counter = if are_given { &counters.given_rows } else { &counters.purged_rows };
+        let counter = if are_given { &counters.cleaned_up_rows } else { &counters.purged_rows };
         ReplicaCounters::count(counter, purged);
         Ok(purged)
     }

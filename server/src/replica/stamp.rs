@@ -34,7 +34,7 @@ pub struct Stamp<R = SafeRule> {
 
 /// A write as this copy has made it.
 #[derive(Debug, PartialEq)]
-pub struct Made {
+pub struct StampedRows {
     /// What became of the versioned changes, in order.
     pub stamped: Vec<Stamped>,
     /// What other copies have to merge, as it is stored: of a row that was stamped more than once the last state,
@@ -43,31 +43,31 @@ pub struct Made {
 }
 
 /// Who hears of a write where it is made, so that it must be quick.
-pub trait OnMade: Send + 'static {
+pub trait StampListener: Send + 'static {
     /// The rows may go to other copies now, while they are being synced here. Not always called.
-    fn on_made(&mut self, made: &Arc<Made>);
+    fn on_made(&mut self, made: &Arc<StampedRows>);
 
     /// They are on disk, or it is known why not.
-    fn on_ended(self, outcome: Result<Arc<Made>, WriteFailure>);
+    fn on_ended(self, outcome: Result<Arc<StampedRows>, WriteFailure>);
 }
 
 struct Writer<T>(T);
 
-impl<T: OnMade> Listener<Result<Arc<Made>, WriteFailure>> for Writer<T> {
-    fn on_made(&mut self, answer: &Result<Arc<Made>, WriteFailure>) -> bool {
+impl<T: StampListener> Listener<Result<Arc<StampedRows>, WriteFailure>> for Writer<T> {
+    fn on_made(&mut self, answer: &Result<Arc<StampedRows>, WriteFailure>) -> bool {
         answer.as_ref().is_ok_and(|made| {
             self.0.on_made(made);
             true
         })
     }
 
-    fn on_ended(self, outcome: Result<Result<Arc<Made>, WriteFailure>, CommitError>) {
+    fn on_ended(self, outcome: Result<Result<Arc<StampedRows>, WriteFailure>, CommitError>) {
         self.0.on_ended(outcome.unwrap_or_else(|error| Err(error.into())));
     }
 }
 
 impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
-    type Answer = Result<Arc<Made>, WriteFailure>;
+    type Answer = Result<Arc<StampedRows>, WriteFailure>;
 
     fn size(&self) -> usize {
         self.changes.iter().map(CopyChange::size).sum()
@@ -106,7 +106,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             rows.push((key, operand));
         }
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
-        Ok(Arc::new(Made { stamped: stamping.stamped, rows }))
+        Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows }))
     }
 }
 
@@ -178,16 +178,21 @@ impl Replica {
         &self,
         changes: Vec<CopyChange>,
         missed: &[HostId],
-    ) -> Result<Arc<Made>, WriteFailure> {
+    ) -> Result<Arc<StampedRows>, WriteFailure> {
         let stamp = self.to_stamp(changes, missed)?;
         self.commits.submit(stamp).await.unwrap_or_else(|error| Err(error.into()))
     }
 
     /// The same for one who does not wait: `writer` hears of it on the thread of the commit loop or, where
     /// nothing can be stamped, at once.
-    pub fn write_heard(&self, changes: Vec<CopyChange>, missed: &[HostId], writer: impl OnMade) {
+    pub fn write_with_callback(
+        &self,
+        changes: Vec<CopyChange>,
+        missed: &[HostId],
+        writer: impl StampListener,
+    ) {
         match self.to_stamp(changes, missed) {
-            Ok(stamp) => self.commits.submit_heard(stamp, Writer(writer)),
+            Ok(stamp) => self.commits.submit_with_callback(stamp, Writer(writer)),
             Err(refused) => writer.on_ended(Err(refused)),
         }
     }

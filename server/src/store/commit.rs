@@ -36,7 +36,7 @@ pub use removal::Removal;
 
 use super::Opened;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
-use super::identity::{EpochError, Identity, Renewal, Standing};
+use super::identity::{EpochError, Identity, Renewal, StoreIdentity};
 use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
 
@@ -133,12 +133,12 @@ impl View<'_> {
 
     /// The store under which dots are minted.
     pub fn store(&self) -> StoreId {
-        self.identity.standing().store
+        self.identity.store_identity().store
     }
 
     /// Whether the store may mint dots: not after a start until a peer has confirmed it.
     pub fn is_confirmed(&self) -> bool {
-        self.identity.standing().is_confirmed
+        self.identity.store_identity().is_confirmed
     }
 
     /// Whether rows are taken: not while the node is about to leave its cluster.
@@ -310,8 +310,8 @@ impl Committer {
     }
 
     /// Whose store it is.
-    pub fn standing(&self) -> Standing {
-        self.identity.standing()
+    pub fn store_identity(&self) -> StoreIdentity {
+        self.identity.store_identity()
     }
 
     /// What was done so far.
@@ -329,7 +329,7 @@ impl Committer {
         let (job, answer) = Job::new(mutation);
         // The answer tells of a failure too.
         let _ = self.run_group([job]);
-        answer.given()
+        answer.into_ready()
     }
 
     /// Runs every job, commits what they put as one batch, and only then answers them all.
@@ -402,15 +402,15 @@ impl Committer {
         store: StoreId,
         seen: Option<u64>,
         fresh: StoreId,
-    ) -> Result<Standing, EngineError> {
+    ) -> Result<StoreIdentity, EngineError> {
         self.identity.confirm(self.engine.as_ref(), store, seen, fresh)?;
-        Ok(self.standing())
+        Ok(self.store_identity())
     }
 
     /// Gives up the store id for `fresh`; see [`Identity::renew`].
-    pub fn renew(&mut self, fresh: StoreId) -> Result<Standing, EngineError> {
+    pub fn renew(&mut self, fresh: StoreId) -> Result<StoreIdentity, EngineError> {
         self.identity.renew(self.engine.as_ref(), Renewal::Asked, fresh)?;
-        Ok(self.standing())
+        Ok(self.store_identity())
     }
 
     /// The last thing a loop does.

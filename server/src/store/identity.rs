@@ -6,7 +6,7 @@
 //! never dealt out. Epochs are leased in blocks; a block is on disk before its first epoch is
 //! used, and a start skips the rest of the last one: no epoch of one store id is dealt out twice.
 //!
-//! How far a block was used is on disk too, with the rows that use it (`dealt`): that tells a store
+//! How far a block was used is on disk too, with the rows that use it (`issued`): that tells a store
 //! that was rolled back within one lease from one that merely crashed. Rows leave while they are being
 //! synced, so after a crash others may have seen up to [`EARLY_MAX`] epochs more (`stop`). A rollback that lost
 //! no more than that is told by the bound of write times (`upkeep/membership`).
@@ -22,7 +22,7 @@
 //! that the rows went back in time. Source: Riak's vnode ids with leased counters; `replica::stamp`
 //! says when a row needs a fresh epoch. Callers: [`super::open`], the commit loop.
 
-mod dealt;
+mod issued;
 mod stop;
 
 use std::fmt;
@@ -156,7 +156,7 @@ pub enum Origin {
 
 /// Whose store it is, as everybody may know it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Standing {
+pub struct StoreIdentity {
     /// The node; it never changes.
     pub host: HostId,
     /// The store, for this life of the data directory.
@@ -171,12 +171,12 @@ pub struct Standing {
 /// Whose store it is, and the epochs that it may still deal out. The commit loop owns it.
 pub struct Identity {
     files: Box<dyn Directory>,
-    standing: Standing,
+    current: StoreIdentity,
     next_epoch: u64,
     lease_end: u64,
     /// The first epoch after all that were dealt out. After a start it lies before `next_epoch`,
     /// by what is left of earlier leases.
-    dealt_end: u64,
+    issued_end: u64,
     /// The same, as the disk has it.
     noted_end: u64,
     /// The first epoch in which rows may count on.
@@ -214,7 +214,7 @@ pub fn refuse_newer_format(files: &dyn Directory) -> Result<(), IdentityError> {
     }
 }
 
-impl Standing {
+impl StoreIdentity {
     /// The store id in whose place the present one came since this process began.
     pub fn retired(&self) -> Option<StoreId> {
         match self.origin {
@@ -240,7 +240,7 @@ impl Identity {
     ) -> Result<Self, IdentityError> {
         let file = read(files.read(NAME)?.as_deref());
         let record = read(engine.get(Family::Local, NAME.as_bytes())?.as_deref());
-        let (standing, next_epoch, used) = match judge(file, record, engine.recovery())? {
+        let (current, next_epoch, used) = match judge(file, record, engine.recovery())? {
             Verdict::Keep(kept) => {
                 let used = Used::found(engine, &kept)?;
                 (stand(kept.host, kept.store, Origin::Kept), kept.lease_end, used)
@@ -255,15 +255,15 @@ impl Identity {
             }
         };
         let lease_end = next_epoch + LEASE_BLOCK;
-        let record = Record { host: standing.host, store: standing.store, lease_end };
+        let record = Record { host: current.host, store: current.store, lease_end };
         persist(engine, files.as_ref(), record, used)?;
         Ok(Self {
             files,
-            standing,
+            current,
             next_epoch,
             lease_end,
-            dealt_end: used.dealt_end,
-            noted_end: used.dealt_end,
+            issued_end: used.issued_end,
+            noted_end: used.issued_end,
             counts_on_from: used.counts_on_from,
             staged_end: None,
             is_lease_failing: false,
@@ -272,21 +272,21 @@ impl Identity {
     }
 
     /// Whose store it is.
-    pub fn standing(&self) -> Standing {
-        self.standing
+    pub fn store_identity(&self) -> StoreIdentity {
+        self.current
     }
 
     /// Continues under the store id that was just given up, from its first epoch: a bug that tests
     /// plant. On disk all is as it should be.
     pub fn reuse_retired(&mut self) {
-        if let Some(retired) = self.standing.retired() {
-            self.standing.store = retired;
+        if let Some(retired) = self.current.retired() {
+            self.current.store = retired;
         }
     }
 
     /// An epoch that was never dealt out under this store id.
     pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
-        if !self.standing.is_confirmed {
+        if !self.current.is_confirmed {
             return Err(EpochError::Unconfirmed);
         }
         if self.next_epoch >= self.lease_end {
@@ -294,7 +294,7 @@ impl Identity {
         }
         let epoch = self.next_epoch;
         self.next_epoch += 1;
-        self.dealt_end = self.next_epoch;
+        self.issued_end = self.next_epoch;
         Ok(epoch)
     }
 
@@ -306,7 +306,7 @@ impl Identity {
     /// Whether rows that were stamped so far may leave before they are synced: after a crash this store
     /// knows that others have seen this many epochs more than its disk.
     pub(super) fn may_send_early(&self) -> bool {
-        self.dealt_end - self.noted_end <= EARLY_MAX
+        self.issued_end - self.noted_end <= EARLY_MAX
     }
 
     /// What was stamped is not on disk, but others may have it.
@@ -318,7 +318,7 @@ impl Identity {
     pub(super) fn stop(&self, engine: &dyn Engine) -> Result<(), EngineError> {
         let mut batch = Batch::default();
         let left = Left { in_use: false, since: 0, counts_on_from: self.counts_on_from };
-        stop::note(&mut batch, self.standing.store, left);
+        stop::note(&mut batch, self.current.store, left);
         engine.commit(&batch, Durability::Synced)
     }
 
@@ -333,13 +333,13 @@ impl Identity {
         seen: Option<u64>,
         fresh: StoreId,
     ) -> Result<(), EngineError> {
-        if store != self.standing.store {
+        if store != self.current.store {
             return Ok(());
         }
-        if seen.is_some_and(|epoch| epoch >= self.dealt_end) {
+        if seen.is_some_and(|epoch| epoch >= self.issued_end) {
             return self.renew(engine, Renewal::PeerSawMore, fresh);
         }
-        self.standing.is_confirmed = true;
+        self.current.is_confirmed = true;
         Ok(())
     }
 
@@ -351,15 +351,15 @@ impl Identity {
         fresh: StoreId,
     ) -> Result<(), EngineError> {
         suspect_ranges::note(engine, vec![KeyRange::all()])?;
-        let origin = Origin::Drawn { reason, retired: Some(self.standing.store) };
-        let standing = stand(self.standing.host, fresh, origin);
+        let origin = Origin::Drawn { reason, retired: Some(self.current.store) };
+        let current = stand(self.current.host, fresh, origin);
         let lease_end = FIRST_EPOCH + LEASE_BLOCK;
-        let record = Record { host: standing.host, store: standing.store, lease_end };
+        let record = Record { host: current.host, store: current.store, lease_end };
         persist(engine, self.files.as_ref(), record, Used::NONE)?;
-        self.standing = standing;
+        self.current = current;
         self.next_epoch = FIRST_EPOCH;
         self.lease_end = lease_end;
-        self.dealt_end = FIRST_EPOCH;
+        self.issued_end = FIRST_EPOCH;
         self.noted_end = FIRST_EPOCH;
         self.counts_on_from = 0;
         Ok(())
@@ -368,8 +368,8 @@ impl Identity {
     /// Notes in `batch` which epochs were dealt out since the last one, and puts the record of a
     /// longer lease into it when half of the present one is used.
     pub(super) fn stage(&mut self, batch: &mut Batch) {
-        if self.dealt_end != self.noted_end {
-            dealt::note(batch, self.standing.store, self.dealt_end);
+        if self.issued_end != self.noted_end {
+            issued::note(batch, self.current.store, self.issued_end);
         }
         let is_low = self.lease_end.saturating_sub(self.next_epoch) < LEASE_BLOCK / 2;
         self.staged_end = is_low.then_some(self.lease_end + LEASE_BLOCK);
@@ -383,7 +383,7 @@ impl Identity {
     /// Returns whether a lease was renewed. A file that cannot be written now is tried again with
     /// the next batch, for as long as the old lease lasts.
     pub(super) fn committed(&mut self) -> Result<bool, EngineError> {
-        self.noted_end = self.dealt_end;
+        self.noted_end = self.issued_end;
         let Some(end) = self.staged_end.take() else { return Ok(false) };
         match self.files.replace(NAME, &self.record(end).encode()) {
             Ok(()) => {
@@ -402,7 +402,7 @@ impl Identity {
     }
 
     fn record(&self, lease_end: u64) -> Record {
-        Record { host: self.standing.host, store: self.standing.store, lease_end }
+        Record { host: self.current.host, store: self.current.store, lease_end }
     }
 }
 
@@ -410,29 +410,29 @@ impl Identity {
 #[derive(Clone, Copy)]
 struct Used {
     /// The first epoch that nobody can have seen.
-    dealt_end: u64,
+    issued_end: u64,
     /// The first one in which rows may count on.
     counts_on_from: u64,
 }
 
 impl Used {
     /// Those of a new store.
-    const NONE: Self = Self { dealt_end: FIRST_EPOCH, counts_on_from: 0 };
+    const NONE: Self = Self { issued_end: FIRST_EPOCH, counts_on_from: 0 };
 
     /// Those of a store that was there, by what its rows say.
     fn found(engine: &dyn Engine, kept: &Record) -> Result<Self, EngineError> {
         // Where the rows do not say, the whole lease may have been dealt out.
-        let dealt_end = dealt::read(engine, kept.store)?.unwrap_or(kept.lease_end);
+        let issued_end = issued::read(engine, kept.store)?.unwrap_or(kept.lease_end);
         let left = stop::read(engine, kept.store)?;
         if !left.in_use {
-            return Ok(Self { dealt_end, counts_on_from: left.counts_on_from });
+            return Ok(Self { issued_end, counts_on_from: left.counts_on_from });
         }
         // Where the first epoch of that life lay further away than that, it was not sent early. Never beyond
         // the lease: the next life of this very store begins there.
-        let early_end = dealt_end + EARLY_MAX;
-        let seen = if early_end <= left.since { dealt_end } else { early_end };
-        let dealt_end = dealt_end.max(kept.lease_end.min(seen));
-        Ok(Self { dealt_end, counts_on_from: kept.lease_end })
+        let early_end = issued_end + EARLY_MAX;
+        let seen = if early_end <= left.since { issued_end } else { early_end };
+        let issued_end = issued_end.max(kept.lease_end.min(seen));
+        Ok(Self { issued_end, counts_on_from: kept.lease_end })
     }
 }
 
@@ -447,7 +447,7 @@ fn persist(
     let bytes = record.encode();
     let mut batch = Batch::default();
     batch.put(Family::Local, NAME, bytes.clone());
-    dealt::note(&mut batch, record.store, used.dealt_end);
+    issued::note(&mut batch, record.store, used.issued_end);
     let since = record.lease_end - LEASE_BLOCK;
     let left = Left { in_use: true, since, counts_on_from: used.counts_on_from };
     stop::note(&mut batch, record.store, left);
@@ -495,8 +495,8 @@ fn judge(file: Found, rows: Found, recovery: Recovery) -> Result<Verdict, Identi
 }
 
 /// A drawn store id is confirmed from the start: nobody can have seen an epoch of it.
-fn stand(host: HostId, store: StoreId, origin: Origin) -> Standing {
-    Standing { host, store, origin, is_confirmed: origin != Origin::Kept }
+fn stand(host: HostId, store: StoreId, origin: Origin) -> StoreIdentity {
+    StoreIdentity { host, store, origin, is_confirmed: origin != Origin::Kept }
 }
 
 fn draw_host(random: u128) -> HostId {

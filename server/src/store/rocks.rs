@@ -115,7 +115,7 @@ impl RocksEngine {
     pub fn open(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         std::fs::create_dir_all(path)
             .map_err(|error| EngineError::io(&error, &format!("make {}", path.display())))?;
-        headers::mend(path)?;
+        headers::repair(path)?;
         let is_new = !path.join("CURRENT").exists();
         if is_new && leave_out::holds_tables(path)? {
             return Err(EngineError::Corrupt { reason: "the file CURRENT is missing".to_owned() });
@@ -137,7 +137,7 @@ impl RocksEngine {
     /// # Errors
     /// [`EngineError::Corrupt`] also where there are more tables than it knows of.
     pub(super) fn open_as_it_is(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
-        headers::mend(path)?;
+        headers::repair(path)?;
         let merges = Arc::<MergeCounters>::default();
         let db = open::open_db(path, &options, &merges, Reading::AsItIs).map_err(read_error)?;
         leave_out::refuse_strays(&db, path)?;

@@ -37,7 +37,7 @@ fn ids(traces: &Traces) -> Vec<u128> {
 #[test]
 fn a_request_that_is_not_traced_costs_no_text() {
     let trace = Trace::default();
-    trace.note(Room::Coord, || unreachable!("nobody wants it"));
+    trace.note(Component::Coord, || unreachable!("nobody wants it"));
     assert!(!trace.is_on());
     assert_eq!((trace.events(), trace.part(), trace.bytes()), (Vec::new(), None, 0));
     assert_eq!(size_of::<Trace>(), size_of::<usize>(), "it is carried as one word");
@@ -48,15 +48,15 @@ async fn what_another_node_did_lies_halfway_between_question_and_answer() {
     let trace = Trace::begin(clock(), node(1));
     tokio::time::advance(ms(10)).await;
     let asked_us = trace.elapsed_us();
-    trace.note(Room::Coord, || "asking".to_owned());
+    trace.note(Component::Coord, || "asking".to_owned());
     tokio::time::advance(ms(3)).await;
     let part = Trace::begin(clock(), node(2));
     tokio::time::advance(ms(4)).await;
-    part.note(Room::Replica, || "reading".to_owned());
+    part.note(Component::Replica, || "reading".to_owned());
     let part = part.part().unwrap();
     tokio::time::advance(ms(3)).await;
     trace.absorb(&part, asked_us);
-    trace.note(Room::Coord, || "heard".to_owned());
+    trace.note(Component::Coord, || "heard".to_owned());
     let told: Vec<_> = trace
         .events()
         .into_iter()
@@ -83,14 +83,14 @@ fn a_part_that_cannot_be_read_is_left_out() {
 fn events_and_their_bytes_are_bounded_and_the_rest_is_counted() {
     let trace = Trace::begin(clock(), node(1));
     for step in 0..EVENTS_MAX + 5 {
-        trace.note(Room::Coord, || format!("step {step}"));
+        trace.note(Component::Coord, || format!("step {step}"));
     }
     let events = trace.events();
     assert_eq!(events.len(), EVENTS_MAX + 1);
     assert_eq!(events.last().unwrap().activity, "5 further events were not kept");
     let long = Trace::begin(clock(), node(1));
     for _ in 0..EVENTS_MAX {
-        long.note(Room::Front, || "é".repeat(1 << 20));
+        long.note(Component::Front, || "é".repeat(1 << 20));
     }
     assert!(long.bytes() <= EVENT_BYTES_MAX, "{}", long.bytes());
     assert!(long.events()[0].activity.len() < ACTIVITY_BYTES_MAX + 8);
@@ -107,7 +107,7 @@ fn the_oldest_traces_go_first() {
     for id in 1..=3 {
         let session = begin(&traces, id);
         for _ in 0..60 {
-            session.trace.note(Room::Front, || "x".repeat(1 << 10));
+            session.trace.note(Component::Front, || "x".repeat(1 << 10));
         }
         traces.finish(&session, clock().now());
     }
@@ -134,7 +134,7 @@ async fn a_session_has_a_duration_when_its_client_is_answered() {
     assert_eq!(session.show().duration_us, None);
     tokio::time::advance(ms(12)).await;
     traces.finish(&session, clock().now());
-    session.trace.note(Room::Coord, || "late".to_owned());
+    session.trace.note(Component::Coord, || "late".to_owned());
     let shown = traces.find(Uuid::from_u128(7), clock().now()).unwrap().show();
     assert_eq!((shown.duration_us, shown.asked, shown.started_us), (Some(12_000), Some(asked), 5));
     assert_eq!(shown.events.len(), 1, "what comes late is added");
@@ -145,7 +145,7 @@ async fn a_session_has_a_duration_when_its_client_is_answered() {
 fn traces_that_another_node_tells_come_back_and_rubbish_is_none() {
     let traces = Traces::new(limits());
     let session = begin(&traces, 1);
-    session.trace.note(Room::Replica, || "é".to_owned());
+    session.trace.note(Component::Replica, || "é".to_owned());
     traces.finish(&session, clock().now());
     let kept = session.show();
     assert_eq!(decode_kept(&encode_kept(&kept)), Some(kept));

@@ -19,13 +19,13 @@
 mod answer;
 mod budget;
 mod fenced;
-mod hurry;
-mod ledger;
+mod history;
 mod moved;
 mod round;
-mod share;
+mod session;
+mod shared_ranges;
 mod suspect_ranges;
-mod talk;
+mod urgent;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,24 +40,24 @@ use tokio::time::Instant;
 
 use self::budget::Budget;
 use self::fenced::Fetched;
-use self::ledger::Ledger;
+use self::history::RepairHistory;
 use self::moved::IN_A_HURRY;
 use self::round::Rounds;
-use self::share::{Share, held, shares};
-use self::talk::Talked;
+use self::session::SessionOutcome;
+use self::shared_ranges::{SharedRanges, held, shares};
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::config::Planted;
 use crate::peer::Pool;
-use crate::register::Keeper;
+use crate::register::MetadataCache;
 use crate::replica::{Digests, Fence, Replica};
 use crate::upkeep::scrub::Scrub;
 
 pub use answer::Asked;
-pub use hurry::Hurry;
-pub use ledger::Exchanges;
+pub use history::Exchanges;
 pub use moved::Copied;
 pub use round::{PeerRound, Round, RoundRefusal, RoundRequest};
+pub use urgent::UrgentRepairs;
 
 /// How many partitions one exchange is about.
 const PARTITIONS_TOGETHER: usize = 64;
@@ -95,7 +95,7 @@ pub struct AntiEntropyParts {
     /// Who is alive and who holds what.
     pub cluster: Arc<Cluster>,
     /// Newer metadata, where a peer knows some.
-    pub keeper: Arc<Keeper>,
+    pub metadata_cache: Arc<MetadataCache>,
     /// The other nodes.
     pub pool: Arc<Pool>,
     /// This node's copies.
@@ -117,7 +117,7 @@ pub struct AntiEntropyParts {
 /// The exchanges of this node.
 pub struct AntiEntropy {
     cluster: Arc<Cluster>,
-    keeper: Arc<Keeper>,
+    metadata_cache: Arc<MetadataCache>,
     pool: Arc<Pool>,
     replica: Arc<Replica>,
     digests: Arc<Digests>,
@@ -130,8 +130,8 @@ pub struct AntiEntropy {
     budget: Budget,
     /// For rows of partitions that move, and of a store that is filled anew.
     moves_budget: Budget,
-    hurry: Hurry,
-    ledger: Ledger,
+    urgent: UrgentRepairs,
+    history: RepairHistory,
     rounds: Rounds,
     counters: AntiEntropyCounters,
     /// Held by a round in the background, or by one that is asked for.
@@ -170,7 +170,7 @@ impl AntiEntropy {
     pub fn new(parts: AntiEntropyParts) -> Self {
         let AntiEntropyParts {
             cluster,
-            keeper,
+            metadata_cache,
             pool,
             replica,
             digests,
@@ -182,11 +182,12 @@ impl AntiEntropy {
         } = parts;
         let budget = Budget::new(Arc::clone(&clock), options.bytes_per_second);
         let moves_budget = Budget::new(Arc::clone(&clock), options.moves_bytes_per_second);
-        let ledger = Ledger::load(replica.engine().as_ref(), replica.standing().store);
+        let history =
+            RepairHistory::load(replica.engine().as_ref(), replica.store_identity().store);
         Self {
-            ledger,
+            history,
             cluster,
-            keeper,
+            metadata_cache,
             pool,
             replica,
             digests,
@@ -198,7 +199,7 @@ impl AntiEntropy {
             options,
             budget,
             moves_budget,
-            hurry: Hurry::default(),
+            urgent: UrgentRepairs::default(),
             rounds: Rounds::default(),
             counters: AntiEntropyCounters::default(),
             lane: tokio::sync::Mutex::default(),
@@ -206,8 +207,8 @@ impl AntiEntropy {
     }
 
     /// Where others ask for partitions to be exchanged first.
-    pub fn hurry(&self) -> &Hurry {
-        &self.hurry
+    pub fn urgent(&self) -> &UrgentRepairs {
+        &self.urgent
     }
 
     /// Whether this node is behind its fence.
@@ -228,8 +229,9 @@ impl AntiEntropy {
     /// What the last exchanges with each peer came to, for each table.
     pub fn exchanges(&self) -> Vec<Exchanges> {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
-        let (store, shares) = (self.replica.standing().store, shares(&snapshot, self.cluster.me()));
-        self.ledger.show(store, &shares, self.clock.wall_us())
+        let (store, shares) =
+            (self.replica.store_identity().store, shares(&snapshot, self.cluster.me()));
+        self.history.show(store, &shares, self.clock.wall_us())
     }
 
     /// The root of each partition of each table that this node holds, by table and partition.
@@ -256,7 +258,7 @@ impl AntiEntropy {
     async fn run_background(&self) {
         let mut fetched = Fetched::default();
         let mut liveness = self.cluster.watch_liveness();
-        let mut standing = self.replica.watch_standing();
+        let mut store_identity = self.replica.watch_store_identity();
         let mut last_round = self.clock.now();
         let mut next_round = last_round + self.pause();
         loop {
@@ -269,8 +271,8 @@ impl AntiEntropy {
             tokio::select! {
                 biased;
                 // It may be another store now.
-                Ok(()) = standing.changed() => continue,
-                () = self.hurry.is_wanted() => {}
+                Ok(()) = store_identity.changed() => continue,
+                () = self.urgent.is_wanted() => {}
                 Ok(()) = liveness.changed() => {
                     if !self.replica.missed_unhinted().is_any_of(&self.cluster.alive()) {
                         continue;
@@ -305,7 +307,7 @@ impl AntiEntropy {
         };
         snapshot.value.layouts.len() > 1
             && snapshot.value.members.iter().all(|member| alive.contains(&member.host))
-            && self.hurry.waiting() == 0
+            && self.urgent.waiting() == 0
             && !self.replica.missed_unhinted().is_any_of(&alive)
     }
 
@@ -326,20 +328,20 @@ impl AntiEntropy {
         let (me, alive) = (self.cluster.me(), self.cluster.alive());
         let shares = shares(&snapshot, me);
         for host in self.replica.missed_unhinted().take(&alive) {
-            self.hurry.want(host, snapshot.ring.partitions().iter());
+            self.urgent.want(host, snapshot.ring.partitions().iter());
         }
-        let hurried = self.hurry.take(&alive);
+        let hurried = self.urgent.take(&alive);
         for share in &shares {
             let Some(wanted) = hurried.get(&share.peer) else { continue };
             let numbers = share.partitions.iter().copied();
             let share = share.of(numbers.filter(|number| wanted.contains(number)).collect());
             for part in share.parts(PARTITIONS_TOGETHER) {
                 if !self.exchange(&part).await {
-                    self.hurry.put_back(part.peer, &part.partitions);
+                    self.urgent.put_back(part.peer, &part.partitions);
                 }
             }
         }
-        let begins = |share: &&Share| me < share.peer && alive.contains(&share.peer);
+        let begins = |share: &&SharedRanges| me < share.peer && alive.contains(&share.peer);
         let parts: Vec<_> =
             shares.iter().filter(begins).flat_map(|it| it.parts(PARTITIONS_TOGETHER)).collect();
         let exchanges = stream::iter(parts).map(async |part| self.exchange(&part).await);
@@ -352,28 +354,28 @@ impl AntiEntropy {
     }
 
     /// Puts on disk when these shares were exchanged, now and then.
-    async fn keep_times(&self, shares: &[Share]) {
-        let store = self.replica.standing().store;
-        let news = self.ledger.news(store, shares, self.age_max_us() / 16);
+    async fn keep_times(&self, shares: &[SharedRanges]) {
+        let store = self.replica.store_identity().store;
+        let news = self.history.news(store, shares, self.age_max_us() / 16);
         if news.is_empty() {
             return;
         }
         match self.replica.note_exchange_times(news.clone()).await {
-            Ok(()) => self.ledger.keep(store, news),
+            Ok(()) => self.history.keep(store, news),
             Err(error) => tracing::debug!(%error, "could not save repair times, will retry"),
         }
     }
 
     /// Answers whether the exchange is complete.
-    async fn exchange(&self, share: &Share) -> bool {
-        let talked = self.talk(share, Mode::Mend, Duration::MAX).await;
-        self.note(share, &talked);
-        talked.failure.is_none()
+    async fn exchange(&self, share: &SharedRanges) -> bool {
+        let outcome = self.run_session(share, Mode::Repair, Duration::MAX).await;
+        self.note(share, &outcome);
+        outcome.failure.is_none()
     }
 
     /// Remembers and tells what an exchange came to.
-    fn note(&self, share: &Share, talked: &Talked) {
-        let failure = talked.failure.as_ref();
+    fn note(&self, share: &SharedRanges, outcome: &SessionOutcome) {
+        let failure = outcome.failure.as_ref();
         let (table, peer) = (&share.table, share.peer);
         match failure {
             Some(failure) if !failure.is_expected() => {
@@ -388,8 +390,8 @@ impl AntiEntropy {
                     "repair with a peer is incomplete, will retry"
                 );
             }
-            None if talked.found.differences > 0 => {
-                let found = talked.found;
+            None if outcome.found.differences > 0 => {
+                let found = outcome.found;
                 tracing::info!(
                     %table, %peer, ?found,
                     "repaired rows that differed between two replicas"
@@ -398,7 +400,7 @@ impl AntiEntropy {
             None => {}
         }
         let failure = failure.map(ToString::to_string);
-        self.ledger.note(share, self.clock.wall_us(), talked.found.differences, failure);
+        self.history.note(share, self.clock.wall_us(), outcome.found.differences, failure);
     }
 
     /// Forgets all that is known of tables that are gone.
@@ -408,7 +410,7 @@ impl AntiEntropy {
             snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) != EpochState::Ended
         };
         self.digests.retain(is_kept);
-        self.ledger.retain(is_kept);
+        self.history.retain(is_kept);
     }
 }
 

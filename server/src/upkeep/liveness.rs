@@ -68,7 +68,7 @@ pub enum Verdict {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum NodeState {
     Down,
     Arriving,
     Alive {
@@ -83,7 +83,7 @@ enum Standing {
 struct Node {
     /// Raised with each of its starts.
     generation: u64,
-    standing: Standing,
+    state: NodeState,
     /// Whether its address is known.
     can_be_asked: bool,
     /// Whether a question to it is under way.
@@ -100,7 +100,7 @@ impl Node {
     fn new(generation: u64) -> Self {
         Self {
             generation,
-            standing: Standing::Down,
+            state: NodeState::Down,
             can_be_asked: false,
             is_asked: false,
             deaths: VecDeque::new(),
@@ -109,16 +109,16 @@ impl Node {
     }
 
     fn is_alive(&self) -> bool {
-        matches!(self.standing, Standing::Alive { .. })
+        matches!(self.state, NodeState::Alive { .. })
     }
 
     /// Whether it is to be asked.
     fn is_open(&self, now: Instant) -> bool {
-        match self.standing {
+        match self.state {
             _ if self.is_asked || !self.can_be_asked => false,
-            Standing::Down => false,
-            Standing::Arriving => true,
-            Standing::Alive { is_heard, answered_at, failures } => {
+            NodeState::Down => false,
+            NodeState::Arriving => true,
+            NodeState::Alive { is_heard, answered_at, failures } => {
                 let is_proven = now.saturating_duration_since(answered_at) < PROOF;
                 !is_heard || failures > 0 || !is_proven
             }
@@ -127,7 +127,7 @@ impl Node {
 
     /// Takes it out; how long it is to wait.
     fn die(&mut self, now: Instant) -> Duration {
-        self.standing = Standing::Down;
+        self.state = NodeState::Down;
         self.deaths.retain(|death| now.saturating_duration_since(*death) < MEMORY);
         self.deaths.truncate(DEATHS_MAX - 1);
         self.deaths.push_front(now);
@@ -160,29 +160,29 @@ impl Liveness {
         for (host, generation) in heard {
             let node = self.0.entry(*host).or_insert_with(|| Node::new(*generation));
             if *generation > node.generation {
-                let Node { standing, is_asked, .. } = *node;
-                *node = Node { standing, is_asked, ..Node::new(*generation) };
+                let Node { state, is_asked, .. } = *node;
+                *node = Node { state, is_asked, ..Node::new(*generation) };
             }
             node.can_be_asked = can_be_asked(*host);
             let is_held = node.held_until.is_some_and(|until| now < until);
-            node.standing = match node.standing {
-                Standing::Down | Standing::Arriving if !node.can_be_asked => {
-                    Standing::Alive { is_heard: true, answered_at: now, failures: 0 }
+            node.state = match node.state {
+                NodeState::Down | NodeState::Arriving if !node.can_be_asked => {
+                    NodeState::Alive { is_heard: true, answered_at: now, failures: 0 }
                 }
-                Standing::Down if !is_held => Standing::Arriving,
-                Standing::Alive { answered_at, failures, .. } => {
-                    Standing::Alive { is_heard: true, answered_at, failures }
+                NodeState::Down if !is_held => NodeState::Arriving,
+                NodeState::Alive { answered_at, failures, .. } => {
+                    NodeState::Alive { is_heard: true, answered_at, failures }
                 }
                 as_it_was => as_it_was,
             };
         }
         for (host, node) in self.0.iter_mut().filter(|(host, _)| !heard.contains_key(host)) {
             node.can_be_asked = can_be_asked(*host);
-            node.standing = match node.standing {
-                Standing::Alive { answered_at, failures, .. } if node.can_be_asked => {
-                    Standing::Alive { is_heard: false, answered_at, failures }
+            node.state = match node.state {
+                NodeState::Alive { answered_at, failures, .. } if node.can_be_asked => {
+                    NodeState::Alive { is_heard: false, answered_at, failures }
                 }
-                _ => Standing::Down,
+                _ => NodeState::Down,
             };
         }
     }
@@ -208,15 +208,15 @@ impl Liveness {
         let node = self.0.get_mut(&host)?;
         node.is_asked = false;
         if outcome == Outcome::Answers {
-            let is_new = node.standing == Standing::Arriving;
-            if let Standing::Alive { answered_at, failures, .. } = &mut node.standing {
+            let is_new = node.state == NodeState::Arriving;
+            if let NodeState::Alive { answered_at, failures, .. } = &mut node.state {
                 (*answered_at, *failures) = (now, 0);
             } else if is_new {
-                node.standing = Standing::Alive { is_heard: true, answered_at: now, failures: 0 };
+                node.state = NodeState::Alive { is_heard: true, answered_at: now, failures: 0 };
             }
             return is_new.then_some(Verdict::Up);
         }
-        let Standing::Alive { is_heard, failures, .. } = &mut node.standing else { return None };
+        let NodeState::Alive { is_heard, failures, .. } = &mut node.state else { return None };
         if took > PAUSE {
             return None;
         }
@@ -234,8 +234,8 @@ impl Liveness {
 
     /// Whether a node is alive and not silent, so that it can be asked about others.
     pub fn is_heard(&self, host: HostId) -> bool {
-        let standing = self.0.get(&host).map(|node| node.standing);
-        matches!(standing, Some(Standing::Alive { is_heard: true, failures: 0, .. }))
+        let state = self.0.get(&host).map(|node| node.state);
+        matches!(state, Some(NodeState::Alive { is_heard: true, failures: 0, .. }))
     }
 }
 

@@ -34,7 +34,7 @@ use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::commits::Commits;
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
-use crate::register::{Keeper, Proposals, ProposeFailure};
+use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;
 use crate::store::engine::Engine;
 use crate::store::joined::{NoteJoined, has_joined};
@@ -66,7 +66,7 @@ pub struct Membership {
     /// What is known of the cluster.
     pub cluster: Arc<Cluster>,
     /// Newer metadata.
-    pub keeper: Arc<Keeper>,
+    pub metadata_cache: Arc<MetadataCache>,
     /// Changes of the metadata.
     pub proposals: Arc<Proposals>,
     /// Whose store this is.
@@ -254,7 +254,7 @@ impl Membership {
         let replies = found.iter().filter_map(|(_, reply)| reply.as_ref());
         if let Some(newest) = replies.max_by_key(|reply| reply.epoch) {
             let deadline = self.clock.now() + SEED_WAIT;
-            self.keeper.catch_up(newest.from.internode, newest.epoch, deadline).await;
+            self.metadata_cache.catch_up(newest.from.internode, newest.epoch, deadline).await;
         }
         found
     }
@@ -290,7 +290,7 @@ impl Membership {
             let obstacle = "two addresses in cluster.seeds belong to the same node".to_owned();
             return Phase::Forming { obstacle: Some(obstacle) };
         }
-        let mine = self.commits.standing().store;
+        let mine = self.commits.store_identity().store;
         let Some(turn) = stores.keys().position(|store| *store == mine) else {
             return Phase::Forming { obstacle: None };
         };
@@ -326,7 +326,7 @@ impl Membership {
 
     fn member(&self) -> Member {
         let MemberAddress { internode, cql, datacenter, rack } = self.address.clone();
-        let store = self.commits.standing().store;
+        let store = self.commits.store_identity().store;
         Member { host: self.cluster.me(), store, internode, cql, datacenter, rack }
     }
 
@@ -334,15 +334,15 @@ impl Membership {
     /// out, or a higher bound of write times. One that answers is enough; all are asked, for another may
     /// have seen more.
     async fn confirm(&self) -> bool {
-        let standing = self.commits.standing();
-        if standing.is_confirmed {
+        let store_identity = self.commits.store_identity();
+        if store_identity.is_confirmed {
             return true;
         }
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let me = self.cluster.me();
         let others = snapshot.value.members.iter().filter(|member| member.host != me);
         let mut asked: FuturesUnordered<_> =
-            others.map(|peer| self.last_seen(peer, standing.store)).collect();
+            others.map(|peer| self.last_seen(peer, store_identity.store)).collect();
         let is_alone = asked.is_empty();
         let mut seen = None;
         while let Some(answer) = asked.next().await {
@@ -359,11 +359,11 @@ impl Membership {
         }
         let seen = seen.filter(|epoch| *epoch > 0);
         let fresh = StoreId(self.random.next_u128());
-        match self.commits.handle().confirm(standing.store, seen, fresh).await {
+        match self.commits.handle().confirm(store_identity.store, seen, fresh).await {
             Ok(now) => {
-                if now.store != standing.store {
+                if now.store != store_identity.store {
                     tracing::warn!(
-                        old = %standing.store, new = %now.store,
+                        old = %store_identity.store, new = %now.store,
                         "the data directory was rolled back (peers have seen a newer state of it): \
                          it took a new store id"
                     );
@@ -385,7 +385,7 @@ impl Membership {
             if let Some(reply) = &reply {
                 // Newer metadata may say that this node is no member any more.
                 let deadline = self.clock.now() + SEED_WAIT;
-                self.keeper.catch_up(reply.from.internode, reply.epoch, deadline).await;
+                self.metadata_cache.catch_up(reply.from.internode, reply.epoch, deadline).await;
             }
             let answer = reply.map(|reply| reply.answer);
             if let Some(PeerAnswer::HighestEpoch { epoch, bound_us }) = answer {

@@ -141,14 +141,14 @@ impl Moves {
 
     /// The newest metadata, if they name this node with the store that it has.
     fn snapshot(&self) -> Option<Arc<Snapshot>> {
-        let (me, store) = (self.cluster.me(), self.replica.standing().store);
+        let (me, store) = (self.cluster.me(), self.replica.store_identity().store);
         let snapshot = self.cluster.snapshot()?;
         snapshot.member(me).is_some_and(|member| member.store == store).then_some(snapshot)
     }
 
     /// Looks for what this node has to do, as long as `alive` answer.
     fn view<'a>(&self, snapshot: &'a Snapshot, alive: &'a BTreeSet<HostId>) -> View<'a> {
-        let store = self.replica.standing().store;
+        let store = self.replica.store_identity().store;
         let keeps_old_only = self.bugs.keeps_old_only();
         View { snapshot, alive, me: self.cluster.me(), store, lacking: &NOBODY, keeps_old_only }
     }
@@ -350,7 +350,7 @@ impl Moves {
         if partitions.is_empty() {
             return false;
         }
-        let store = self.replica.standing().store;
+        let store = self.replica.store_identity().store;
         self.propose(MetadataChange::Ready { store, partitions }).await
     }
 

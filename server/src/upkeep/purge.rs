@@ -130,7 +130,7 @@ impl PurgeWorker {
     async fn round(&self, snapshot: &Arc<Snapshot>) {
         let (mut waiting, mut blocked) = (0, 0);
         for duty in self.duties(snapshot) {
-            match self.carry_out(&duty).await {
+            match self.execute(&duty).await {
                 Ok(count) => waiting += count,
                 Err(Blocked::By(host)) => {
                     tracing::debug!(
@@ -183,7 +183,7 @@ impl PurgeWorker {
     }
 
     /// Purges what may go of a partition; answers how many rows wait for a second confirmation.
-    async fn carry_out(&self, duty: &Duty<'_>) -> Result<usize, Blocked> {
+    async fn execute(&self, duty: &Duty<'_>) -> Result<usize, Blocked> {
         let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
         let age = i64::try_from(self.age.as_micros()).unwrap_or(i64::MAX);
         let removed =

@@ -4,9 +4,9 @@
 mod cells;
 mod copies;
 mod losses;
-mod mends;
 mod power;
 mod removals;
+mod repair_rows;
 mod store;
 
 // The networks in which `repair` proves its rules, over real stores.

@@ -9,7 +9,7 @@ use repair::version::{
 };
 use ring::{HostId, Strategy, Tally};
 use schema::{Conflict, RowCopy};
-use starling_server::coord::{AckCount, Asking, FoundRow, Hosts, ReadOp, ReadStep};
+use starling_server::coord::{AckCount, FoundRow, Hosts, ReadOp, ReadStep, ReadTargets};
 use starling_server::replica::WriteFailure;
 use types::Consistency;
 use uuid::Uuid;
@@ -70,7 +70,7 @@ fn a_select_after_ones_own_delete_is_never_answered_by_a_replica_that_missed_it(
     let hosts = [3, 2, 1].map(|number| HostId(Uuid::from_u128(number)));
     let strategy = Strategy::Simple { replication_factor: 3 };
     let tally = Tally::new(Consistency::One, &strategy, "dc", hosts.map(|host| (host, "dc")));
-    let (mut read, steps) = ReadOp::ask(Asking {
+    let (mut read, steps) = ReadOp::ask(ReadTargets {
         replicas: hosts.into_iter().collect(),
         stand_ins: Hosts::new(),
         others: Hosts::new(),

@@ -63,7 +63,7 @@ impl Store {
     }
 
     pub(crate) fn id(&self) -> StoreId {
-        self.committer.standing().store
+        self.committer.store_identity().store
     }
 
     /// The committed row.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ring::HostId;
 use schema::PeerMetadata;
-use schema::traced::{Asked, Event, Kept, Room};
+use schema::traced::{Asked, Component, Event, Kept};
 use types::CqlType;
 use uuid::Uuid;
 
@@ -381,7 +381,7 @@ fn kept(id: u128, steps: &[(u64, &str)]) -> Kept {
         at_us: *at_us,
         source,
         source_elapsed_us: at_us / 2,
-        room: Room::Coord,
+        component: Component::Coord,
         activity: (*activity).to_owned(),
     };
     Kept {

@@ -88,7 +88,7 @@ fn event(kept: &Kept, number: u64, step: &Event) -> Record {
         ("source", Value::Inet(step.source.ip())),
         ("source_elapsed", microseconds(step.source_elapsed_us)),
         ("source_port", Value::Int(step.source.port().into())),
-        ("thread", text(step.room.name())),
+        ("thread", text(step.component.name())),
     ]
 }
 

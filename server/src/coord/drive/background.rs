@@ -10,9 +10,9 @@ use bytes::Bytes;
 use ring::HostId;
 use smallvec::SmallVec;
 
-use super::place::Place;
+use super::replica_plan::ReplicaPlan;
 use super::{CoordCounters, Coordinator};
-use crate::coord::sends::KeepHint;
+use crate::coord::ack_tracker::KeepHint;
 
 /// Of how many writes hints are kept at once.
 pub const BACKGROUND_MAX: usize = 16_384;
@@ -21,7 +21,7 @@ impl Coordinator {
     /// Has hints kept of a write that is finished.
     pub(super) fn finish_in_background(
         &self,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         hints: SmallVec<[KeepHint; 2]>,
         keys: Vec<Bytes>,
     ) {
@@ -31,19 +31,19 @@ impl Coordinator {
         let Ok(permit) = Arc::clone(&self.background).try_acquire_owned() else {
             return CoordCounters::count(&self.counters.hints_forgone);
         };
-        let (coordinator, place) = (self.clone(), Arc::clone(place));
+        let (coordinator, plan) = (self.clone(), Arc::clone(plan));
         self.spawn(async move {
             let _permit = permit;
-            coordinator.keep_hints(&place, &hints, &keys).await;
+            coordinator.keep_hints(&plan, &hints, &keys).await;
         });
     }
 
-    async fn keep_hints(&self, place: &Place, hints: &[KeepHint], keys: &[Bytes]) {
+    async fn keep_hints(&self, plan: &ReplicaPlan, hints: &[KeepHint], keys: &[Bytes]) {
         let Some(KeepHint { keeper, .. }) = hints.first() else { return };
         // One node keeps all hints of a write.
         let missed: Vec<HostId> = hints.iter().map(|hint| hint.missed).collect();
         let deadline = self.clock.now() + self.timeouts.write;
-        let is_kept = self.client(place, *keeper, deadline).keep_hints(keys, missed).await;
+        let is_kept = self.client(plan, *keeper, deadline).keep_hints(keys, missed).await;
         if !is_kept {
             CoordCounters::count(&self.counters.hints_forgone);
         }

@@ -11,18 +11,18 @@ use tokio::time::Instant;
 
 use super::Coordinator;
 use super::in_flight::WriteInFlight;
-use super::place::Place;
+use super::replica_plan::ReplicaPlan;
 use super::write::{carried, counted};
 use crate::coord::error::WriteError;
-use crate::coord::write::{Carried, WriteOp, WriteStep};
-use crate::replica::{Made, OnMade, WriteFailure};
+use crate::coord::write::{WriteOp, WriteResult, WriteStep};
+use crate::replica::{StampListener, StampedRows, WriteFailure};
 
 /// How far a write has come that was begun.
 pub enum BegunWrite {
     /// It is finished for its client.
-    Done(Result<Carried, WriteError>),
+    Done(Result<WriteResult, WriteError>),
     /// It has to wait for something: this is the rest of it.
-    Rest(BoxFuture<'static, Result<Carried, WriteError>>),
+    Rest(BoxFuture<'static, Result<WriteResult, WriteError>>),
 }
 
 impl Coordinator {
@@ -43,62 +43,62 @@ impl Coordinator {
                 }
             });
         };
-        match self.place(write.tables(), write.token, write.level) {
+        match self.replica_plan(write.tables(), write.token, write.level) {
             Err(error) => then(BegunWrite::Done(Err(error.into()))),
-            Ok(place) if write.is_blind() => self.begin_blind(&place, write, deadline, then),
-            Ok(place) => self.begin_versions(place, write, deadline, then),
+            Ok(plan) if write.is_blind() => self.begin_blind(&plan, write, deadline, then),
+            Ok(plan) => self.begin_versions(plan, write, deadline, then),
         }
     }
 
     fn begin_blind(
         &self,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         write: PartitionWrite,
         deadline: Instant,
         then: impl FnOnce(BegunWrite) + Send + 'static,
     ) {
         let write = Arc::new(write);
         let (coordinator, again) = (self.clone(), Arc::clone(&write));
-        self.begin_cells(place, &write, deadline, move |outcome, news| {
-            if outcome.is_ok() || !news.is_some() {
-                return then(BegunWrite::Done(outcome.map(Carried::by)));
+        self.begin_cells(plan, &write, deadline, move |outcome, newer| {
+            if outcome.is_ok() || !newer.is_some() {
+                return then(BegunWrite::Done(outcome.map(WriteResult::by)));
             }
             then(BegunWrite::Rest(Box::pin(async move {
-                if coordinator.catch_up(news, deadline).await {
+                if coordinator.catch_up(newer, deadline).await {
                     let before = outcome.err();
                     let sent = coordinator.write_cells(&again, before, deadline).await;
-                    return sent.map(Carried::by);
+                    return sent.map(WriteResult::by);
                 }
-                outcome.map(Carried::by)
+                outcome.map(WriteResult::by)
             })));
         });
     }
 
     fn begin_versions(
         &self,
-        place: Arc<Place>,
+        plan: Arc<ReplicaPlan>,
         write: PartitionWrite,
         deadline: Instant,
         then: impl FnOnce(BegunWrite) + Send + 'static,
     ) {
         let coordinator = self.clone();
         let reads_first = write.changes.iter().any(|it| it.reads_first);
-        let is_ordinary = self.is_replica(&place)
-            && place.may_stamp(self.cluster.me())
+        let is_ordinary = self.is_replica(&plan)
+            && plan.may_stamp(self.cluster.me())
             && !reads_first
             && !self.trace.is_on();
         let (op, steps) =
-            WriteOp::place(self.cluster.me(), &self.holders_of_write(&place), reads_first);
+            WriteOp::start(self.cluster.me(), &self.write_targets(&plan), reads_first);
         let (true, Some(WriteStep::Stamp { missed })) = (is_ordinary, steps.into_iter().next())
         else {
             return then(BegunWrite::Rest(Box::pin(async move {
                 coordinator.write_versions(write, deadline).await
             })));
         };
-        let missed = self.hinted_beside(&place, &missed);
+        let missed = self.hinted_beside(&plan, &missed);
         let changes: Vec<CopyChange> = write.changes.iter().map(|it| it.change.clone()).collect();
-        let stamping = Box::new(Stamping { op, coordinator, place, write, deadline, then });
-        self.replica.write_heard(changes, &missed, Begun::Stamping(stamping));
+        let stamping = Box::new(Stamping { op, coordinator, plan, write, deadline, then });
+        self.replica.write_with_callback(changes, &missed, Begun::Stamping(stamping));
     }
 }
 
@@ -116,36 +116,36 @@ enum Begun<T> {
 struct Stamping<T> {
     op: WriteOp,
     coordinator: Coordinator,
-    place: Arc<Place>,
+    plan: Arc<ReplicaPlan>,
     write: PartitionWrite,
     deadline: Instant,
     then: T,
 }
 
 impl<T: FnOnce(BegunWrite) + Send + 'static> Begun<T> {
-    fn sent(self, made: &Arc<Made>) -> Self {
+    fn sent(self, made: &Arc<StampedRows>) -> Self {
         let Self::Stamping(stamping) = self else { return self };
-        let Stamping { op, coordinator, place, write, deadline, then } = *stamping;
+        let Stamping { op, coordinator, plan, write, deadline, then } = *stamping;
         let (written, again) = (Arc::clone(made), coordinator.clone());
-        Self::Sent(coordinator.send_stamped(&place, op, made, deadline, move |outcome, news| {
-            if outcome.is_ok() || !news.is_some() {
+        Self::Sent(coordinator.send_stamped(&plan, op, made, deadline, move |outcome, newer| {
+            if outcome.is_ok() || !newer.is_some() {
                 let outcome = outcome.map(|ack_count| carried(&written, ack_count));
                 return then(BegunWrite::Done(outcome));
             }
             then(BegunWrite::Rest(Box::pin(async move {
-                let sent = again.send_again(&write, &written, outcome, news, deadline);
+                let sent = again.send_again(&write, &written, outcome, newer, deadline);
                 sent.await.map(|ack_count| carried(&written, ack_count))
             })));
         }))
     }
 }
 
-impl<T: FnOnce(BegunWrite) + Send + 'static> OnMade for Begun<T> {
-    fn on_made(&mut self, made: &Arc<Made>) {
+impl<T: FnOnce(BegunWrite) + Send + 'static> StampListener for Begun<T> {
+    fn on_made(&mut self, made: &Arc<StampedRows>) {
         *self = std::mem::replace(self, Self::Sending).sent(made);
     }
 
-    fn on_ended(self, outcome: Result<Arc<Made>, WriteFailure>) {
+    fn on_ended(self, outcome: Result<Arc<StampedRows>, WriteFailure>) {
         let begun = match &outcome {
             Ok(made) => self.sent(made),
             Err(_) => self,

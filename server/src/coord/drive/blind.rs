@@ -13,14 +13,14 @@ use tokio::time::Instant;
 use super::Coordinator;
 use super::deadlines::Expires;
 use super::in_flight::{Progress, Sending, Sent, WriteInFlight, outcome};
-use super::place::{News, Place};
+use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::write::row_list;
 use crate::coord::ack_count::AckCount;
+use crate::coord::ack_tracker::SendTo;
 use crate::coord::blind::{BlindOp, BlindStep, BlindSteps};
-use crate::coord::error::{PlaceError, WriteError};
-use crate::coord::sends::SendTo;
+use crate::coord::error::{PlacementError, WriteError};
 use crate::replica::WriteFailure;
-use crate::trace::Room;
+use crate::trace::Component;
 
 /// Keys and what is merged into them.
 type Rows = Vec<(Bytes, Bytes)>;
@@ -36,20 +36,20 @@ impl Coordinator {
         let mut before = before.filter(WriteError::may_have_applied);
         loop {
             let (then, told) = outcome();
-            let place = match self.place(write.tables(), write.token, write.level) {
-                Ok(place) => place,
+            let plan = match self.replica_plan(write.tables(), write.token, write.level) {
+                Ok(plan) => plan,
                 // What was sent before may live on, but not in a table that has ended.
-                Err(error @ PlaceError::Unavailable(_)) => {
+                Err(error @ PlacementError::Unavailable(_)) => {
                     return Err(before.unwrap_or_else(|| error.into()));
                 }
                 Err(error) => return Err(error.into()),
             };
-            let in_flight = self.begin_cells(&place, write, deadline, then);
-            let (outcome, news) = told.of(&in_flight).await;
+            let in_flight = self.begin_cells(&plan, write, deadline, then);
+            let (outcome, newer) = told.of(&in_flight).await;
             let Err(error) = outcome else { return outcome };
             // What was sent before may live on, whatever has become of it now.
             let error = if error.may_have_applied() { error } else { before.unwrap_or(error) };
-            if !self.catch_up(news, deadline).await {
+            if !self.catch_up(newer, deadline).await {
                 return Err(error);
             }
             before = Some(error).filter(WriteError::may_have_applied);
@@ -59,33 +59,33 @@ impl Coordinator {
     /// Sends cells to all who are to hold them; `then` hears what the client is to be told.
     pub(super) fn begin_cells(
         &self,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         write: &PartitionWrite,
         deadline: Instant,
-        then: impl FnOnce(Result<AckCount, WriteError>, News) + Send + 'static,
+        then: impl FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send + 'static,
     ) -> Arc<WriteInFlight<BlindOp>> {
         let rows = write.changes.iter().filter_map(cells).collect();
-        self.begin_rows(place, rows, deadline, then)
+        self.begin_rows(plan, rows, deadline, then)
     }
 
     /// Sends rows as they are to all who are to hold them; `then` hears what the client is to be told.
     pub(super) fn begin_rows(
         &self,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         rows: Rows,
         deadline: Instant,
-        then: impl FnOnce(Result<AckCount, WriteError>, News) + Send + 'static,
+        then: impl FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send + 'static,
     ) -> Arc<WriteInFlight<BlindOp>> {
         let body = row_list(&rows);
-        let (operation, steps) = BlindOp::place(self.cluster.me(), &self.holders_of_write(place));
+        let (operation, steps) = BlindOp::start(self.cluster.me(), &self.write_targets(plan));
         let keys = rows.iter().map(|(key, _)| key.clone()).collect();
-        let in_flight = WriteInFlight::new(self, place, operation, keys, deadline, then);
+        let in_flight = WriteInFlight::new(self, plan, operation, keys, deadline, then);
         let (mut rows, mut is_sent) = (Some(rows), false);
         for step in steps {
             let BlindStep::Send(send) = step else { continue };
             is_sent = true;
             match rows.take_if(|_| send.to == self.cluster.me()) {
-                Some(rows) => self.merge_here(&in_flight, &send, rows, place),
+                Some(rows) => self.merge_here(&in_flight, &send, rows, plan),
                 None => in_flight.send(&send, &body),
             }
         }
@@ -100,17 +100,17 @@ impl Coordinator {
         in_flight: &Arc<WriteInFlight<BlindOp>>,
         send: &SendTo,
         rows: Rows,
-        place: &Place,
+        plan: &ReplicaPlan,
     ) {
         let (to, in_flight) = (send.to, Arc::clone(in_flight));
-        if !self.admits(place, rows.iter().map(|(key, row)| key.len() + row.len())) {
+        if !self.admits(plan, rows.iter().map(|(key, row)| key.len() + row.len())) {
             return in_flight.on_sent(to, &failed(&WriteFailure::Overloaded));
         }
         let trace = self.trace.clone();
-        trace.note(Room::Replica, || format!("Merging here: {} rows of cells", rows.len()));
-        let missed = self.hinted_beside(place, &send.missed);
-        self.replica.apply_then(rows, &missed, move |outcome| {
-            trace.note(Room::Replica, || match &outcome {
+        trace.note(Component::Replica, || format!("Merging here: {} rows of cells", rows.len()));
+        let missed = self.hinted_beside(plan, &send.missed);
+        self.replica.apply_with_callback(rows, &missed, move |outcome| {
+            trace.note(Component::Replica, || match &outcome {
                 Ok(()) => "Merged, and on disk here".to_owned(),
                 Err(failure) => format!("Not merged here: {failure:?}"),
             });
@@ -142,7 +142,7 @@ fn progress(steps: BlindSteps) -> Progress {
     for step in steps {
         match step {
             BlindStep::Answer(outcome) => progress.answer = Some(outcome),
-            BlindStep::Mend(hints) => progress.hints = Some(hints),
+            BlindStep::StoreHints(hints) => progress.hints = Some(hints),
             BlindStep::Send(_) => {}
         }
     }
@@ -164,5 +164,5 @@ fn failed(failure: &WriteFailure) -> Sent {
         WriteFailure::Overloaded => WriteError::Overloaded,
         WriteFailure::NoSpace => WriteError::NoSpace,
     };
-    Sent::Refused(why, News::default())
+    Sent::Refused(why, NewerEpoch::default())
 }

@@ -11,14 +11,14 @@ use ring::HostId;
 use schema::{Conflict, Order, ReadDigest, RowCopy, RowKey, TableEpoch};
 use tokio::time::Instant;
 
-use super::place::{News, Place, Sighted, Span};
 use super::range::{PieceRead, Wanted, table_epoch};
+use super::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
 use super::write::row_list;
 use super::{Coordinator, len};
 use crate::coord::page::Found;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
 use crate::replica::{Replica, ReplicaPage};
-use crate::trace::Room;
+use crate::trace::Component;
 
 /// Keys and rows as they are stored.
 type Rows = Vec<(Bytes, Bytes)>;
@@ -27,7 +27,7 @@ type Rows = Vec<(Bytes, Bytes)>;
 #[derive(Clone, Copy)]
 pub(super) struct ReplicaClient<'a> {
     coordinator: &'a Coordinator,
-    place: &'a Place,
+    plan: &'a ReplicaPlan,
     host: HostId,
     deadline: Instant,
 }
@@ -36,11 +36,11 @@ impl Coordinator {
     /// The copy at `host`.
     pub(super) fn client<'a>(
         &'a self,
-        place: &'a Place,
+        plan: &'a ReplicaPlan,
         host: HostId,
         deadline: Instant,
     ) -> ReplicaClient<'a> {
-        ReplicaClient { coordinator: self, place, host, deadline }
+        ReplicaClient { coordinator: self, plan, host, deadline }
     }
 }
 
@@ -55,17 +55,24 @@ impl ReplicaClient<'_> {
         request: PeerRequest,
         body: Body,
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
-        self.coordinator.ask(self.place, self.host, request, body, self.deadline)
+        self.coordinator.ask(self.plan, self.host, request, body, self.deadline)
     }
 
     /// Whether what it has said counts: not from an epoch in which others are to hold the rows.
-    async fn judge(&self, sighted: Sighted<'_>, reply: &PeerReply) -> Result<(), News> {
-        self.coordinator.judge_by(sighted, reply, self.deadline).await
+    async fn check_epoch(
+        &self,
+        plan_epoch: PlanEpoch<'_>,
+        reply: &PeerReply,
+    ) -> Result<(), NewerEpoch> {
+        self.coordinator.check_epoch_after_fetch(plan_epoch, reply, self.deadline).await
     }
 
     /// What follows from an answer that is not the one that was asked for.
-    fn news(&self, outcome: Result<PeerReply, CallError>) -> News {
-        outcome.map_or_else(|_| News::default(), |it| News::of(&it, self.place.snapshot.epoch()))
+    fn newer(&self, outcome: Result<PeerReply, CallError>) -> NewerEpoch {
+        outcome.map_or_else(
+            |_| NewerEpoch::default(),
+            |it| NewerEpoch::of(&it, self.plan.snapshot.epoch()),
+        )
     }
 
     /// Its row, if it has one.
@@ -77,23 +84,23 @@ impl ReplicaClient<'_> {
         conflict: Conflict,
         key: &RowKey,
         as_stand_in: bool,
-    ) -> Result<Option<RowCopy>, News> {
+    ) -> Result<Option<RowCopy>, NewerEpoch> {
         if let Some(replica) = self.here() {
             let row = replica.fetch(conflict, key);
             self.coordinator.note_read(&row);
-            self.coordinator.judge_own(self.place.sighted())?;
-            return row.map_err(|_| News::default());
+            self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
+            return row.map_err(|_| NewerEpoch::default());
         }
         let body = Body::from_iter([key.as_bytes().clone()]);
         match self.ask(PeerRequest::ReadRow { as_stand_in, digest: false }, body).await {
             Ok(reply) if reply.answer == PeerAnswer::Row => {
-                self.judge(self.place.sighted(), &reply).await?;
+                self.check_epoch(self.plan.plan_epoch(), &reply).await?;
                 if reply.body.is_empty() {
                     return Ok(None);
                 }
-                RowCopy::decode(conflict, &reply.body).map(Some).map_err(|_| News::default())
+                RowCopy::decode(conflict, &reply.body).map(Some).map_err(|_| NewerEpoch::default())
             }
-            other => Err(self.news(other)),
+            other => Err(self.newer(other)),
         }
     }
 
@@ -105,21 +112,21 @@ impl ReplicaClient<'_> {
         &self,
         conflict: Conflict,
         key: &RowKey,
-    ) -> Result<ReadDigest, News> {
+    ) -> Result<ReadDigest, NewerEpoch> {
         if let Some(replica) = self.here() {
             let digest = replica.digest(conflict, key);
             let trace = &self.coordinator.trace;
-            trace.note(Room::Replica, || "Read a digest of the row here".to_owned());
-            self.coordinator.judge_own(self.place.sighted())?;
-            return digest.map_err(|_| News::default());
+            trace.note(Component::Replica, || "Read a digest of the row here".to_owned());
+            self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
+            return digest.map_err(|_| NewerEpoch::default());
         }
         let body = Body::from_iter([key.as_bytes().clone()]);
         match self.ask(PeerRequest::ReadRow { as_stand_in: false, digest: true }, body).await {
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. }) => {
-                self.judge(self.place.sighted(), &reply).await?;
+                self.check_epoch(self.plan.plan_epoch(), &reply).await?;
                 Ok(ReadDigest(digest))
             }
-            other => Err(self.news(other)),
+            other => Err(self.newer(other)),
         }
     }
 
@@ -131,15 +138,15 @@ impl ReplicaClient<'_> {
         &self,
         piece_read: &PieceRead<'_>,
         wanted: Wanted,
-    ) -> Result<Found, News> {
+    ) -> Result<Found, NewerEpoch> {
         let (conflict, order) = (piece_read.read.table.conflict, piece_read.read.order);
-        let snapshot = &self.place.snapshot;
+        let snapshot = &self.plan.snapshot;
         let partitions = Span::of(snapshot.ring.partitions(), &piece_read.piece.tokens);
-        let sighted = Sighted { snapshot, partitions };
+        let plan_epoch = PlanEpoch { snapshot, partitions };
         if let Some(replica) = self.here() {
             let range = &piece_read.piece.range;
             let page = replica.fetch_range(conflict, range, order, piece_read.rows_max);
-            self.coordinator.trace.note(Room::Replica, || match &page {
+            self.coordinator.trace.note(Component::Replica, || match &page {
                 Ok(page) => format!("Read {} rows of a range here", page.rows.len()),
                 Err(failure) => failure.to_string(),
             });
@@ -147,23 +154,23 @@ impl ReplicaClient<'_> {
                 Wanted::Digest => Found::Digest(page.digest()),
                 Wanted::Page | Wanted::HeldPage => Found::Page(page),
             });
-            self.coordinator.judge_own(sighted)?;
-            return found.map_err(|_| News::default());
+            self.coordinator.check_local_epoch(plan_epoch)?;
+            return found.map_err(|_| NewerEpoch::default());
         }
         let (request, body) = page_request(piece_read, wanted);
         match self.ask(request, body).await {
             Ok(reply @ PeerReply { answer: PeerAnswer::Rows { heads, more }, .. }) => {
-                self.judge(sighted, &reply).await?;
+                self.check_epoch(plan_epoch, &reply).await?;
                 let page = decode_page(conflict, order, reply.body, heads, more);
-                page.map(Found::Page).ok_or_else(News::default)
+                page.map(Found::Page).ok_or_else(NewerEpoch::default)
             }
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. })
                 if wanted == Wanted::Digest =>
             {
-                self.judge(sighted, &reply).await?;
+                self.check_epoch(plan_epoch, &reply).await?;
                 Ok(Found::Digest(ReadDigest(digest)))
             }
-            other => Err(self.news(other)),
+            other => Err(self.newer(other)),
         }
     }
 
@@ -171,21 +178,21 @@ impl ReplicaClient<'_> {
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
-    pub(super) async fn apply(&self, rows: Rows, made_us: i64) -> Result<(), News> {
+    pub(super) async fn apply(&self, rows: Rows, made_us: i64) -> Result<(), NewerEpoch> {
         if let Some(replica) = self.here() {
             let applied = replica.apply(rows, &[]).await;
             let trace = &self.coordinator.trace;
-            trace.note(Room::Replica, || "Repaired this node's own copy".to_owned());
-            self.coordinator.judge_own(self.place.sighted())?;
-            return applied.map(drop).map_err(|_| News::default());
+            trace.note(Component::Replica, || "Repaired this node's own copy".to_owned());
+            self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
+            return applied.map(drop).map_err(|_| NewerEpoch::default());
         }
         let reply = self.ask(apply_request(made_us), Body::from_iter([row_list(&rows)]));
         match tokio::time::timeout_at(self.deadline, reply).await {
             Ok(Ok(reply)) if reply.answer == PeerAnswer::Applied => {
-                self.judge(self.place.sighted(), &reply).await
+                self.check_epoch(self.plan.plan_epoch(), &reply).await
             }
-            Ok(other) => Err(self.news(other)),
-            Err(_) => Err(News::default()),
+            Ok(other) => Err(self.newer(other)),
+            Err(_) => Err(NewerEpoch::default()),
         }
     }
 
@@ -193,7 +200,7 @@ impl ReplicaClient<'_> {
     /// now is found different again.
     pub(super) fn apply_later(&self, rows: Rows, made_us: i64) {
         match self.here() {
-            Some(replica) => replica.apply_then(rows, &[], |_| {}),
+            Some(replica) => replica.apply_with_callback(rows, &[], |_| {}),
             None => drop(self.ask(apply_request(made_us), Body::from_iter([row_list(&rows)]))),
         }
     }

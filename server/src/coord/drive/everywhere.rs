@@ -11,7 +11,7 @@ use types::Consistency;
 
 use super::Coordinator;
 use super::in_flight::outcome;
-use super::place::keyspace_of;
+use super::replica_plan::keyspace_of;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::WriteError;
 
@@ -33,11 +33,11 @@ impl Coordinator {
             let snapshot = self.metadata();
             let keyspace = keyspace_of(&snapshot, table)?;
             let partition = snapshot.ring.partition_of(token);
-            let place =
-                self.place_in(&snapshot, keyspace, partition, Consistency::Quorum, false)?;
-            let in_flight = self.begin_rows(&place, rows.clone(), deadline, then);
-            let (outcome, news) = told.of(&in_flight).await;
-            if outcome.is_ok() || !self.catch_up(news, deadline).await {
+            let plan =
+                self.replica_plan_in(&snapshot, keyspace, partition, Consistency::Quorum, false)?;
+            let in_flight = self.begin_rows(&plan, rows.clone(), deadline, then);
+            let (outcome, newer) = told.of(&in_flight).await;
+            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
                 return outcome;
             }
         }

@@ -15,10 +15,10 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::Coordinator;
-use super::place::{News, Place};
+use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use crate::coord::ack_count::AckCount;
-use crate::coord::error::{PlaceError, WriteError};
-use crate::coord::write::{Carried, Written};
+use crate::coord::error::{PlacementError, WriteError};
+use crate::coord::write::{WriteResult, WrittenRow};
 use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
 
 /// A forwarded write is answered this part of its time early: so the sender still hears who has
@@ -64,16 +64,16 @@ impl Coordinator {
     ) -> Result<Bytes, Refusal> {
         let write = read_forwarded(changes, level, limits).ok_or(Refusal::Damaged)?;
         let deadline = self.clock.now() + wait - wait / ANSWER_EARLY_PART;
-        let outcome = match self.place(write.tables(), write.token, level) {
-            Ok(place) if !place.may_stamp(self.cluster.me()) => {
-                return Err(Refusal::NotReplica { epoch: place.snapshot.epoch() });
+        let outcome = match self.replica_plan(write.tables(), write.token, level) {
+            Ok(plan) if !plan.may_stamp(self.cluster.me()) => {
+                return Err(Refusal::NotReplica { epoch: plan.snapshot.epoch() });
             }
-            Ok(place) => match self.write_here(&place, &write, deadline).await {
+            Ok(plan) => match self.write_here(&plan, &write, deadline).await {
                 // The write has made its one hop: it is the sender who asks another replica.
                 Err(WriteError::NotReady) => return Err(Refusal::NotReady),
                 outcome => outcome,
             },
-            Err(PlaceError::Outdated) => {
+            Err(PlacementError::Outdated) => {
                 return Err(Refusal::TableEnded { epoch: self.cluster.epoch() });
             }
             Err(unavailable) => Err(unavailable.into()),
@@ -89,58 +89,58 @@ impl Coordinator {
     /// where the write must be placed again. The client gets `refusal` where all of them refuse.
     pub(super) async fn forward(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         write: &PartitionWrite,
         mut refusal: WriteError,
         deadline: Instant,
-    ) -> Option<Result<Carried, WriteError>> {
+    ) -> Option<Result<WriteResult, WriteError>> {
         let body = forwarded_body(write);
-        let stand_in = place.first_stand_in();
+        let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
-        let stampers = self.nearest(place).into_iter().filter(|host| place.may_stamp(*host));
+        let stampers = self.nearest(plan).into_iter().filter(|host| plan.may_stamp(*host));
         let targets = stampers.chain(stand_in);
         for to in targets.filter(|host| *host != self.cluster.me()) {
             let request = PeerRequest::Write { level: write.level, as_stand_in };
             let body = Body::from_iter([body.clone()]);
-            let reply = match self.call(place, to, request, body, deadline).await {
+            let reply = match self.call(plan, to, request, body, deadline).await {
                 Ok(reply) => reply,
                 Err(CallError::NotSent { why, .. }) => {
                     tracing::debug!(%to, %why, "could not send a write to a replica that stamps");
                     continue;
                 }
-                Err(CallError::Lost) => return Some(Err(WriteError::timeout(place.tally()))),
+                Err(CallError::Lost) => return Some(Err(WriteError::timeout(plan.tally()))),
             };
             match &reply.answer {
-                PeerAnswer::Written => return Some(read_outcome(&reply.body, place.tally())),
+                PeerAnswer::Written => return Some(read_outcome(&reply.body, plan.tally())),
                 PeerAnswer::Refused(refused) => {
                     tracing::debug!(%to, %refused, "a replica refused to stamp a write");
-                    let news = News::of(&reply, place.snapshot.epoch());
-                    if self.catch_up(news, deadline).await {
+                    let newer = NewerEpoch::of(&reply, plan.snapshot.epoch());
+                    if self.catch_up(newer, deadline).await {
                         return None;
                     }
                     if *refused == Refusal::NotReady {
                         refusal = WriteError::NotReady;
                     }
                 }
-                _ => return Some(Err(WriteError::timeout(place.tally()))),
+                _ => return Some(Err(WriteError::timeout(plan.tally()))),
             }
         }
         Some(Err(refusal))
     }
 }
 
-impl From<Written> for Outcome {
-    fn from(written: Written) -> Self {
-        let Written { row, replaced, has_equal_sibling, is_crowded } = written;
+impl From<WrittenRow> for Outcome {
+    fn from(written: WrittenRow) -> Self {
+        let WrittenRow { row, replaced, has_equal_sibling, is_crowded } = written;
         Self { row: row.encode().into(), replaced, has_equal_sibling, is_crowded }
     }
 }
 
 impl Outcome {
-    fn read(self) -> Option<Written> {
+    fn read(self) -> Option<WrittenRow> {
         let Self { row, replaced, has_equal_sibling, is_crowded } = self;
         let row = Siblings::decode(&row).ok()?;
-        Some(Written { row, replaced, has_equal_sibling, is_crowded })
+        Some(WrittenRow { row, replaced, has_equal_sibling, is_crowded })
     }
 }
 
@@ -188,10 +188,12 @@ pub(super) fn read_forwarded(
     Some(PartitionWrite { token, changes, level })
 }
 
-fn read_outcome(body: &[u8], tally: &Tally) -> Result<Carried, WriteError> {
+fn read_outcome(body: &[u8], tally: &Tally) -> Result<WriteResult, WriteError> {
     let outcome: Result<(Vec<Outcome>, AckCount), WriteError> =
         postcard::from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
     let (written, ack_count) = outcome?;
     let written = written.into_iter().map(Outcome::read).collect::<Option<Vec<_>>>();
-    written.map(|written| Carried { written, ack_count }).ok_or_else(|| WriteError::timeout(tally))
+    written
+        .map(|written| WriteResult { written, ack_count })
+        .ok_or_else(|| WriteError::timeout(tally))
 }

@@ -19,11 +19,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::deadlines::Expires;
-use super::place::{News, Place};
+use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::{CoordCounters, Coordinator};
 use crate::coord::ack_count::AckCount;
+use crate::coord::ack_tracker::{KeepHint, SendTo};
 use crate::coord::error::WriteError;
-use crate::coord::sends::{KeepHint, SendTo};
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, Target};
 
 /// What one node has made of a write.
@@ -32,11 +32,11 @@ pub(super) enum Sent {
     /// It has the write on disk.
     Acknowledged,
     /// The same, but in an epoch in which others are to hold it.
-    Outdated(News),
+    Outdated(NewerEpoch),
     /// It may have it.
     Lost,
     /// It has not merged it.
-    Refused(WriteError, News),
+    Refused(WriteError, NewerEpoch),
 }
 
 /// What follows from an event.
@@ -58,12 +58,12 @@ pub(super) trait Sending: Send + 'static {
 }
 
 /// Who hears what the client is to be told, and of newer metadata that a refusal has told of.
-type Then = Box<dyn FnOnce(Result<AckCount, WriteError>, News) + Send>;
+type Then = Box<dyn FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send>;
 
 /// A write under way.
 pub(super) struct WriteInFlight<O> {
     coordinator: Coordinator,
-    place: Arc<Place>,
+    plan: Arc<ReplicaPlan>,
     /// The keys of its rows.
     keys: SmallVec<[Bytes; 1]>,
     deadline: Instant,
@@ -73,7 +73,7 @@ pub(super) struct WriteInFlight<O> {
 
 struct State<O> {
     operation: O,
-    news: News,
+    newer: NewerEpoch,
     then: Option<Then>,
 }
 
@@ -86,19 +86,19 @@ impl<O> fmt::Debug for WriteInFlight<O> {
 impl<O: Sending> WriteInFlight<O> {
     pub(super) fn new(
         coordinator: &Coordinator,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         operation: O,
         keys: SmallVec<[Bytes; 1]>,
         deadline: Instant,
-        then: impl FnOnce(Result<AckCount, WriteError>, News) + Send + 'static,
+        then: impl FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send + 'static,
     ) -> Arc<Self> {
         let then: Option<Then> = Some(Box::new(then));
         let write = Arc::new(Self {
             coordinator: coordinator.clone(),
-            place: Arc::clone(place),
+            plan: Arc::clone(plan),
             keys,
             deadline,
-            state: Mutex::new(State { operation, news: News::default(), then }),
+            state: Mutex::new(State { operation, newer: NewerEpoch::default(), then }),
             is_over: AtomicBool::new(false),
         });
         let watched: Arc<dyn Expires> = write.clone();
@@ -111,7 +111,7 @@ impl<O: Sending> WriteInFlight<O> {
     /// Sends the rows to another node: the request is handed in when this returns.
     pub(super) fn send(self: &Arc<Self>, send: &SendTo, body: &Bytes) {
         let (coordinator, SendTo { to, as_stand_in, missed }) = (&self.coordinator, send);
-        let snapshot = &self.place.snapshot;
+        let snapshot = &self.plan.snapshot;
         let address = snapshot.member(*to).expect("replicas are members of their epoch").internode;
         let made_us = coordinator.clock.wall_us();
         let (missed, as_stand_in) = (missed.to_vec(), *as_stand_in);
@@ -131,8 +131,8 @@ impl<O: Sending> WriteInFlight<O> {
     /// A node has answered, or cannot.
     pub(super) fn on_sent(&self, host: HostId, sent: &Sent) {
         self.event(|state| {
-            if let Sent::Refused(_, news) | Sent::Outdated(news) = sent {
-                state.news.note(*news);
+            if let Sent::Refused(_, newer) | Sent::Outdated(newer) = sent {
+                state.newer.note(*newer);
             }
             state.operation.on_sent(host, sent)
         });
@@ -140,8 +140,8 @@ impl<O: Sending> WriteInFlight<O> {
 
     /// This node has the write on its own disk.
     pub(super) fn on_synced_here(&self) {
-        let judged = self.coordinator.judge_own(self.place.sighted());
-        let sent = judged.map_or_else(Sent::Outdated, |()| Sent::Acknowledged);
+        let checked = self.coordinator.check_local_epoch(self.plan.plan_epoch());
+        let sent = checked.map_or_else(Sent::Outdated, |()| Sent::Acknowledged);
         self.on_sent(self.coordinator.cluster.me(), &sent);
     }
 
@@ -153,17 +153,17 @@ impl<O: Sending> WriteInFlight<O> {
     fn event(&self, event: impl FnOnce(&mut State<O>) -> Progress) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let Progress { answer, hints } = event(&mut state);
-        let answer = answer.and_then(|answer| Some((state.then.take()?, answer, state.news)));
+        let answer = answer.and_then(|answer| Some((state.then.take()?, answer, state.newer)));
         drop(state);
-        if let Some((then, answer, news)) = answer {
+        if let Some((then, answer, newer)) = answer {
             self.coordinator.note_answered(answer.as_ref());
-            then(answer, news);
+            then(answer, newer);
         }
         if let Some(hints) = hints
             && !self.is_over.swap(true, Ordering::Relaxed)
             && !hints.is_empty()
         {
-            self.coordinator.finish_in_background(&self.place, hints, self.keys.to_vec());
+            self.coordinator.finish_in_background(&self.plan, hints, self.keys.to_vec());
         }
     }
 }
@@ -175,13 +175,13 @@ impl<O: Sending> OnReply for WriteInFlight<O> {
         {
             // The statement is carried out again, on the rows that the table has now.
             let (write, from, epoch) = (Arc::clone(&self), reply.from.internode, epoch);
-            let sent = answered(reply, self.place.snapshot.epoch());
+            let sent = answered(reply, self.plan.snapshot.epoch());
             return self.coordinator.spawn(async move {
-                write.coordinator.keeper.catch_up(from, epoch, write.deadline).await;
+                write.coordinator.metadata_cache.catch_up(from, epoch, write.deadline).await;
                 write.on_sent(of, &sent);
             });
         }
-        let epoch = self.place.snapshot.epoch();
+        let epoch = self.plan.snapshot.epoch();
         let reply = match outcome {
             Ok(reply) if reply.answer == PeerAnswer::Applied => reply,
             other => {
@@ -189,16 +189,18 @@ impl<O: Sending> OnReply for WriteInFlight<O> {
                 return self.on_sent(of, &sent);
             }
         };
-        let acknowledged =
-            |judged: Result<(), News>| judged.map_or_else(Sent::Outdated, |()| Sent::Acknowledged);
-        if let Some(judged) = self.coordinator.judge(self.place.sighted(), &reply) {
-            return self.on_sent(of, &acknowledged(judged));
+        let acknowledged = |checked: Result<(), NewerEpoch>| {
+            checked.map_or_else(Sent::Outdated, |()| Sent::Acknowledged)
+        };
+        if let Some(checked) = self.coordinator.check_epoch(self.plan.plan_epoch(), &reply) {
+            return self.on_sent(of, &acknowledged(checked));
         }
         let write = Arc::clone(&self);
         self.coordinator.spawn(async move {
-            let (sighted, deadline) = (write.place.sighted(), write.deadline);
-            let judged = write.coordinator.judge_by(sighted, &reply, deadline).await;
-            write.on_sent(of, &acknowledged(judged));
+            let (plan_epoch, deadline) = (write.plan.plan_epoch(), write.deadline);
+            let checked =
+                write.coordinator.check_epoch_after_fetch(plan_epoch, &reply, deadline).await;
+            write.on_sent(of, &acknowledged(checked));
         });
     }
 }
@@ -214,14 +216,14 @@ impl<O: Sending> Expires for WriteInFlight<O> {
 }
 
 /// What the client of a write is told, for one who waits.
-pub(super) struct Outcome(oneshot::Receiver<(Result<AckCount, WriteError>, News)>);
+pub(super) struct Outcome(oneshot::Receiver<(Result<AckCount, WriteError>, NewerEpoch)>);
 
 /// Who tells it, and who waits for it.
 pub(super) fn outcome()
--> (impl FnOnce(Result<AckCount, WriteError>, News) + Send + 'static, Outcome) {
+-> (impl FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send + 'static, Outcome) {
     let (tell, told) = oneshot::channel();
     // A caller that does not wait for the outcome needs none.
-    (move |outcome, news| drop(tell.send((outcome, news))), Outcome(told))
+    (move |outcome, newer| drop(tell.send((outcome, newer))), Outcome(told))
 }
 
 impl Outcome {
@@ -229,7 +231,7 @@ impl Outcome {
     pub(super) async fn of<O: Sending>(
         mut self,
         write: &WriteInFlight<O>,
-    ) -> (Result<AckCount, WriteError>, News) {
+    ) -> (Result<AckCount, WriteError>, NewerEpoch) {
         if let Ok(told) = timeout_at(write.deadline, &mut self.0).await {
             return told.expect("a write tells its outcome before it is dropped");
         }
@@ -254,5 +256,5 @@ fn answered(reply: &PeerReply, epoch: u64) -> Sent {
             return Sent::Lost;
         }
     };
-    Sent::Refused(why, News::of(reply, epoch))
+    Sent::Refused(why, NewerEpoch::of(reply, epoch))
 }

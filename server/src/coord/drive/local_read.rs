@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::Coordinator;
-use super::place::Place;
-use super::spare::SLOW_PART;
+use super::replica_plan::ReplicaPlan;
+use super::speculation::SLOW_PART;
 use crate::clock::Clock;
 use crate::coord::gather::Hosts;
 use crate::coord::latency::{Kind, Latencies};
@@ -32,7 +32,7 @@ const KNOWN_FOR: Duration = Duration::from_millis(10);
 
 /// Who meets the level of a read together with this node.
 #[derive(Debug, Default)]
-pub(super) struct Seconds {
+pub(super) struct DigestCandidates {
     /// Whether this node meets it alone.
     is_enough: bool,
     hosts: Hosts,
@@ -48,7 +48,7 @@ struct Known {
     retry_delay: Option<Duration>,
 }
 
-impl Seconds {
+impl DigestCandidates {
     /// `me` has a copy; `others` are alive, and `is_near` says who is in the data center of this node.
     pub(super) fn of(
         tally: &Tally,
@@ -77,7 +77,7 @@ pub struct LocalRead {
     /// Its copy.
     pub row: RowCopy,
     /// Who must have the same before the client is answered; none where nobody must.
-    pub second: Option<Arc<Second>>,
+    pub second: Option<Arc<DigestRequest>>,
 }
 
 /// A read that waits for the word of another replica.
@@ -88,8 +88,8 @@ pub trait OnSecond: Send + Sync {
 }
 
 /// Another replica that is asked whether it has the same row.
-pub struct Second {
-    place: Arc<Place>,
+pub struct DigestRequest {
+    plan: Arc<ReplicaPlan>,
     host: HostId,
     digest: ReadDigest,
     asked_at: Instant,
@@ -106,13 +106,13 @@ pub struct Second {
     has_answered: AtomicBool,
 }
 
-impl fmt::Debug for Second {
+impl fmt::Debug for DigestRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Second").field("host", &self.host).finish_non_exhaustive()
+        f.debug_struct("DigestRequest").field("host", &self.host).finish_non_exhaustive()
     }
 }
 
-impl Second {
+impl DigestRequest {
     /// Whether the replica has the same row; and notes how long it took.
     fn is_the_same(&self, outcome: &Result<PeerReply, CallError>) -> bool {
         let now = self.clock.now();
@@ -125,8 +125,7 @@ impl Second {
             Ok(PeerReply { answer, epoch, .. }) => {
                 self.latencies.note(self.host, Kind::Row, took, now.into_std());
                 // What newer metadata mean for the answer finds the read out that begins again.
-                *answer == PeerAnswer::Digest(self.digest.0)
-                    && *epoch <= self.place.snapshot.epoch()
+                *answer == PeerAnswer::Digest(self.digest.0) && *epoch <= self.plan.snapshot.epoch()
             }
             Err(_) => {
                 let took = took.max(self.given_up);
@@ -137,7 +136,7 @@ impl Second {
     }
 }
 
-impl OnReply for Second {
+impl OnReply for DigestRequest {
     fn on_reply(self: Arc<Self>, _: HostId, outcome: Result<PeerReply, CallError>) {
         self.has_answered.store(outcome.is_ok(), Ordering::Relaxed);
         let has_the_same = self.is_the_same(&outcome);
@@ -156,23 +155,23 @@ impl Coordinator {
         key: &RowKey,
         level: Consistency,
     ) -> Option<LocalRead> {
-        let place = self.place([table], key.token(), level).ok()?;
-        let seconds = place.seconds.as_deref()?;
+        let plan = self.replica_plan([table], key.token(), level).ok()?;
+        let seconds = plan.digest_candidates.as_deref()?;
         if seconds.is_enough {
             let row = self.replica.fetch(table.conflict, key).ok()?;
             let row = row.unwrap_or_else(|| RowCopy::new(table.conflict));
-            self.judge_own(place.sighted()).ok()?;
+            self.check_local_epoch(plan.plan_epoch()).ok()?;
             return Some(LocalRead { row, second: None });
         }
         if seconds.hosts.is_empty() {
             return None;
         }
         let (row, digest) = self.replica.fetch_with_digest(table.conflict, key).ok()?;
-        self.judge_own(place.sighted()).ok()?;
+        self.check_local_epoch(plan.plan_epoch()).ok()?;
         let asked_at = self.clock.now();
         let (host, retry_delay) = self.second_of(seconds, table.speculative_retry, asked_at);
         let deadline = asked_at + self.timeouts.read;
-        let second = Second {
+        let second = DigestRequest {
             host,
             digest,
             asked_at,
@@ -185,7 +184,7 @@ impl Coordinator {
             latencies: Arc::clone(&self.latencies),
             read: OnceLock::new(),
             has_answered: AtomicBool::new(false),
-            place,
+            plan,
         };
         Some(LocalRead { row, second: Some(Arc::new(second)) })
     }
@@ -193,11 +192,11 @@ impl Coordinator {
     /// Whom to ask, and how long that may take.
     fn second_of(
         &self,
-        seconds: &Seconds,
+        seconds: &DigestCandidates,
         retry: SpeculativeRetry,
         now: Instant,
     ) -> (HostId, Option<Duration>) {
-        self.latencies.earn();
+        self.latencies.refill();
         let turn = self.random.below(seconds.hosts.len());
         let mut known = seconds.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Known { fast, retry_delay, .. }) =
@@ -218,12 +217,12 @@ impl Coordinator {
     }
 
     /// Asks the second replica on behalf of `read`, which the caller keeps alive.
-    pub fn confirm(&self, second: &Arc<Second>, key: &RowKey, read: Weak<dyn OnSecond>) {
+    pub fn confirm(&self, second: &Arc<DigestRequest>, key: &RowKey, read: Weak<dyn OnSecond>) {
         // There is one read of each.
         let _ = second.read.set(read);
-        let Second { place, host, asked_at, .. } = second.as_ref();
+        let DigestRequest { plan, host, asked_at, .. } = second.as_ref();
         self.latencies.note_asked(*host, asked_at.into_std());
-        let snapshot = &place.snapshot;
+        let snapshot = &plan.snapshot;
         let member = snapshot.member(*host).expect("replicas are members of their epoch");
         let request = PeerRequest::ReadRow { as_stand_in: false, digest: true };
         let (to, body) = ((*host, member.internode), Body::from_iter([key.as_bytes().clone()]));
@@ -233,7 +232,7 @@ impl Coordinator {
     }
 
     /// The read has begun again because the second one took long, and is finished now.
-    pub fn note_over(&self, second: &Second) {
+    pub fn note_over(&self, second: &DigestRequest) {
         if !second.has_answered.load(Ordering::Relaxed) {
             self.latencies.spares_won.fetch_add(1, Ordering::Relaxed);
         }
@@ -241,9 +240,10 @@ impl Coordinator {
 
     /// Whether one replica more may be asked now that the second one takes long: there is a bound on how
     /// many are.
-    pub fn may_ask_more(&self, second: &Second) -> bool {
-        let may =
-            second.is_free || self.clock.now() >= second.slow_at_last || self.latencies.spend();
+    pub fn may_ask_more(&self, second: &DigestRequest) -> bool {
+        let may = second.is_free
+            || self.clock.now() >= second.slow_at_last
+            || self.latencies.try_acquire();
         if may {
             self.latencies.spares.fetch_add(1, Ordering::Relaxed);
         }

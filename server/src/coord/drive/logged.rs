@@ -29,8 +29,8 @@ use super::Coordinator;
 use crate::config::Planted;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::{BatchError, WriteError};
-use crate::coord::log_holders::{HOLDERS, Place, in_order};
-use crate::coord::write::Carried;
+use crate::coord::log_holders::{HOLDERS, Location, in_order};
+use crate::coord::write::WriteResult;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
 use crate::replica::WriteFailure;
 
@@ -59,13 +59,16 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`BatchError`] says whether nothing was done, or all will be.
-    pub async fn write_logged(&self, writes: Vec<PartitionWrite>) -> Result<Carried, BatchError> {
+    pub async fn write_logged(
+        &self,
+        writes: Vec<PartitionWrite>,
+    ) -> Result<WriteResult, BatchError> {
         let id = BatchId::new(self.clock.wall_us(), self.random.next_u64());
         let deadline = self.clock.now() + self.timeouts.write;
         let needs = writes.iter().map(|write| {
-            let place = self.place(write.tables(), write.token, write.level);
+            let plan = self.replica_plan(write.tables(), write.token, write.level);
             let refused = |error| BatchError::refused(write, WriteError::from(error));
-            place.map(|place| place.tally().required()).map_err(refused)
+            plan.map(|plan| plan.tally().required()).map_err(refused)
         });
         let needs = needs.collect::<Result<Vec<_>, _>>()?;
         let holders = self.log_holders()?;
@@ -79,7 +82,7 @@ impl Coordinator {
         let ack_count = self.write_all_logged(batch.writes, &needs).await?;
         let coordinator = self.clone();
         self.spawn(async move { coordinator.forget_logged(id, &keepers).await });
-        Ok(Carried { written, ack_count })
+        Ok(WriteResult { written, ack_count })
     }
 
     /// Who may keep the log, the best first: this node alone where there is nobody else.
@@ -99,9 +102,9 @@ impl Coordinator {
         able.rotate_left(turn);
         let able: Vec<_> = able
             .into_iter()
-            .map(|it| (it.host, Place { datacenter: &it.datacenter, rack: &it.rack }))
+            .map(|it| (it.host, Location { datacenter: &it.datacenter, rack: &it.rack }))
             .collect();
-        Ok(in_order(Place { datacenter: &own.datacenter, rack: &own.rack }, &able))
+        Ok(in_order(Location { datacenter: &own.datacenter, rack: &own.rack }, &able))
     }
 
     /// Has the log kept by as many nodes as it takes; answers who may have it now. Where one does

@@ -6,24 +6,24 @@ use ring::Tally;
 use schema::{CopyChange, PartitionWrite};
 
 use super::Coordinator;
-use super::place::Place;
+use super::replica_plan::ReplicaPlan;
 use crate::config::Planted;
 use crate::coord::read::{ReadOp, ReadStep, ReadSteps};
 
 impl Coordinator {
     /// The tally of a place; where `bug` is planted the new list of a partition that moves counts as met.
-    pub(super) fn tally_unless(&self, bug: Planted, place: &Place) -> Tally {
-        let mut tally = place.tally().clone();
+    pub(super) fn tally_unless(&self, bug: Planted, plan: &ReplicaPlan) -> Tally {
+        let mut tally = plan.tally().clone();
         if self.planted.is(bug) {
-            place.newcomers().for_each(|host| _ = tally.acknowledge(host));
+            plan.newcomers().for_each(|host| _ = tally.acknowledge(host));
         }
         tally
     }
 
     /// Who must have what a read shows, where a planted bug says so.
-    pub(super) fn repaired_by_bug(&self, place: &Place) -> Option<Tally> {
+    pub(super) fn repaired_by_bug(&self, plan: &ReplicaPlan) -> Option<Tally> {
         let bug = Planted::RepairOldList;
-        self.planted.is(bug).then(|| self.tally_unless(bug, place))
+        self.planted.is(bug).then(|| self.tally_unless(bug, plan))
     }
 
     /// The write as it is carried out: where that is planted, what it does to static columns beside a row

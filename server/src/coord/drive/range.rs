@@ -11,10 +11,10 @@ use schema::{RangeRead, Snapshot, TableEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::Coordinator;
-use super::place::{News, Place, keyspace_of};
 use super::range_repair::{Lacking, RangeRepair};
-use super::spare::Spare;
-use crate::coord::error::{PlaceError, ReadError};
+use super::replica_plan::{NewerEpoch, ReplicaPlan, keyspace_of};
+use super::speculation::Speculation;
+use crate::coord::error::{PlacementError, ReadError};
 use crate::coord::gather::{Gather, Hosts};
 use crate::coord::latency::Kind;
 use crate::coord::page::{Answers, Found, MergedPage, behind, merge_pages};
@@ -64,13 +64,13 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<MergedPage, ReadError> {
         loop {
-            let mut news = News::default();
+            let mut newer = NewerEpoch::default();
             let outcome = if read.tokens.start() == read.tokens.end() {
-                self.read_partition(read, deadline, &mut news).await
+                self.read_partition(read, deadline, &mut newer).await
             } else {
-                self.scan(read, deadline, &mut news).await
+                self.scan(read, deadline, &mut newer).await
             };
-            if outcome.is_ok() || !self.catch_up(news, deadline).await {
+            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
                 return outcome;
             }
         }
@@ -80,20 +80,20 @@ impl Coordinator {
         &self,
         read: &RangeRead,
         deadline: Instant,
-        news: &mut News,
+        newer: &mut NewerEpoch,
     ) -> Result<MergedPage, ReadError> {
         let snapshot = self.metadata();
         let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
         let piece_read = PieceRead { read, piece, rows_max: read.rows_max };
-        let place = self.place_piece(&snapshot, &piece_read)?;
-        self.read_replicas(&place, &piece_read, deadline, news).await
+        let plan = self.place_piece(&snapshot, &piece_read)?;
+        self.read_replicas(&plan, &piece_read, deadline, newer).await
     }
 
     async fn scan(
         &self,
         read: &RangeRead,
         deadline: Instant,
-        news: &mut News,
+        newer: &mut NewerEpoch,
     ) -> Result<MergedPage, ReadError> {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
@@ -115,7 +115,7 @@ impl Coordinator {
             // Every piece is read or given up by the deadline, so there is one to wait for.
             let read = timeout_at(until, asked.select_next_some()).await;
             steps = if let Ok((number, page, told)) = read {
-                news.note(told);
+                newer.note(told);
                 op.on_page(number, page)
             } else {
                 until = deadline + self.timeouts.read;
@@ -130,48 +130,48 @@ impl Coordinator {
         number: usize,
         piece_read: PieceRead<'_>,
         deadline: Instant,
-    ) -> (usize, Result<MergedPage, ReadError>, News) {
-        let mut news = News::default();
+    ) -> (usize, Result<MergedPage, ReadError>, NewerEpoch) {
+        let mut newer = NewerEpoch::default();
         let page = match self.place_piece(snapshot, &piece_read) {
-            Ok(place) => self.read_replicas(&place, &piece_read, deadline, &mut news).await,
+            Ok(plan) => self.read_replicas(&plan, &piece_read, deadline, &mut newer).await,
             Err(error) => Err(error.into()),
         };
-        (number, page, news)
+        (number, page, newer)
     }
 
     fn place_piece(
         &self,
         snapshot: &Arc<Snapshot>,
         piece_read: &PieceRead<'_>,
-    ) -> Result<Arc<Place>, PlaceError> {
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
         let keyspace = keyspace_of(snapshot, &piece_read.read.table)?;
         let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
         // Only true replicas count here, whatever the table says.
-        self.place_in(snapshot, keyspace, partition, piece_read.read.level, false)
+        self.replica_plan_in(snapshot, keyspace, partition, piece_read.read.level, false)
     }
 
     /// One round of a range whose partitions have the same replicas.
     async fn read_replicas(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         piece_read: &PieceRead<'_>,
         deadline: Instant,
-        news: &mut News,
+        newer: &mut NewerEpoch,
     ) -> Result<MergedPage, ReadError> {
         if self.clock.now() >= deadline {
             // Answers of this node come without a wait, and so without a look at the time.
-            return Err(ReadError::timeout(place.tally()));
+            return Err(ReadError::timeout(plan.tally()));
         }
         let begun_us = self.clock.wall_us();
-        let (retry, nearest) = (piece_read.read.table.speculative_retry, self.nearest(place));
-        let mut spare = self.spare(retry, &nearest, Kind::Range, deadline);
-        let at_last = spare.at_last();
-        let helpers = self.helpers(place, piece_read).into_iter();
+        let (retry, nearest) = (piece_read.read.table.speculative_retry, self.nearest(plan));
+        let mut speculation = self.speculation(retry, &nearest, Kind::Range, deadline);
+        let at_last = speculation.at_last();
+        let helpers = self.helpers(plan, piece_read).into_iter();
         let ask =
-            async |of| self.client(place, of, at_last).page(piece_read, Wanted::HeldPage).await;
+            async |of| self.client(plan, of, at_last).page(piece_read, Wanted::HeldPage).await;
         // Nobody else gives up on a stand-in that is silent.
         let held = helpers.map(|of| timeout_at(at_last, ask(of)));
-        let asked = self.ask_replicas(place, nearest, piece_read, &mut spare, deadline, news);
+        let asked = self.ask_replicas(plan, nearest, piece_read, &mut speculation, deadline, newer);
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
@@ -179,8 +179,8 @@ impl Coordinator {
             _ => None,
         });
         let (merged, lacking) = self.merge(piece_read, answers, held.collect());
-        let repair = RangeRepair { coordinator: self, place, lacking, begun_us, deadline };
-        repair.run(piece_read.read, &gather, spare, news).await?;
+        let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
+        repair.run(piece_read.read, &gather, speculation, newer).await?;
         Ok(merged)
     }
 
@@ -188,16 +188,16 @@ impl Coordinator {
     /// for the page itself where its digest is another one.
     async fn ask_replicas(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         nearest: Hosts,
         piece_read: &PieceRead<'_>,
-        spare: &mut Spare,
+        speculation: &mut Speculation,
         deadline: Instant,
-        news: &mut News,
+        newer: &mut NewerEpoch,
     ) -> Result<(Answers, Gather), ReadError> {
-        let (mut gather, first) = Gather::begin(&nearest, place.tally().clone());
+        let (mut gather, first) = Gather::begin(&nearest, plan.tally().clone());
         let ask = |(of, wanted)| async move {
-            (of, self.client(place, of, deadline).page(piece_read, wanted).await)
+            (of, self.client(plan, of, deadline).page(piece_read, wanted).await)
         };
         let wanted = iter::once(Wanted::Page).chain(iter::repeat(Wanted::Digest));
         let mut asked: FuturesUnordered<_> = first.into_iter().zip(wanted).map(ask).collect();
@@ -210,23 +210,23 @@ impl Coordinator {
                 }
                 asked.extend(different.into_iter().map(|of| ask((of, Wanted::Page))));
             }
-            let others = match timeout_at(spare.until(), asked.next()).await {
+            let others = match timeout_at(speculation.until(), asked.next()).await {
                 Ok(Some((from, Ok(found)))) => {
-                    spare.note_answered(from);
+                    speculation.note_answered(from);
                     gather.on_answer(from);
                     answers.add(from, found);
                     Hosts::new()
                 }
                 Ok(Some((_, Err(told)))) if told.is_some() => {
                     // Others may hold the rows by now: all begins again.
-                    news.note(told);
+                    newer.note(told);
                     return Err(gather.timeout());
                 }
                 Ok(Some((from, Err(_)))) => gather.on_failed(from),
-                Err(_) => match spare.on_slow() {
+                Err(_) => match speculation.on_slow() {
                     Some(true) => {
                         let more = gather.on_slow();
-                        spare.note_asked(more.first().copied());
+                        speculation.note_asked(more.first().copied());
                         more
                     }
                     Some(false) => Hosts::new(),
@@ -262,16 +262,16 @@ impl Coordinator {
     }
 
     /// Who stands in now for dead replicas of the partitions of a range, where others may.
-    fn helpers(&self, place: &Place, piece_read: &PieceRead<'_>) -> Hosts {
+    fn helpers(&self, plan: &ReplicaPlan, piece_read: &PieceRead<'_>) -> Hosts {
         let mut helpers = Hosts::new();
-        if place.holders.dead.is_empty() || !piece_read.read.table.sloppy_quorum {
+        if plan.targets.down.is_empty() || !piece_read.read.table.sloppy_quorum {
             return helpers;
         }
-        let (ring, alive) = (&place.snapshot.goal, self.cluster.alive());
+        let (ring, alive) = (&plan.snapshot.goal, self.cluster.alive());
         let tokens = &piece_read.piece.tokens;
         let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
         for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
-            let replicas = &place.holders.replicas;
+            let replicas = &plan.targets.replicas;
             for it in stand_ins(ring, partition, replicas, |host| alive.contains(&host)) {
                 if !helpers.contains(&it.host) {
                     helpers.push(it.host);

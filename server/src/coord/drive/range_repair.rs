@@ -12,9 +12,9 @@ use ring::HostId;
 use schema::{RangeRead, RowCopy};
 use tokio::time::{Instant, timeout_at};
 
-use super::place::{News, Place};
 use super::read::encoded;
-use super::spare::Spare;
+use super::replica_plan::{NewerEpoch, ReplicaPlan};
+use super::speculation::Speculation;
 use super::{CoordCounters, Coordinator};
 use crate::config::Planted;
 use crate::coord::error::ReadError;
@@ -30,7 +30,7 @@ pub(super) struct Lacking {
 /// The repairs after one round of a range.
 pub(super) struct RangeRepair<'a> {
     pub(super) coordinator: &'a Coordinator,
-    pub(super) place: &'a Place,
+    pub(super) plan: &'a ReplicaPlan,
     pub(super) lacking: Vec<Lacking>,
     /// When the round began.
     pub(super) begun_us: i64,
@@ -43,41 +43,41 @@ impl RangeRepair<'_> {
         &self,
         read: &RangeRead,
         gather: &Gather,
-        mut spare: Spare,
-        news: &mut News,
+        mut speculation: Speculation,
+        newer: &mut NewerEpoch,
     ) -> Result<(), ReadError> {
-        let Self { coordinator, place, lacking, begun_us, .. } = self;
+        let Self { coordinator, plan, lacking, begun_us, .. } = self;
         let (whole, stale): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.rows.is_empty());
         if stale.is_empty() {
             return Ok(());
         }
-        let mut tally = Coordinator::write_quorum_of(place, read);
+        let mut tally = Coordinator::write_quorum_of(plan, read);
         for host in whole.iter().flat_map(|it| &it.hosts) {
             tally.acknowledge(*host);
         }
         let stale: Hosts = stale.iter().flat_map(|it| &it.hosts).copied().collect();
         if tally.is_met() || !repairs_first(read.level) {
             for host in stale {
-                coordinator.repair_later(place, host, self.rows_for(host), *begun_us);
+                coordinator.repair_later(plan, host, self.rows_for(host), *begun_us);
             }
             return Ok(());
         }
-        spare.on_repairs(coordinator.clock.now());
+        speculation.on_repairs(coordinator.clock.now());
         let mut sent: FuturesUnordered<_> = stale.iter().map(|to| self.send(*to)).collect();
         let mut repairs = Gather::of_repairs(stale, gather.unheard().collect(), tally);
         while !repairs.is_met() {
-            let others = match timeout_at(spare.until(), sent.next()).await {
+            let others = match timeout_at(speculation.until(), sent.next()).await {
                 Ok(Some((to, Ok(())))) => {
                     repairs.on_answer(to);
                     Hosts::new()
                 }
                 Ok(Some((_, Err(told)))) if told.is_some() => {
                     // Others may hold the rows by now: all begins again.
-                    news.note(told);
+                    newer.note(told);
                     return Err(repairs.timeout());
                 }
                 Ok(Some((to, Err(_)))) => repairs.on_failed(to),
-                Err(_) if spare.on_slow().is_some() => repairs.on_slow(),
+                Err(_) if speculation.on_slow().is_some() => repairs.on_slow(),
                 Ok(None) | Err(_) => return Err(repairs.timeout()),
             };
             if coordinator.planted.is(Planted::SkipSparePage) {
@@ -89,9 +89,9 @@ impl RangeRepair<'_> {
         Ok(())
     }
 
-    async fn send(&self, to: HostId) -> (HostId, Result<(), News>) {
+    async fn send(&self, to: HostId) -> (HostId, Result<(), NewerEpoch>) {
         CoordCounters::count(&self.coordinator.counters.repairs_awaited);
-        let client = self.coordinator.client(self.place, to, self.deadline);
+        let client = self.coordinator.client(self.plan, to, self.deadline);
         (to, client.apply(self.rows_for(to), self.begun_us).await)
     }
 

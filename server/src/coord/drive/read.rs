@@ -6,23 +6,23 @@ use schema::{Conflict, RangeRead, ReadDigest, RowCopy, RowKey, RowRead, Table};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
-use super::few::Few;
-use super::place::{News, Place};
+use super::future_set::SmallFutureSet;
 use super::planted::as_if_repaired;
+use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::{CoordCounters, Coordinator};
 use crate::config::Planted;
 use crate::coord::error::ReadError;
 use crate::coord::gather::Hosts;
 use crate::coord::latency::Kind;
-use crate::coord::read::{Asking, FoundRow, ReadOp, ReadStep, ReadSteps};
+use crate::coord::read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
 
 /// What became of one question, or of one repair.
-enum Heard {
+enum ReplicaResponse {
     Row(Option<RowCopy>),
     Digest(ReadDigest),
     /// Of a failure only what it tells of newer metadata matters: another node is asked then.
-    Failed(News),
-    Repaired(Result<(), News>),
+    Failed(NewerEpoch),
+    Repaired(Result<(), NewerEpoch>),
 }
 
 impl Coordinator {
@@ -43,10 +43,10 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<FoundRow, ReadError> {
         loop {
-            let place = self.place([read.table.as_ref()], read.key.token(), read.level)?;
-            let mut news = News::default();
-            let outcome = self.read_row_at(&place, read, deadline, &mut news).await;
-            if outcome.is_ok() || !self.catch_up(news, deadline).await {
+            let plan = self.replica_plan([read.table.as_ref()], read.key.token(), read.level)?;
+            let mut newer = NewerEpoch::default();
+            let outcome = self.read_row_at(&plan, read, deadline, &mut newer).await;
+            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
                 return outcome;
             }
         }
@@ -54,24 +54,24 @@ impl Coordinator {
 
     async fn read_row_at(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         read: &RowRead,
         deadline: Instant,
-        news: &mut News,
+        newer: &mut NewerEpoch,
     ) -> Result<FoundRow, ReadError> {
         let conflict = read.table.conflict;
         let begun_us = self.clock.wall_us();
-        let (retry, nearest) = (read.table.speculative_retry, self.nearest(place));
-        let mut spare = self.spare(retry, &nearest, Kind::Row, deadline);
-        let (mut op, mut steps) = ReadOp::ask(self.asking(place, read, nearest));
-        let (mut asked, mut is_repairing) = (Few::new(), false);
+        let (retry, nearest) = (read.table.speculative_retry, self.nearest(plan));
+        let mut speculation = self.speculation(retry, &nearest, Kind::Row, deadline);
+        let (mut op, mut steps) = ReadOp::ask(self.asking(plan, read, nearest));
+        let (mut asked, mut is_repairing) = (SmallFutureSet::new(), false);
         loop {
             if is_repairing && self.planted.is(Planted::SkipSpareRow) {
                 steps = as_if_repaired(&mut op, steps);
             }
             if !is_repairing && op.is_repairing() {
                 is_repairing = true;
-                spare.on_repairs(self.clock.now());
+                speculation.on_repairs(self.clock.now());
             }
             let mut outcome = None;
             for step in steps {
@@ -82,10 +82,10 @@ impl Coordinator {
                     ReadStep::Answer(answer) => outcome = Some(answer),
                     ReadStep::RepairLater { to, row } => {
                         let rows = encoded(&[(read.key.as_bytes().clone(), row)]);
-                        self.repair_later(place, to, rows, begun_us);
+                        self.repair_later(plan, to, rows, begun_us);
                     }
                     step => asked
-                        .push(self.carry_out(place, conflict, &read.key, step, begun_us, deadline)),
+                        .push(self.execute(plan, conflict, &read.key, step, begun_us, deadline)),
                 }
             }
             if let Some(outcome) = outcome {
@@ -97,29 +97,32 @@ impl Coordinator {
                 }
                 return outcome;
             }
-            steps = match timeout_at(spare.until(), asked.next()).await {
-                Ok(Some((from, Heard::Row(row)))) => {
-                    spare.note_answered(from);
+            steps = match timeout_at(speculation.until(), asked.next()).await {
+                Ok(Some((from, ReplicaResponse::Row(row)))) => {
+                    speculation.note_answered(from);
                     op.on_row(from, row)
                 }
-                Ok(Some((from, Heard::Digest(digest)))) => {
-                    spare.note_answered(from);
+                Ok(Some((from, ReplicaResponse::Digest(digest)))) => {
+                    speculation.note_answered(from);
                     op.on_digest(from, digest)
                 }
-                Ok(Some((_, Heard::Failed(told) | Heard::Repaired(Err(told)))))
-                    if told.is_some() =>
-                {
+                Ok(Some((
+                    _,
+                    ReplicaResponse::Failed(told) | ReplicaResponse::Repaired(Err(told)),
+                ))) if told.is_some() => {
                     // Others may hold the row by now: all begins again.
-                    news.note(told);
-                    return Err(ReadError::timeout(place.tally()));
+                    newer.note(told);
+                    return Err(ReadError::timeout(plan.tally()));
                 }
-                Ok(Some((from, Heard::Failed(_)))) => op.on_failed(from),
-                Ok(Some((to, Heard::Repaired(outcome)))) => op.on_repaired(to, outcome.is_ok()),
-                Err(_) => match spare.on_slow() {
+                Ok(Some((from, ReplicaResponse::Failed(_)))) => op.on_failed(from),
+                Ok(Some((to, ReplicaResponse::Repaired(outcome)))) => {
+                    op.on_repaired(to, outcome.is_ok())
+                }
+                Err(_) => match speculation.on_slow() {
                     Some(true) => {
                         self.note(|| "Replicas are slow: asking one more".to_owned());
                         let more = op.on_slow();
-                        spare.note_asked(asked_of(&more));
+                        speculation.note_asked(asked_of(&more));
                         more
                     }
                     Some(false) => ReadSteps::new(),
@@ -130,62 +133,62 @@ impl Coordinator {
         }
     }
 
-    fn asking(&self, place: &Place, read: &RowRead, replicas: Hosts) -> Asking {
-        let others = read.at_least.as_ref().map(|_| self.may_have_stood_in(place));
-        Asking {
+    fn asking(&self, plan: &ReplicaPlan, read: &RowRead, replicas: Hosts) -> ReadTargets {
+        let others = read.at_least.as_ref().map(|_| self.may_have_stood_in(plan));
+        ReadTargets {
             replicas,
-            stand_ins: place.stand_ins(),
+            stand_ins: plan.stand_ins(),
             others: others.unwrap_or_default(),
-            tally: self.tally_unless(Planted::AskOldList, place),
+            tally: self.tally_unless(Planted::AskOldList, plan),
             write_quorum: (read.level == Consistency::All)
-                .then(|| Self::quorum_at(place, &read.table, read.key.token()))
-                .or_else(|| self.repaired_by_bug(place)),
+                .then(|| Self::quorum_at(plan, &read.table, read.key.token()))
+                .or_else(|| self.repaired_by_bug(plan)),
             conflict: read.table.conflict,
             at_least: read.at_least.clone(),
         }
     }
 
     /// The tally of those who must have what a read of a range shows: of a quorum at level ALL.
-    pub(super) fn write_quorum_of(place: &Place, read: &RangeRead) -> Tally {
+    pub(super) fn write_quorum_of(plan: &ReplicaPlan, read: &RangeRead) -> Tally {
         match read.level {
-            Consistency::All => Self::quorum_at(place, &read.table, *read.tokens.start()),
-            _ => place.tally().clone(),
+            Consistency::All => Self::quorum_at(plan, &read.table, *read.tokens.start()),
+            _ => plan.tally().clone(),
         }
     }
 
-    fn quorum_at(place: &Place, table: &Table, token: Token) -> Tally {
-        let snapshot = &place.snapshot;
+    fn quorum_at(plan: &ReplicaPlan, table: &Table, token: Token) -> Tally {
+        let snapshot = &plan.snapshot;
         let keyspace = snapshot.keyspaces.get(&table.keyspace);
         let placement = &keyspace.expect("the place was found in it").placement;
         placement.tally(snapshot.ring.partition_of(token), Consistency::Quorum, "", &[])
     }
 
     /// Asks one node, or brings one up to date.
-    async fn carry_out(
+    async fn execute(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         conflict: Conflict,
         key: &RowKey,
         step: ReadStep,
         made_us: i64,
         deadline: Instant,
-    ) -> (HostId, Heard) {
+    ) -> (HostId, ReplicaResponse) {
         match step {
             ReadStep::AskRow { of, as_stand_in } => {
-                let row = self.client(place, of, deadline).row(conflict, key, as_stand_in).await;
-                (of, row.map_or_else(Heard::Failed, Heard::Row))
+                let row = self.client(plan, of, deadline).row(conflict, key, as_stand_in).await;
+                (of, row.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Row))
             }
             ReadStep::AskDigest { of } => {
-                let digest = self.client(place, of, deadline).digest(conflict, key).await;
-                (of, digest.map_or_else(Heard::Failed, Heard::Digest))
+                let digest = self.client(plan, of, deadline).digest(conflict, key).await;
+                (of, digest.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Digest))
             }
             ReadStep::Repair { to, .. } if self.planted.is(Planted::SkipReadRepair) => {
-                (to, Heard::Repaired(Ok(())))
+                (to, ReplicaResponse::Repaired(Ok(())))
             }
             ReadStep::Repair { to, row } => {
                 let rows = encoded(&[(key.as_bytes().clone(), row)]);
-                let client = self.client(place, to, deadline);
-                (to, Heard::Repaired(Box::pin(client.apply(rows, made_us)).await))
+                let client = self.client(plan, to, deadline);
+                (to, ReplicaResponse::Repaired(Box::pin(client.apply(rows, made_us)).await))
             }
             ReadStep::RepairLater { .. } | ReadStep::Answer(_) => {
                 unreachable!("nobody waits for these")
@@ -196,14 +199,14 @@ impl Coordinator {
     /// Merges rows that were read into a replica that is behind; nobody waits for it.
     pub(super) fn repair_later(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         to: HostId,
         rows: Vec<(Bytes, Bytes)>,
         made_us: i64,
     ) {
         CoordCounters::count(&self.counters.repairs_behind);
         let deadline = self.clock.now() + self.timeouts.write;
-        self.client(place, to, deadline).apply_later(rows, made_us);
+        self.client(plan, to, deadline).apply_later(rows, made_us);
     }
 }
 

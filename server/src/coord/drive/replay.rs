@@ -34,7 +34,7 @@ impl Coordinator {
             sleep(ROUND).await;
             let due = log.next_round();
             // Until a peer has confirmed it, this may be an older directory that does not know it.
-            if self.cluster.snapshot().is_none() || !self.replica.standing().is_confirmed {
+            if self.cluster.snapshot().is_none() || !self.replica.store_identity().is_confirmed {
                 continue;
             }
             for id in due {
@@ -66,7 +66,7 @@ impl Coordinator {
             }
         };
         let age_us = i128::from(self.clock.wall_us()) - i128::from(id.made_us());
-        let is_foreign = store != self.replica.standing().store;
+        let is_foreign = store != self.replica.store_identity().store;
         if is_foreign && age_us > age_max.as_micros().cast_signed() {
             tracing::warn!(
                 "gave up a logged batch of an older store: its rows may have been deleted since"

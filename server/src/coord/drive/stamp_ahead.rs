@@ -24,7 +24,7 @@ use types::Consistency;
 use super::Coordinator;
 use crate::coord::batch_dots::NoEpochs;
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
-use crate::coord::write::Written;
+use crate::coord::write::WrittenRow;
 
 /// How many rows of one batch are read at once.
 const READS_AT_ONCE: usize = 32;
@@ -43,7 +43,7 @@ struct Changed {
 struct Stamped {
     key: Bytes,
     row: Bytes,
-    written: Vec<Written>,
+    written: Vec<WrittenRow>,
 }
 
 impl Coordinator {
@@ -52,7 +52,7 @@ impl Coordinator {
         &self,
         writes: Vec<PartitionWrite>,
         deadline: Instant,
-    ) -> Result<(Vec<LoggedWrite>, Vec<Written>), BatchError> {
+    ) -> Result<(Vec<LoggedWrite>, Vec<WrittenRow>), BatchError> {
         let mut changed: BTreeMap<Bytes, Changed> = BTreeMap::new();
         let mut all = Vec::with_capacity(writes.len());
         for PartitionWrite { changes, level, .. } in writes {
@@ -61,9 +61,9 @@ impl Coordinator {
                 match change {
                     CopyChange::Cells { key, operand } => rows.push((key, operand)),
                     CopyChange::Versioned { key, write } => {
-                        let place = key.as_bytes().clone();
-                        let row = changed.entry(place.clone()).or_insert_with(|| {
-                            rows.push((place, Bytes::new()));
+                        let plan = key.as_bytes().clone();
+                        let row = changed.entry(plan.clone()).or_insert_with(|| {
+                            rows.push((plan, Bytes::new()));
                             Changed { table, key, writes: Vec::new(), level }
                         });
                         row.writes.push((write, reads_first));
@@ -100,7 +100,7 @@ impl Coordinator {
     ) -> Result<Stamped, BatchError> {
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
         let before = self.read_ahead(&changed, deadline).await.map_err(refused)?;
-        let name = || self.replica.standing().store.of_batches(self.random.next_u64());
+        let name = || self.replica.store_identity().store.of_batches(self.random.next_u64());
         let rule = self.batch_dots.of(&changed.key, name);
         let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
         for (write, reads_first) in &changed.writes {
@@ -113,7 +113,7 @@ impl Coordinator {
                 .map_err(|error| refused(of_stamp(&error, changed.level)))?;
             own.extend(stamped.dot);
             row = stamped.row.clone();
-            written.push(Written::from(stamped));
+            written.push(WrittenRow::from(stamped));
         }
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };

@@ -23,7 +23,7 @@ use super::forward::{Outcome, forwarded_body, read_forwarded};
 use super::*;
 use crate::clock::SystemClock;
 use crate::commits::Commits;
-use crate::coord::{AckCount, Carried, ReadError, WriteError, Written};
+use crate::coord::{AckCount, ReadError, WriteError, WriteResult, WrittenRow};
 use crate::network::TcpNetwork;
 use crate::peer::{
     Class, Handler, Hello, Introduce, Listener, PROTOCOL, PeerAnswer, PoolOptions, Received,
@@ -285,7 +285,7 @@ impl Restarted {
             commit_loop.run_paced(move || Duration::from_millis(pace.load(Ordering::Relaxed))).await
         });
         let commits = Commits::new(handle);
-        let me = commits.standing().host;
+        let me = commits.store_identity().host;
         let (one, one_at) = serve(2, are_ready[0]).await;
         let (other, other_at) = serve(3, are_ready[1]).await;
         let members = [(me, one_at), (host(2), one_at), (host(3), other_at)];
@@ -304,7 +304,7 @@ impl Restarted {
             network: Arc::new(TcpNetwork::default()),
         };
         let pool = Arc::new(Pool::new(Arc::new(Local(me, one_at)), options));
-        let keeper = Keeper::new(
+        let metadata_cache = MetadataCache::new(
             Arc::clone(&cluster),
             commits.clone(),
             Arc::clone(&pool),
@@ -314,7 +314,7 @@ impl Restarted {
             cluster,
             pool,
             replica: Arc::new(Replica::new(engine, commits.clone(), StandInQuota::up_to(1 << 20))),
-            keeper: Arc::new(keeper),
+            metadata_cache: Arc::new(metadata_cache),
             clock,
             random: Random::seeded(seed),
             timeouts: Timeouts { read: WAIT, write: WAIT },
@@ -323,7 +323,7 @@ impl Restarted {
             counters: Arc::default(),
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
-            places: Places::default(),
+            plans: ReplicaPlanCache::default(),
             planted: Planted::None,
         });
         Self { coordinator, commits, peers: [one, other], table, cells, may_commit, commit_ms }
@@ -366,7 +366,7 @@ fn write_of(changes: Vec<RowChange>) -> PartitionWrite {
     PartitionWrite { token: Token::new(0), changes, level: Consistency::One }
 }
 
-fn replaced(written: &[Written]) -> usize {
+fn replaced(written: &[WrittenRow]) -> usize {
     written.iter().map(|written| written.replaced).sum()
 }
 
@@ -381,7 +381,7 @@ async fn a_replica_that_may_not_mint_yet_lets_another_one_carry_the_write_out() 
 #[tokio::test]
 async fn so_it_does_where_the_history_that_it_lacks_cannot_be_merged_without_an_epoch() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let actor = Actor { store: restarted.commits.standing().store, epoch: 1 };
+    let actor = Actor { store: restarted.commits.store_identity().store, epoch: 1 };
     let lost = VersionVector::from_iter([Dot::first_of(actor)]);
     let row = Siblings::from_parts(lost.clone(), Vec::new(), 0).unwrap();
     for peer in &restarted.peers {
@@ -431,7 +431,7 @@ async fn a_forwarded_write_is_refused_and_goes_no_further() {
 #[tokio::test]
 async fn a_confirmed_replica_carries_its_writes_out_itself() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let store = restarted.commits.standing().store;
+    let store = restarted.commits.store_identity().store;
     restarted.commits.handle().confirm(store, None, StoreId(9)).await.unwrap();
     assert_eq!(restarted.replaced().await, Ok(0));
     assert_eq!(restarted.forwarded(), [0, 0]);
@@ -441,7 +441,7 @@ async fn a_confirmed_replica_carries_its_writes_out_itself() {
 async fn a_row_whose_stamp_comes_after_the_deadline_is_sent_all_the_same() {
     let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     restarted.coordinator.parts_mut().timeouts.write = Duration::from_millis(100);
-    let store = restarted.commits.standing().store;
+    let store = restarted.commits.store_identity().store;
     let handle = restarted.commits.handle().clone();
     let confirming = handle.confirm(store, None, StoreId(9));
     tokio::pin!(confirming);
@@ -467,12 +467,12 @@ async fn a_stand_in_keeps_its_hint_however_long_its_owner_is_away() {
     restarted.coordinator.parts_mut().hint_window = Duration::ZERO;
     let coordinator = &restarted.coordinator;
     let tables = [restarted.table.as_ref()];
-    let place = coordinator.place(tables, Token::new(0), Consistency::One).unwrap();
-    assert!(coordinator.hinted_beside(&place, &[host(2)]).is_empty(), "an owner keeps none");
-    assert!(coordinator.admits(&place, [2 << 20]), "an owner takes all");
-    let mut place = Place::clone(&place);
-    place.holders.replicas.retain(|host| *host != coordinator.cluster.me());
-    assert_eq!(coordinator.hinted_beside(&place, &[host(2)])[..], [host(2)]);
-    assert!(coordinator.admits(&place, [1 << 19]));
-    assert!(!coordinator.admits(&place, [1 << 20]), "it holds half of what it may already");
+    let plan = coordinator.replica_plan(tables, Token::new(0), Consistency::One).unwrap();
+    assert!(coordinator.hinted_beside(&plan, &[host(2)]).is_empty(), "an owner keeps none");
+    assert!(coordinator.admits(&plan, [2 << 20]), "an owner takes all");
+    let mut plan = ReplicaPlan::clone(&plan);
+    plan.targets.replicas.retain(|host| *host != coordinator.cluster.me());
+    assert_eq!(coordinator.hinted_beside(&plan, &[host(2)])[..], [host(2)]);
+    assert!(coordinator.admits(&plan, [1 << 19]));
+    assert!(!coordinator.admits(&plan, [1 << 20]), "it holds half of what it may already");
 }

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Coordinator;
-use super::place::Place;
+use super::replica_plan::ReplicaPlan;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::WriteError;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Target};
 use crate::replica::FetchFailure;
-use crate::trace::{Kept, Room, decode_kept};
+use crate::trace::{Component, Kept, decode_kept};
 
 /// How long other nodes are waited for that may keep a trace.
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl Coordinator {
             if let Ok(PeerReply { part: Some(part), .. }) = &reply {
                 trace.absorb(part, asked_us);
             }
-            trace.note(Room::Coord, || format!("{} {}", to.address, heard(&reply)));
+            trace.note(Component::Coord, || format!("{} {}", to.address, heard(&reply)));
             reply
         }
     }
@@ -63,17 +63,17 @@ impl Coordinator {
     }
 
     /// Notes where the rows of an operation lie.
-    pub(super) fn note_place(&self, keyspace: &str, partition: usize, place: &Place) {
+    pub(super) fn note_plan(&self, keyspace: &str, partition: usize, plan: &ReplicaPlan) {
         self.note(|| {
-            let tally = place.tally();
+            let tally = plan.tally();
             let (level, required) = (tally.level(), tally.required());
-            let replicas = self.names(place, &place.holders.replicas);
+            let replicas = self.names(plan, &plan.targets.replicas);
             let also = |what: &str, hosts: &[HostId]| {
-                let names = self.names(place, hosts);
+                let names = self.names(plan, hosts);
                 if hosts.is_empty() { names } else { format!("; {what}: {names}") }
             };
-            let down = also("down", &place.holders.dead);
-            let standing_in = also("standing in", &place.stand_ins());
+            let down = also("down", &plan.targets.down);
+            let standing_in = also("standing in", &plan.stand_ins());
             format!(
                 "Partition {partition} of keyspace {keyspace}: replicas {replicas}; {level} needs \
                  {required} of them{down}{standing_in}"
@@ -101,16 +101,16 @@ impl Coordinator {
 
     /// Notes what this node's own copy of a row is.
     pub(super) fn note_read(&self, row: &Result<Option<RowCopy>, FetchFailure>) {
-        self.trace.note(Room::Replica, || match row {
+        self.trace.note(Component::Replica, || match row {
             Ok(Some(row)) => format!("Read the row here: {}", row_told(row)),
             Ok(None) => "There is no such row here".to_owned(),
             Err(failure) => failure.to_string(),
         });
     }
 
-    fn names(&self, place: &Place, hosts: &[HostId]) -> String {
+    fn names(&self, plan: &ReplicaPlan, hosts: &[HostId]) -> String {
         let name = |host: &HostId| {
-            let member = place.snapshot.member(*host);
+            let member = plan.snapshot.member(*host);
             let address = member.map_or_else(|| host.to_string(), |it| it.internode.to_string());
             if *host == self.cluster.me() { format!("{address} (here)") } else { address }
         };

@@ -11,14 +11,14 @@ use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use super::in_flight::{Progress, Sending, Sent, WriteInFlight, outcome};
-use super::place::{News, Place, nobody};
+use super::replica_plan::{NewerEpoch, ReplicaPlan, no_live_replica};
 use super::{CoordCounters, Coordinator};
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::WriteError;
-use crate::coord::write::{Carried, WriteOp, WriteStep, WriteSteps, Written};
+use crate::coord::write::{WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
 use crate::peer::RowList;
-use crate::replica::{Made, WriteFailure};
-use crate::trace::Room;
+use crate::replica::{StampedRows, WriteFailure};
+use crate::trace::Component;
 
 impl Coordinator {
     /// Carries out a write of one partition, atomically on each replica, and answers what became of
@@ -29,15 +29,15 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`WriteError`]; [`WriteError::may_have_applied`] tells whether the write may live on.
-    pub async fn write(&self, write: PartitionWrite) -> Result<Carried, WriteError> {
+    pub async fn write(&self, write: PartitionWrite) -> Result<WriteResult, WriteError> {
         counted(&self.counters, self.write_anywhere(write).await)
     }
 
-    async fn write_anywhere(&self, write: PartitionWrite) -> Result<Carried, WriteError> {
+    async fn write_anywhere(&self, write: PartitionWrite) -> Result<WriteResult, WriteError> {
         let deadline = self.clock.now() + self.timeouts.write;
         if write.is_blind() {
             let ack_count = self.write_cells(&write, None, deadline).await?;
-            return Ok(Carried { written: Vec::new(), ack_count });
+            return Ok(WriteResult { written: Vec::new(), ack_count });
         }
         Box::pin(self.write_versions(write, deadline)).await
     }
@@ -46,37 +46,37 @@ impl Coordinator {
         &self,
         write: PartitionWrite,
         deadline: Instant,
-    ) -> Result<Carried, WriteError> {
+    ) -> Result<WriteResult, WriteError> {
         let mut required = 1;
         while self.clock.now() < deadline {
-            let place = self.place(write.tables(), write.token, write.level)?;
-            required = place.tally().required();
-            let mut refusal = nobody(write.level, required).into();
-            if place.may_stamp(self.cluster.me()) {
-                match self.write_here(&place, &write, deadline).await {
+            let plan = self.replica_plan(write.tables(), write.token, write.level)?;
+            required = plan.tally().required();
+            let mut refusal = no_live_replica(write.level, required).into();
+            if plan.may_stamp(self.cluster.me()) {
+                match self.write_here(&plan, &write, deadline).await {
                     Err(WriteError::NotReady) => refusal = WriteError::NotReady,
                     outcome => return outcome,
                 }
             }
-            let forwarded = Box::pin(self.forward(&place, &write, refusal, deadline));
+            let forwarded = Box::pin(self.forward(&plan, &write, refusal, deadline));
             if let Some(outcome) = forwarded.await {
                 return outcome;
             }
         }
-        Err(nobody(write.level, required).into())
+        Err(no_live_replica(write.level, required).into())
     }
 
     pub(super) async fn write_here(
         &self,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         write: &PartitionWrite,
         deadline: Instant,
-    ) -> Result<Carried, WriteError> {
+    ) -> Result<WriteResult, WriteError> {
         let planted = self.as_planted(write);
         let write = &*planted;
         let reads_first = write.changes.iter().any(|it| it.reads_first);
-        let holders = self.holders_of_write(place);
-        let (mut op, mut steps) = WriteOp::place(self.cluster.me(), &holders, reads_first);
+        let targets = self.write_targets(plan);
+        let (mut op, mut steps) = WriteOp::start(self.cluster.me(), &targets, reads_first);
         let mut changes: Vec<CopyChange> =
             write.changes.iter().map(|it| it.change.clone()).collect();
         loop {
@@ -87,19 +87,19 @@ impl Coordinator {
                     op.on_read(are_read.await)
                 }
                 Some(WriteStep::Learn) => {
-                    match Box::pin(self.learn(place, write, &changes, deadline)).await {
+                    match Box::pin(self.learn(plan, write, &changes, deadline)).await {
                         Ok(are_learnt) => op.on_learnt(are_learnt),
                         Err(failure) => op.on_stamp_failed(&failure),
                     }
                 }
                 Some(WriteStep::Stamp { missed }) => {
-                    match self.stamp(place, &changes, &missed, deadline).await {
+                    match self.stamp(plan, &changes, &missed, deadline).await {
                         Ok(made) => {
                             let (then, told) = outcome();
-                            let in_flight = self.send_stamped(place, op, &made, deadline, then);
+                            let in_flight = self.send_stamped(plan, op, &made, deadline, then);
                             in_flight.on_synced_here();
-                            let (outcome, news) = told.of(&in_flight).await;
-                            let sent = self.send_again(write, &made, outcome, news, deadline);
+                            let (outcome, newer) = told.of(&in_flight).await;
+                            let sent = self.send_again(write, &made, outcome, newer, deadline);
                             return sent.await.map(|ack_count| carried(&made, ack_count));
                         }
                         Err(Some(failure)) => op.on_stamp_failed(&failure),
@@ -108,9 +108,9 @@ impl Coordinator {
                 }
                 Some(WriteStep::Answer(outcome)) => {
                     self.note_answered(outcome.as_ref());
-                    return outcome.map(|ack_count| Carried { written: Vec::new(), ack_count });
+                    return outcome.map(|ack_count| WriteResult { written: Vec::new(), ack_count });
                 }
-                Some(WriteStep::Send(_) | WriteStep::Mend(_)) | None => {
+                Some(WriteStep::Send(_) | WriteStep::StoreHints(_)) | None => {
                     unreachable!("nothing is sent before the stamp")
                 }
             }
@@ -121,15 +121,15 @@ impl Coordinator {
     /// client is to be told. Whether they are on disk here is for the caller to say.
     pub(super) fn send_stamped(
         &self,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         mut op: WriteOp,
-        made: &Made,
+        made: &StampedRows,
         deadline: Instant,
-        then: impl FnOnce(Result<AckCount, WriteError>, News) + Send + 'static,
+        then: impl FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send + 'static,
     ) -> Arc<WriteInFlight<WriteOp>> {
         let steps = op.on_stamped();
         let keys = made.rows.iter().map(|(key, _)| key.clone()).collect();
-        let in_flight = WriteInFlight::new(self, place, op, keys, deadline, then);
+        let in_flight = WriteInFlight::new(self, plan, op, keys, deadline, then);
         let mut body: Option<Bytes> = None;
         for step in &steps {
             if let WriteStep::Send(send) = step {
@@ -144,19 +144,21 @@ impl Coordinator {
     pub(super) async fn send_again(
         &self,
         write: &PartitionWrite,
-        made: &Made,
+        made: &StampedRows,
         mut outcome: Result<AckCount, WriteError>,
-        mut news: News,
+        mut newer: NewerEpoch,
         deadline: Instant,
     ) -> Result<AckCount, WriteError> {
-        while outcome.is_err() && self.catch_up(news, deadline).await {
-            let Ok(place) = self.place(write.tables(), write.token, write.level) else { break };
+        while outcome.is_err() && self.catch_up(newer, deadline).await {
+            let Ok(plan) = self.replica_plan(write.tables(), write.token, write.level) else {
+                break;
+            };
             let (then, told) = self::outcome();
-            let in_flight = self.begin_rows(&place, made.rows.clone(), deadline, then);
+            let in_flight = self.begin_rows(&plan, made.rows.clone(), deadline, then);
             let (sent, told) = told.of(&in_flight).await;
             // Whatever becomes of it now, the write may live on.
-            outcome = sent.map_err(|_| WriteError::timeout(place.tally()));
-            news = told;
+            outcome = sent.map_err(|_| WriteError::timeout(plan.tally()));
+            newer = told;
         }
         outcome
     }
@@ -165,33 +167,33 @@ impl Coordinator {
     /// begun is not taken back then: its rows go to the other replicas when they are there.
     async fn stamp(
         &self,
-        place: &Arc<Place>,
+        plan: &Arc<ReplicaPlan>,
         changes: &[CopyChange],
         missed: &[HostId],
         deadline: Instant,
-    ) -> Result<Arc<Made>, Option<WriteFailure>> {
+    ) -> Result<Arc<StampedRows>, Option<WriteFailure>> {
         if self.clock.now() >= deadline {
             return Err(None);
         }
-        if !self.admits(place, changes.iter().map(CopyChange::size)) {
+        if !self.admits(plan, changes.iter().map(CopyChange::size)) {
             return Err(Some(WriteFailure::Overloaded));
         }
         let (replica, stamping) = (Arc::clone(&self.replica), changes.to_vec());
-        let missed = self.hinted_beside(place, missed);
+        let missed = self.hinted_beside(plan, missed);
         let count = changes.len();
-        self.trace.note(Room::Replica, || format!("Stamping here: {count} changes"));
+        self.trace.note(Component::Replica, || format!("Stamping here: {count} changes"));
         let mut stamping = Box::pin(async move { replica.write(stamping, &missed).await });
         match timeout_at(deadline, &mut stamping).await {
             Ok(Ok(stamped)) => {
-                self.trace.note(Room::Replica, || "Stamped, and on disk here".to_owned());
+                self.trace.note(Component::Replica, || "Stamped, and on disk here".to_owned());
                 Ok(stamped)
             }
             Ok(Err(failure)) => Err(Some(failure)),
             Err(_) => {
-                let (coordinator, place) = (self.clone(), Arc::clone(place));
+                let (coordinator, plan) = (self.clone(), Arc::clone(plan));
                 self.spawn(async move {
                     if let Ok(made) = stamping.await {
-                        coordinator.send_late(&place, &made);
+                        coordinator.send_late(&plan, &made);
                     }
                 });
                 Err(None)
@@ -201,10 +203,10 @@ impl Coordinator {
 
     /// Sends rows whose client was answered before they were stamped; replicas that miss them get
     /// hints.
-    fn send_late(&self, place: &Arc<Place>, made: &Made) {
+    fn send_late(&self, plan: &Arc<ReplicaPlan>, made: &StampedRows) {
         let deadline = self.clock.now() + self.timeouts.write;
-        let (op, _) = WriteOp::place(self.cluster.me(), &place.holders, false);
-        let in_flight = self.send_stamped(place, op, made, deadline, |_, _| {});
+        let (op, _) = WriteOp::start(self.cluster.me(), &plan.targets, false);
+        let in_flight = self.send_stamped(plan, op, made, deadline, |_, _| {});
         in_flight.on_synced_here();
     }
 
@@ -239,7 +241,7 @@ impl Coordinator {
     /// stand-in has learnt it gives back, also where the write fails then.
     async fn learn(
         &self,
-        place: &Place,
+        plan: &ReplicaPlan,
         write: &PartitionWrite,
         changes: &[CopyChange],
         deadline: Instant,
@@ -256,10 +258,10 @@ impl Coordinator {
         let learnt: Option<Vec<_>> = join_all(reads).await.into_iter().collect();
         let Some(learnt) = learnt else { return Ok(false) };
         let learnt: Vec<_> = learnt.into_iter().flatten().collect();
-        if !self.admits(place, learnt.iter().map(|(key, row)| key.len() + row.len())) {
+        if !self.admits(plan, learnt.iter().map(|(key, row)| key.len() + row.len())) {
             return Err(WriteFailure::Overloaded);
         }
-        let missed = place.absent_of(self.cluster.me());
+        let missed = plan.absent_of(self.cluster.me());
         match self.replica.apply(learnt, &missed).await {
             Err(WriteFailure::Epoch(error)) => Err(WriteFailure::Epoch(error)),
             applied => Ok(applied.is_ok()),
@@ -284,8 +286,8 @@ impl Sending for WriteOp {
 /// Counts a write that stand-ins helped.
 pub(super) fn counted(
     counters: &CoordCounters,
-    outcome: Result<Carried, WriteError>,
-) -> Result<Carried, WriteError> {
+    outcome: Result<WriteResult, WriteError>,
+) -> Result<WriteResult, WriteError> {
     if outcome.as_ref().is_ok_and(|carried| carried.ack_count.stand_ins > 0) {
         CoordCounters::count(&counters.sloppy_writes);
     }
@@ -297,7 +299,7 @@ fn progress(steps: WriteSteps) -> Progress {
     for step in steps {
         match step {
             WriteStep::Answer(outcome) => progress.answer = Some(outcome),
-            WriteStep::Mend(hints) => progress.hints = Some(hints),
+            WriteStep::StoreHints(hints) => progress.hints = Some(hints),
             WriteStep::Read | WriteStep::Stamp { .. } | WriteStep::Learn | WriteStep::Send(_) => {}
         }
     }
@@ -314,8 +316,8 @@ fn row_read(
 }
 
 /// What the client is told of a write that has met its level.
-pub(super) fn carried(made: &Made, ack_count: AckCount) -> Carried {
-    Carried { written: made.stamped.iter().cloned().map(Written::from).collect(), ack_count }
+pub(super) fn carried(made: &StampedRows, ack_count: AckCount) -> WriteResult {
+    WriteResult { written: made.stamped.iter().cloned().map(WrittenRow::from).collect(), ack_count }
 }
 
 /// Keys and what is merged into them, as they are sent.

@@ -121,8 +121,8 @@ fn spare_requests_are_a_part_of_the_reads() {
     let latencies = Latencies::default();
     let sent = |reads: usize| {
         (0..reads).filter(|_| {
-            latencies.earn();
-            latencies.spend()
+            latencies.refill();
+            latencies.try_acquire()
         })
     };
     let at_once = sent(1_000).count();

@@ -5,7 +5,7 @@ use ring::{StoreId, Strategy};
 use std::num::NonZeroU64;
 
 use super::*;
-use crate::coord::sends::tests::{holders, host};
+use crate::coord::ack_tracker::tests::{host, targets};
 
 /// What somebody has seen who has seen the `counter`-th write of a store.
 fn seen(counter: u64) -> VersionVector {
@@ -21,19 +21,19 @@ fn row(counter: u64) -> RowCopy {
 /// A read of a row with replicas 1, 2 and 3, some of them dead, some of those with a stand-in.
 fn op_with(
     level: Consistency,
-    dead: &[u128],
+    down: &[u128],
     stand_ins: &[(u128, u128)],
     at_least: Option<VersionVector>,
 ) -> (ReadOp, ReadSteps) {
-    let placed = holders(level, dead, stand_ins);
-    let is_alive = |replica: &HostId| !placed.dead.contains(replica);
-    ReadOp::ask(Asking {
+    let placed = targets(level, down, stand_ins);
+    let is_alive = |replica: &HostId| !placed.down.contains(replica);
+    ReadOp::ask(ReadTargets {
         replicas: placed.replicas.iter().copied().filter(is_alive).collect(),
         stand_ins: placed.stand_ins.iter().map(|stand_in| stand_in.host).collect(),
         others: [host(7)].into_iter().collect(),
         tally: placed.tally,
         write_quorum: (level == Consistency::All)
-            .then(|| holders(Consistency::Quorum, &[], &[]).tally),
+            .then(|| targets(Consistency::Quorum, &[], &[]).tally),
         conflict: Conflict::Siblings,
         at_least,
     })
@@ -119,7 +119,7 @@ fn whose_digest_is_another_one_is_not_waited_for_where_enough_others_have_answer
     let factors = ["near", "far"].map(|name| (name.to_owned(), 3));
     let strategy = Strategy::NetworkTopology(factors.into_iter().collect());
     let located = (1..=6).map(|number| (host(number), if number <= 3 { "near" } else { "far" }));
-    let (mut op, steps) = ReadOp::ask(Asking {
+    let (mut op, steps) = ReadOp::ask(ReadTargets {
         replicas: (1..=6).map(host).collect(),
         stand_ins: Hosts::new(),
         others: Hosts::new(),
@@ -157,8 +157,8 @@ fn what_a_write_quorum_has_is_answered_before_the_last_one_is_repaired() {
 }
 
 /// A read at QUORUM that waits for the repair of replica 1.
-fn repairing(dead: &[u128], stand_ins: &[(u128, u128)]) -> ReadOp {
-    let (mut op, _) = op_with(Consistency::Quorum, dead, stand_ins, None);
+fn repairing(down: &[u128], stand_ins: &[(u128, u128)]) -> ReadOp {
+    let (mut op, _) = op_with(Consistency::Quorum, down, stand_ins, None);
     op.on_row(host(1), Some(row(2)));
     op.on_digest(host(2), row(5).digest());
     assert_eq!(op.on_row(host(2), Some(row(5)))[..], [repair(1, row(5))]);

@@ -193,7 +193,7 @@ struct World {
     conflict: Conflict,
     /// With whether the stale node has heard of it.
     events: Vec<(Event, bool)>,
-    dead: usize,
+    down: usize,
     stale: usize,
     rows_max: u32,
     /// A replica's page ends after at most this many rows, as if they were long.
@@ -227,9 +227,9 @@ fn worlds() -> impl Strategy<Value = World> {
         (1..20_u32, 1..8_usize),
         prop::collection::vec(any::<usize>(), 1..9),
     )
-        .prop_filter("the stale node is not dead", |(_, _, (dead, stale), _, _)| dead != stale)
-        .prop_map(|((nodes, conflict), events, (dead, stale), (rows_max, page_max), turns)| {
-            World { nodes, conflict, events, dead, stale, rows_max, page_max, turns }
+        .prop_filter("the stale node is not dead", |(_, _, (down, stale), _, _)| down != stale)
+        .prop_map(|((nodes, conflict), events, (down, stale), (rows_max, page_max), turns)| {
+            World { nodes, conflict, events, down, stale, rows_max, page_max, turns }
         })
 }
 
@@ -381,7 +381,7 @@ impl World {
         let mut pages = Vec::new();
         while !gather.is_met() {
             let Some(of) = asked.pop() else { return Err(gather.timeout()) };
-            if of == host(self.dead) {
+            if of == host(self.down) {
                 asked.extend(gather.on_failed(of));
                 continue;
             }

@@ -4,13 +4,13 @@ use ring::Unavailable;
 use types::Consistency;
 
 use super::*;
-use crate::coord::sends::tests::{holders, host, kept, send};
+use crate::coord::ack_tracker::tests::{host, kept, send, targets};
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 use crate::store::identity::EpochError;
 
 fn placed(level: Consistency, reads_first: bool) -> (WriteOp, WriteSteps) {
-    WriteOp::place(host(1), &holders(level, &[], &[]), reads_first)
+    WriteOp::start(host(1), &targets(level, &[], &[]), reads_first)
 }
 
 fn stamp() -> WriteStep {
@@ -22,7 +22,7 @@ fn answered(replicas: u32) -> WriteStep {
 }
 
 fn mended(missed: &[u128]) -> WriteStep {
-    WriteStep::Mend(missed.iter().map(|missed| kept(*missed, 1)).collect())
+    WriteStep::StoreHints(missed.iter().map(|missed| kept(*missed, 1)).collect())
 }
 
 fn op(level: Consistency) -> WriteOp {
@@ -85,7 +85,7 @@ fn others_may_have_it_on_disk_before_this_node_has() {
     let mut full = op.clone();
     assert_eq!(op.on_acknowledged(host(1))[..], [answered(3), mended(&[])]);
     // The disk here is full: a node that has the write keeps a hint of it for this node.
-    let hinted = WriteStep::Mend([kept(1, 2)].into_iter().collect());
+    let hinted = WriteStep::StoreHints([kept(1, 2)].into_iter().collect());
     assert_eq!(full.on_failed(host(1))[..], [answered(2), hinted]);
 }
 
@@ -183,8 +183,8 @@ fn whoever_is_silent_after_the_answer_is_hinted() {
 
 #[test]
 fn a_dead_replica_is_hinted_in_the_batch_of_the_row_itself() {
-    let holders = holders(Consistency::Quorum, &[2], &[]);
-    let (mut op, steps) = WriteOp::place(host(1), &holders, false);
+    let targets = targets(Consistency::Quorum, &[2], &[]);
+    let (mut op, steps) = WriteOp::start(host(1), &targets, false);
     assert_eq!(steps[..], [WriteStep::Stamp { missed: [host(2)].into_iter().collect() }]);
     assert_eq!(op.on_stamped()[..], [WriteStep::Send(send(3))]);
     assert!(op.on_acknowledged(host(1)).is_empty());

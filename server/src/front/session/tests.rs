@@ -18,12 +18,12 @@ use crate::clock::{Clock, HybridClock, Random, SystemClock};
 use crate::cluster::Cluster;
 use crate::commits::Commits;
 use crate::config::Config;
-use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, Places, Timeouts};
+use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
 use crate::front::{FrontParts, NodeViews, ViewFailure};
 use crate::network::TcpNetwork;
 use crate::peer::{Class, Hello, Introduce, PROTOCOL, Pool, PoolOptions};
-use crate::register::{Keeper, Proposals};
+use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
 use crate::store::commit::{Promise, QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
@@ -99,7 +99,7 @@ fn front() -> Arc<Front> {
         network: Arc::new(TcpNetwork::default()),
     };
     let pool = Arc::new(Pool::new(Arc::new(Local(me)), options));
-    let keeper = Arc::new(Keeper::new(
+    let metadata_cache = Arc::new(MetadataCache::new(
         Arc::clone(&cluster),
         commits.clone(),
         Arc::clone(&pool),
@@ -108,7 +108,7 @@ fn front() -> Arc<Front> {
     let random = Random::seeded(1);
     let (proposals, _) = Proposals::new(
         Arc::clone(&cluster),
-        Arc::clone(&keeper),
+        Arc::clone(&metadata_cache),
         commits.clone(),
         Arc::clone(&pool),
         Arc::clone(&clock),
@@ -119,7 +119,7 @@ fn front() -> Arc<Front> {
         cluster: Arc::clone(&cluster),
         pool,
         replica: Arc::new(Replica::new(engine, commits, StandInQuota::up_to(1 << 20))),
-        keeper,
+        metadata_cache,
         clock: Arc::clone(&clock),
         random,
         timeouts: Timeouts { read: config.timeouts.read, write: config.timeouts.write },
@@ -128,7 +128,7 @@ fn front() -> Arc<Front> {
         counters: Arc::default(),
         background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
         latencies: Arc::default(),
-        places: Places::default(),
+        plans: ReplicaPlanCache::default(),
         planted: config.testing.planted,
     });
     let local = LocalNode {

@@ -23,12 +23,12 @@ impl PeerHandler {
     }
 
     /// Merges rows that an exchange has found to differ.
-    pub(super) async fn mend(&self, body: Bytes, made_us: i64) -> Outcome {
+    pub(super) async fn repair_rows(&self, body: Bytes, made_us: i64) -> Outcome {
         self.refuse_old(made_us)?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
         let keys = rows.iter().map(|(key, _)| self.row(key.clone(), false).map(|(key, _)| key));
         let table_epochs = table_epochs(&keys.collect::<Result<Vec<_>, _>>()?);
-        self.replica.mend(rows).await.map_err(|failure| refusal(&failure))?;
+        self.replica.repair_rows(rows).await.map_err(|failure| refusal(&failure))?;
         still_current(&self.cluster, &table_epochs)?;
         Ok((PeerAnswer::Applied, Body::new()))
     }

@@ -194,6 +194,6 @@ async fn behind_its_fence_a_node_may_keep_hints_that_it_does_not_know() {
     let fence = Arc::new(Fence::load(replica.engine().as_ref(), replica.commits.clone()).unwrap());
     let replica = replica.behind(Arc::clone(&fence));
     assert!(replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
-    fence.lower(replica.standing().store).await.unwrap();
+    fence.lower(replica.store_identity().store).await.unwrap();
     assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
 }

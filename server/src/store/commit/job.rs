@@ -108,7 +108,7 @@ impl Job {
     /// A job, and where to wait for its answer.
     pub fn new<M: Mutation>(mutation: M) -> (Self, Pending<M::Answer>) {
         let (reply, answer) = oneshot::channel();
-        let job = Self::heard(mutation, move |answer| {
+        let job = Self::with_callback(mutation, move |answer| {
             // A caller that does not wait for the answer needs none.
             let _ = reply.send(answer);
         });
@@ -116,7 +116,7 @@ impl Job {
     }
 
     /// A job that a listener hears of.
-    pub fn heard<M: Mutation>(mutation: M, listener: impl Listener<M::Answer>) -> Self {
+    pub fn with_callback<M: Mutation>(mutation: M, listener: impl Listener<M::Answer>) -> Self {
         let (mutation, listener) = (Some(mutation), Some(Guarded(listener)));
         Self(Box::new(Awaited { mutation, answer: None, listener }))
     }

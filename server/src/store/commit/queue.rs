@@ -24,7 +24,7 @@ use super::{
 };
 use crate::store::Opened;
 use crate::store::engine::EngineError;
-use crate::store::identity::Standing;
+use crate::store::identity::StoreIdentity;
 use crate::store::marks::Marks;
 
 /// How much may wait, and how much is committed at a time.
@@ -61,7 +61,7 @@ impl<A> Pending<A> {
     }
 
     /// The answer of a group that has run.
-    pub(super) fn given(mut self) -> Result<A, CommitError> {
+    pub(super) fn into_ready(mut self) -> Result<A, CommitError> {
         self.0.try_recv().unwrap_or(Err(CommitError::Lost))
     }
 
@@ -92,7 +92,7 @@ enum Control {
     Stop,
 }
 
-type Reply = oneshot::Sender<Result<Standing, CommitError>>;
+type Reply = oneshot::Sender<Result<StoreIdentity, CommitError>>;
 
 /// Where mutations are handed in. Clones share one queue; when all are gone the loop ends.
 #[derive(Clone)]
@@ -102,7 +102,7 @@ pub struct CommitHandle {
     queue_bytes_max: usize,
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
-    standing: watch::Receiver<Standing>,
+    store_identity: watch::Receiver<StoreIdentity>,
 }
 
 impl CommitHandle {
@@ -118,9 +118,13 @@ impl CommitHandle {
     }
 
     /// Hands in a mutation of which a listener hears, here where it is refused.
-    pub fn submit_heard<M: Mutation>(&self, mutation: M, listener: impl Listener<M::Answer>) {
+    pub fn submit_with_callback<M: Mutation>(
+        &self,
+        mutation: M,
+        listener: impl Listener<M::Answer>,
+    ) {
         match self.place_for(mutation.size()) {
-            Ok(place) => place.send(Request::Run(Job::heard(mutation, listener))),
+            Ok(place) => place.send(Request::Run(Job::with_callback(mutation, listener))),
             Err(refused) => listener.on_ended(Err(refused)),
         }
     }
@@ -150,13 +154,13 @@ impl CommitHandle {
         store: StoreId,
         seen: Option<u64>,
         fresh: StoreId,
-    ) -> Result<Standing, CommitError> {
+    ) -> Result<StoreIdentity, CommitError> {
         self.control(|reply| Control::Confirm { store, seen, fresh, reply }).await
     }
 
     /// Gives up the store id for `fresh`: for a node that no peer can answer, or whose rows are
     /// known to be damaged.
-    pub async fn renew(&self, fresh: StoreId) -> Result<Standing, CommitError> {
+    pub async fn renew(&self, fresh: StoreId) -> Result<StoreIdentity, CommitError> {
         self.control(|reply| Control::Renew { fresh, reply }).await
     }
 
@@ -167,13 +171,13 @@ impl CommitHandle {
     }
 
     /// Whose store it is, now.
-    pub fn standing(&self) -> Standing {
-        *self.standing.borrow()
+    pub fn store_identity(&self) -> StoreIdentity {
+        *self.store_identity.borrow()
     }
 
-    /// Tells of every change of [`CommitHandle::standing`].
-    pub fn watch_standing(&self) -> watch::Receiver<Standing> {
-        self.standing.clone()
+    /// Tells of every change of [`CommitHandle::store_identity`].
+    pub fn watch_store_identity(&self) -> watch::Receiver<StoreIdentity> {
+        self.store_identity.clone()
     }
 
     /// What the loop has done.
@@ -191,7 +195,10 @@ impl CommitHandle {
         self.requests.max_capacity() - self.requests.capacity()
     }
 
-    async fn control(&self, ask: impl FnOnce(Reply) -> Control) -> Result<Standing, CommitError> {
+    async fn control(
+        &self,
+        ask: impl FnOnce(Reply) -> Control,
+    ) -> Result<StoreIdentity, CommitError> {
         let (reply, answer) = oneshot::channel();
         let request = Request::Control(ask(reply));
         self.requests.send(request).await.map_err(|_| CommitError::Stopped)?;
@@ -211,7 +218,7 @@ pub struct CommitLoop {
     requests: mpsc::Receiver<Request>,
     queued_bytes: Arc<AtomicUsize>,
     limits: QueueLimits,
-    standing: watch::Sender<Standing>,
+    store_identity: watch::Sender<StoreIdentity>,
 }
 
 /// A commit loop on a store that was just opened, and the handle to it.
@@ -222,7 +229,7 @@ pub fn queue(
 ) -> Result<(CommitHandle, CommitLoop), EngineError> {
     let committer = Committer::new(opened, promise)?;
     let (sender, requests) = mpsc::channel(limits.queue_max);
-    let (tell, standing) = watch::channel(committer.standing());
+    let (tell, store_identity) = watch::channel(committer.store_identity());
     let queued_bytes = Arc::<AtomicUsize>::default();
     let handle = CommitHandle {
         requests: sender,
@@ -230,9 +237,10 @@ pub fn queue(
         queue_bytes_max: limits.queue_bytes_max,
         counters: Arc::clone(committer.counters()),
         marks: Arc::clone(committer.marks()),
-        standing,
+        store_identity,
     };
-    let commit_loop = CommitLoop { committer, requests, queued_bytes, limits, standing: tell };
+    let commit_loop =
+        CommitLoop { committer, requests, queued_bytes, limits, store_identity: tell };
     Ok((handle, commit_loop))
 }
 
@@ -356,7 +364,7 @@ impl CommitLoop {
             }
             Some(Control::Renew { fresh, reply }) => (self.committer.renew(fresh), reply),
         };
-        self.standing.send_replace(self.committer.standing());
+        self.store_identity.send_replace(self.committer.store_identity());
         // A caller that does not wait for the answer needs none.
         let _ = reply.send(done.as_ref().copied().map_err(refusal));
         match done {

@@ -1,7 +1,7 @@
 //! All rows of a range of tokens go at once, unless one of them was written since they were looked at.
 //!
 //! This is compare and delete for a whole range: what is compared is the newest mark of its slices, which only the
-//! commit loop raises. It costs one record of the log, however many rows there are. Caller: `replica/given`.
+//! commit loop raises. It costs one record of the log, however many rows there are. Caller: `replica/into_ready`.
 
 use std::ops::RangeInclusive;
 
@@ -131,7 +131,7 @@ mod tests {
             let (mut committer, removal) = filled(&MemoryDisk::new());
             let ((put, _), (removal, answer)) = (Job::new(Put(7)), Job::new(removal));
             committer.run_group(if is_before { [put, removal] } else { [removal, put] }).unwrap();
-            assert_eq!(answer.given(), Ok(!is_before));
+            assert_eq!(answer.into_ready(), Ok(!is_before));
             let keys = keys(committer.engine.as_ref());
             assert!(keys.contains(&key(7)) && keys.contains(&key(0)) == is_before);
         }
@@ -152,6 +152,6 @@ mod tests {
         disk.set_syncs_fail(true);
         let (removal, answer) = Job::new(removal);
         assert!(committer.run_group([removal]).is_err());
-        assert!(matches!(answer.given(), Err(CommitError::Failed { .. })));
+        assert!(matches!(answer.into_ready(), Err(CommitError::Failed { .. })));
     }
 }

@@ -120,7 +120,7 @@ fn writers_of_one_row_in_one_group_see_one_another_and_share_an_fsync() {
     let before = syncs(&committer);
     let (group, answers) = jobs([Op::Add(K); 5]);
     committer.run_group(group).unwrap();
-    assert_eq!(answers.map(|answer| answer.given().unwrap()), [1, 2, 3, 4, 5]);
+    assert_eq!(answers.map(|answer| answer.into_ready().unwrap()), [1, 2, 3, 4, 5]);
     assert_eq!(syncs(&committer), before + 1);
     assert_eq!(committer.counters().group_sizes[2].load(Ordering::Relaxed), 1);
 }
@@ -144,8 +144,8 @@ impl Listener<u64> for Witness {
     }
 
     fn on_ended(self, outcome: Result<u64, CommitError>) {
-        let heard = if outcome.is_ok() { "durable" } else { "refused" };
-        self.0.send((heard, self.1.stats().log_syncs)).unwrap();
+        let with_callback = if outcome.is_ok() { "durable" } else { "refused" };
+        self.0.send((with_callback, self.1.stats().log_syncs)).unwrap();
     }
 }
 
@@ -154,13 +154,17 @@ fn what_shares_a_group_with_a_write_that_others_have_heard_of_may_live_on_when_t
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Promise::AfterSync);
     let (tell, told) = mpsc::channel();
-    let heard = Job::heard(Op::Mint(1), Witness(tell, Arc::clone(&committer.engine)));
+    let with_callback =
+        Job::with_callback(Op::Mint(1), Witness(tell, Arc::clone(&committer.engine)));
     let (other, answer) = Job::new(Op::Add(K));
-    let group = committer.make_group([heard, other]).unwrap();
+    let group = committer.make_group([with_callback, other]).unwrap();
     disk.set_room(Room::None);
     committer.commit_group(group).unwrap();
-    assert_eq!(told.try_iter().map(|(heard, _)| heard).collect::<Vec<_>>(), ["made", "refused"]);
-    assert!(answer.given().unwrap_err().may_have_applied());
+    assert_eq!(
+        told.try_iter().map(|(with_callback, _)| with_callback).collect::<Vec<_>>(),
+        ["made", "refused"]
+    );
+    assert!(answer.into_ready().unwrap_err().may_have_applied());
 }
 
 #[test]
@@ -171,8 +175,10 @@ fn others_may_hear_of_a_write_before_its_fsync_and_no_epoch_of_one_that_fails_is
     let run = |committer: &mut Committer, op| {
         let witness = Witness(tell.clone(), Arc::clone(&committer.engine));
         let before = syncs(committer);
-        committer.run_group([Job::heard(op, witness)]).unwrap();
-        told.try_iter().map(|(heard, syncs)| (heard, syncs - before)).collect::<Vec<_>>()
+        committer.run_group([Job::with_callback(op, witness)]).unwrap();
+        told.try_iter()
+            .map(|(with_callback, syncs)| (with_callback, syncs - before))
+            .collect::<Vec<_>>()
     };
     assert_eq!(run(&mut committer, Op::Mint(1)), [("made", 0), ("durable", 1)]);
     assert_eq!(run(&mut committer, Op::Mint(1 + EARLY_MAX)), [("durable", 1)]);
@@ -200,7 +206,7 @@ fn what_was_read_in_a_group_is_answered_only_if_the_group_is_durable() {
     let (group, [wrote, read]) = jobs([Op::Add(K), Op::Read(K)]);
     let failure = committer.run_group(group).unwrap_err();
     for answer in [wrote, read] {
-        let lost = answer.given().unwrap_err();
+        let lost = answer.into_ready().unwrap_err();
         assert_eq!(lost, CommitError::Failed { source: failure.clone() });
         assert!(lost.may_have_applied());
     }
@@ -244,7 +250,7 @@ fn row_is_deleted_only_if_it_is_what_was_looked_at() {
     committer.run(Op::Add(K)).unwrap();
     let (group, answers) = jobs([Op::Add(K), Op::DeleteIf(K, 1), Op::DeleteIf(K, 2), Op::Read(K)]);
     committer.run_group(group).unwrap();
-    assert_eq!(answers.map(|answer| answer.given().unwrap()), [2, 0, 1, 0]);
+    assert_eq!(answers.map(|answer| answer.into_ready().unwrap()), [2, 0, 1, 0]);
     assert_eq!(committer.run(Op::Read(K)), Ok(0));
 }
 
@@ -255,7 +261,7 @@ fn sequence_of_a_group_is_above_all_that_was_on_disk_before_it() {
         let before = committer.engine.sequence();
         let (group, answers) = jobs([Op::Sequence(key), Op::Sequence(K)]);
         committer.run_group(group).unwrap();
-        let [first, second] = answers.map(|answer| answer.given().unwrap());
+        let [first, second] = answers.map(|answer| answer.into_ready().unwrap());
         assert_eq!(first, second);
         assert!(before < first && first <= committer.engine.sequence());
     }
@@ -265,7 +271,7 @@ fn sequence_of_a_group_is_above_all_that_was_on_disk_before_it() {
 fn epoch_of_a_peer_is_on_disk_with_the_group_that_saw_it() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Promise::AfterSync);
-    let (peer, own) = (StoreId(500), committer.standing().store);
+    let (peer, own) = (StoreId(500), committer.store_identity().store);
     let (group, _) = jobs([Op::Note(peer, 3), Op::Note(peer, 2), Op::Note(own, 9)]);
     committer.run_group(group).unwrap();
     let before = syncs(&committer);
@@ -280,7 +286,7 @@ fn epoch_of_a_peer_is_on_disk_with_the_group_that_saw_it() {
 fn epoch_is_on_disk_as_dealt_out_with_the_group_that_took_it() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Promise::AfterSync);
-    let store = committer.standing().store;
+    let store = committer.store_identity().store;
     assert_eq!(committer.run(Op::Mint(3)), Ok(3));
     let (earlier, before) = (disk.copy(), syncs(&committer));
     let (group, _) = jobs([Op::Add(K), Op::Mint(1), Op::Mint(EARLY_MAX)]);
@@ -333,7 +339,7 @@ fn loop_takes_all_that_waits_into_one_group() {
     assert_eq!(commit_loop.step(), Ok(true));
     assert_eq!(commit_loop.step(), Ok(false));
     assert_eq!((handle.queued(), handle.counters().groups.load(Ordering::Relaxed)), (0, 1));
-    let answers: Vec<_> = answers.into_iter().map(|answer| answer.given().unwrap()).collect();
+    let answers: Vec<_> = answers.into_iter().map(|answer| answer.into_ready().unwrap()).collect();
     assert_eq!(answers, (1..=10).collect::<Vec<_>>());
 }
 
@@ -359,7 +365,7 @@ fn full_queue_refuses_at_once_and_takes_more_when_it_was_emptied() {
             assert_eq!(refused, CommitError::Overloaded { queued: 3, queued_bytes: 300 });
             assert!(!refused.may_have_applied());
             assert_eq!(commit_loop.step(), Ok(true));
-            assert!(waiting.into_iter().all(|answer| answer.given().is_ok()));
+            assert!(waiting.into_iter().all(|answer| answer.into_ready().is_ok()));
         }
         assert_eq!(handle.counters().overloads.load(Ordering::Relaxed), 2);
     }
@@ -394,16 +400,16 @@ async fn store_that_was_kept_mints_once_it_is_confirmed() {
     let disk = MemoryDisk::new();
     assert_eq!(committer(&disk, Promise::AfterSync).run(Op::Mint(1)), Ok(1));
     let (handle, commit_loop) = running(&disk, QueueLimits::default());
-    let kept = handle.standing();
+    let kept = handle.store_identity();
     assert_eq!((kept.origin, kept.is_confirmed), (Origin::Kept, false));
-    let mut changes = handle.watch_standing();
+    let mut changes = handle.watch_store_identity();
     let calls = async {
         assert_eq!(handle.submit(Op::Mint(1)).unwrap().await, Ok(0));
         handle.confirm(kept.store, Some(1), StoreId(8)).await.unwrap();
         assert!(changes.borrow_and_update().is_confirmed);
         assert_eq!(handle.submit(Op::Mint(1)).unwrap().await, Ok(1 + LEASE_BLOCK));
         let moved = handle.confirm(kept.store, Some(u64::MAX), StoreId(8)).await.unwrap();
-        assert_eq!((moved.store, moved), (StoreId(8), handle.standing()));
+        assert_eq!((moved.store, moved), (StoreId(8), handle.store_identity()));
         assert_eq!(handle.submit(Op::Mint(1)).unwrap().await, Ok(1));
         assert_eq!(handle.renew(StoreId(9)).await.unwrap().store, StoreId(9));
         handle.stop().await;
@@ -493,7 +499,7 @@ proptest! {
             }
             prop_assert_eq!(committer.run_group(group).is_err(), fails);
             for (key, answer) in answers {
-                if let Ok(sum) = answer.given() {
+                if let Ok(sum) = answer.into_ready() {
                     acknowledged.insert(key, sum);
                 }
             }

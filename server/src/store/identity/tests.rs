@@ -31,7 +31,7 @@ impl Lab {
     /// Boots, and lets a peer say that it has seen nothing.
     fn confirmed(&mut self) -> Identity {
         let mut identity = self.boot().unwrap();
-        let store = identity.standing().store;
+        let store = identity.store_identity().store;
         identity.confirm(&self.engine, store, None, StoreId(0)).unwrap();
         identity
     }
@@ -67,7 +67,7 @@ fn take(identity: &mut Identity, count: u64) -> (u64, u64) {
 }
 
 fn drawn(identity: &Identity) -> (Renewal, Option<StoreId>) {
-    match identity.standing().origin {
+    match identity.store_identity().origin {
         Origin::Drawn { reason, retired } => (reason, retired),
         Origin::Kept => panic!("the store id was kept"),
     }
@@ -78,8 +78,8 @@ fn new_directory_draws_both_ids_and_may_mint_at_once() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
     assert_eq!(drawn(&identity), (Renewal::NewDirectory, None));
-    assert_eq!(identity.standing().host.0.get_version_num(), 4);
-    assert_eq!(identity.standing().store, StoreId(2));
+    assert_eq!(identity.store_identity().host.0.get_version_num(), 4);
+    assert_eq!(identity.store_identity().store, StoreId(2));
     assert_eq!(identity.next_epoch(), Ok(FIRST_EPOCH));
 }
 
@@ -90,9 +90,9 @@ fn later_start_keeps_both_ids_and_skips_the_rest_of_the_lease() {
     let (_, last) = take(&mut first, 3);
     lab.disk.crash(0);
     let mut second = lab.confirmed();
-    assert_eq!(second.standing().origin, Origin::Kept);
-    assert_eq!(second.standing().host, first.standing().host);
-    assert_eq!(second.standing().store, first.standing().store);
+    assert_eq!(second.store_identity().origin, Origin::Kept);
+    assert_eq!(second.store_identity().host, first.store_identity().host);
+    assert_eq!(second.store_identity().store, first.store_identity().store);
     assert_eq!(second.next_epoch(), Ok(1 + LEASE_BLOCK));
     assert!(last < 1 + LEASE_BLOCK);
 }
@@ -101,7 +101,7 @@ fn later_start_keeps_both_ids_and_skips_the_rest_of_the_lease() {
 fn kept_store_mints_nothing_until_a_peer_has_answered() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
-    let store = identity.standing().store;
+    let store = identity.store_identity().store;
     let (_, last) = take(&mut identity, 3);
     lab.commit(&mut identity).unwrap();
     let mut identity = lab.boot().unwrap();
@@ -110,18 +110,18 @@ fn kept_store_mints_nothing_until_a_peer_has_answered() {
     assert_eq!(identity.next_epoch(), Err(EpochError::Unconfirmed), "word of another store");
     identity.confirm(&lab.engine, store, Some(last), StoreId(78)).unwrap();
     assert_eq!(identity.next_epoch(), Ok(1 + LEASE_BLOCK));
-    assert_eq!(identity.standing().store, store);
+    assert_eq!(identity.store_identity().store, store);
 }
 
 #[test]
 fn store_whose_peers_saw_a_later_epoch_takes_a_new_id() {
     let mut lab = Lab::new();
-    let old = lab.boot().unwrap().standing().store;
+    let old = lab.boot().unwrap().store_identity().store;
     let mut identity = lab.boot().unwrap();
     identity.confirm(&lab.engine, old, Some(1 + LEASE_BLOCK), StoreId(78)).unwrap();
     assert_eq!(drawn(&identity), (Renewal::PeerSawMore, Some(old)));
     assert_eq!(identity.next_epoch(), Ok(FIRST_EPOCH));
-    assert_eq!(lab.boot().unwrap().standing().store, StoreId(78));
+    assert_eq!(lab.boot().unwrap().store_identity().store, StoreId(78));
 }
 
 /// Starts on `disk` and asks a peer that has seen `seen` of the store; returns why its id was given
@@ -129,9 +129,9 @@ fn store_whose_peers_saw_a_later_epoch_takes_a_new_id() {
 fn given_up(disk: &MemoryDisk, seen: u64) -> Option<Renewal> {
     let mut lab = Lab { disk: disk.copy(), engine: disk.copy().open(), drawn: 50 };
     let mut identity = lab.boot().unwrap();
-    let store = identity.standing().store;
+    let store = identity.store_identity().store;
     identity.confirm(&lab.engine, store, Some(seen), StoreId(78)).unwrap();
-    match identity.standing().origin {
+    match identity.store_identity().origin {
         Origin::Kept => None,
         Origin::Drawn { reason, .. } => Some(reason),
     }
@@ -233,12 +233,12 @@ fn rows_that_do_not_say_which_epochs_were_dealt_out_may_have_used_the_whole_leas
 fn peer_that_saw_what_was_just_minted_proves_nothing() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
-    let store = identity.standing().store;
+    let store = identity.store_identity().store;
     let (_, last) = take(&mut identity, 10);
     identity.confirm(&lab.engine, store, Some(last), StoreId(78)).unwrap();
-    assert_eq!(identity.standing().store, store);
+    assert_eq!(identity.store_identity().store, store);
     identity.confirm(&lab.engine, store, Some(last + 1), StoreId(78)).unwrap();
-    assert_eq!(identity.standing().store, StoreId(78));
+    assert_eq!(identity.store_identity().store, StoreId(78));
 }
 
 #[test]
@@ -304,37 +304,41 @@ fn every_doubt_about_the_two_records_draws_a_new_store_id() {
     ];
     for (reason, spoil) in cases {
         let mut lab = Lab::new();
-        let old = lab.boot().unwrap().standing();
+        let old = lab.boot().unwrap().store_identity();
         lab.boot().unwrap();
         spoil(&lab, lab.record());
         let new = lab.boot().unwrap();
         let (found, retired) = drawn(&new);
         assert_eq!(found, reason);
         assert!(retired.is_some(), "{reason}");
-        assert_eq!(new.standing().host, old.host, "{reason}");
-        assert_ne!(new.standing().store, old.store, "{reason}");
-        assert_eq!(lab.boot().unwrap().standing().origin, Origin::Kept, "settled after {reason}");
+        assert_eq!(new.store_identity().host, old.host, "{reason}");
+        assert_ne!(new.store_identity().store, old.store, "{reason}");
+        assert_eq!(
+            lab.boot().unwrap().store_identity().origin,
+            Origin::Kept,
+            "settled after {reason}"
+        );
     }
 }
 
 #[test]
 fn file_left_behind_by_a_crash_is_no_reason_for_a_new_store_id() {
     let mut lab = Lab::new();
-    let store = lab.boot().unwrap().standing().store;
+    let store = lab.boot().unwrap().store_identity().store;
     lab.disk.set_replaces_fail(true);
     for _ in 0..3 {
         assert!(lab.boot().is_err(), "a start that could not write the file has not happened");
     }
     lab.disk.set_replaces_fail(false);
     let mut identity = lab.confirmed();
-    assert_eq!(identity.standing().store, store);
+    assert_eq!(identity.store_identity().store, store);
     assert_eq!(identity.next_epoch(), Ok(1 + 4 * LEASE_BLOCK));
 }
 
 #[test]
 fn directories_of_two_nodes_mixed_are_refused_by_name() {
     let mut lab = Lab::new();
-    let host = lab.boot().unwrap().standing().host;
+    let host = lab.boot().unwrap().store_identity().host;
     let other = HostId(uuid::Uuid::from_u128(5));
     lab.disk.replace(NAME, &Record { host: other, ..lab.record() }.encode()).unwrap();
     let refused = lab.boot().err().unwrap();
@@ -417,29 +421,29 @@ proptest! {
         let mut identity = lab.boot().unwrap();
         // The highest epochs: all that were dealt out, those that left the node, and of these the
         // ones that the backup knows.
-        let mut dealt = BTreeMap::<StoreId, u64>::new();
+        let mut issued = BTreeMap::<StoreId, u64>::new();
         let mut seen = BTreeMap::new();
         let (mut backup, mut known) = (lab.disk.copy(), BTreeMap::new());
         for event in events {
-            let store = identity.standing().store;
+            let store = identity.store_identity().store;
             match event {
                 Event::Mint(count) => {
                     for _ in 0..count {
                         let Ok(epoch) = identity.next_epoch() else { break };
-                        let highest = dealt.entry(store).or_default();
+                        let highest = issued.entry(store).or_default();
                         prop_assert!(epoch > *highest, "{epoch} after {highest}");
                         *highest = epoch;
                     }
                 }
                 Event::Commit => {
                     lab.commit(&mut identity).unwrap();
-                    seen.clone_from(&dealt);
+                    seen.clone_from(&issued);
                 }
                 Event::CommitWithoutFile => {
                     lab.disk.set_replaces_fail(true);
                     prop_assert_eq!(lab.commit(&mut identity), Ok(false));
                     lab.disk.set_replaces_fail(false);
-                    seen.clone_from(&dealt);
+                    seen.clone_from(&issued);
                 }
                 Event::CommitWithoutRoom => {
                     lab.disk.set_room(Room::None);
@@ -454,9 +458,9 @@ proptest! {
                         (backup, known) = (lab.disk.copy(), seen.clone());
                     }
                     // Nobody has heard of the others.
-                    dealt.clone_from(&seen);
+                    issued.clone_from(&seen);
                     identity = lab.boot().unwrap();
-                    let kept = identity.standing().store;
+                    let kept = identity.store_identity().store;
                     if matches!(event, Event::Crash) {
                         prop_assert_eq!(kept, store);
                     }
@@ -464,7 +468,7 @@ proptest! {
                     let fresh = StoreId(lab.drawn);
                     identity.confirm(&lab.engine, kept, seen.get(&kept).copied(), fresh).unwrap();
                     let is_whole = seen.get(&kept) <= known.get(&kept);
-                    prop_assert_eq!(identity.standing().store == kept, is_whole);
+                    prop_assert_eq!(identity.store_identity().store == kept, is_whole);
                 }
             }
         }

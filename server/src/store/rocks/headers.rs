@@ -29,16 +29,16 @@ const HEADER: usize = 7;
 ///
 /// # Errors
 /// [`EngineError::Io`] where a file cannot be read or written.
-pub(super) fn mend(rows: &Path) -> Result<(), EngineError> {
+pub(super) fn repair(rows: &Path) -> Result<(), EngineError> {
     let is_log = |path: &Path| path.extension().is_some_and(|found| found == "log");
     for path in list(rows)?.into_iter().filter(|path| is_log(path) || is_manifest(path)) {
-        mend_file(&path)
+        repair_file(&path)
             .map_err(|error| EngineError::io(&error, &format!("read {}", path.display())))?;
     }
     Ok(())
 }
 
-fn mend_file(path: &Path) -> io::Result<()> {
+fn repair_file(path: &Path) -> io::Result<()> {
     let found = match File::open(path) {
         // Logs go while a database is open.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -113,13 +113,13 @@ mod tests {
         };
         for (found, written) in [([1, 5, 7, 8], [1, 1, 3, 4]), ([9, 11, 6, 131], [9, 10, 2, 130])] {
             std::fs::write(&path, file(found)).unwrap();
-            mend(directory.path()).unwrap();
+            repair(directory.path()).unwrap();
             assert_eq!(std::fs::read(&path).unwrap(), file(written));
         }
-        mend_file(&directory.path().join("gone.log")).unwrap();
+        repair_file(&directory.path().join("gone.log")).unwrap();
         // A length that is wrong leads out of the block, and not further.
         std::fs::write(&path, [record(1, u16::MAX), record(2, 3)].concat()).unwrap();
-        mend(directory.path()).unwrap();
+        repair(directory.path()).unwrap();
     }
     /// A file that ends, and has grown when it is read again.
     struct Growing(Vec<Vec<u8>>);

@@ -30,7 +30,7 @@ const NO_KEY: &[u8] = b"";
 impl RocksEngine {
     /// Makes of the closed database in `rows` one that can be opened and read, of what can be read.
     pub(in crate::store) fn leave_unreadable_files_out(rows: &Path) -> Result<(), EngineError> {
-        headers::mend(rows)?;
+        headers::repair(rows)?;
         let options = RocksOptions::default();
         let donor = rows.join(DONOR);
         clear(&donor)?;

@@ -32,7 +32,7 @@ impl RocksEngine {
     pub(super) fn read_tables(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {
         // What is in the log is read when the database is opened.
         self.flush()?;
-        headers::mend(&self.path)?;
+        headers::repair(&self.path)?;
         let (mut place, mut tries) = (Place::default(), 0);
         loop {
             let before = place.clone();

@@ -197,7 +197,7 @@ fn a_flipped_bit_anywhere_in_the_manifest_is_mended_or_an_error() {
         let mut bad = sound.clone();
         bad[at] ^= 1 << (at % 8);
         fs::write(&manifest, bad).unwrap();
-        headers::mend(home.path()).unwrap();
+        headers::repair(home.path()).unwrap();
         if fs::read(&manifest).unwrap() == sound {
             continue;
         }

@@ -11,8 +11,8 @@ use schema::{EpochState, TableEpoch, TableId};
 
 use super::AntiEntropy;
 use super::moved::IN_A_HURRY;
-use super::share::tokens_of;
-use super::talk::ranges;
+use super::session::ranges;
+use super::shared_ranges::tokens_of;
 use crate::peer::Refusal;
 
 /// Who asks, and about what.
@@ -121,7 +121,7 @@ impl AntiEntropy {
                 differing.push((*partition, held.tree.leaves()));
             } else if !asked.is_fenced && self.is_replica(asked, *partition) {
                 let now_us = self.clock.wall_us();
-                self.ledger.note_equal(asked.table_epoch, asked.from, *partition, now_us);
+                self.history.note_equal(asked.table_epoch, asked.from, *partition, now_us);
             }
         }
         Ok(differing)

@@ -22,7 +22,7 @@ use ring::{HostId, StoreId};
 use schema::{KeyRange, Snapshot, TableEpoch};
 
 use super::AntiEntropy;
-use super::share::{Share, lists_of, shares, table_epoch_of};
+use super::shared_ranges::{SharedRanges, lists_of, shares, table_epoch_of};
 use crate::config::Planted;
 use crate::upkeep::membership::LISTEN_MAX;
 
@@ -92,21 +92,21 @@ impl Others {
 impl AntiEntropy {
     /// Fetches what can be had now, and lowers the fence if that was all. Answers whether it is down.
     pub(super) async fn fetch(&self, fetched: &mut Fetched) -> bool {
-        let standing = self.replica.standing();
-        if standing.is_of_new_node() {
+        let store_identity = self.replica.store_identity();
+        if store_identity.is_of_new_node() {
             // It has never promised anything.
-            return self.lower_fence(standing.store).await;
+            return self.lower_fence(store_identity.store).await;
         }
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let me = self.cluster.me();
         // The metadata of a directory that went back may be older than its tables.
         let is_registered =
-            snapshot.member(me).is_some_and(|member| member.store == standing.store);
+            snapshot.member(me).is_some_and(|member| member.store == store_identity.store);
         if !is_registered || !self.has_heard_of_all(&snapshot) {
             return false;
         }
-        if fetched.store != Some(standing.store) {
-            *fetched = Fetched { store: Some(standing.store), ..Fetched::default() };
+        if fetched.store != Some(store_identity.store) {
+            *fetched = Fetched { store: Some(store_identity.store), ..Fetched::default() };
         }
         let shares = shares(&snapshot, me);
         if !self.fetch_all(&shares, fetched).await {
@@ -124,9 +124,9 @@ impl AntiEntropy {
             tracing::warn!(error, "could not restore hints of rows held for other nodes yet");
             return false;
         }
-        let is_lowered = self.lower_fence(standing.store).await;
+        let is_lowered = self.lower_fence(store_identity.store).await;
         if is_lowered {
-            tracing::info!(store = %standing.store, "recovered all rows from the other replicas");
+            tracing::info!(store = %store_identity.store, "recovered all rows from the other replicas");
         }
         is_lowered
     }
@@ -172,7 +172,7 @@ impl AntiEntropy {
     }
 
     /// Whether everything was fetched that has to be.
-    pub(super) async fn fetch_all(&self, shares: &[Share], fetched: &mut Fetched) -> bool {
+    pub(super) async fn fetch_all(&self, shares: &[SharedRanges], fetched: &mut Fetched) -> bool {
         let alive = self.cluster.alive();
         let mut are_fenced = BTreeMap::new();
         for share in shares.iter().filter(|share| alive.contains(&share.peer)) {
@@ -214,12 +214,12 @@ impl AntiEntropy {
             };
             let open = share.of(share.partitions.iter().copied().filter(is_open).collect());
             for part in open.parts(PARTITIONS_TOGETHER) {
-                let talked = self.talk(&part, Mode::Pull, Duration::MAX).await;
-                if talked.failure.is_none() {
+                let outcome = self.run_session(&part, Mode::Pull, Duration::MAX).await;
+                if outcome.failure.is_none() {
                     let sources = part.partitions.iter();
                     given.extend(sources.map(|number| (part.table_epoch, part.peer, *number)));
                 }
-                self.note(&part, &talked);
+                self.note(&part, &outcome);
             }
         }
         let of_whole = |(_, peer, _): &Source| !are_fenced[peer];

@@ -8,8 +8,8 @@ use ring::{HostId, Token};
 use schema::Table;
 
 use super::AntiEntropy;
-use super::share::{Share, name_of, table_epoch_of};
-use super::talk::Talked;
+use super::session::SessionOutcome;
+use super::shared_ranges::{SharedRanges, name_of, table_epoch_of};
 use crate::store::commit::CommitError;
 
 /// How many partitions one question is about: a peer may have to read all of them first.
@@ -37,10 +37,10 @@ impl AntiEntropy {
         let Some(snapshot) = self.cluster.snapshot() else { return Copied::default() };
         let tables = snapshot.keyspaces.get(keyspace).into_iter().flat_map(|it| it.tables.values());
         for table in tables {
-            let talked = self.exchange_moved(table, peer, partitions, Mode::Pull).await;
-            copied.bytes += talked.received;
-            copied.is_complete &= talked.failure.is_none();
-            copied.is_whole &= copied.is_complete && !talked.is_peer_lacking;
+            let outcome = self.exchange_moved(table, peer, partitions, Mode::Pull).await;
+            copied.bytes += outcome.received;
+            copied.is_complete &= outcome.failure.is_none();
+            copied.is_whole &= copied.is_complete && !outcome.is_peer_lacking;
             if !copied.is_complete {
                 break;
             }
@@ -72,16 +72,16 @@ impl AntiEntropy {
         peer: HostId,
         partitions: &[u16],
         mode: Mode,
-    ) -> Talked {
-        let mut all = Talked::default();
-        let share = Share {
+    ) -> SessionOutcome {
+        let mut all = SessionOutcome::default();
+        let share = SharedRanges {
             table_epoch: table_epoch_of(table),
             table: name_of(table),
             peer,
             partitions: partitions.to_vec(),
         };
         for part in share.parts(PARTITIONS_TOGETHER) {
-            all.add(self.talk(&part, mode, IN_A_HURRY).await);
+            all.add(self.run_session(&part, mode, IN_A_HURRY).await);
             if let Some(failure) = &all.failure {
                 let table = &part.table;
                 tracing::debug!(%table, %peer, %failure, "rows could not be moved, will retry");
@@ -97,7 +97,7 @@ impl AntiEntropy {
     /// # Errors
     /// [`CommitError`]: the disk may remember.
     pub async fn forget_exchanges(&self) -> Result<(), CommitError> {
-        let kept = self.ledger.forget();
+        let kept = self.history.forget();
         if kept.is_empty() {
             return Ok(());
         }

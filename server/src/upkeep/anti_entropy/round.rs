@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::AntiEntropy;
-use super::share::{Share, shares};
-use super::talk::Talked;
+use super::session::SessionOutcome;
+use super::shared_ranges::{SharedRanges, shares};
 
 /// How many partitions one question is about: a peer may have to read all of them first.
 const PARTITIONS_TOGETHER: usize = 16;
@@ -117,23 +117,23 @@ impl Rounds {
 }
 
 impl Round {
-    fn add(&mut self, share: &Share, talked: &Talked) {
-        self.rows_compared += talked.rows;
-        self.differences += talked.found.differences;
-        self.mended_here += talked.found.pulled;
-        self.mended_there += talked.found.pushed;
-        self.bytes_sent += talked.sent;
-        self.bytes_received += talked.received;
+    fn add(&mut self, share: &SharedRanges, outcome: &SessionOutcome) {
+        self.rows_compared += outcome.rows;
+        self.differences += outcome.found.differences;
+        self.mended_here += outcome.found.pulled;
+        self.mended_there += outcome.found.pushed;
+        self.bytes_sent += outcome.sent;
+        self.bytes_received += outcome.received;
         let peer = self.peers.entry(share.peer.to_string()).or_default();
-        peer.differences += talked.found.differences;
-        peer.bytes_sent += talked.sent;
-        peer.bytes_received += talked.received;
-        if let Some(failure) = &talked.failure {
+        peer.differences += outcome.found.differences;
+        peer.bytes_sent += outcome.sent;
+        peer.bytes_received += outcome.received;
+        if let Some(failure) = &outcome.failure {
             self.fail(share, failure);
         }
     }
 
-    fn fail(&mut self, share: &Share, why: &dyn std::fmt::Display) {
+    fn fail(&mut self, share: &SharedRanges, why: &dyn std::fmt::Display) {
         if self.failures.len() < FAILURES_MAX {
             let (peer, table, count) = (share.peer, &share.table, share.partitions.len());
             self.failures.push(format!("{count} partitions of {table} with {peer}: {why}"));
@@ -152,7 +152,8 @@ impl AntiEntropy {
         }
         if let Some(table) = &request.table {
             let snapshot = self.cluster.snapshot();
-            let held = snapshot.map(|snapshot| super::share::held(&snapshot, self.cluster.me()));
+            let held =
+                snapshot.map(|snapshot| super::shared_ranges::held(&snapshot, self.cluster.me()));
             let mut held = held.iter().flatten();
             if !held.any(|(_, name, partitions)| name == table && !partitions.is_empty()) {
                 return Err(RoundRefusal::NoTable { table: table.clone() });
@@ -175,10 +176,10 @@ impl AntiEntropy {
 
     /// Carries out rounds that are asked for, until the task is dropped.
     pub(super) async fn run_rounds(&self) {
-        tokio::join!(self.scrub.run(), self.carry_out_rounds());
+        tokio::join!(self.scrub.run(), self.run_requested_rounds());
     }
 
-    async fn carry_out_rounds(&self) {
+    async fn run_requested_rounds(&self) {
         loop {
             self.rounds.is_asked.notified().await;
             let request = self.last_round().map(|round| round.request).unwrap_or_default();
@@ -200,7 +201,7 @@ impl AntiEntropy {
         shares.retain(|share| request.table.as_ref().is_none_or(|table| *table == share.table));
         // One peer after the other: what one has mended here need not come from the next.
         shares.sort_by_key(|share| share.peer);
-        let count = |shares: &[Share]| -> u64 {
+        let count = |shares: &[SharedRanges]| -> u64 {
             shares.iter().map(|share| share.partitions.len() as u64).sum()
         };
         self.rounds.update(|round| round.partitions = count(&shares));
@@ -210,7 +211,7 @@ impl AntiEntropy {
         for share in &dead {
             self.rounds.update(|round| round.fail(share, &"the node is down"));
         }
-        let mode = if request.preview { Mode::Preview } else { Mode::Mend };
+        let mode = if request.preview { Mode::Preview } else { Mode::Repair };
         let mut sources = self.compare(&shares, mode, Some(started)).await;
         for _ in 0..SPREADS_MAX {
             if mode == Mode::Preview || sources.is_empty() {
@@ -223,7 +224,7 @@ impl AntiEntropy {
     /// Compares all of the shares; answers from which peers rows came.
     async fn compare(
         &self,
-        shares: &[Share],
+        shares: &[SharedRanges],
         mode: Mode,
         from_disk_since: Option<Instant>,
     ) -> Vec<HostId> {
@@ -233,18 +234,18 @@ impl AntiEntropy {
                 let age_max = from_disk_since.map_or(Duration::MAX, |since| {
                     self.clock.now().saturating_duration_since(since)
                 });
-                let talked = self.talk(&part, mode, age_max).await;
-                if talked.found.pulled > 0 && !sources.contains(&share.peer) {
+                let outcome = self.run_session(&part, mode, age_max).await;
+                if outcome.found.pulled > 0 && !sources.contains(&share.peer) {
                     sources.push(share.peer);
                 }
                 self.rounds.update(|round| {
-                    round.add(&part, &talked);
+                    round.add(&part, &outcome);
                     if from_disk_since.is_some() {
                         round.partitions_done += part.partitions.len() as u64;
                     }
                 });
                 if mode != Mode::Preview {
-                    self.note(&part, &talked);
+                    self.note(&part, &outcome);
                 }
             }
         }
@@ -252,10 +253,10 @@ impl AntiEntropy {
     }
 
     /// Offers rows that came from some peers to the others, who were compared before they came.
-    async fn spread(&self, shares: &[Share], sources: &[HostId]) -> Vec<HostId> {
+    async fn spread(&self, shares: &[SharedRanges], sources: &[HostId]) -> Vec<HostId> {
         let is_only_source = |peer: HostId| sources.iter().all(|source| *source == peer);
         let others: Vec<_> =
             shares.iter().filter(|share| !is_only_source(share.peer)).cloned().collect();
-        self.compare(&others, Mode::Mend, None).await
+        self.compare(&others, Mode::Repair, None).await
     }
 }

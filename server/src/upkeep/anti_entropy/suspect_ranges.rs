@@ -15,7 +15,7 @@ use ring::HostId;
 use schema::{KeyRange, RowKey, Snapshot};
 
 use super::AntiEntropy;
-use super::share::owners_of;
+use super::shared_ranges::owners_of;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, RowList, Target};
 use crate::replica::OldRow;
 
@@ -143,8 +143,8 @@ impl AntiEntropy {
     fn held_all_of(&self, peer: HostId, key: &RowKey, written_us: i64) -> bool {
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let partition = snapshot.ring.partition_of(key.token()).number();
-        let store = self.replica.standing().store;
-        let complete_us = self.ledger.complete_us(store, key.table_epoch(), peer, partition);
+        let store = self.replica.store_identity().store;
+        let complete_us = self.history.complete_us(store, key.table_epoch(), peer, partition);
         complete_us.is_some_and(|at| at.saturating_sub(written_us) >= self.age_max_us())
     }
 

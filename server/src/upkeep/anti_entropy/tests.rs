@@ -1,6 +1,6 @@
 //! Nodes in one process, each with a store in memory, that exchange over real connections.
 
-mod given;
+mod cleanup;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -89,9 +89,9 @@ impl Handler for Door {
                 let recalls = self.all.recall(from.host, received.body).await;
                 recalls.map(|it| (PeerAnswer::Recall, Body::from_iter([Bytes::from(it)])))
             }
-            PeerRequest::Mend { .. } => {
+            PeerRequest::RepairRows { .. } => {
                 let rows = RowList::read(received.body).unwrap();
-                let merged = self.all.replica.mend(rows).await;
+                let merged = self.all.replica.repair_rows(rows).await;
                 merged.map(|()| (PeerAnswer::Applied, Body::new())).map_err(|_| Refusal::Damaged)
             }
             _ => Err(Refusal::Damaged),
@@ -142,8 +142,8 @@ async fn unborn(number: u128) -> Unborn {
 fn metadata(nodes: &[Unborn], conflict: Conflict) -> ClusterMetadata {
     let mut value = founded(1);
     let members = nodes.iter().map(|node| {
-        let standing = node.commits.standing();
-        let (host, store, internode) = (standing.host, standing.store, node.address);
+        let store_identity = node.commits.store_identity();
+        let (host, store, internode) = (store_identity.host, store_identity.store, node.address);
         schema::Member { host, store, internode, ..member(1) }
     });
     let members: Vec<_> = members.collect();
@@ -170,8 +170,8 @@ fn metadata(nodes: &[Unborn], conflict: Conflict) -> ClusterMetadata {
 #[expect(clippy::disallowed_methods, reason = "the listeners of the test")]
 fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
     let Unborn { listener, commits, engine, address } = unborn;
-    let standing = commits.standing();
-    let cluster = Arc::new(Cluster::new(standing.host));
+    let store_identity = commits.store_identity();
+    let cluster = Arc::new(Cluster::new(store_identity.host));
     cluster.install(Snapshot::new(value.clone()).unwrap());
     cluster.set_alive(value.members.iter().map(|member| member.host).collect());
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
@@ -183,9 +183,9 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
         clock: Arc::clone(&clock),
         network: Arc::new(TcpNetwork::default()),
     };
-    let local = Arc::new(Local(standing.host, standing.store, address));
+    let local = Arc::new(Local(store_identity.host, store_identity.store, address));
     let pool = Arc::new(Pool::new(Arc::clone(&local) as Arc<dyn Introduce>, pool_options));
-    let keeper = Arc::new(Keeper::new(
+    let metadata_cache = Arc::new(MetadataCache::new(
         Arc::clone(&cluster),
         commits.clone(),
         Arc::clone(&pool),
@@ -200,14 +200,14 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
         Arc::clone(&clock),
         DigestOptions {
             trusted_for: Duration::from_hours(1),
-            host: standing.host,
+            host: store_identity.host,
             row_bytes_max: pool.row_bytes_max(),
             clears_marks: false,
         },
     ));
     let all = Arc::new(AntiEntropy::new(AntiEntropyParts {
         cluster,
-        keeper,
+        metadata_cache,
         pool,
         replica: Arc::new(replica),
         digests,
@@ -228,7 +228,7 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
     let in_time_max = Arc::new(AtomicUsize::new(usize::MAX));
     let door = Door { all: Arc::clone(&all), in_time_max: Arc::clone(&in_time_max) };
     tokio::spawn(listener.serve(local, Arc::new(door), Arc::default()));
-    Node { all, commits, engine, host: standing.host, in_time_max }
+    Node { all, commits, engine, host: store_identity.host, in_time_max }
 }
 
 /// This many nodes, each behind its fence, by host id.
@@ -240,7 +240,7 @@ async fn fenced(count: u128, conflict: Conflict) -> Vec<Node> {
         node.commits.handle().renew(StoreId(number << 32)).await.unwrap();
         nodes.push(node);
     }
-    nodes.sort_by_key(|node| node.commits.standing().host);
+    nodes.sort_by_key(|node| node.commits.store_identity().host);
     let value = metadata(&nodes, conflict);
     nodes.into_iter().map(|node| born(node, &value)).collect()
 }
@@ -268,7 +268,7 @@ fn cells(timestamp: i64, value: &'static str) -> Bytes {
 
 impl Node {
     async fn free(&self) {
-        self.all.fence.lower(self.commits.standing().store).await.unwrap();
+        self.all.fence.lower(self.commits.store_identity().store).await.unwrap();
     }
 
     /// Merges these cells under these keys.
@@ -306,13 +306,13 @@ impl Node {
         self.engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).unwrap()
     }
 
-    fn share(&self, peer: &Self) -> Share {
+    fn share(&self, peer: &Self) -> SharedRanges {
         let snapshot = self.all.cluster.snapshot().unwrap();
         shares(&snapshot, self.host).into_iter().find(|share| share.peer == peer.host).unwrap()
     }
 
-    async fn talk(&self, peer: &Self, mode: Mode) -> Talked {
-        self.all.talk(&self.share(peer), mode, Duration::MAX).await
+    async fn run_session(&self, peer: &Self, mode: Mode) -> SessionOutcome {
+        self.all.run_session(&self.share(peer), mode, Duration::MAX).await
     }
 
     /// Asks for a round and waits for its end.
@@ -342,14 +342,14 @@ async fn two_replicas_hold_the_same_after_an_exchange_and_have_nothing_to_say_th
     nodes[1].write(0..300, 1).await;
     nodes[0].write([3, 400], 2).await;
     nodes[1].write([5, 500, 501], 2).await;
-    let talked = nodes[0].talk(&nodes[1], Mode::Mend).await;
-    assert_eq!(talked.failure, None);
-    let found = talked.found;
+    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
+    assert_eq!(outcome.failure, None);
+    let found = outcome.found;
     assert_eq!((found.differences, found.pulled, found.pushed), (5, 4, 2));
     assert_eq!(nodes[0].rows(), nodes[1].rows());
     assert_eq!(nodes[0].rows().len(), 303);
     assert_eq!(nodes[0].all.roots().await, nodes[1].all.roots().await);
-    let again = nodes[1].talk(&nodes[0], Mode::Mend).await;
+    let again = nodes[1].run_session(&nodes[0], Mode::Repair).await;
     assert_eq!((again.failure, again.found), (None, repair::exchange::Found::default()));
     assert!(again.sent + again.received < 1_000, "{} {}", again.sent, again.received);
 }
@@ -361,10 +361,10 @@ async fn rows_that_vanish_without_a_write_are_found_by_a_round_that_reads_the_di
         node.write(0..2_000, 1).await;
     }
     for peer in &nodes[1..] {
-        assert_eq!(nodes[0].talk(peer, Mode::Mend).await.found.differences, 0);
+        assert_eq!(nodes[0].run_session(peer, Mode::Repair).await.found.differences, 0);
     }
     nodes[1].behind_its_back((0..2_000).step_by(20), None);
-    let trusted = nodes[0].talk(&nodes[1], Mode::Mend).await;
+    let trusted = nodes[0].run_session(&nodes[1], Mode::Repair).await;
     assert_eq!((trusted.failure, trusted.found.differences), (None, 0), "digests are trusted");
     let preview = nodes[0].asked_round(true).await;
     assert_eq!((preview.differences, preview.mended_there), (100, 0), "{preview:?}");
@@ -385,14 +385,14 @@ async fn a_peer_that_answers_too_late_is_asked_about_fewer_partitions_at_a_time(
     nodes[0].write(0..50, 1).await;
     nodes[1].write(50..100, 1).await;
     nodes[1].in_time_max.store(4, Ordering::Relaxed);
-    let talked = nodes[0].talk(&nodes[1], Mode::Mend).await;
-    assert_eq!((talked.failure, talked.found.differences), (None, 100), "two halves of eight");
+    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
+    assert_eq!((outcome.failure, outcome.found.differences), (None, 100), "two halves of eight");
     assert_eq!(nodes[0].rows(), nodes[1].rows());
     nodes[1].in_time_max.store(0, Ordering::Relaxed);
     let share = nodes[0].share(&nodes[1]);
     let two = share.of(share.partitions[..2].to_vec());
-    let silent = Some(talk::TalkFailure::Silent(crate::peer::CallError::Lost));
-    assert_eq!(nodes[0].all.talk(&two, Mode::Mend, Duration::MAX).await.failure, silent);
+    let silent = Some(session::TalkFailure::Silent(crate::peer::CallError::Lost));
+    assert_eq!(nodes[0].all.run_session(&two, Mode::Repair, Duration::MAX).await.failure, silent);
 }
 
 #[tokio::test]
@@ -413,10 +413,10 @@ async fn rows_longer_than_a_frame_reach_the_other_side_whoever_begins() {
             node.all.replica.apply(vec![row], &Missed::new()).await.unwrap();
         }
     }
-    let talked = nodes[0].talk(&nodes[1], Mode::Mend).await;
-    assert_eq!(talked.failure, None);
+    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
+    assert_eq!(outcome.failure, None);
     assert!(nodes[0].rows() == nodes[1].rows(), "both rows are at both nodes");
-    assert_eq!(nodes[1].talk(&nodes[0], Mode::Mend).await.found.differences, 0);
+    assert_eq!(nodes[1].run_session(&nodes[0], Mode::Repair).await.found.differences, 0);
 }
 
 #[tokio::test]
@@ -447,7 +447,7 @@ async fn rows_that_cannot_be_read_are_counted_and_mended() {
                 nodes[0].stamp(number, 0).await;
             }
         }
-        nodes[0].talk(&nodes[1], Mode::Mend).await;
+        nodes[0].run_session(&nodes[1], Mode::Repair).await;
         assert_eq!(nodes[0].rows(), nodes[1].rows());
         for (bad, good) in [(0, 1), (1, 0)] {
             let (bad, good): (&Node, &Node) = (&nodes[bad], &nodes[good]);
@@ -456,7 +456,7 @@ async fn rows_that_cannot_be_read_are_counted_and_mended() {
             assert_eq!((round.differences, bad.all.unreadable()), (2, 2), "{round:?}");
             let round = good.asked_round(false).await;
             assert_eq!(round.failures, Vec::<String>::new());
-            assert_eq!(bad.all.replica.counters().mended_rows.load(Ordering::Relaxed), 2);
+            assert_eq!(bad.all.replica.counters().repaired_rows.load(Ordering::Relaxed), 2);
             assert_eq!(good.rows(), bad.rows());
             bad.asked_round(false).await;
             assert_eq!(bad.all.unreadable(), 0);
@@ -471,10 +471,10 @@ async fn the_lower_host_begins_and_whoever_is_hurried() {
     nodes[1].all.round().await;
     assert_eq!(nodes[0].rows(), [], "the other one begins");
     let partitions = nodes[1].all.cluster.snapshot().unwrap().ring.partitions();
-    nodes[1].all.hurry().want(nodes[0].host, partitions.iter());
-    assert_eq!(nodes[1].all.hurry().waiting(), 8);
+    nodes[1].all.urgent().want(nodes[0].host, partitions.iter());
+    assert_eq!(nodes[1].all.urgent().waiting(), 8);
     nodes[1].all.round().await;
-    assert_eq!((nodes[0].rows().len(), nodes[1].all.hurry().waiting()), (10, 0));
+    assert_eq!((nodes[0].rows().len(), nodes[1].all.urgent().waiting()), (10, 0));
     nodes[1].write(10..20, 1).await;
     nodes[0].all.round().await;
     assert_eq!(nodes[0].rows(), nodes[1].rows());
@@ -489,12 +489,12 @@ async fn what_is_hurried_waits_until_its_host_is_alive() {
     nodes[1].write(0..10, 1).await;
     nodes[1].all.cluster.set_alive(BTreeSet::new());
     let partitions = nodes[1].all.cluster.snapshot().unwrap().ring.partitions();
-    nodes[1].all.hurry().want(nodes[0].host, partitions.iter());
+    nodes[1].all.urgent().want(nodes[0].host, partitions.iter());
     nodes[1].all.round().await;
-    assert_eq!((nodes[0].rows().len(), nodes[1].all.hurry().waiting()), (0, 8));
+    assert_eq!((nodes[0].rows().len(), nodes[1].all.urgent().waiting()), (0, 8));
     nodes[1].all.cluster.set_alive([nodes[0].host].into());
     nodes[1].all.round().await;
-    assert_eq!((nodes[0].rows().len(), nodes[1].all.hurry().waiting()), (10, 0));
+    assert_eq!((nodes[0].rows().len(), nodes[1].all.urgent().waiting()), (10, 0));
 }
 
 #[tokio::test]
@@ -528,8 +528,8 @@ async fn a_new_store_takes_everything_in_and_gives_nothing_before_it_has_all() {
     old[1].write(50..150, 1).await;
     new.write([1_000], 1).await;
     assert!(new.all.replica.fetch(Conflict::Lww, &key(1_000)).is_err(), "it answers no reads");
-    let refused = old[0].talk(new, Mode::Mend).await.failure;
-    assert_eq!(refused, Some(talk::TalkFailure::Refused(Refusal::Fenced)));
+    let refused = old[0].run_session(new, Mode::Repair).await.failure;
+    assert_eq!(refused, Some(session::TalkFailure::Refused(Refusal::Fenced)));
     assert_eq!(new.all.ask_round(RoundRequest::default()), Err(RoundRefusal::Fenced));
     let mut fetched = Fetched::default();
     new.all.cluster.set_alive(BTreeSet::new());
@@ -589,7 +589,7 @@ async fn a_store_that_shares_nothing_is_free_at_once_but_not_before_it_is_regist
     let nodes = fenced(1, Conflict::Lww).await;
     let node = &nodes[0];
     let mut fetched = Fetched::default();
-    let store = node.commits.standing().store;
+    let store = node.commits.store_identity().store;
     node.commits.handle().renew(StoreId(4_711)).await.unwrap();
     assert!(!node.all.fetch(&mut fetched).await, "the metadata name another store");
     node.commits.handle().renew(store).await.unwrap();
@@ -662,7 +662,7 @@ fn register(nodes: &[Node], node: &Node) {
     let mut value = node.all.cluster.snapshot().unwrap().value.clone();
     value.epoch += 1;
     let member = value.members.iter_mut().find(|member| member.host == node.host).unwrap();
-    member.store = node.commits.standing().store;
+    member.store = node.commits.store_identity().store;
     for node in nodes {
         node.all.cluster.install(Snapshot::new(value.clone()).unwrap());
     }

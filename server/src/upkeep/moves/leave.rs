@@ -78,7 +78,7 @@ impl Moves {
             }
             self.clients.admit();
         }
-        if let Err(error) = self.replica.take_rows(true).await {
+        if let Err(error) = self.replica.set_accepting_writes(true).await {
             tracing::warn!(%error, "this node is to leave, cannot yet, and takes no rows");
         }
     }
@@ -99,7 +99,7 @@ impl Moves {
 
     /// Takes no more rows, and sees to it that others have all that there are.
     pub(super) async fn has_given_all(&self, snapshot: &Snapshot) -> bool {
-        if self.replica.take_rows(false).await.is_err() {
+        if self.replica.set_accepting_writes(false).await.is_err() {
             return false;
         }
         let until = self.clock.now() + CLOSED_MAX;

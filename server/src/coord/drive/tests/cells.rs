@@ -53,7 +53,7 @@ impl Restarted {
         let mut value = self.coordinator.cluster.snapshot().unwrap().value.clone();
         value.epoch += 1;
         if has_moved {
-            value.places.iter_mut().for_each(|place| place.since = value.epoch);
+            value.places.iter_mut().for_each(|plan| plan.since = value.epoch);
         }
         for peer in &self.peers {
             peer.metadata.set(value.encode()).unwrap();
@@ -64,8 +64,8 @@ impl Restarted {
 }
 
 /// The answer to a write of cells that this many replicas have.
-fn taken_by(replicas: u32) -> Carried {
-    Carried { written: Vec::new(), ack_count: AckCount { replicas, stand_ins: 0 } }
+fn taken_by(replicas: u32) -> WriteResult {
+    WriteResult { written: Vec::new(), ack_count: AckCount { replicas, stand_ins: 0 } }
 }
 
 #[tokio::test]
@@ -173,7 +173,7 @@ async fn a_read_for_an_ended_life_of_its_table_is_to_be_planned_again() {
 pub(super) async fn begun(
     coordinator: &Coordinator,
     write: PartitionWrite,
-) -> Result<Carried, WriteError> {
+) -> Result<WriteResult, WriteError> {
     let (tell, told) = tokio::sync::oneshot::channel();
     coordinator.begin_write(write, |begun| drop(tell.send(begun)));
     match told.await.unwrap() {

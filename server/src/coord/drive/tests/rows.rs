@@ -6,7 +6,7 @@ impl Restarted {
     /// A replica that may mint, and two others that are ready.
     async fn confirmed() -> Self {
         let confirmed = Self::with_peers([true, true], 1).await;
-        let store = confirmed.commits.standing().store;
+        let store = confirmed.commits.store_identity().store;
         confirmed.commits.handle().confirm(store, None, StoreId(9)).await.unwrap();
         confirmed
     }

@@ -30,7 +30,7 @@ use crate::peer::{CallError, PeerAnswer, PeerReply, PeerRequest};
 pub(super) const SLOW_PART: u32 = 10;
 
 /// When one read asks one replica more, and whether that was worth it.
-pub(super) struct Spare {
+pub(super) struct Speculation {
     latencies: Arc<Latencies>,
     is_free: bool,
     /// For how long repairs are waited for before one replica more is; none where the table wants no spares.
@@ -43,21 +43,21 @@ pub(super) struct Spare {
 
 impl Coordinator {
     /// When a read that asks the first of these replicas now asks one more.
-    pub(super) fn spare(
+    pub(super) fn speculation(
         &self,
         retry: SpeculativeRetry,
         nearest: &[HostId],
         kind: Kind,
         deadline: Instant,
-    ) -> Spare {
+    ) -> Speculation {
         let (now, usual) = (self.clock.now(), self.timeouts.read / SLOW_PART);
         let me = self.cluster.me();
         let others = nearest.iter().position(|host| *host != me).unwrap_or(nearest.len());
         let others = &nearest[others..];
         let retry_delay = self.latencies.retry_delay(retry, others, kind, usual, now.into_std());
-        self.latencies.earn();
+        self.latencies.refill();
         let at = retry_delay.map_or(deadline, |retry_delay| (now + retry_delay).min(deadline));
-        Spare {
+        Speculation {
             latencies: Arc::clone(&self.latencies),
             is_free: !matches!(retry, SpeculativeRetry::Percentile(_)),
             repair_delay: retry_delay.map(|_| usual),
@@ -85,7 +85,7 @@ impl Coordinator {
     }
 }
 
-impl Spare {
+impl Speculation {
     /// Until when those that were asked are waited for.
     pub(super) fn until(&self) -> Instant {
         self.at
@@ -101,7 +101,7 @@ impl Spare {
         if self.at >= self.deadline {
             return None;
         }
-        let may_ask = self.is_free || self.at >= self.at_last || self.latencies.spend();
+        let may_ask = self.is_free || self.at >= self.at_last || self.latencies.try_acquire();
         self.at = if may_ask { self.deadline } else { self.at_last };
         Some(may_ask)
     }

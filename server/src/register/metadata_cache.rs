@@ -62,7 +62,7 @@ pub struct EpochRecord {
 
 /// Keeps the newest chosen value.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct MetadataCache {
     cluster: Arc<Cluster>,
     commits: Commits,
     pool: Arc<Pool>,
@@ -73,8 +73,8 @@ pub struct Keeper {
 
 type Turn = Arc<tokio::sync::Mutex<()>>;
 
-impl Keeper {
-    /// A keeper; [`Keeper::load`] brings in what the disk has.
+impl MetadataCache {
+    /// A keeper; [`MetadataCache::load`] brings in what the disk has.
     pub fn new(
         cluster: Arc<Cluster>,
         commits: Commits,

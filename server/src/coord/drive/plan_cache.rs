@@ -3,7 +3,7 @@
 //! Where a row lies, who of its replicas is alive and what a level needs of them is the same for every
 //! request of a partition, until a node comes or goes. Law: a place is handed out only under the very
 //! metadata and the very view of the living that it was found under. Bound: one place for each partition
-//! of each keyspace and level that is in use. Caller: [`place`](super::place).
+//! of each keyspace and level that is in use. Caller: [`plan`](super::replica_plan).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -13,11 +13,11 @@ use ring::{HostId, PartitionId, Placement};
 use schema::Snapshot;
 use types::Consistency;
 
-use super::place::Place;
+use super::replica_plan::ReplicaPlan;
 
 /// The places that are known.
 #[derive(Debug, Default)]
-pub struct Places(ArcSwap<View>);
+pub struct ReplicaPlanCache(ArcSwap<View>);
 
 /// What was found under one view of the cluster.
 #[derive(Debug, Clone, Default)]
@@ -34,11 +34,11 @@ struct Group {
     placement: Arc<Placement>,
     level: Consistency,
     is_sloppy: bool,
-    places: Arc<[OnceLock<Arc<Place>>]>,
+    plans: Arc<[OnceLock<Arc<ReplicaPlan>>]>,
 }
 
 /// Which place is meant.
-pub(super) struct Wanted<'a> {
+pub(super) struct PlanKey<'a> {
     pub(super) snapshot: &'a Arc<Snapshot>,
     pub(super) alive: &'a Alive,
     pub(super) placement: &'a Arc<Placement>,
@@ -47,16 +47,16 @@ pub(super) struct Wanted<'a> {
     pub(super) is_sloppy: bool,
 }
 
-impl Places {
+impl ReplicaPlanCache {
     /// The place, if it is known.
-    pub(super) fn find(&self, wanted: &Wanted<'_>) -> Option<Arc<Place>> {
+    pub(super) fn find(&self, wanted: &PlanKey<'_>) -> Option<Arc<ReplicaPlan>> {
         let view = self.0.load();
         let group = view.group(wanted)?;
-        group.places[wanted.partition.index()].get().cloned()
+        group.plans[wanted.partition.index()].get().cloned()
     }
 
     /// Remembers a place.
-    pub(super) fn keep(&self, wanted: &Wanted<'_>, place: &Arc<Place>) {
+    pub(super) fn keep(&self, wanted: &PlanKey<'_>, plan: &Arc<ReplicaPlan>) {
         self.0.rcu(|view| {
             if view.group(wanted).is_some() {
                 return Arc::clone(view);
@@ -69,25 +69,25 @@ impl Places {
                 placement: Arc::clone(wanted.placement),
                 level: wanted.level,
                 is_sloppy: wanted.is_sloppy,
-                places: (0..count).map(|_| OnceLock::new()).collect(),
+                plans: (0..count).map(|_| OnceLock::new()).collect(),
             });
             Arc::new(view)
         });
         if let Some(group) = self.0.load().group(wanted) {
             // The first one has found the same.
-            let _ = group.places[wanted.partition.index()].set(Arc::clone(place));
+            let _ = group.plans[wanted.partition.index()].set(Arc::clone(plan));
         }
     }
 }
 
 impl View {
-    fn is_of(&self, wanted: &Wanted<'_>) -> bool {
+    fn is_of(&self, wanted: &PlanKey<'_>) -> bool {
         self.of.as_ref().is_some_and(|(snapshot, alive)| {
             Arc::ptr_eq(snapshot, wanted.snapshot) && Arc::ptr_eq(alive, wanted.alive)
         })
     }
 
-    fn group(&self, wanted: &Wanted<'_>) -> Option<&Group> {
+    fn group(&self, wanted: &PlanKey<'_>) -> Option<&Group> {
         let is_it = |group: &&Group| {
             Arc::ptr_eq(&group.placement, wanted.placement)
                 && (group.level, group.is_sloppy) == (wanted.level, wanted.is_sloppy)

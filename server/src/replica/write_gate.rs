@@ -1,6 +1,6 @@
 //! Whether this copy takes rows: not while its node is about to leave the cluster.
 //!
-//! Law: what is asked for after the answer to [`Replica::take_rows`] with `false` is refused, and all that was
+//! Law: what is asked for after the answer to [`Replica::set_accepting_writes`] with `false` is refused, and all that was
 //! acknowledged before is on disk: so who looks then sees everything that this node has acknowledged. The commit
 //! loop keeps the order. Caller: `upkeep/moves`.
 
@@ -8,11 +8,11 @@ use super::Replica;
 use crate::store::commit::{CommitError, Mutation, View};
 
 /// Opens or closes the store for rows.
-struct Door {
+struct WriteGate {
     is_open: bool,
 }
 
-impl Mutation for Door {
+impl Mutation for WriteGate {
     type Answer = ();
 
     fn size(&self) -> usize {
@@ -33,8 +33,8 @@ impl Replica {
     ///
     /// # Errors
     /// The store took no more commits: nothing has changed.
-    pub async fn take_rows(&self, is_open: bool) -> Result<(), CommitError> {
-        self.commits.submit(Door { is_open }).await
+    pub async fn set_accepting_writes(&self, is_open: bool) -> Result<(), CommitError> {
+        self.commits.submit(WriteGate { is_open }).await
     }
 }
 
@@ -70,10 +70,10 @@ mod tests {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
         let mut committer = Committer::new(opened, Promise::AfterSync).unwrap();
         assert_eq!(take(&mut committer), [Ok(()), Ok(())]);
-        committer.run(Door { is_open: false }).unwrap();
+        committer.run(WriteGate { is_open: false }).unwrap();
         let refused = || Err(WriteFailure::Epoch(EpochError::Leaving));
         assert_eq!(take(&mut committer), [refused(), refused()]);
-        committer.run(Door { is_open: true }).unwrap();
+        committer.run(WriteGate { is_open: true }).unwrap();
         assert_eq!(take(&mut committer), [Ok(()), Ok(())]);
     }
 }

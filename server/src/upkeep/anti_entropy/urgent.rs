@@ -8,12 +8,12 @@ use tokio::sync::Notify;
 
 /// What others have asked to be exchanged first. Bound: the partitions of the ring for each host.
 #[derive(Debug, Default)]
-pub struct Hurry {
+pub struct UrgentRepairs {
     wanted: Mutex<BTreeMap<HostId, BTreeSet<u16>>>,
     is_wanted: Notify,
 }
 
-impl Hurry {
+impl UrgentRepairs {
     /// Exchange these partitions with that host first, whichever of the two begins otherwise, as
     /// soon as it is alive: it may have missed writes that no hint tells of.
     pub fn want(&self, host: HostId, partitions: impl IntoIterator<Item = PartitionId>) {

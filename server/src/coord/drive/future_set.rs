@@ -11,9 +11,9 @@ use std::task::Poll;
 use smallvec::SmallVec;
 
 /// Futures of one kind.
-pub(super) struct Few<F>(SmallVec<[Pin<Box<F>>; 3]>);
+pub(super) struct SmallFutureSet<F>(SmallVec<[Pin<Box<F>>; 3]>);
 
-impl<F: Future> Few<F> {
+impl<F: Future> SmallFutureSet<F> {
     /// None yet.
     pub(super) fn new() -> Self {
         Self(SmallVec::new())

@@ -11,13 +11,13 @@ use ring::{HostId, StoreId};
 use schema::TableEpoch;
 use serde::Serialize;
 
-use super::share::Share;
+use super::shared_ranges::SharedRanges;
 use crate::store::engine::Engine;
 use crate::store::exchanged::{ExchangeTimes, exchange_times};
 
 /// The exchanges of all tables and peers.
 #[derive(Debug)]
-pub(super) struct Ledger {
+pub(super) struct RepairHistory {
     entries: Mutex<BTreeMap<(TableEpoch, HostId), Entries>>,
     /// What is on disk, of which store.
     kept: Mutex<(StoreId, ExchangeTimes)>,
@@ -52,7 +52,7 @@ pub struct Exchanges {
     pub failure: Option<String>,
 }
 
-impl Ledger {
+impl RepairHistory {
     /// What the disk knows of the exchanges of `store`.
     pub(super) fn load(engine: &dyn Engine, store: StoreId) -> Self {
         let kept = exchange_times(engine, store).unwrap_or_else(|error| {
@@ -65,7 +65,7 @@ impl Ledger {
     /// Notes what an exchange came to.
     pub(super) fn note(
         &self,
-        share: &Share,
+        share: &SharedRanges,
         now_us: i64,
         differences: u64,
         failure: Option<String>,
@@ -112,7 +112,7 @@ impl Ledger {
     }
 
     /// When the partitions of a share were last exchanged completely, those that were.
-    fn complete_of(&self, store: StoreId, share: &Share) -> BTreeMap<u16, i64> {
+    fn complete_of(&self, store: StoreId, share: &SharedRanges) -> BTreeMap<u16, i64> {
         let kept = self.kept_us(store, share.table_epoch, share.peer);
         let entries = self.entries();
         let known = entries.get(&(share.table_epoch, share.peer)).map(|entry| &entry.complete_us);
@@ -126,7 +126,7 @@ impl Ledger {
     pub(super) fn news(
         &self,
         store: StoreId,
-        shares: &[Share],
+        shares: &[SharedRanges],
         step_us: i64,
     ) -> Vec<(TableEpoch, HostId, Option<i64>)> {
         let mut news = Vec::new();
@@ -164,8 +164,13 @@ impl Ledger {
     }
 
     /// What the exchanges of these shares by `store` came to.
-    pub(super) fn show(&self, store: StoreId, shares: &[Share], now_us: i64) -> Vec<Exchanges> {
-        let show = |share: &Share| {
+    pub(super) fn show(
+        &self,
+        store: StoreId,
+        shares: &[SharedRanges],
+        now_us: i64,
+    ) -> Vec<Exchanges> {
+        let show = |share: &SharedRanges| {
             let complete_us = self.complete_of(store, share);
             let is_whole = complete_us.len() == share.partitions.len();
             let oldest = complete_us.values().min().filter(|_| is_whole);
@@ -213,49 +218,49 @@ mod tests {
 
     const STORE: StoreId = StoreId(7);
 
-    fn all() -> Share {
+    fn all() -> SharedRanges {
         let (peer, table_epoch) =
             (HostId(uuid::Uuid::from_u128(2)), TableEpoch { table: 1, epoch: 0 });
-        Share { table_epoch, table: "k.t".to_owned(), peer, partitions: vec![1, 2] }
+        SharedRanges { table_epoch, table: "k.t".to_owned(), peer, partitions: vec![1, 2] }
     }
 
-    fn ledger() -> Ledger {
-        Ledger::load(&MemoryDisk::new().open(), STORE)
+    fn history() -> RepairHistory {
+        RepairHistory::load(&MemoryDisk::new().open(), STORE)
     }
 
     #[test]
     fn the_oldest_exchange_is_known_when_every_partition_had_one() {
-        let (all, ledger) = (all(), ledger());
-        ledger.note(&all.of(vec![1]), 1_000_000, 3, None);
-        ledger.note(&all.of(vec![2]), 2_000_000, 0, Some("silent".to_owned()));
-        let shown = &ledger.show(STORE, std::slice::from_ref(&all), 9_000_000)[0];
+        let (all, history) = (all(), history());
+        history.note(&all.of(vec![1]), 1_000_000, 3, None);
+        history.note(&all.of(vec![2]), 2_000_000, 0, Some("silent".to_owned()));
+        let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000)[0];
         assert_eq!((shown.partitions, shown.complete, shown.oldest_s), (2, 1, None));
         assert_eq!((shown.differences, shown.failure.as_deref()), (3, Some("silent")));
-        ledger.note(&all.of(vec![2]), 4_000_000, 0, None);
-        let shown = &ledger.show(STORE, std::slice::from_ref(&all), 9_000_000)[0];
+        history.note(&all.of(vec![2]), 4_000_000, 0, None);
+        let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000)[0];
         assert_eq!((shown.complete, shown.oldest_s, &shown.failure), (2, Some(8), &None));
-        ledger.note_equal(all.table_epoch, all.peer, 1, 6_000_000);
-        assert_eq!(ledger.complete_us(STORE, all.table_epoch, all.peer, 1), Some(6_000_000));
-        ledger.retain(|_| false);
-        assert_eq!(ledger.show(STORE, &[all], 9_000_000)[0].complete, 0);
+        history.note_equal(all.table_epoch, all.peer, 1, 6_000_000);
+        assert_eq!(history.complete_us(STORE, all.table_epoch, all.peer, 1), Some(6_000_000));
+        history.retain(|_| false);
+        assert_eq!(history.show(STORE, &[all], 9_000_000)[0].complete, 0);
     }
 
     #[test]
     fn what_is_on_disk_counts_until_there_is_more_and_for_its_store_alone() {
-        let (all, ledger) = (all(), ledger());
-        let news = |step_us| ledger.news(STORE, std::slice::from_ref(&all), step_us);
-        ledger.note_equal(all.table_epoch, all.peer, 1, 5);
+        let (all, history) = (all(), history());
+        let news = |step_us| history.news(STORE, std::slice::from_ref(&all), step_us);
+        history.note_equal(all.table_epoch, all.peer, 1, 5);
         assert_eq!(news(0), [], "one partition was never exchanged");
-        ledger.note_equal(all.table_epoch, all.peer, 2, 9);
+        history.note_equal(all.table_epoch, all.peer, 2, 9);
         assert_eq!(news(10), [(all.table_epoch, all.peer, Some(5))]);
-        ledger.keep(STORE, news(10));
-        ledger.note_equal(all.table_epoch, all.peer, 1, 14);
+        history.keep(STORE, news(10));
+        history.note_equal(all.table_epoch, all.peer, 1, 14);
         assert_eq!((news(5), news(4).len()), (Vec::new(), 1));
-        ledger.retain(|_| false);
-        let complete_us = |store| ledger.complete_us(store, all.table_epoch, all.peer, 1);
+        history.retain(|_| false);
+        let complete_us = |store| history.complete_us(store, all.table_epoch, all.peer, 1);
         assert_eq!((complete_us(STORE), complete_us(StoreId(8))), (Some(5), None));
-        assert_eq!(ledger.news(STORE, &[], 10), [(all.table_epoch, all.peer, None)]);
-        ledger.keep(StoreId(8), Vec::new());
+        assert_eq!(history.news(STORE, &[], 10), [(all.table_epoch, all.peer, None)]);
+        history.keep(StoreId(8), Vec::new());
         assert_eq!(complete_us(STORE), None);
     }
 }

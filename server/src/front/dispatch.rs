@@ -21,14 +21,14 @@ use types::Consistency;
 use wire::{ErrorReply, Execute, Query, QueryParams};
 
 use super::execute::{Done, Outcome};
-use super::memory::Share;
+use super::memory::MemoryPermit;
 use super::requests::Operation;
 use super::session::{ClientReply, RequestContext};
 use super::statement::{KnownStatement, SentColumns, parse};
 use super::static_row::Returning;
 use super::write::{Writing, written};
 use super::{Front, FrontCounters};
-use crate::coord::{BegunWrite, LocalRead, OnSecond, Second};
+use crate::coord::{BegunWrite, DigestRequest, LocalRead, OnSecond};
 use crate::outbox::Outbox;
 
 /// How many statements a connection remembers that it has used last.
@@ -36,14 +36,14 @@ const RECENT_MAX: usize = 8;
 
 /// A request to carry out a statement.
 #[derive(Debug, Clone)]
-pub(super) enum Asked {
+pub(super) enum StatementRequest {
     /// One that was prepared.
     Execute(Execute),
     /// One by its text; with its syntax once that is known.
     Query(Query, Option<Arc<sql::Statement>>),
 }
 
-impl Asked {
+impl StatementRequest {
     fn params(&self) -> &QueryParams {
         match self {
             Self::Execute(execute) => &execute.params,
@@ -53,13 +53,13 @@ impl Asked {
 }
 
 /// What has become of a request at once.
-pub(super) enum Begun {
+pub(super) enum Dispatch {
     /// It is carried out.
     Answered(ClientReply),
     /// It comes back by way of the connection's outbox.
-    UnderWay(Arc<Direct>),
+    UnderWay(Arc<InFlightRequest>),
     /// It needs a future.
-    Later(Asked, RequestContext),
+    Later(StatementRequest, RequestContext),
 }
 
 /// What is left of a request when it comes back.
@@ -74,18 +74,18 @@ pub(super) enum Ended {
 }
 
 /// A request under way.
-pub(super) struct Direct {
+pub(super) struct InFlightRequest {
     front: Arc<Front>,
     outbox: Arc<Outbox<Arc<Self>>>,
-    pub(super) request: Asked,
+    pub(super) request: StatementRequest,
     pub(super) context: RequestContext,
     pub(super) prepared: Arc<Prepared>,
     level: Consistency,
     state: Mutex<State>,
     /// Of a read: who must have the same row.
-    second: Option<Arc<Second>>,
+    second: Option<Arc<DigestRequest>>,
     /// What a long row takes of the memory of all.
-    memory: Option<Share>,
+    memory: Option<MemoryPermit>,
 }
 
 enum State {
@@ -102,9 +102,11 @@ enum State {
     Taken,
 }
 
-impl fmt::Debug for Direct {
+impl fmt::Debug for InFlightRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Direct").field("begun", &self.context.begun).finish_non_exhaustive()
+        f.debug_struct("InFlightRequest")
+            .field("begun", &self.context.begun)
+            .finish_non_exhaustive()
     }
 }
 
@@ -157,25 +159,25 @@ impl Front {
     /// Carries a statement out.
     pub(super) async fn carry_out_asked(
         &self,
-        request: Asked,
+        request: StatementRequest,
         context: RequestContext,
     ) -> ClientReply {
         match request {
-            Asked::Execute(execute) => self.execute(execute, context).await,
-            Asked::Query(query, syntax) => self.query(query, syntax, context).await,
+            StatementRequest::Execute(execute) => self.execute(execute, context).await,
+            StatementRequest::Query(query, syntax) => self.query(query, syntax, context).await,
         }
     }
 
     /// Begins to carry a statement out.
     pub(super) fn begin(
         self: &Arc<Self>,
-        mut request: Asked,
+        mut request: StatementRequest,
         context: RequestContext,
         recent: &mut Recent,
-        outbox: &Arc<Outbox<Arc<Direct>>>,
-    ) -> Begun {
+        outbox: &Arc<Outbox<Arc<InFlightRequest>>>,
+    ) -> Dispatch {
         let Some((prepared, plan)) = self.plan(&mut request, &context, recent) else {
-            return Begun::Later(request, context);
+            return Dispatch::Later(request, context);
         };
         let (front, outbox) = (Arc::clone(self), Arc::clone(outbox));
         let (mut second, mut write, mut memory) = (None, None, None);
@@ -186,7 +188,7 @@ impl Front {
                 let ReadRowPlan { table, key, answer, .. } = *plan;
                 let read = self.parts.coordinator.read_locally(&table, &key, level);
                 let Some(LocalRead { row, second: other }) = read else {
-                    return Begun::Later(request, context);
+                    return Dispatch::Later(request, context);
                 };
                 second = other;
                 memory = match self.memory.share(row.bytes()) {
@@ -195,7 +197,7 @@ impl Front {
                         let refused = Err(error);
                         self.count(Operation::ReadRow, level, &refused, self.since(context.begun));
                         let reply = self.reply(refused, &context);
-                        return Begun::Answered(ClientReply { is_long: true, ..reply });
+                        return Dispatch::Answered(ClientReply { is_long: true, ..reply });
                     }
                 };
                 State::Reading { answer, key, row }
@@ -206,24 +208,33 @@ impl Front {
                     level = writing.level;
                     State::Writing(writing)
                 }
-                None => return Begun::Later(request, context),
+                None => return Dispatch::Later(request, context),
             },
-            _ => return Begun::Later(request, context),
+            _ => return Dispatch::Later(request, context),
         };
         if let (State::Reading { .. }, None) = (&state, &second) {
             if !self.is_current(&prepared) {
-                return Begun::Later(request, context);
+                return Dispatch::Later(request, context);
             }
             let (done, took) = (Ok(state.row().into()), self.since(context.begun));
             FrontCounters::count(&self.counters.row_reads);
             self.count(Operation::ReadRow, level, &done, took);
             self.note_slow(took, &context, level, || self.text_asked(&request));
             let reply = self.reply(done, &context);
-            return Begun::Answered(ClientReply { is_long: memory.is_some(), ..reply });
+            return Dispatch::Answered(ClientReply { is_long: memory.is_some(), ..reply });
         }
         let state = Mutex::new(state);
-        let direct =
-            Direct { front, outbox, request, context, prepared, level, state, second, memory };
+        let direct = InFlightRequest {
+            front,
+            outbox,
+            request,
+            context,
+            prepared,
+            level,
+            state,
+            second,
+            memory,
+        };
         let direct = Arc::new(direct);
         match write {
             Some(write) => {
@@ -232,13 +243,13 @@ impl Front {
             }
             None => direct.confirm(),
         }
-        Begun::UnderWay(direct)
+        Dispatch::UnderWay(direct)
     }
 
     /// What to do for a request; none where there is something wrong with it, which its future will tell.
     fn plan(
         &self,
-        request: &mut Asked,
+        request: &mut StatementRequest,
         context: &RequestContext,
         recent: &mut Recent,
     ) -> Option<(Arc<Prepared>, Plan)> {
@@ -247,8 +258,10 @@ impl Front {
         }
         let snapshot = self.snapshot().ok()?;
         let prepared = match request {
-            Asked::Execute(execute) => recent.find(self, &execute.id)?.under(&snapshot).ok()?,
-            Asked::Query(query, known) => {
+            StatementRequest::Execute(execute) => {
+                recent.find(self, &execute.id)?.under(&snapshot).ok()?
+            }
+            StatementRequest::Query(query, known) => {
                 let syntax = &*known.insert(Arc::new(parse(&query.text).ok()?));
                 let prepared = plan::prepare(syntax, context.keyspace.as_deref(), &snapshot);
                 Arc::new(prepared.ok()?)
@@ -264,10 +277,10 @@ impl Front {
     }
 
     /// The text of a request.
-    fn text_asked(&self, request: &Asked) -> String {
+    fn text_asked(&self, request: &StatementRequest) -> String {
         match request {
-            Asked::Execute(execute) => self.text_of(&execute.id),
-            Asked::Query(query, _) => query.text.to_string(),
+            StatementRequest::Execute(execute) => self.text_of(&execute.id),
+            StatementRequest::Query(query, _) => query.text.to_string(),
         }
     }
 
@@ -313,7 +326,7 @@ impl State {
     }
 }
 
-impl Direct {
+impl InFlightRequest {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -396,7 +409,7 @@ impl Direct {
     }
 }
 
-impl OnSecond for Direct {
+impl OnSecond for InFlightRequest {
     fn on_second(self: Arc<Self>, has_the_same: bool) {
         let mut state = self.state();
         if !matches!(*state, State::Reading { .. }) {
@@ -415,15 +428,15 @@ impl OnSecond for Direct {
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
     /// In about the order of their times.
-    soon: VecDeque<(Instant, Arc<Direct>)>,
+    soon: VecDeque<(Instant, Arc<InFlightRequest>)>,
     /// Those for which nobody more could be asked then.
-    late: VecDeque<(Instant, Arc<Direct>)>,
+    late: VecDeque<(Instant, Arc<InFlightRequest>)>,
     timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Confirmations {
     /// Watches a request, if it is a read.
-    pub(super) fn watch(&mut self, direct: Arc<Direct>) {
+    pub(super) fn watch(&mut self, direct: Arc<InFlightRequest>) {
         self.forget_ended();
         if let Some(second) = &direct.second {
             self.soon.push_back((second.slow_at, direct));
@@ -457,7 +470,7 @@ impl Confirmations {
     }
 
     /// Those that take long by now, to be carried out again.
-    pub(super) fn slow(&mut self, now: Instant) -> Vec<Arc<Direct>> {
+    pub(super) fn slow(&mut self, now: Instant) -> Vec<Arc<InFlightRequest>> {
         self.forget_ended();
         let mut slow = Vec::new();
         while let Some((_, direct)) = self.soon.pop_front_if(|(at, _)| *at <= now) {

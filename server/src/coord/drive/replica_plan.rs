@@ -14,13 +14,13 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::Coordinator;
-use super::local_read::Seconds;
-use super::places::Wanted;
+use super::local_read::DigestCandidates;
+use super::plan_cache::PlanKey;
 use crate::config::Planted;
-use crate::coord::availability::{Sight, allows_stand_ins};
-use crate::coord::error::PlaceError;
+use crate::coord::ack_tracker::WriteTargets;
+use crate::coord::availability::{ClusterView, allows_stand_ins};
+use crate::coord::error::PlacementError;
 use crate::coord::gather::Hosts;
-use crate::coord::sends::Holders;
 use crate::peer::{PeerAnswer, PeerReply};
 use crate::replica::Missed;
 
@@ -29,11 +29,11 @@ const OTHERS_MAX: usize = 16;
 
 /// The replicas of a row in one epoch.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct ReplicaPlan {
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) partition: PartitionId,
     /// Who is to hold the row; its tally counts for the level of the operation.
-    pub(super) holders: Holders,
+    pub(super) targets: WriteTargets,
     /// The replicas that may stamp: not those to which the partition only moves.
     stampers: Hosts,
     /// The replicas that are in one of two lists only, while the partition moves.
@@ -41,12 +41,12 @@ pub(super) struct Place {
     /// The replicas that are alive, in the order of preference; see [`Coordinator::nearest`].
     pub(super) alive: Hosts,
     /// Who can confirm what this node has; none where it has no copy, or a replica is dead.
-    pub(super) seconds: Option<Arc<Seconds>>,
+    pub(super) digest_candidates: Option<Arc<DigestCandidates>>,
 }
 
 /// The metadata under which an operation was placed, and the partitions that it is about.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sighted<'a> {
+pub(super) struct PlanEpoch<'a> {
     pub(super) snapshot: &'a Arc<Snapshot>,
     pub(super) partitions: Span,
 }
@@ -77,9 +77,9 @@ impl Span {
 
 /// Who has told of the newest metadata in answer to an operation.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct News(Option<(u64, SocketAddr)>);
+pub(super) struct NewerEpoch(Option<(u64, SocketAddr)>);
 
-impl News {
+impl NewerEpoch {
     /// What a reply tells of metadata that are newer than those of `epoch`.
     pub(super) fn of(reply: &PeerReply, epoch: u64) -> Self {
         match &reply.answer {
@@ -102,16 +102,16 @@ impl News {
     }
 }
 
-impl Place {
+impl ReplicaPlan {
     /// Under which metadata the partition was found here.
-    pub(super) fn sighted(&self) -> Sighted<'_> {
+    pub(super) fn plan_epoch(&self) -> PlanEpoch<'_> {
         let (all, first) = (self.snapshot.ring.partitions(), self.partition);
-        Sighted { snapshot: &self.snapshot, partitions: Span { all, first, last: first } }
+        PlanEpoch { snapshot: &self.snapshot, partitions: Span { all, first, last: first } }
     }
 
     /// Counts for the level of the operation; of nobody yet.
     pub(super) fn tally(&self) -> &Tally {
-        &self.holders.tally
+        &self.targets.tally
     }
 
     /// Whether a node may stamp a write of the row: a replica, or where all are dead the first who
@@ -122,25 +122,25 @@ impl Place {
 
     /// Who stamps where no replica is alive, if others may stand in.
     pub(super) fn first_stand_in(&self) -> Option<HostId> {
-        let first = self.holders.stand_ins.first().map(|stand_in| stand_in.host);
+        let first = self.targets.stand_ins.first().map(|stand_in| stand_in.host);
         first.filter(|_| !self.alive.iter().any(|host| self.stampers.contains(host)))
     }
 
     /// The dead replicas for which a node stands in; none for a replica.
     pub(super) fn absent_of(&self, host: HostId) -> Missed {
-        let stand_ins = self.holders.stand_ins.iter();
+        let stand_ins = self.targets.stand_ins.iter();
         stand_ins.filter(|it| it.host == host).map(|it| it.absent).collect()
     }
 
     /// The replicas to which the partition only moves.
     pub(super) fn newcomers(&self) -> impl Iterator<Item = HostId> {
-        let replicas = self.holders.replicas.iter().copied();
+        let replicas = self.targets.replicas.iter().copied();
         replicas.filter(|host| !self.stampers.contains(host))
     }
 
     /// Who stands in for dead replicas.
     pub(super) fn stand_ins(&self) -> Hosts {
-        self.holders.stand_ins.iter().map(|stand_in| stand_in.host).collect()
+        self.targets.stand_ins.iter().map(|stand_in| stand_in.host).collect()
     }
 }
 
@@ -151,60 +151,66 @@ impl Coordinator {
     }
 
     /// Where a row of these tables of one keyspace lies.
-    pub(super) fn place<'a>(
+    pub(super) fn replica_plan<'a>(
         &self,
         tables: impl IntoIterator<Item = &'a Table>,
         token: Token,
         level: Consistency,
-    ) -> Result<Arc<Place>, PlaceError> {
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
         let snapshot = self.metadata();
-        let (mut keyspace, mut is_sloppy) = (Err(PlaceError::Outdated), true);
+        let (mut keyspace, mut is_sloppy) = (Err(PlacementError::Outdated), true);
         for table in tables {
             keyspace = Ok(keyspace_of(&snapshot, table)?);
             is_sloppy &= table.sloppy_quorum;
         }
         let partition = snapshot.ring.partition_of(token);
-        self.place_in(&snapshot, keyspace?, partition, level, allows_stand_ins(level, is_sloppy))
+        self.replica_plan_in(
+            &snapshot,
+            keyspace?,
+            partition,
+            level,
+            allows_stand_ins(level, is_sloppy),
+        )
     }
 
     /// Where a partition of a keyspace lies.
-    pub(super) fn place_in(
+    pub(super) fn replica_plan_in(
         &self,
         snapshot: &Arc<Snapshot>,
         keyspace: &KeyspaceEntry,
         partition: PartitionId,
         level: Consistency,
         is_sloppy: bool,
-    ) -> Result<Arc<Place>, PlaceError> {
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
         let (alive, placement) = (self.cluster.alive(), &keyspace.placement);
-        let wanted = Wanted { snapshot, alive: &alive, placement, partition, level, is_sloppy };
-        let place = if let Some(known) = self.places.find(&wanted) {
+        let wanted = PlanKey { snapshot, alive: &alive, placement, partition, level, is_sloppy };
+        let plan = if let Some(known) = self.plans.find(&wanted) {
             known
         } else {
-            let place = Arc::new(self.find_place(&wanted)?);
-            self.places.keep(&wanted, &place);
-            place
+            let plan = Arc::new(self.compute_plan(&wanted)?);
+            self.plans.keep(&wanted, &plan);
+            plan
         };
-        self.note_place(&keyspace.keyspace.name, partition.index(), &place);
-        Ok(place)
+        self.note_plan(&keyspace.keyspace.name, partition.index(), &plan);
+        Ok(plan)
     }
 
-    fn find_place(&self, wanted: &Wanted<'_>) -> Result<Place, PlaceError> {
-        let Wanted { snapshot, alive, placement, partition, level, is_sloppy } = *wanted;
+    fn compute_plan(&self, wanted: &PlanKey<'_>) -> Result<ReplicaPlan, PlacementError> {
+        let PlanKey { snapshot, alive, placement, partition, level, is_sloppy } = *wanted;
         let me = self.cluster.me();
         let replicas: Hosts = placement.replicas(partition).into();
-        let (alive_replicas, dead): (Hosts, Hosts) =
+        let (alive_replicas, down): (Hosts, Hosts) =
             replicas.iter().copied().partition(|host| alive.contains(host));
         let (stand_ins, tally) =
-            Sight { snapshot, alive, me }.who_counts(placement, partition, level, is_sloppy);
+            ClusterView { snapshot, alive, me }.who_counts(placement, partition, level, is_sloppy);
         let counts_dead = self.planted.is(Planted::CountHintAtQuorum);
         let may_count = |host| alive.contains(&host) || counts_dead;
-        tally.check_alive(may_count).map_err(PlaceError::Unavailable)?;
-        let seconds = (dead.is_empty() && replicas.contains(&me)).then(|| {
+        tally.check_alive(may_count).map_err(PlacementError::Unavailable)?;
+        let digest_candidates = (down.is_empty() && replicas.contains(&me)).then(|| {
             let others = alive_replicas.iter().copied().filter(|host| *host != me);
             let datacenter = |host| snapshot.member(host).map(|member| &member.datacenter);
             let is_near = |host| datacenter(host) == datacenter(me);
-            Arc::new(Seconds::of(&tally, me, others, is_near))
+            Arc::new(DigestCandidates::of(&tally, me, others, is_near))
         });
         let stampers: Hosts = placement.old(partition).into();
         let mut partial = Hosts::new();
@@ -213,22 +219,30 @@ impl Coordinator {
             let is_in_both = |host: &HostId| stampers.contains(host) && new.contains(host);
             partial.extend(replicas.iter().copied().filter(|host| !is_in_both(host)));
         }
-        let holders = Holders { replicas, dead, stand_ins: stand_ins.into(), tally };
+        let targets = WriteTargets { replicas, down, stand_ins: stand_ins.into(), tally };
         let (snapshot, alive) = (Arc::clone(snapshot), alive_replicas);
-        Ok(Place { snapshot, partition, holders, stampers, partial, alive, seconds })
+        Ok(ReplicaPlan {
+            snapshot,
+            partition,
+            targets,
+            stampers,
+            partial,
+            alive,
+            digest_candidates,
+        })
     }
 
     /// The live replicas in the order in which one of them is asked: this node first, its data center
     /// next, in each the fast ones first. While the partition moves, who is in both lists counts twice, and
     /// so comes before all others.
-    pub(super) fn nearest(&self, place: &Place) -> Hosts {
-        let (mut near, me) = (place.alive.clone(), self.cluster.me());
-        let datacenter = |host| place.snapshot.member(host).map(|member| &member.datacenter);
+    pub(super) fn nearest(&self, plan: &ReplicaPlan) -> Hosts {
+        let (mut near, me) = (plan.alive.clone(), self.cluster.me());
+        let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
         let turn = self.random.below(near.len());
         near.rotate_left(turn);
         let distance = |host: &HostId| {
             let is_far = datacenter(*host) != datacenter(me);
-            (place.partial.contains(host), *host != me, is_far)
+            (plan.partial.contains(host), *host != me, is_far)
         };
         near.sort_by_cached_key(distance);
         let now = self.clock.now().into_std();
@@ -239,25 +253,25 @@ impl Coordinator {
     }
 
     /// Who is to hold a write; where that is planted, hints of the dead count as acknowledgements.
-    pub(super) fn holders_of_write<'a>(&self, place: &'a Place) -> Cow<'a, Holders> {
-        let mut holders = Cow::Borrowed(&place.holders);
+    pub(super) fn write_targets<'a>(&self, plan: &'a ReplicaPlan) -> Cow<'a, WriteTargets> {
+        let mut targets = Cow::Borrowed(&plan.targets);
         if self.planted.is(Planted::CountOldAcks) {
-            holders.to_mut().tally = self.tally_unless(Planted::CountOldAcks, place);
+            targets.to_mut().tally = self.tally_unless(Planted::CountOldAcks, plan);
         }
         if self.planted.is(Planted::CountHintAtQuorum) {
-            for dead in &place.holders.dead {
-                holders.to_mut().tally.acknowledge(*dead);
+            for down in &plan.targets.down {
+                targets.to_mut().tally.acknowledge(*down);
             }
         }
-        holders
+        targets
     }
 
     /// Live nodes of this data center that hold no replica and may have stood in, a few of them.
-    pub(super) fn may_have_stood_in(&self, place: &Place) -> Hosts {
+    pub(super) fn may_have_stood_in(&self, plan: &ReplicaPlan) -> Hosts {
         let alive = self.cluster.alive();
-        let datacenter = |host| place.snapshot.member(host).map(|member| &member.datacenter);
+        let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
         let near = datacenter(self.cluster.me());
-        let (replicas, stand_ins) = (&place.holders.replicas, place.stand_ins());
+        let (replicas, stand_ins) = (&plan.targets.replicas, plan.stand_ins());
         let others = alive.iter().copied().filter(|host| {
             datacenter(*host) == near && !replicas.contains(host) && !stand_ins.contains(host)
         });
@@ -266,35 +280,40 @@ impl Coordinator {
 
     /// What the metadata of a node that has just answered mean for its answer: that from an epoch in which the
     /// lists of the partitions were others does not count. None where this node does not know that epoch yet.
-    pub(super) fn judge(&self, sight: Sighted<'_>, reply: &PeerReply) -> Option<Result<(), News>> {
-        let Sighted { snapshot, partitions } = sight;
+    pub(super) fn check_epoch(
+        &self,
+        plan_epoch: PlanEpoch<'_>,
+        reply: &PeerReply,
+    ) -> Option<Result<(), NewerEpoch>> {
+        let PlanEpoch { snapshot, partitions } = plan_epoch;
         if reply.epoch <= snapshot.epoch() || self.planted.is(Planted::SkipRecount) {
             return Some(Ok(()));
         }
         let now = self.metadata();
         let is_known = now.epoch() >= reply.epoch;
         let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
-        let news = News(Some((now.epoch(), reply.from.internode)));
-        is_known.then(|| if partitions.all(is_placed) { Ok(()) } else { Err(news) })
+        let newer = NewerEpoch(Some((now.epoch(), reply.from.internode)));
+        is_known.then(|| if partitions.all(is_placed) { Ok(()) } else { Err(newer) })
     }
 
     /// The same, after this node has fetched the epoch where it has to.
-    pub(super) async fn judge_by(
+    pub(super) async fn check_epoch_after_fetch(
         &self,
-        sight: Sighted<'_>,
+        plan_epoch: PlanEpoch<'_>,
         reply: &PeerReply,
         deadline: Instant,
-    ) -> Result<(), News> {
-        if let Some(judged) = self.judge(sight, reply) {
-            return judged;
+    ) -> Result<(), NewerEpoch> {
+        if let Some(checked) = self.check_epoch(plan_epoch, reply) {
+            return checked;
         }
-        self.keeper.catch_up(reply.from.internode, reply.epoch, deadline).await;
-        self.judge(sight, reply).unwrap_or(Err(News(Some((reply.epoch, reply.from.internode)))))
+        self.metadata_cache.catch_up(reply.from.internode, reply.epoch, deadline).await;
+        self.check_epoch(plan_epoch, reply)
+            .unwrap_or(Err(NewerEpoch(Some((reply.epoch, reply.from.internode)))))
     }
 
     /// The same for this node's own copy, when it has answered: it may have learnt of other lists meanwhile.
-    pub(super) fn judge_own(&self, sight: Sighted<'_>) -> Result<(), News> {
-        let Sighted { snapshot, partitions } = sight;
+    pub(super) fn check_local_epoch(&self, plan_epoch: PlanEpoch<'_>) -> Result<(), NewerEpoch> {
+        let PlanEpoch { snapshot, partitions } = plan_epoch;
         let now = self.metadata();
         let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
         let skips = self.planted.is(Planted::SkipRecount);
@@ -302,14 +321,14 @@ impl Coordinator {
             return Ok(());
         }
         let me = now.member(self.cluster.me()).map(|member| member.internode);
-        Err(News(me.map(|address| (now.epoch(), address))))
+        Err(NewerEpoch(me.map(|address| (now.epoch(), address))))
     }
 
     /// Fetches what a refusal has told of; whether this node knows it now, so that the operation
     /// may be placed again.
-    pub(super) async fn catch_up(&self, news: News, deadline: Instant) -> bool {
-        let Some((epoch, from)) = news.0 else { return false };
-        self.clock.now() < deadline && self.keeper.catch_up(from, epoch, deadline).await
+    pub(super) async fn catch_up(&self, newer: NewerEpoch, deadline: Instant) -> bool {
+        let Some((epoch, from)) = newer.0 else { return false };
+        self.clock.now() < deadline && self.metadata_cache.catch_up(from, epoch, deadline).await
     }
 }
 
@@ -317,13 +336,13 @@ impl Coordinator {
 pub(super) fn keyspace_of<'a>(
     snapshot: &'a Snapshot,
     table: &Table,
-) -> Result<&'a KeyspaceEntry, PlaceError> {
+) -> Result<&'a KeyspaceEntry, PlacementError> {
     let living = snapshot.table_by_id(table.id).filter(|living| living.epoch == table.epoch);
     let keyspace = living.and_then(|table| snapshot.keyspaces.get(&table.keyspace));
-    keyspace.ok_or(PlaceError::Outdated)
+    keyspace.ok_or(PlacementError::Outdated)
 }
 
 /// No replica can be had: nothing was done.
-pub(super) fn nobody(level: Consistency, required: u32) -> Unavailable {
+pub(super) fn no_live_replica(level: Consistency, required: u32) -> Unavailable {
     Unavailable { level, required, alive: 0 }
 }

@@ -8,7 +8,7 @@ use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
 use repair::version::{Change, Columns, SafeRule, Siblings, VersionVector};
 use ring::Token;
 use schema::{PartitionPrefix, TableEpoch};
-use starling_server::replica::{Apply, Incoming, Mend, Missed, WriteFailure};
+use starling_server::replica::{Apply, Incoming, Missed, RepairRows, WriteFailure};
 use starling_server::store::engine::Family;
 
 use super::store::{Refused, Store, key, write};
@@ -18,7 +18,7 @@ fn insert() -> Change {
 }
 
 fn mended(store: &Store) -> u64 {
-    store.counters.mended_rows.load(Ordering::Relaxed)
+    store.counters.repaired_rows.load(Ordering::Relaxed)
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn cell(column: u32, timestamp: i64) -> cells::Row {
     row
 }
 
-fn mend(store: &mut Store, key: &Bytes, operand: Vec<u8>) {
+fn repair_rows(store: &mut Store, key: &Bytes, operand: Vec<u8>) {
     mend_pieces(store, key, [operand]);
 }
 
@@ -69,8 +69,8 @@ fn mend_pieces<const N: usize>(store: &mut Store, key: &Bytes, pieces: [Vec<u8>;
     let rows = pieces.map(|piece| read(piece).expect("it was just encoded")).into();
     let counters = Arc::clone(&store.counters);
     let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
-    let mend = Mend { apply, overwrites: false };
-    store.committer.run(mend).expect("the store is sound").expect("it is there");
+    let repair_rows = RepairRows { apply, overwrites: false };
+    store.committer.run(repair_rows).expect("the store is sound").expect("it is there");
 }
 
 fn stored(store: &Store, key: &Bytes) -> Bytes {
@@ -83,12 +83,12 @@ fn poisoned_cells_keep_what_can_be_read_of_them() {
     let (readable, incoming) = (cell(1, 5), cell(2, 3));
     let poisoned = merge_encoded(Some(&readable.encode()), [&b"\x11 no operand"[..]]);
     store.plant(&key(1), Some(poisoned.into()));
-    mend(&mut store, key(1).as_bytes(), incoming.encode());
+    repair_rows(&mut store, key(1).as_bytes(), incoming.encode());
     let mut both = readable;
     both.merge(&incoming);
     assert_eq!(stored(&store, key(1).as_bytes()), both.encode());
     assert_eq!(mended(&store), 1);
-    mend(&mut store, key(1).as_bytes(), cell(3, 4).encode());
+    repair_rows(&mut store, key(1).as_bytes(), cell(3, 4).encode());
     both.merge(&cell(3, 4));
     assert_eq!(stored(&store, key(1).as_bytes()), both.encode());
     assert_eq!(mended(&store), 1, "sound cells are merged without more ado");
@@ -100,7 +100,7 @@ fn damaged_cells_and_range_tombstones_are_mended() {
     let mut damaged = cell(1, 5).encode();
     damaged[7] ^= 1;
     store.plant(&key(1), Some(damaged.into()));
-    mend(&mut store, key(1).as_bytes(), cell(2, 3).encode());
+    repair_rows(&mut store, key(1).as_bytes(), cell(2, 3).encode());
     assert_eq!(stored(&store, key(1).as_bytes()), cell(2, 3).encode());
     let table_epoch = TableEpoch { table: 2, epoch: 1 };
     let prefix = PartitionPrefix::new(table_epoch, Token::new(1), b"p");
@@ -109,7 +109,7 @@ fn damaged_cells_and_range_tombstones_are_mended() {
     let mut damaged = ranges.encode();
     damaged[3] ^= 1;
     store.plant(&prefix.row(&[]), Some(damaged.into()));
-    mend(&mut store, prefix.as_bytes(), ranges.encode());
+    repair_rows(&mut store, prefix.as_bytes(), ranges.encode());
     assert_eq!(stored(&store, prefix.as_bytes()), ranges.encode());
     assert_eq!(mended(&store), 2);
 }

@@ -28,7 +28,7 @@ const AT_ONCE_MIN: u64 = 1_000;
 const AT_ONCE_MIN_SIMULATED: u64 = 2;
 
 /// Keys and digests of rows that other nodes hold now.
-pub type RowsToGive = Vec<(Bytes, Digest)>;
+pub type UnownedRows = Vec<(Bytes, Digest)>;
 
 impl Replica {
     /// The removal of all rows of some tokens, of which there are `count`, for when `owners` have them; none where
@@ -66,7 +66,7 @@ impl Replica {
         let are_gone = self.commits.submit(removal).await?;
         if are_gone {
             let count = usize::try_from(count).unwrap_or(usize::MAX);
-            ReplicaCounters::count(&self.counters.given_rows, count);
+            ReplicaCounters::count(&self.counters.cleaned_up_rows, count);
         }
         Ok(are_gone)
     }
@@ -80,12 +80,12 @@ impl Replica {
         &self,
         range: &KeyRange,
         owners: &[HostId],
-    ) -> Result<(RowsToGive, Option<KeyRange>), EngineError> {
-        let (mut rows, mut bytes, mut rest) = (RowsToGive::new(), 0, Some(range.clone()));
+    ) -> Result<(UnownedRows, Option<KeyRange>), EngineError> {
+        let (mut rows, mut bytes, mut rest) = (UnownedRows::new(), 0, Some(range.clone()));
         while let Some(range) =
             rest.take_if(|_| rows.len() < TOGETHER_MAX && bytes < TOGETHER_BYTES_MAX)
         {
-            let mut piece = RowsToGive::new();
+            let mut piece = UnownedRows::new();
             self.engine().scan(Family::Rows, &range, Order::Forward, &mut |key, row| {
                 piece.push((Bytes::copy_from_slice(key), Digest::of_row(key, row)));
                 yield_between_rows();
@@ -115,7 +115,7 @@ impl Replica {
     /// The store failed, or a row cannot be read: some may be gone all the same.
     pub async fn drop_given(
         &self,
-        rows: &RowsToGive,
+        rows: &UnownedRows,
         serves_clients: bool,
     ) -> Result<usize, CommitError> {
         self.drop_unchanged(rows, true, serves_clients).await

@@ -23,11 +23,11 @@ use super::gather::Hosts;
 
 /// Who is to hold a row, in one epoch and in one view of who is alive.
 #[derive(Debug, Clone)]
-pub struct Holders {
+pub struct WriteTargets {
     /// Its replicas, best first.
     pub replicas: Hosts,
     /// Those of them that count as dead.
-    pub dead: Hosts,
+    pub down: Hosts,
     /// Who stands in for dead ones.
     pub stand_ins: SmallVec<[StandIn; 2]>,
     /// Counts replicas and stand-ins; of nobody yet.
@@ -59,7 +59,7 @@ pub(super) type WriteOutcome = Result<AckCount, WriteError>;
 
 /// The sends of one write.
 #[derive(Debug, Clone)]
-pub(super) struct Sends {
+pub(super) struct AckTracker {
     tally: Tally,
     /// The tally of nobody.
     none: Tally,
@@ -75,33 +75,33 @@ struct Target {
     send: SendTo,
     /// The replica that has missed the write where this send fails.
     replica: HostId,
-    fate: Fate,
+    fate: SendState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum SendState {
     Open,
     Acknowledged,
     Failed,
 }
 
-impl Sends {
-    /// The sends of a write to `holders`; hints of dead replicas for whom nobody stands in go with
+impl AckTracker {
+    /// The sends of a write to `targets`; hints of dead replicas for whom nobody stands in go with
     /// the one to `keeper`, or to the first where that is none of them.
-    pub(super) fn new(holders: &Holders, keeper: HostId) -> Self {
+    pub(super) fn new(write_targets: &WriteTargets, keeper: HostId) -> Self {
         let mut targets: SmallVec<[Target; HOSTS_INLINE]> = SmallVec::new();
         let mut unhinted = Hosts::new();
-        for &replica in &holders.replicas {
-            let stand_in = holders.stand_ins.iter().find(|it| it.absent == replica);
+        for &replica in &write_targets.replicas {
+            let stand_in = write_targets.stand_ins.iter().find(|it| it.absent == replica);
             if let Some(StandIn { host, .. }) = stand_in {
                 let missed = Hosts::from_elem(replica, 1);
                 let send = SendTo { to: *host, as_stand_in: true, missed };
-                targets.push(Target { send, replica, fate: Fate::Open });
-            } else if holders.dead.contains(&replica) {
+                targets.push(Target { send, replica, fate: SendState::Open });
+            } else if write_targets.down.contains(&replica) {
                 unhinted.push(replica);
             } else {
                 let send = SendTo { to: replica, as_stand_in: false, missed: Hosts::new() };
-                targets.push(Target { send, replica, fate: Fate::Open });
+                targets.push(Target { send, replica, fate: SendState::Open });
             }
         }
         let at = targets.iter().position(|target| target.send.to == keeper);
@@ -109,7 +109,7 @@ impl Sends {
         if let Some(target) = targets.get_mut(at.unwrap_or(0)) {
             target.send.missed.extend(unhinted);
         }
-        let none = holders.tally.clone();
+        let none = write_targets.tally.clone();
         Self { tally: none.clone(), none, targets, waits_for: None, is_answered: false }
     }
 
@@ -125,7 +125,7 @@ impl Sends {
 
     /// A node has the write on disk.
     pub(super) fn on_acknowledged(&mut self, from: HostId) -> Option<WriteOutcome> {
-        self.end(from, Fate::Acknowledged);
+        self.end(from, SendState::Acknowledged);
         self.tally.acknowledge(from);
         self.settle()
     }
@@ -133,21 +133,21 @@ impl Sends {
     /// A node has the write on disk, but in an epoch in which others are to hold it: the write is not done
     /// before they have it too.
     pub(super) fn on_outdated(&mut self, from: HostId) -> Option<WriteOutcome> {
-        self.end(from, Fate::Acknowledged);
+        self.end(from, SendState::Acknowledged);
         let outcome = Err(WriteError::timeout(&self.tally));
         self.answer(outcome)
     }
 
     /// A node refused, or cannot be reached.
     pub(super) fn on_failed(&mut self, from: HostId) -> Option<WriteOutcome> {
-        self.end(from, Fate::Failed);
+        self.end(from, SendState::Failed);
         self.settle()
     }
 
     /// No acknowledgement counts any more: who has not answered has missed the write.
     pub(super) fn give_up(&mut self) -> Option<WriteOutcome> {
-        for target in self.targets.iter_mut().filter(|target| target.fate == Fate::Open) {
-            target.fate = Fate::Failed;
+        for target in self.targets.iter_mut().filter(|target| target.fate == SendState::Open) {
+            target.fate = SendState::Failed;
         }
         let outcome = if self.tally.is_met() {
             Ok(self.ack_count())
@@ -164,18 +164,18 @@ impl Sends {
 
     /// Whether every node has answered.
     pub(super) fn is_over(&self) -> bool {
-        self.targets.iter().all(|target| target.fate != Fate::Open)
+        self.targets.iter().all(|target| target.fate != SendState::Open)
     }
 
     /// The hints that are still to be kept at the end.
     pub(super) fn hints(&self) -> SmallVec<[KeepHint; 2]> {
-        let has_it = |target: &&Target| target.fate == Fate::Acknowledged;
+        let has_it = |target: &&Target| target.fate == SendState::Acknowledged;
         let true_replica = |target: &&Target| has_it(target) && !target.send.as_stand_in;
         let keeper = self.targets.iter().find(true_replica);
         let Some(keeper) = keeper.or_else(|| self.targets.iter().find(has_it)) else {
             return SmallVec::new();
         };
-        let failed = self.targets.iter().filter(|target| target.fate != Fate::Acknowledged);
+        let failed = self.targets.iter().filter(|target| target.fate != SendState::Acknowledged);
         let missed = failed.flat_map(|target| {
             let carried = target.send.missed.iter().filter(|host| **host != target.replica);
             [&target.replica].into_iter().chain(carried)
@@ -183,8 +183,8 @@ impl Sends {
         missed.map(|missed| KeepHint { missed: *missed, keeper: keeper.send.to }).collect()
     }
 
-    fn end(&mut self, host: HostId, fate: Fate) {
-        let open = |target: &&mut Target| target.send.to == host && target.fate == Fate::Open;
+    fn end(&mut self, host: HostId, fate: SendState) {
+        let open = |target: &&mut Target| target.send.to == host && target.fate == SendState::Open;
         if let Some(target) = self.targets.iter_mut().find(open) {
             target.fate = fate;
         }
@@ -192,7 +192,8 @@ impl Sends {
 
     /// Answers when the level is met, or when nobody is left who could meet it.
     fn settle(&mut self) -> Option<WriteOutcome> {
-        let is_open = |it: &Target| it.fate == Fate::Open && Some(it.send.to) == self.waits_for;
+        let is_open =
+            |it: &Target| it.fate == SendState::Open && Some(it.send.to) == self.waits_for;
         if self.tally.is_met() && !self.targets.iter().any(is_open) {
             let ack_count = self.ack_count();
             self.answer(Ok(ack_count))
@@ -204,7 +205,8 @@ impl Sends {
     }
 
     fn ack_count(&self) -> AckCount {
-        let acknowledged = self.targets.iter().filter(|target| target.fate == Fate::Acknowledged);
+        let acknowledged =
+            self.targets.iter().filter(|target| target.fate == SendState::Acknowledged);
         AckCount::of(&self.none, acknowledged.map(|it| (it.send.to, it.send.as_stand_in)))
     }
 }

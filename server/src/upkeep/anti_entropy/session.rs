@@ -17,7 +17,7 @@ use schema::{KeyRange, RowKey, Snapshot, TableEpoch};
 use super::AntiEntropy;
 use super::budget::Budget;
 use super::moved::IN_A_HURRY;
-use super::share::{Share, tokens_of};
+use super::shared_ranges::{SharedRanges, tokens_of};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, RowList, Target};
 use crate::replica::{Incoming, WriteFailure, yield_between_rows};
 
@@ -29,7 +29,7 @@ const PUSH_BYTES_MAX: usize = 512 << 10;
 
 /// What an exchange came to.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Talked {
+pub(super) struct SessionOutcome {
     pub(super) found: Found,
     /// Rows of this copy that were compared.
     pub(super) rows: u64,
@@ -76,7 +76,7 @@ impl TalkFailure {
 }
 
 /// An exchange under way.
-struct Talk<'a> {
+struct RepairSession<'a> {
     all: &'a AntiEntropy,
     snapshot: Arc<Snapshot>,
     table_epoch: TableEpoch,
@@ -85,10 +85,10 @@ struct Talk<'a> {
     budget: &'a Budget,
     /// No digest of this copy that is older is trusted.
     age_max: Duration,
-    talked: Talked,
+    outcome: SessionOutcome,
 }
 
-impl Talked {
+impl SessionOutcome {
     pub(super) fn add(&mut self, other: Self) {
         self.found.differences += other.found.differences;
         self.found.pulled += other.found.pulled;
@@ -104,7 +104,12 @@ impl Talked {
 impl AntiEntropy {
     /// Exchanges what a share names. No digest older than `age_max` is trusted, here or there. Of a peer
     /// that has too much to read to answer in time, half is asked at a time.
-    pub(super) async fn talk(&self, share: &Share, mode: Mode, age_max: Duration) -> Talked {
+    pub(super) async fn run_session(
+        &self,
+        share: &SharedRanges,
+        mode: Mode,
+        age_max: Duration,
+    ) -> SessionOutcome {
         let begun = self.clock.now();
         let mut all = self.talk_once(share, mode, age_max).await;
         let took = self.clock.now().saturating_duration_since(begun);
@@ -117,7 +122,7 @@ impl AntiEntropy {
         let age_max = age_max.saturating_add(took);
         (all.rows, all.found.differences) = (0, 0);
         for half in share.parts(share.partitions.len().div_ceil(2)) {
-            all.add(Box::pin(self.talk(&half, mode, age_max)).await);
+            all.add(Box::pin(self.run_session(&half, mode, age_max)).await);
             if all.failure.is_some() {
                 break;
             }
@@ -125,24 +130,32 @@ impl AntiEntropy {
         all
     }
 
-    async fn talk_once(&self, share: &Share, mode: Mode, age_max: Duration) -> Talked {
-        let failed = |failure| Talked { failure: Some(failure), ..Talked::default() };
+    async fn talk_once(
+        &self,
+        share: &SharedRanges,
+        mode: Mode,
+        age_max: Duration,
+    ) -> SessionOutcome {
+        let failed =
+            |failure| SessionOutcome { failure: Some(failure), ..SessionOutcome::default() };
         let Some(snapshot) = self.cluster.snapshot() else { return failed(TalkFailure::Outdated) };
         let tokens = share.partitions.iter().map(|number| {
             Some((*number, tokens_of(&snapshot, share.table_epoch, *number, share.peer)?))
         });
         let Some(tokens) = tokens.collect() else { return failed(TalkFailure::Outdated) };
-        let (table_epoch, peer, talked) = (share.table_epoch, share.peer, Talked::default());
+        let (table_epoch, peer, outcome) =
+            (share.table_epoch, share.peer, SessionOutcome::default());
         let budget = match mode {
-            Mode::Mend | Mode::Preview => &self.budget,
+            Mode::Repair | Mode::Preview => &self.budget,
             Mode::Pull | Mode::Give => &self.moves_budget,
         };
         let all = self;
-        let mut talk = Talk { all, snapshot, table_epoch, peer, tokens, budget, age_max, talked };
-        let failure = talk.run(mode, age_max).await.err();
-        let talked = Talked { failure, ..talk.talked };
-        self.count(&talked);
-        talked
+        let mut run_session =
+            RepairSession { all, snapshot, table_epoch, peer, tokens, budget, age_max, outcome };
+        let failure = run_session.run(mode, age_max).await.err();
+        let outcome = SessionOutcome { failure, ..run_session.outcome };
+        self.count(&outcome);
+        outcome
     }
 
     /// Sends a peer rows that are too long for the answer to its question.
@@ -152,14 +165,14 @@ impl AntiEntropy {
         peer: HostId,
         keys: Vec<Bytes>,
     ) -> Result<(), TalkFailure> {
-        let mut talk = self.words(table_epoch, peer).ok_or(TalkFailure::Outdated)?;
-        talk.push(keys, &BTreeSet::new()).await.map(|_| ())
+        let mut run_session = self.words(table_epoch, peer).ok_or(TalkFailure::Outdated)?;
+        run_session.push(keys, &BTreeSet::new()).await.map(|_| ())
     }
 
     /// A talk that compares nothing.
-    fn words(&self, table_epoch: TableEpoch, peer: HostId) -> Option<Talk<'_>> {
-        let (tokens, talked) = (BTreeMap::new(), Talked::default());
-        Some(Talk {
+    fn words(&self, table_epoch: TableEpoch, peer: HostId) -> Option<RepairSession<'_>> {
+        let (tokens, outcome) = (BTreeMap::new(), SessionOutcome::default());
+        Some(RepairSession {
             all: self,
             snapshot: self.cluster.snapshot()?,
             table_epoch,
@@ -167,38 +180,38 @@ impl AntiEntropy {
             tokens,
             budget: &self.budget,
             age_max: Duration::MAX,
-            talked,
+            outcome,
         })
     }
 
     /// Whether the peer is behind its fence, or has rows that it cannot read.
-    pub(super) async fn is_fenced(&self, share: &Share) -> Option<bool> {
-        let mut talk = self.words(share.table_epoch, share.peer)?;
+    pub(super) async fn is_fenced(&self, share: &SharedRanges) -> Option<bool> {
+        let mut run_session = self.words(share.table_epoch, share.peer)?;
         let nothing = Question::Roots { age_max_ms: u64::MAX, roots: Vec::new() };
-        talk.ask(&nothing).await.ok().map(|(_, is_fenced)| is_fenced)
+        run_session.ask(&nothing).await.ok().map(|(_, is_fenced)| is_fenced)
     }
 
-    fn count(&self, talked: &Talked) {
+    fn count(&self, outcome: &SessionOutcome) {
         let counters = &self.counters;
         let by = |counter: &std::sync::atomic::AtomicU64, by| {
             counter.fetch_add(by, Ordering::Relaxed);
         };
         by(&counters.exchanges, 1);
-        by(&counters.failures, u64::from(talked.failure.is_some()));
-        by(&counters.differences, talked.found.differences);
-        by(&counters.rows_received, talked.found.pulled);
-        by(&counters.rows_sent, talked.found.pushed);
-        by(&counters.bytes_sent, talked.sent);
-        by(&counters.bytes_received, talked.received);
+        by(&counters.failures, u64::from(outcome.failure.is_some()));
+        by(&counters.differences, outcome.found.differences);
+        by(&counters.rows_received, outcome.found.pulled);
+        by(&counters.rows_sent, outcome.found.pushed);
+        by(&counters.bytes_sent, outcome.sent);
+        by(&counters.bytes_received, outcome.received);
     }
 }
 
-impl Talk<'_> {
+impl RepairSession<'_> {
     async fn run(&mut self, mode: Mode, age_max: Duration) -> Result<(), TalkFailure> {
         let mut trees = BTreeMap::new();
         for (partition, tokens) in &self.tokens {
             let held = self.all.digests.of(self.table_epoch, *partition, tokens, age_max).await;
-            self.talked.rows += held.rows;
+            self.outcome.rows += held.rows;
             trees.insert(*partition, held.tree);
         }
         let age_max_ms = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
@@ -207,7 +220,7 @@ impl Talk<'_> {
             step = match step {
                 Step::Ask(question) => {
                     let (reply, is_lacking) = self.ask(&question).await?;
-                    self.talked.is_peer_lacking |= is_lacking;
+                    self.outcome.is_peer_lacking |= is_lacking;
                     op.on_reply(reply).map_err(|_| TalkFailure::Unfit)?
                 }
                 Step::Digest { buckets, settles } => {
@@ -242,7 +255,7 @@ impl Talk<'_> {
                 Step::End => return Ok(()),
             };
             // What was found until a failure counts as well.
-            self.talked.found = op.found();
+            self.outcome.found = op.found();
         }
     }
 
@@ -255,7 +268,7 @@ impl Talk<'_> {
             made_us: self.all.clock.wall_us(),
         };
         let (answer, body) = self.call(request, body.into()).await?;
-        self.talked.received += body.len() as u64;
+        self.outcome.received += body.len() as u64;
         let PeerAnswer::Exchanged { is_fenced } = answer else { return Err(TalkFailure::Unfit) };
         let reply: ExchangeReply = postcard::from_bytes(&body).map_err(|_| TalkFailure::Unfit)?;
         if matches!(reply, ExchangeReply::Rows { .. }) {
@@ -272,7 +285,7 @@ impl Talk<'_> {
         let member = self.snapshot.member(self.peer).ok_or(TalkFailure::Outdated)?;
         let target = Target { address: member.internode, host: Some(self.peer) };
         let deadline = self.all.clock.now() + self.all.options.answer_wait;
-        self.talked.sent += body.len() as u64;
+        self.outcome.sent += body.len() as u64;
         let (epoch, body) = (self.snapshot.epoch(), Body::from_iter([body]));
         let call = self.all.pool.call(target, Class::Upkeep, epoch, request, body, deadline);
         let reply = call.await?;
@@ -280,7 +293,7 @@ impl Talk<'_> {
             return Ok((reply.answer, reply.body));
         };
         if let Some(newer) = refusal.epoch() {
-            self.all.keeper.catch_up(reply.from.internode, newer, deadline).await;
+            self.all.metadata_cache.catch_up(reply.from.internode, newer, deadline).await;
         }
         Err(TalkFailure::Refused(refusal))
     }
@@ -292,7 +305,7 @@ impl Talk<'_> {
             yield_between_rows();
             Incoming::read(key, value).ok()
         });
-        self.all.replica.mend_read(readable.collect()).await.map_err(TalkFailure::Merge)
+        self.all.replica.repair_decoded_rows(readable.collect()).await.map_err(TalkFailure::Merge)
     }
 
     fn is_ours(&self, key: &Bytes) -> bool {
@@ -328,7 +341,7 @@ impl Talk<'_> {
 
     async fn send(&mut self, list: RowList) -> Result<(), TalkFailure> {
         let bytes = list.len() as u64;
-        let request = PeerRequest::Mend { made_us: self.all.clock.wall_us() };
+        let request = PeerRequest::RepairRows { made_us: self.all.clock.wall_us() };
         let (answer, _) = self.call(request, list.into_body()).await?;
         self.budget.spend(bytes).await;
         if answer == PeerAnswer::Applied { Ok(()) } else { Err(TalkFailure::Unfit) }

@@ -74,21 +74,21 @@ fn damaged_row(key: &RowKey, counters: &ReplicaCounters, why: &dyn std::fmt::Dis
 }
 
 fn note(counters: &ReplicaCounters, key: &[u8], why: &dyn std::fmt::Display) {
-    ReplicaCounters::count(&counters.mended_rows, 1);
+    ReplicaCounters::count(&counters.repaired_rows, 1);
     tracing::warn!(key_len = key.len(), %why, "repaired a stored row that could not be read");
 }
 
 /// Rows of another copy, merged like those of [`Apply`], but that cells are read first. So they are mended where
 /// they have to be, and a row that is new here is stored as a value, which no reader has to join.
 #[derive(Debug)]
-pub struct Mend<R = SafeRule> {
+pub struct RepairRows<R = SafeRule> {
     /// The rows.
     pub apply: Apply<R>,
     /// A bug that tests plant: cells take the place of those that are stored.
     pub overwrites: bool,
 }
 
-impl<R: ActorRule + Send + 'static> Mutation for Mend<R> {
+impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
     type Answer = Result<(), WriteFailure>;
 
     fn size(&self) -> usize {
@@ -167,19 +167,19 @@ impl Replica {
     ///
     /// # Errors
     /// [`WriteFailure`]: the first of them may be merged all the same.
-    pub async fn mend(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), WriteFailure> {
+    pub async fn repair_rows(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), WriteFailure> {
         let rows = rows.into_iter().map(|(key, value)| {
             yield_between_rows();
             Incoming::read(key, value)
         });
-        self.mend_read(rows.collect::<Result<_, _>>()?).await
+        self.repair_decoded_rows(rows.collect::<Result<_, _>>()?).await
     }
 
     /// The same for rows that were read already.
     ///
     /// # Errors
-    /// As [`Replica::mend`].
-    pub async fn mend_read(&self, mut rows: Vec<Incoming>) -> Result<(), WriteFailure> {
+    /// As [`Replica::repair_rows`].
+    pub async fn repair_decoded_rows(&self, mut rows: Vec<Incoming>) -> Result<(), WriteFailure> {
         let piece_rows = self.piece_rows(MERGE_COST);
         rows.truncate(self.bugs.merged(rows.len(), piece_rows));
         let mut rest = rows.into_iter();
@@ -187,7 +187,7 @@ impl Replica {
             let (rows, counters) =
                 (rest.by_ref().take(piece_rows).collect(), Arc::clone(&self.counters));
             let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
-            self.commits.submit(Mend { apply, overwrites: self.bugs.overwrites() }).await??;
+            self.commits.submit(RepairRows { apply, overwrites: self.bugs.overwrites() }).await??;
         }
         Ok(())
     }

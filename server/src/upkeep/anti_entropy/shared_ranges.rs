@@ -11,7 +11,7 @@ use schema::{RowKey, Snapshot, Table, TableEpoch};
 
 /// Partitions of the current epoch of a table that two nodes are replicas of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Share {
+pub(super) struct SharedRanges {
     pub(super) table_epoch: TableEpoch,
     /// Keyspace and table, as people write them.
     pub(super) table: String,
@@ -20,7 +20,7 @@ pub(super) struct Share {
     pub(super) partitions: Vec<u16>,
 }
 
-impl Share {
+impl SharedRanges {
     /// The same share of fewer partitions, each this many.
     pub(super) fn parts(&self, partitions_max: usize) -> impl Iterator<Item = Self> {
         self.partitions.chunks(partitions_max).map(|part| self.of(part.to_vec()))
@@ -33,7 +33,7 @@ impl Share {
 }
 
 /// All that `me` shares with others, by table and peer.
-pub(super) fn shares(snapshot: &Snapshot, me: HostId) -> Vec<Share> {
+pub(super) fn shares(snapshot: &Snapshot, me: HostId) -> Vec<SharedRanges> {
     let mut shares = Vec::new();
     for entry in snapshot.keyspaces.values() {
         let mut by_peer: BTreeMap<HostId, Vec<u16>> = BTreeMap::new();
@@ -46,7 +46,7 @@ pub(super) fn shares(snapshot: &Snapshot, me: HostId) -> Vec<Share> {
             }
         }
         for table in entry.tables.values() {
-            let of = |(peer, partitions): (&HostId, &Vec<u16>)| Share {
+            let of = |(peer, partitions): (&HostId, &Vec<u16>)| SharedRanges {
                 table_epoch: table_epoch_of(table),
                 table: name_of(table),
                 peer: *peer,
