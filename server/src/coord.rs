@@ -1,19 +1,18 @@
-//! What a coordinator does: pure operations, and the one loop that runs their steps.
+//! The coordinator: pure state machines for reads and writes, and the code that runs them.
 //!
 //! ```text
-//! place -> stamp -> send -> gather -> answer -> mend     write.rs, sends.rs; without a stamp blind.rs
-//! place -> ask   -> gather -> merge -> repair -> answer  read.rs; of ranges gather.rs, page.rs
-//! cut   -> ask   -> join   -> answer                 scan.rs, over several partitions of the ring
+//! plan -> [stamp] -> send -> count -> answer -> store hints     write.rs, ack_tracker.rs
+//! plan -> request -> gather -> merge -> read repair -> answer   read.rs, gather.rs; ranges: page.rs
+//! split by ring partition -> read pieces -> join -> answer      scan.rs
 //! ```
 //!
-//! [`WriteOp`], [`BlindOp`], [`ReadOp`] and [`ScanOp`] take events and return steps; they send nothing, wait for nothing and
-//! read no clock. `drive` is the only place that does. A reader should begin with `write.rs`.
+//! [`WriteOp`], [`ReadOp`] and [`ScanOp`] take events and return steps. They do not send, wait or
+//! read a clock; only `drive` does. Start reading at `write.rs`.
 
 mod ack_count;
 mod ack_tracker;
 mod availability;
 mod batch_dots;
-mod blind;
 mod drive;
 mod error;
 mod gather;
@@ -28,10 +27,9 @@ mod write;
 pub use ack_count::AckCount;
 pub use ack_tracker::{KeepHint, SendTo, WriteTargets};
 pub use availability::{ClusterView, Extent};
-pub use blind::{BlindOp, BlindStep, BlindSteps};
 pub use drive::{
-    BACKGROUND_MAX, BegunWrite, CoordCounters, Coordinator, CoordinatorParts, DigestRequest,
-    LocalRead, OnSecond, ReplicaPlanCache, page_answer,
+    BACKGROUND_MAX, CoordCounters, Coordinator, CoordinatorParts, DigestListener, DigestRequest,
+    LocalRead, ReplicaPlanCache, page_answer,
 };
 pub use error::{BatchError, ReadError, RowError, WriteError};
 pub use gather::Hosts;

@@ -1,15 +1,15 @@
-//! What drivers talk to: connections, requests, answers.
+//! The CQL port: connections, requests and replies.
 //!
 //! ```text
-//! listen -> session (decode, many requests at once, answers coalesced)
-//!             -> direct (most reads and writes of a row), else
-//!             -> statement (text -> prepared) -> execute (plan -> coord -> rows) -> errors
-//!             <- events (what changed, for who has registered)
+//! listen -> session   decodes frames, runs many requests at once, coalesces replies
+//!             -> dispatch   bind -> start (point_read, write, execute) -> finish -> reply
+//!             <- events     schema, topology and status events for registered clients
 //! ```
 //!
-//! Law: a request is answered once, under its stream; what a client sends never makes the node
-//! panic or take memory that a header merely claims.
+//! Invariants: each request gets one reply, on its stream. No input makes the node panic or
+//! allocate memory that a header merely claims.
 
+mod bind;
 mod collectors;
 mod counters;
 mod dispatch;
@@ -19,6 +19,9 @@ mod execute;
 mod framing;
 mod listen;
 mod memory;
+mod point_read;
+mod reply;
+mod request;
 mod requests;
 mod session;
 mod slow;
@@ -37,6 +40,7 @@ use plan::{Limits, LocalNode};
 use schema::Snapshot;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use wire::{ErrorKind, ErrorReply};
 
 pub use counters::FrontCounters;
 pub use requests::{Ending, Operation, Requests, Series};
@@ -159,6 +163,10 @@ impl Front {
         if self.dismissed.load().is_cancelled() {
             self.dismissed.store(Arc::new(self.draining.child_token()));
         }
+    }
+
+    fn snapshot(&self) -> Result<Arc<Snapshot>, ErrorReply> {
+        self.serving().ok_or_else(|| ErrorKind::IsBootstrapping.into())
     }
 
     /// The metadata to serve by; none while this node does not serve.

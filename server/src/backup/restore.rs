@@ -287,7 +287,7 @@ impl Restore {
         let count = rows.len();
         let groups = groups(&snapshot, rows).into_iter().map(async |(token, rows)| {
             let deadline = self.parts.clock.now() + MERGE_MAX;
-            self.parts.coordinator.merge_everywhere(table, token, rows, deadline).await
+            self.parts.coordinator.restore_rows(table, token, rows, deadline).await
         });
         let merged = stream::iter(groups).buffer_unordered(AT_ONCE);
         merged.try_for_each(async |_| Ok(())).await.map_err(|error| match error {

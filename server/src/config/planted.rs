@@ -105,11 +105,13 @@ pub enum Planted {
     SkipSparePage,
     /// A node that has dropped a partition at once goes on trusting its digests of it.
     KeepDigestsOfDropped,
+    /// A read that continues after its first round assumes that the other digest matched.
+    IgnoreDigestMismatch,
 }
 
 impl Planted {
     /// Every bug that can be planted.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::AcknowledgeBeforeSync,
         Self::AcknowledgeUnmade,
         Self::ReuseDot,
@@ -147,6 +149,7 @@ impl Planted {
         Self::SkipSpareRow,
         Self::SkipSparePage,
         Self::KeepDigestsOfDropped,
+        Self::IgnoreDigestMismatch,
     ];
 
     /// Whether this is the bug that is planted.
@@ -195,6 +198,7 @@ impl Planted {
             Self::SkipSpareRow => "skip_spare_row",
             Self::SkipSparePage => "skip_spare_page",
             Self::KeepDigestsOfDropped => "keep_digests_of_dropped",
+            Self::IgnoreDigestMismatch => "ignore_digest_mismatch",
         }
     }
 

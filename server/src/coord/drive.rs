@@ -1,26 +1,21 @@
-//! Runs the steps of coordinated operations: here alone they send and wait.
+//! Executes the steps of the coordinator's state machines. All sending and waiting happens here.
 //!
-//! ```text
-//! place     who holds the row, who of them is alive         client    one copy, here or at another node
-//! write     stamped at this replica, sent to the others     forward   to a replica that stamps
-//! blind     cells, sent to all replicas                    begin     a write that nobody waits for
-//! read      one row                                         range     a range of keys, a scan
-//! local_read  one row, where this node's copy is right
-//! in_flight a write that was sent              deadlines  when it ends, whatever has come
-//! mend      hints of what some have missed
-//! spare     one replica more, where those that were asked are slow
-//! logged    a batch over several partitions: stamp_ahead  its rows
-//!                                            replay       its end without its coordinator
-//! told      what of it a trace tells                  everywhere  rows of a backup, merged by all replicas
-//! ```
+//! | files | purpose |
+//! | --- | --- |
+//! | `replica_plan`, `plan_cache` | the replicas of a row, and which of them are live |
+//! | `write`, `in_flight`, `stamp`, `forward` | the write path |
+//! | `deadlines`, `background` | write timeouts, and hints after a write |
+//! | `local_read`, `read` | point reads: the first round, and the rest |
+//! | `range`, `range_repair` | range reads and scans |
+//! | `speculation` | speculative retry |
+//! | `logged`, `stamp_ahead`, `replay` | logged batches |
+//! | `client` | one interface to the local replica and to remote ones |
+//! | `tracing`, `counters` | trace events and metrics |
 
 mod background;
-mod begin;
-mod blind;
 mod client;
 mod counters;
 mod deadlines;
-mod everywhere;
 mod forward;
 mod future_set;
 mod in_flight;
@@ -34,6 +29,7 @@ mod read;
 mod replay;
 mod replica_plan;
 mod speculation;
+mod stamp;
 mod stamp_ahead;
 mod tracing;
 mod write;
@@ -50,11 +46,10 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 pub use self::background::BACKGROUND_MAX;
-pub use self::begin::BegunWrite;
 pub use self::client::page_answer;
 pub use self::counters::CoordCounters;
 use self::deadlines::Deadlines;
-pub use self::local_read::{DigestRequest, LocalRead, OnSecond};
+pub use self::local_read::{DigestListener, DigestRequest, LocalRead};
 pub use self::plan_cache::ReplicaPlanCache;
 use self::replica_plan::ReplicaPlan;
 
@@ -65,7 +60,9 @@ use super::timeouts::Timeouts;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::config::Planted;
-use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target};
+use crate::peer::{
+    Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target,
+};
 use crate::register::MetadataCache;
 use crate::replica::{Missed, Replica};
 use crate::trace::{Component, Trace};
@@ -231,6 +228,28 @@ impl Coordinator {
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
         let asked = self.ask(plan, to, request, body, deadline);
         async move { timeout_at(deadline, asked).await.unwrap_or(Err(CallError::Lost)) }
+    }
+
+    /// Sends a request whose response goes to `callback`. If no response arrives, the callback may
+    /// never be called, so the caller enforces the deadline.
+    fn call_with_callback(
+        &self,
+        plan: &ReplicaPlan,
+        to: HostId,
+        request: PeerRequest,
+        body: Body,
+        deadline: Instant,
+        callback: Arc<dyn OnReply>,
+    ) {
+        let member = plan.snapshot.member(to).expect("replicas are members of their epoch");
+        let (address, epoch) = (member.internode, plan.snapshot.epoch());
+        if self.trace.is_on() {
+            let target = Target { address, host: Some(to) };
+            let call = self.call_traced(target, epoch, request, body, deadline);
+            self.spawn(async move { callback.on_reply(to, call.await) });
+        } else {
+            self.pool.ask_for(callback, (to, address), epoch, request, body, deadline);
+        }
     }
 }
 

@@ -1,25 +1,26 @@
-//! One write of rows of one partition, coordinated by the node that stamps them: a replica or, where
-//! all are dead and others may stand in, the first stand-in.
+//! The state machine of one write to one CQL partition. It performs no I/O.
 //!
 //! ```text
-//! [read]  a DELETE without context reads at its level first: what it reads is its context
-//! stamp   this node mints the dots and commits the merged rows, all
-//!         of them or none                                              -> 1 acknowledgement
-//!         (a DELETE too, unless it changes nothing)
-//! [learn] where it lacks what the contexts name it fetches the rows, then stamps again, once
-//! send    the rows go to every other live replica, and to stand-ins,
-//!         while they are being synced here                            -> 1 each
-//! answer  when the level is met and this node's disk has answered too, so that a reader who asks it next finds
-//!         the row; when the level cannot be met any more, or at the deadline
-//! mend    when all have answered, or at the deadline: hints of what some have missed
+//! [read]  a DELETE without a context first reads at its level; the result becomes its context
+//! stamp   this node mints the dots and commits the merged rows atomically
+//! [learn] if it lacks versions that a context covers, it fetches the rows and stamps once more
+//! send    the rows go to every other live replica and stand-in, during the local fsync
+//! answer  when the level is met and the local fsync has ended, when the level can no longer be
+//!         met, or at the deadline
+//! hint    when all targets have responded, or at the deadline: hints for those that missed it
 //! ```
 //!
-//! Cells of last-write-wins tables that belong to the same write ride along. A write of nothing
-//! else needs no stamp: that is `blind`. Law: this node acknowledges nothing before its fsync; the write is
-//! stamped at most once; after the answer the sends continue, for every write goes to every
-//! replica, also one whose stamp comes after the deadline. Where this node's store may mint no dot now
-//! the answer is [`WriteError::NotReady`], and nothing was written or sent: another replica may carry
-//! the write out. Pure.
+//! A write to a siblings table begins with [`WriteOp::start`], on a replica. If all replicas are
+//! down and the table has a sloppy quorum, it begins on the first stand-in. Cells of
+//! last-write-wins (LWW) tables in the same write are committed with the stamped rows.
+//!
+//! LWW cells and rows that are already stamped need no stamp. They begin at the send step, with
+//! [`WriteOp::start_merge`], on any node. Merging is idempotent, so they may be sent twice.
+//!
+//! Invariants:
+//! - A write is stamped at most once, and no node acknowledges it before its fsync.
+//! - Sending continues after the client is answered, because every replica must get every write.
+//! - A refusal such as [`WriteError::NotReady`] means that no node has applied the write.
 
 use repair::version::{Siblings, StampError, Stamped};
 use ring::HostId;
@@ -53,13 +54,6 @@ pub struct WriteResult {
     pub ack_count: AckCount,
 }
 
-impl WriteResult {
-    /// Of a write without versions.
-    pub(super) fn by(ack_count: AckCount) -> Self {
-        Self { written: Vec::new(), ack_count }
-    }
-}
-
 impl From<Stamped> for WrittenRow {
     fn from(stamped: Stamped) -> Self {
         let Stamped { row, replaced, has_equal_sibling, is_crowded, .. } = stamped;
@@ -80,7 +74,7 @@ pub enum WriteStep {
     },
     /// Fetch the rows from replicas that have seen the contexts, and merge them here.
     Learn,
-    /// Send the stamped rows.
+    /// Send the rows to a node. If they need no stamp, that may be this node.
     Send(SendTo),
     /// Tell the client.
     Answer(Result<AckCount, WriteError>),
@@ -91,42 +85,60 @@ pub enum WriteStep {
 /// The steps after one event.
 pub type WriteSteps = SmallVec<[WriteStep; 4]>;
 
-/// One write. Sends nothing and waits for nothing itself.
+/// One write. It turns events into steps, and neither sends nor waits.
 #[derive(Debug, Clone)]
 pub struct WriteOp {
     me: HostId,
-    sends: AckTracker,
+    acks: AckTracker,
     has_learnt: bool,
-    is_stamped: bool,
+    /// Whether any node may have the write.
+    may_have_applied: bool,
+    stage: Stage,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Stamping,
+    Sending,
+    Finished,
 }
 
 impl WriteOp {
-    /// A write at `me`, one of the `targets`.
+    /// Starts a write that `me`, one of the `targets`, stamps.
     ///
-    /// `reads_first`: one of its statements is a DELETE without context.
+    /// `reads_first` is set if one of its statements is a DELETE without a context.
     pub fn start(me: HostId, targets: &WriteTargets, reads_first: bool) -> (Self, WriteSteps) {
-        let sends = AckTracker::new(targets, me).waiting_for(me);
-        let op = Self { me, sends, has_learnt: false, is_stamped: false };
+        // Without the local fsync, the next read on this node could miss the row.
+        let op = Self::new(me, AckTracker::new(targets, me).waiting_for(me), Stage::Stamping);
         let first = if reads_first { WriteStep::Read } else { op.stamp() };
         (op, smallvec![first])
     }
 
-    /// The reads of DELETEs without context came back, or one did not.
+    /// Starts a write that needs no stamp. It goes to all `targets` at once, `me` first.
+    pub fn start_merge(me: HostId, targets: &WriteTargets) -> (Self, WriteSteps) {
+        let mut op = Self::new(me, AckTracker::new(targets, me), Stage::Sending);
+        let local = op.local_send().cloned().map(WriteStep::Send);
+        let steps: WriteSteps = local.into_iter().chain(op.remote_sends()).collect();
+        let steps = if steps.is_empty() { op.give_up() } else { steps };
+        (op, steps)
+    }
+
+    /// The reads for DELETEs without a context have all succeeded, or one has failed.
     pub fn on_read(&mut self, are_read: bool) -> WriteSteps {
         if are_read { smallvec![self.stamp()] } else { self.give_up() }
     }
 
-    /// The rows that the contexts name were merged here, or one could not be had.
+    /// The rows that the contexts cover were merged locally, or one could not be fetched.
     pub fn on_learnt(&mut self, are_learnt: bool) -> WriteSteps {
         self.has_learnt = true;
-        if are_learnt { smallvec![self.stamp()] } else { self.give_up() }
+        self.on_read(are_learnt)
     }
 
-    /// The write is stamped here. Its fsync is an acknowledgement like any other.
+    /// The write was stamped. The local fsync is reported later, like any other acknowledgement.
     pub fn on_stamped(&mut self) -> WriteSteps {
-        self.is_stamped = true;
-        let others = self.sends.all().filter(|send| send.to != self.me);
-        others.cloned().map(WriteStep::Send).collect()
+        self.stage = Stage::Sending;
+        self.may_have_applied = true;
+        self.remote_sends().collect()
     }
 
     /// The write was not stamped.
@@ -147,47 +159,80 @@ impl WriteOp {
             WriteFailure::Damaged => WriteError::Damaged,
             WriteFailure::Store => WriteError::Store,
         };
-        let answer = self.sends.answer(Err(error));
-        self.told(answer)
+        let answer = self.acks.answer(Err(error));
+        self.steps_after(answer)
     }
 
     /// A node has merged and fsynced the rows.
     pub fn on_acknowledged(&mut self, from: HostId) -> WriteSteps {
-        let answer = self.sends.on_acknowledged(from);
-        self.told(answer)
+        self.may_have_applied = true;
+        let answer = self.acks.on_acknowledged(from);
+        self.steps_after(answer)
     }
 
-    /// A node has merged and fsynced the rows, which others are to hold by now.
+    /// A node has merged and fsynced the rows, but its metadata names another replica set.
     pub fn on_outdated(&mut self, from: HostId) -> WriteSteps {
-        let answer = self.sends.on_outdated(from);
-        self.told(answer)
+        self.may_have_applied = true;
+        let answer = self.acks.on_outdated(from);
+        self.steps_after(answer)
     }
 
-    /// A node refused the rows, or cannot be reached.
+    /// A node failed or is unreachable. It may have merged the rows.
     pub fn on_failed(&mut self, from: HostId) -> WriteSteps {
-        let answer = self.sends.on_failed(from);
-        self.told(answer)
+        self.may_have_applied = true;
+        let answer = self.acks.on_failed(from);
+        self.steps_after(answer)
     }
 
-    /// The deadline has come.
+    /// A node refused the rows and has not merged them. If every node does, the client gets the
+    /// last node's `reason` instead of a timeout.
+    pub fn on_refused(&mut self, from: HostId, reason: &WriteError) -> WriteSteps {
+        let answer = self.acks.on_failed(from);
+        let answer = answer.map(|it| if self.may_have_applied { it } else { Err(reason.clone()) });
+        self.steps_after(answer)
+    }
+
+    /// The deadline has passed.
     pub fn on_deadline(&mut self) -> WriteSteps {
         self.give_up()
     }
 
+    /// Whether the client was answered and no response is outstanding.
+    pub fn is_finished(&self) -> bool {
+        self.stage == Stage::Finished
+    }
+
+    fn new(me: HostId, acks: AckTracker, stage: Stage) -> Self {
+        Self { me, acks, has_learnt: false, may_have_applied: false, stage }
+    }
+
+    fn local_send(&self) -> Option<&SendTo> {
+        self.acks.all().find(|send| send.to == self.me)
+    }
+
+    fn remote_sends(&self) -> impl Iterator<Item = WriteStep> {
+        self.acks.all().filter(|send| send.to != self.me).cloned().map(WriteStep::Send)
+    }
+
     fn stamp(&self) -> WriteStep {
-        let here = self.sends.all().find(|send| send.to == self.me);
-        WriteStep::Stamp { missed: here.map(|send| send.missed.clone()).unwrap_or_default() }
+        let missed = self.local_send().map(|send| send.missed.clone());
+        WriteStep::Stamp { missed: missed.unwrap_or_default() }
     }
 
     fn give_up(&mut self) -> WriteSteps {
-        let answer = self.sends.give_up();
-        self.told(answer)
+        let answer = self.acks.give_up();
+        self.steps_after(answer)
     }
 
-    fn told(&self, answer: Option<WriteOutcome>) -> WriteSteps {
+    fn steps_after(&mut self, answer: Option<WriteOutcome>) -> WriteSteps {
         let mut steps: WriteSteps = answer.into_iter().map(WriteStep::Answer).collect();
-        if self.is_stamped && self.sends.is_over() {
-            steps.push(WriteStep::StoreHints(self.sends.hints()));
+        match self.stage {
+            Stage::Stamping if !steps.is_empty() => self.stage = Stage::Finished,
+            Stage::Sending if self.acks.is_over() => {
+                self.stage = Stage::Finished;
+                steps.push(WriteStep::StoreHints(self.acks.hints()));
+            }
+            _ => {}
         }
         steps
     }

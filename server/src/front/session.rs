@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use plan::TypeNames;
@@ -27,16 +28,18 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::codec::Decoder;
 use tokio_util::sync::CancellationToken;
 use wire::{
-    Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, FramingError, Overrides,
-    ReplyWriter, Request, SegmentReader, Startup, Version,
+    Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, FramingError, ReplyWriter,
+    Request, SegmentReader, Startup, Version,
 };
 
-use super::dispatch::{Confirmations, Dispatch, Ended, InFlightRequest, Recent, StatementRequest};
+use super::bind::RecentStatements;
+use super::dispatch::{Attempt, Dispatch, Finish};
 use super::events::Subscription;
 use super::framing::{Sealed, write_some};
 use super::memory::{Holding, LONG, MemoryPermit, overloaded};
+use super::point_read::PendingReads;
+use super::request::{ClientReply, InFlightRequest, RequestContext, StatementRequest};
 use super::statement::unprepared;
-use super::traced::Traced;
 use super::{Front, FrontCounters};
 use crate::outbox::Outbox;
 
@@ -61,55 +64,6 @@ const TELL_MAX: usize = 16 << 10;
 
 /// The version of CQL that is spoken.
 const CQL_VERSION: &str = "3.4.7";
-
-/// An answer, and what it changes in the session.
-#[derive(Debug, Default)]
-pub(super) struct ClientReply {
-    /// The encoded frame.
-    pub(super) bytes: BytesMut,
-    /// The session's keyspace from now on.
-    pub(super) keyspace: Option<Arc<str>>,
-    /// Whether it was much work for a thread, also where it is short.
-    pub(super) is_long: bool,
-}
-
-/// What a request is carried out under.
-#[derive(Debug, Clone)]
-pub(super) struct RequestContext {
-    /// The stream to answer on.
-    pub(super) stream: i16,
-    /// The version of the protocol to answer in.
-    pub(super) version: Version,
-    /// When it came.
-    pub(super) begun: Instant,
-    /// Where the client sits.
-    pub(super) client: IpAddr,
-    /// The session's keyspace.
-    pub(super) keyspace: Option<Arc<str>>,
-    /// How the client reads the names of types.
-    pub(super) type_names: TypeNames,
-    /// How answers are compressed.
-    pub(super) compression: Option<Compression>,
-    /// The id of the columns that the client takes the result to have, if it has said so.
-    pub(super) known_columns: Option<Arc<[u8]>>,
-    /// Whether they may be left out of the answer if they are still the same.
-    pub(super) may_skip_columns: bool,
-    /// Where it is noted how the request is carried out, if the client wants to know.
-    pub(super) traced: Option<Arc<Traced>>,
-    /// What a long request takes of the memory of all.
-    pub(super) _memory: Option<Arc<MemoryPermit>>,
-}
-
-impl RequestContext {
-    /// Heeds what the client wants for this request only.
-    fn heed(&mut self, overrides: &Overrides) {
-        if let Some(keyspace) = &overrides.keyspace {
-            self.keyspace = Some((&**keyspace).into());
-        }
-    }
-}
-
-type Running = Pin<Box<dyn Future<Output = ClientReply> + Send>>;
 
 /// What the other end of the connection still does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,13 +101,13 @@ pub(super) struct Session<R, W> {
     out: BytesMut,
     /// How it leaves, from version 5 on.
     sealed: Option<Box<Sealed>>,
-    running: FuturesUnordered<Running>,
+    running: FuturesUnordered<BoxFuture<'static, Attempt>>,
     /// Where requests come back that have no future.
-    outbox: Arc<Outbox<Arc<InFlightRequest>>>,
+    outbox: Arc<Outbox<Dispatch>>,
     /// How many of them are under way.
     under_way: usize,
-    confirmations: Confirmations,
-    recent: Recent,
+    pending_reads: PendingReads,
+    recent: RecentStatements,
     keyspace: Option<Arc<str>>,
     compression: Option<Compression>,
     subscription: Option<Subscription>,
@@ -190,8 +144,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             running: FuturesUnordered::new(),
             outbox: Arc::default(),
             under_way: 0,
-            confirmations: Confirmations::default(),
-            recent: Recent::default(),
+            pending_reads: PendingReads::default(),
+            recent: RecentStatements::default(),
             keyspace: None,
             compression: None,
             subscription: None,
@@ -262,14 +216,15 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// Takes the answers of all requests that are finished.
     fn take_finished(&mut self) {
         if self.under_way > 0 {
-            for direct in self.outbox.take_back() {
-                self.end(&direct);
+            for dispatch in self.outbox.take_back() {
+                self.under_way -= 1;
+                self.advance(dispatch);
             }
         }
         while self.out.len() < OUT_MAX
-            && let Some(Some(reply)) = self.running.next().now_or_never()
+            && let Some(Some(attempt)) = self.running.next().now_or_never()
         {
-            self.answer(&reply);
+            self.advance(Dispatch::Done(attempt));
         }
     }
 
@@ -304,7 +259,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             biased;
             // What has come back is taken by the caller.
             () = poll_fn(|cx| self.outbox.poll(cx)), if self.under_way > 0 => {}
-            Some(reply) = self.running.next(), if !self.running.is_empty() => self.answer(&reply),
+            Some(attempt) = self.running.next(), if !self.running.is_empty() => {
+                self.advance(Dispatch::Done(attempt));
+            }
             written = write_some(&mut self.writer, &mut self.sealed, &mut self.out),
                 if is_stalled =>
             {
@@ -314,11 +271,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             () = draining, if self.is_reading => self.is_reading = false,
             () = timed_out, if is_strange || is_stalled => self.abandon(),
             () = self.holding.is_given_up(), if is_stalled => self.abandon(),
-            () = self.confirmations.is_due(), if !self.confirmations.is_empty() => {
-                for direct in self.confirmations.slow(self.front.parts.clock.now()) {
-                    self.under_way -= 1;
-                    self.running.push(Box::pin(async move { direct.carry_out_again().await }));
-                }
+            () = self.pending_reads.wait_until_due(), if !self.pending_reads.is_empty() => {
+                self.pending_reads.continue_slow(self.front.parts.clock.now());
             }
             () = news(&mut self.subscription), if may_tell => self.tell(),
             read = self.reader.read_buf(received), if self.is_reading && has_room => {
@@ -476,17 +430,16 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             Request::Batch(batch) => {
                 let mut context = self.request_context(stream, is_traced, memory);
                 if let Some(overrides) = &batch.overrides {
-                    context.heed(overrides);
+                    context.apply_overrides(overrides);
                 }
-                let front = Arc::clone(&self.front);
-                self.running.push(Box::pin(async move { front.batch(batch, context).await }));
+                self.execute(StatementRequest::Batch(batch), context);
             }
             Request::Query(query) => {
                 let mut context = self.request_context(stream, is_traced, memory);
                 if let Some(overrides) = &query.params.overrides {
-                    context.heed(overrides);
+                    context.apply_overrides(overrides);
                 }
-                self.carry_out(StatementRequest::Query(query, None), context);
+                self.execute(StatementRequest::Query(query), context);
             }
             Request::Prepare(prepare) => {
                 let mut context = self.request_context(stream, is_traced, memory);
@@ -505,52 +458,37 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                     context.known_columns.clone_from(&execute.columns_id);
                     context.may_skip_columns = execute.params.skip_metadata;
                 }
-                self.carry_out(StatementRequest::Execute(execute), context);
+                self.execute(StatementRequest::Execute(execute), context);
             }
         }
     }
 
-    fn carry_out(&mut self, request: StatementRequest, context: RequestContext) {
-        match self.front.begin(request, context, &mut self.recent, &self.outbox) {
-            Dispatch::Answered(reply) => self.answer(&reply),
-            Dispatch::UnderWay(direct) => {
+    fn execute(&mut self, statement: StatementRequest, context: RequestContext) {
+        self.dispatch(InFlightRequest::new(statement, context));
+    }
+
+    fn dispatch(&mut self, request: Box<InFlightRequest>) {
+        let dispatch = self.front.dispatch(request, &mut self.recent, &self.outbox);
+        self.advance(dispatch);
+    }
+
+    /// Takes the next step of a request.
+    fn advance(&mut self, dispatch: Dispatch) {
+        match dispatch {
+            Dispatch::Done(attempt) => match self.front.finish(attempt) {
+                Finish::Reply(reply) => self.answer(&reply),
+                Finish::Retry(request) => self.dispatch(request),
+            },
+            Dispatch::Callback(read) => {
                 self.under_way += 1;
-                if direct.is_long() {
-                    self.last = Work::Much;
-                }
-                self.confirmations.watch(direct);
-            }
-            Dispatch::Later(request, context) => self.wait_for(request, context),
-        }
-    }
-
-    fn wait_for(&mut self, request: StatementRequest, context: RequestContext) {
-        let front = Arc::clone(&self.front);
-        self.running.push(Box::pin(async move { front.carry_out_asked(request, context).await }));
-    }
-
-    /// Takes a request that had no future, to its answer or to the future that it needs now.
-    fn end(&mut self, direct: &Arc<InFlightRequest>) {
-        self.under_way -= 1;
-        let InFlightRequest { request, context, prepared, .. } = direct.as_ref();
-        match direct.take() {
-            Ended::Done(done) if self.front.is_current(prepared) => {
-                direct.count(&done);
-                let reply = self.front.reply(done, context);
-                self.answer(&reply);
-            }
-            Ended::Rest(rest) => {
-                let (front, direct) = (Arc::clone(&self.front), Arc::clone(direct));
-                self.running.push(Box::pin(async move {
-                    let done = rest.await;
-                    if front.is_current(&direct.prepared) {
-                        direct.count(&done);
-                        return front.reply(done, &direct.context);
+                if let Some(read) = read {
+                    if read.is_long {
+                        self.last = Work::Much;
                     }
-                    front.carry_out_asked(direct.request.clone(), direct.context.clone()).await
-                }));
+                    self.pending_reads.push(read);
+                }
             }
-            Ended::Done(_) | Ended::Again => self.wait_for(request.clone(), context.clone()),
+            Dispatch::Async(future) => self.running.push(future),
         }
     }
 

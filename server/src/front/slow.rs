@@ -10,7 +10,7 @@ use plan::SlowQuery;
 use types::Consistency;
 
 use super::Front;
-use super::session::RequestContext;
+use super::request::RequestContext;
 use super::traced::shown;
 
 /// How many are remembered.

@@ -10,7 +10,8 @@ use uuid::Uuid;
 use wire::QueryParams;
 
 use super::Front;
-use super::session::RequestContext;
+use super::bind::batch_params;
+use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use crate::coord::Coordinator;
 use crate::trace::{Asked, Component, Kept, Trace, TracedSession};
 
@@ -48,14 +49,6 @@ impl RequestContext {
         self.note(|| format!("Received: {text}"));
     }
 
-    /// The same of a batch.
-    pub(super) fn note_batch(&self, statements: usize, params: &QueryParams) {
-        if self.traced.is_some() {
-            let text = format!("a batch of {statements} statements");
-            self.note_asked("Execute batch of CQL3 queries", &text, Some(params));
-        }
-    }
-
     /// The name of the trace; none where there is no trace.
     pub(super) fn tracing_id(&self) -> Option<Uuid> {
         self.traced.as_ref().map(|traced| traced.session.id)
@@ -82,12 +75,33 @@ impl Front {
         self.parts.traces.finish(&traced.session, self.parts.clock.now());
     }
 
-    /// Who carries out operations of a request.
-    pub(super) fn coordinator<'a>(&'a self, context: &'a RequestContext) -> &'a Coordinator {
-        match &context.traced {
-            Some(traced) => &traced.coordinator,
-            None => &self.parts.coordinator,
+    /// Records in the trace what the client has asked for, if the request is traced.
+    pub(super) fn trace_request(
+        &self,
+        InFlightRequest { statement, context, .. }: &InFlightRequest,
+    ) {
+        if context.traced.is_none() {
+            return;
         }
+        match statement {
+            StatementRequest::Query(query) => {
+                context.note_asked("Execute CQL3 query", &query.text, Some(&query.params));
+            }
+            StatementRequest::Execute(execute) => {
+                let text = self.text_of(&execute.id);
+                context.note_asked("Execute CQL3 prepared query", &text, Some(&execute.params));
+            }
+            StatementRequest::Batch(batch) => {
+                let text = format!("a batch of {} statements", batch.statements.len());
+                let params = batch_params(batch);
+                context.note_asked("Execute batch of CQL3 queries", &text, Some(&params));
+            }
+        }
+    }
+
+    /// The coordinator for a request. That of a traced request also records its steps.
+    pub(super) fn coordinator<'a>(&'a self, traced: Option<&'a Traced>) -> &'a Coordinator {
+        traced.map_or(&self.parts.coordinator, |traced| &traced.coordinator)
     }
 
     /// The traces of these names, from the nodes that coordinated the requests; those of this

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use plan::{
-    self, ConflictsOp, ExchangesShown, HintsShown, LocalRows, NodeQuery, NodeTable, Record,
-    TableSize, records,
+    self, ConflictsOp, ExchangesShown, HintsShown, LocalRows, NodeQuery, NodeTable, Plan, Record,
+    TableSize, TypeNames, records,
 };
 use schema::Order;
 use serde::Serialize;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 use wire::{ErrorKind, ErrorReply, QueryParams, Values};
 
 use super::Front;
-use super::execute::{Done, Outcome};
+use super::request::{Done, Outcome};
 use super::statement::parse;
 
 /// How long one view may be looked for, and how many rows it may have.
@@ -154,9 +154,14 @@ impl Front {
         let snapshot = self.snapshot()?;
         let prepared = plan::prepare(select, None, &snapshot)?;
         let peer_metadata = self.parts.cluster.peer_metadata();
-        let request = self.request(&params, &snapshot, &peer_metadata);
-        let plan = prepared.bind(&params.values, &request)?;
-        match self.run(plan, &self.parts.coordinator, self.parts.clock.now()).await?.outcome {
+        let request = self.bind_context(&params, TypeNames::Quoted, &snapshot, &peer_metadata);
+        let outcome = match prepared.bind(&params.values, &request)? {
+            Plan::Rows(rows) => Outcome::Rows(rows),
+            Plan::Node(query) => self.node_rows(*query).await?.outcome,
+            Plan::Conflicts(op) => self.conflicts(*op).await?.outcome,
+            _ => Outcome::Void,
+        };
+        match outcome {
             Outcome::Rows(rows) => Ok(rows),
             _ => Err(ErrorKind::Server.into()),
         }

@@ -1,229 +1,124 @@
-//! Carrying out statements that write: read what they need, write partition by partition, answer.
+//! Statements that write: do the reads they need, write each CQL partition, and build the result.
 //!
 //! ```text
-//! ChangesOp -> [reads] -> one write a partition, side by side -> warnings, or what went wrong
-//!                         a LOGGED batch of several: all or nothing, `coord/drive/logged`
+//! ChangesOp -> [reads] -> one write per CQL partition, concurrently -> warnings or an error
+//!                         a LOGGED batch of several partitions: `coord/drive/logged`
 //! ```
 //!
-//! Law: what has begun is finished, for a write that is stamped has still to be sent; after the
-//! first failure nothing more is begun. Of several partitions the answer never says that nothing
-//! was done where something was.
+//! Invariants: after the first failure no further partition is started. The error never says that
+//! nothing was written if some partition was.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use plan::{self, Changes, ChangesOp, ChangesRead, PlanError, Prepared, ResultFormat, WritePlan};
-use schema::{Order, PartitionWrite, RangeRead, RowCopy, RowKey, RowRead, Snapshot, Table};
+use plan::{Changes, ChangesOp, ChangesRead, ResultFormat, WritePlan};
+use schema::{Order, PartitionWrite, RangeRead, RowCopy, RowKey, RowRead, Table};
 use types::Consistency;
-use wire::{Batch, ErrorKind, ErrorReply, QueryParams, Values, WriteType};
+use wire::{ErrorKind, ErrorReply, WriteType};
 
-use super::execute::{Done, Outcome};
-use super::session::{ClientReply, RequestContext};
-use super::statement::{parse, unprepared};
+use super::request::{Done, Outcome};
 use super::static_row::Returning;
-use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
 use super::{Front, FrontCounters, errors};
 use crate::coord::{AckCount, Coordinator, RowError, WriteError, WriteResult, WrittenRow};
 
-/// How many partitions of one request are written at once.
+/// How many CQL partitions of one request are written at once.
 const WRITES_AT_ONCE: usize = 32;
 
-/// How many warnings one answer carries.
+/// How many warnings one reply carries.
 const WARNINGS_MAX: usize = 16;
 
+/// The writes of a request that needs no more reads, and what its reply needs.
+pub(super) struct ReadyWrites {
+    writes: Vec<PartitionWrite>,
+    is_logged: bool,
+    level: Consistency,
+    /// The row that `RETURNING` shows, and its format.
+    returning: Option<(RowKey, ResultFormat)>,
+    /// Set if `RETURNING` needs more than the one row that is written.
+    extra_rows: Option<Returning>,
+    warnings: Vec<String>,
+    /// The table of the first change, and whether all changes belong to it.
+    table: Option<(Arc<Table>, bool)>,
+}
+
 impl Front {
-    /// Answers BATCH.
-    pub(super) async fn batch(&self, batch: Batch, context: RequestContext) -> ClientReply {
-        let count = batch.statements.len();
-        let params = QueryParams {
-            consistency: batch.consistency,
-            values: Values::default(),
-            skip_metadata: false,
-            page_size: None,
-            paging_state: None,
-            serial_consistency: batch.serial_consistency,
-            timestamp_us: batch.timestamp_us,
-            overrides: batch.overrides.clone(),
-        };
-        context.note_batch(count, &params);
-        let done = self.retry_batch_if_truncated(&batch, &params, &context).await;
-        self.note_slow(self.since(context.begun), &context, batch.consistency, || {
-            let first = batch.statements.first().map(|first| match &first.statement {
-                wire::Statement::Text(text) => text.to_string(),
-                wire::Statement::Prepared(id) => self.text_of(id),
-            });
-            format!("a batch of {count} statements, the first: {}", first.unwrap_or_default())
-        });
-        self.reply(done, &context)
-    }
-
-    /// Carries a batch out on rows that are still those of its tables when it is done.
-    async fn retry_batch_if_truncated(
-        &self,
-        batch: &Batch,
-        params: &QueryParams,
-        context: &RequestContext,
-    ) -> Result<Done, ErrorReply> {
-        let (count, max) = (batch.statements.len(), self.limits.batch_statements_max);
-        if count > max as usize {
-            return Err(PlanError::BatchTooLong { count, max }.into());
-        }
-        for _ in 0..ATTEMPTS_MAX {
-            let snapshot = self.snapshot()?;
-            let statements = batch.statements.iter().map(|one| {
-                let prepared = self.statement_of_batch(&one.statement, &snapshot, context)?;
-                Ok((prepared, one.values.clone()))
-            });
-            let statements = statements.collect::<Result<Vec<_>, ErrorReply>>()?;
-            let peer_metadata = self.parts.cluster.peer_metadata();
-            let request = self.request(params, &snapshot, &peer_metadata);
-            let plan = plan::bind_batch(batch.kind, &statements, &request)?;
-            let done = self.run(plan, self.coordinator(context), context.begun).await;
-            let is_current = statements.iter().all(|(prepared, _)| self.is_current(prepared));
-            if is_current || is_logged(&done) {
-                return done;
-            }
-        }
-        Err(truncated_repeatedly())
-    }
-
-    fn statement_of_batch(
-        &self,
-        statement: &wire::Statement,
-        snapshot: &Snapshot,
-        context: &RequestContext,
-    ) -> Result<Arc<Prepared>, ErrorReply> {
-        match statement {
-            wire::Statement::Text(text) => {
-                let syntax = parse(text)?;
-                Ok(Arc::new(plan::prepare(&syntax, context.keyspace.as_deref(), snapshot)?))
-            }
-            wire::Statement::Prepared(id) => {
-                self.statements.find(id).ok_or_else(|| unprepared(id))?.under(snapshot)
-            }
-        }
-    }
-
-    /// Carries out what writes.
-    pub(super) async fn write(
-        &self,
-        plan: WritePlan,
-        coordinator: &Coordinator,
-    ) -> Result<Done, ErrorReply> {
-        let WritePlan { mut changes, mut returning } = plan;
-        // Most writes need nothing read.
-        if let Some(first) = changes.next_read() {
-            Box::pin(Self::read_for(first, &mut changes, coordinator)).await?;
-        }
+    pub(super) fn ready_writes(&self, WritePlan { changes, returning }: WritePlan) -> ReadyWrites {
         let level = changes.level();
         let Changes { writes, warnings, is_logged } = changes.finish();
         let rows = writes.iter().map(|write| write.changes.len()).sum();
         FrontCounters::add(&self.counters.writes, rows);
-        let table = only_table(&writes);
-        if is_logged {
-            let carried = Box::pin(coordinator.write_logged(writes)).await;
-            let carried = carried.map_err(|error| errors::of_batch(&error, level))?;
-            return Ok(Done { is_logged, ..answered(carried, returning, warnings, table) });
-        }
-        let unsettled = returning.as_ref().and_then(|shown| Returning::of(&writes, shown));
-        let mut carried = Self::write_all(writes, coordinator).await?;
-        if let (Some(unsettled), Some(shown)) = (unsettled, &mut returning) {
-            Box::pin(unsettled.settle(&mut carried, shown, coordinator)).await?;
-        }
-        Ok(answered(carried, returning, warnings, table))
+        let extra_rows = returning.as_ref().and_then(|shown| Returning::of(&writes, shown));
+        let mut tables = writes.iter().flat_map(|write| &write.changes).map(|it| &it.table);
+        let first = tables.next();
+        let table = first.map(|first| (Arc::clone(first), tables.all(|it| it.id == first.id)));
+        ReadyWrites { writes, is_logged, level, returning, extra_rows, warnings, table }
     }
 
-    /// Reads what has to be known before anything is written.
-    async fn read_for(
+    pub(super) async fn read_and_write(
+        &self,
         first: ChangesRead,
-        changes: &mut ChangesOp,
+        mut plan: WritePlan,
         coordinator: &Coordinator,
-    ) -> Result<(), ErrorReply> {
-        let level = changes.level();
-        let mut next = Some(first);
-        while let Some(read) = next {
-            match read {
-                ChangesRead::Row { table, key } => {
-                    let read = RowRead { table, key, level, at_least: None };
-                    let row = coordinator.read_row(read).await;
-                    changes.on_row(&row.map_err(|error| errors::of_read(&error))?.row)?;
-                }
-                ChangesRead::Rows { table, round } => {
-                    let read = RangeRead {
-                        table,
-                        tokens: round.tokens,
-                        range: round.range,
-                        rows_max: round.rows_max,
-                        order: Order::Forward,
-                        level,
-                    };
-                    let page = coordinator.read_range(&read, coordinator.read_deadline()).await;
-                    let page = page.map_err(|error| errors::of_read(&error))?;
-                    changes.on_rows(page.rows, page.resume_after)?;
-                }
-            }
-            next = changes.next_read();
-        }
-        Ok(())
+    ) -> Result<Done, ErrorReply> {
+        read_for(first, &mut plan.changes, coordinator).await?;
+        self.ready_writes(plan).execute(coordinator).await
+    }
+}
+
+impl ReadyWrites {
+    /// Takes the write out if it is the only one and nothing must be read after it. Its result then
+    /// goes to [`Self::finish_single`].
+    pub(super) fn take_single(&mut self) -> Option<PartitionWrite> {
+        let is_single = self.writes.len() == 1 && !self.is_logged && self.extra_rows.is_none();
+        self.writes.pop_if(|_| is_single)
     }
 
-    async fn write_all(
-        writes: Vec<PartitionWrite>,
-        coordinator: &Coordinator,
-    ) -> Result<WriteResult, ErrorReply> {
-        let partitions = writes.len();
-        let write = |write: PartitionWrite| async {
-            let (level, first) = (write.level, Arc::clone(&write.changes[0].table));
-            let outcome = coordinator.write(write).await;
-            outcome.map_err(|error| (error, level, first))
-        };
-        let writes = match <[PartitionWrite; 1]>::try_from(writes) {
-            Ok([only]) => {
-                return write(only).await.map_err(|(error, level, table)| {
-                    let progress = errors::Progress { level, done: 0, partitions };
-                    errors::of_write(&error, &table, progress)
-                });
-            }
-            Err(writes) => writes,
-        };
-        Box::pin(Self::write_side_by_side(writes, write)).await
+    pub(super) fn finish_single(
+        self,
+        result: Result<WriteResult, WriteError>,
+    ) -> Result<Done, ErrorReply> {
+        let result = result.map_err(|error| {
+            let (table, _) = self.table.as_ref().expect("a write has at least one change");
+            errors::of_write(
+                &error,
+                table,
+                errors::Progress { level: self.level, done: 0, partitions: 1 },
+            )
+        })?;
+        Ok(self.finish(result))
     }
 
-    async fn write_side_by_side<F>(
-        writes: Vec<PartitionWrite>,
-        write: impl Fn(PartitionWrite) -> F,
-    ) -> Result<WriteResult, ErrorReply>
-    where
-        F: Future<Output = Result<WriteResult, (WriteError, Consistency, Arc<Table>)>>,
-    {
-        let partitions = writes.len();
-        let mut waiting = writes.into_iter();
-        let mut running: FuturesUnordered<_> =
-            waiting.by_ref().take(WRITES_AT_ONCE).map(&write).collect();
-        let mut all = WriteResult { written: Vec::new(), ack_count: AckCount::default() };
-        let (mut done, mut failed) = (0, None);
-        while let Some(outcome) = running.next().await {
-            match outcome {
-                Ok(WriteResult { written, ack_count }) => {
-                    done += 1;
-                    all.written.extend(written);
-                    all.ack_count = all.ack_count.and(ack_count);
-                    if failed.is_none() {
-                        running.extend(waiting.next().map(&write));
-                    }
-                }
-                Err(failure) => failed = failed.or(Some(failure)),
-            }
+    /// Writes all partitions and waits for them.
+    pub(super) async fn execute(mut self, coordinator: &Coordinator) -> Result<Done, ErrorReply> {
+        let writes = std::mem::take(&mut self.writes);
+        if self.is_logged {
+            let result = Box::pin(coordinator.write_logged(writes)).await;
+            let result = result.map_err(|error| errors::of_batch(&error, self.level))?;
+            return Ok(self.finish(result));
         }
-        match failed {
-            None => Ok(all),
-            Some((error, level, table)) => {
-                let progress = errors::Progress { level, done, partitions };
-                Err(errors::of_write(&error, &table, progress))
-            }
+        let mut result = write_all(writes, coordinator).await?;
+        if let (Some(extra_rows), Some(shown)) = (self.extra_rows.take(), &mut self.returning) {
+            Box::pin(extra_rows.settle(&mut result, shown, coordinator)).await?;
         }
+        Ok(self.finish(result))
+    }
+
+    fn finish(self, WriteResult { written, ack_count }: WriteResult) -> Done {
+        let Self { returning, mut warnings, table, is_logged, .. } = self;
+        warnings.extend(ack_count.warning());
+        let of_rows: BTreeSet<String> = written.iter().flat_map(warnings_of).collect();
+        warnings.extend(of_rows.into_iter().take(WARNINGS_MAX));
+        let is_crowded = written.iter().any(|row| row.is_crowded);
+        let collects = table.and_then(|(table, is_only)| (is_only && is_crowded).then_some(table));
+        let outcome = match (returning, written.into_iter().next()) {
+            (Some((key, answer)), Some(WrittenRow { row, .. })) => {
+                Outcome::Row { answer, key, row: RowCopy::Siblings(row) }
+            }
+            _ => Outcome::Void,
+        };
+        Done { outcome, warnings, collects, is_logged, memory: None }
     }
 }
 
@@ -238,55 +133,73 @@ pub(super) fn is_logged(done: &Result<Done, ErrorReply>) -> bool {
     }
 }
 
-/// What is still to be known of a write of one partition, to answer its client.
-pub(super) struct Writing {
-    /// The row that is shown after the write, and how.
-    pub(super) returning: Option<(RowKey, ResultFormat)>,
-    pub(super) warnings: Vec<String>,
-    pub(super) level: Consistency,
-    pub(super) table: Arc<Table>,
+/// Reads what has to be known before anything is written.
+async fn read_for(
+    first: ChangesRead,
+    changes: &mut ChangesOp,
+    coordinator: &Coordinator,
+) -> Result<(), ErrorReply> {
+    let level = changes.level();
+    let mut next = Some(first);
+    while let Some(read) = next {
+        match read {
+            ChangesRead::Row { table, key } => {
+                let read = RowRead { table, key, level, at_least: None };
+                let row = coordinator.read_row(read).await;
+                changes.on_row(&row.map_err(|error| errors::of_read(&error))?.row)?;
+            }
+            ChangesRead::Rows { table, round } => {
+                let read = RangeRead {
+                    table,
+                    tokens: round.tokens,
+                    range: round.range,
+                    rows_max: round.rows_max,
+                    order: Order::Forward,
+                    level,
+                };
+                let page = coordinator.read_range(&read, coordinator.read_deadline()).await;
+                let page = page.map_err(|error| errors::of_read(&error))?;
+                changes.on_rows(page.rows, page.resume_after)?;
+            }
+        }
+        next = changes.next_read();
+    }
+    Ok(())
 }
 
-/// What a client is told of the write of one partition.
-pub(super) fn written(
-    outcome: Result<WriteResult, WriteError>,
-    writing: Writing,
-) -> Result<Done, ErrorReply> {
-    let Writing { returning, warnings, level, table } = writing;
-    match outcome {
-        Ok(carried) => Ok(answered(carried, returning, warnings, Some(table))),
-        Err(error) => {
-            let progress = errors::Progress { level, done: 0, partitions: 1 };
-            Err(errors::of_write(&error, &table, progress))
+async fn write_all(
+    writes: Vec<PartitionWrite>,
+    coordinator: &Coordinator,
+) -> Result<WriteResult, ErrorReply> {
+    let write = |write: PartitionWrite| async {
+        let (level, table) = (write.level, Arc::clone(&write.changes[0].table));
+        coordinator.write(write).await.map_err(|error| (error, level, table))
+    };
+    let partitions = writes.len();
+    let mut waiting = writes.into_iter();
+    let mut running: FuturesUnordered<_> =
+        waiting.by_ref().take(WRITES_AT_ONCE).map(&write).collect();
+    let mut all = WriteResult { written: Vec::new(), ack_count: AckCount::default() };
+    let (mut done, mut failed) = (0, None);
+    while let Some(outcome) = running.next().await {
+        match outcome {
+            Ok(WriteResult { written, ack_count }) => {
+                done += 1;
+                all.written.extend(written);
+                all.ack_count = all.ack_count.and(ack_count);
+                if failed.is_none() {
+                    running.extend(waiting.next().map(&write));
+                }
+            }
+            Err(failure) => failed = failed.or(Some(failure)),
         }
     }
-}
-
-fn answered(
-    carried: WriteResult,
-    returning: Option<(RowKey, ResultFormat)>,
-    mut warnings: Vec<String>,
-    table: Option<Arc<Table>>,
-) -> Done {
-    let WriteResult { written, ack_count } = carried;
-    warnings.extend(ack_count.warning());
-    let of_rows: BTreeSet<String> = written.iter().flat_map(warnings_of).collect();
-    warnings.extend(of_rows.into_iter().take(WARNINGS_MAX));
-    let collects = table.filter(|_| written.iter().any(|row| row.is_crowded));
-    let outcome = match (returning, written.into_iter().next()) {
-        (Some((key, answer)), Some(WrittenRow { row, .. })) => {
-            Outcome::Row { answer, key, row: RowCopy::Siblings(row) }
+    match failed {
+        None => Ok(all),
+        Some((error, level, table)) => {
+            Err(errors::of_write(&error, &table, errors::Progress { level, done, partitions }))
         }
-        _ => Outcome::Void,
-    };
-    Done { outcome, warnings, collects, is_logged: false, _memory: None }
-}
-
-/// The table of all changes; none of a batch of several.
-fn only_table(writes: &[PartitionWrite]) -> Option<Arc<Table>> {
-    let mut tables = writes.iter().flat_map(|write| &write.changes).map(|change| &change.table);
-    let first = tables.next()?;
-    tables.all(|table| table.id == first.id).then(|| Arc::clone(first))
+    }
 }
 
 /// What the client is warned of after a write of a row.

@@ -8,6 +8,7 @@ use repair::cells::{self, Kind, kind_of};
 use repair::version::{ActorRule, Minter, SafeRule, Siblings, apply};
 use ring::HostId;
 use schema::{RowKey, removes_only};
+use tokio::sync::oneshot;
 
 use super::hints::{Missed, put_hints};
 use super::planted::Rule;
@@ -190,12 +191,9 @@ impl Replica {
         rows: Vec<(Bytes, Bytes)>,
         missed: &[HostId],
     ) -> Result<(), WriteFailure> {
-        match self.to_apply(rows, missed)? {
-            Some(apply) => {
-                self.commits.submit(apply).await.unwrap_or_else(|error| Err(error.into()))
-            }
-            None => Ok(()),
-        }
+        let (sender, receiver) = oneshot::channel();
+        self.apply_with_callback(rows, missed, |outcome| drop(sender.send(outcome)));
+        receiver.await.unwrap_or(Err(WriteFailure::Store))
     }
 
     /// The same for one who does not wait: `then` hears the outcome, on the thread of the commit loop or, where

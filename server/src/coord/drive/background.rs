@@ -25,9 +25,6 @@ impl Coordinator {
         hints: SmallVec<[KeepHint; 2]>,
         keys: Vec<Bytes>,
     ) {
-        if hints.is_empty() {
-            return;
-        }
         let Ok(permit) = Arc::clone(&self.background).try_acquire_owned() else {
             return CoordCounters::count(&self.counters.hints_forgone);
         };

@@ -11,9 +11,9 @@ use ring::HostId;
 use schema::{Conflict, Order, ReadDigest, RowCopy, RowKey, TableEpoch};
 use tokio::time::Instant;
 
+use super::in_flight::row_list;
 use super::range::{PieceRead, Wanted, table_epoch};
 use super::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
-use super::write::row_list;
 use super::{Coordinator, len};
 use crate::coord::page::Found;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
@@ -87,7 +87,7 @@ impl ReplicaClient<'_> {
     ) -> Result<Option<RowCopy>, NewerEpoch> {
         if let Some(replica) = self.here() {
             let row = replica.fetch(conflict, key);
-            self.coordinator.note_read(&row);
+            self.coordinator.note_read(conflict, row.as_ref().map(Option::as_ref));
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
             return row.map_err(|_| NewerEpoch::default());
         }
@@ -121,7 +121,19 @@ impl ReplicaClient<'_> {
             return digest.map_err(|_| NewerEpoch::default());
         }
         let body = Body::from_iter([key.as_bytes().clone()]);
-        match self.ask(PeerRequest::ReadRow { as_stand_in: false, digest: true }, body).await {
+        let request = PeerRequest::ReadRow { as_stand_in: false, digest: true };
+        self.digest_of(self.ask(request, body).await).await
+    }
+
+    /// Interprets the response to a digest request.
+    ///
+    /// # Errors
+    /// As [`ReplicaClient::row`].
+    pub(super) async fn digest_of(
+        &self,
+        response: Result<PeerReply, CallError>,
+    ) -> Result<ReadDigest, NewerEpoch> {
+        match response {
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. }) => {
                 self.check_epoch(self.plan.plan_epoch(), &reply).await?;
                 Ok(ReadDigest(digest))

@@ -1,98 +1,98 @@
-//! When writes that are under way end, whatever has come by then.
+//! The deadlines of writes in flight: one sorted queue and one task, instead of a timer per write.
 //!
-//! All writes have the same time, so the first to begin is the first to end: a queue does for a timer of each.
-//! One task watches its front, while there is one. Bound: [`WRITES_MAX`]; what begins beyond has no hints kept
-//! of silent replicas, which anti-entropy makes good.
-//! Caller: [`in_flight`](super::in_flight).
+//! Nearly all writes have the same timeout, so nearly all are appended at the back. Forwarded,
+//! retried and restored writes have other deadlines and are inserted in order.
+//!
+//! The queue holds at most [`WRITES_MAX`] writes. A write beyond that still times out for its
+//! caller, but stores no hints for replicas that never respond. Anti-entropy repairs those.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use super::Coordinator;
+use super::in_flight::WriteInFlight;
+use crate::coord::write::WriteOp;
 
-/// How many writes are watched at once.
-const WRITES_MAX: usize = 16_384;
+/// How many writes the queue holds.
+pub(super) const WRITES_MAX: usize = 16_384;
 
-/// What ends at its deadline.
-pub(super) trait Expires: Send + Sync {
-    /// Whether it has ended already.
-    fn is_over(&self) -> bool;
-
-    /// The deadline has come.
-    fn expire(&self);
+/// The deadline queue of a coordinator.
+#[derive(Default)]
+pub(super) struct Deadlines {
+    queue: Mutex<DeadlineQueue>,
+    /// Wakes the task when a write is due before [`DeadlineQueue::wakes_at`].
+    earlier_deadline: Notify,
 }
 
-/// What is watched.
 #[derive(Default)]
-pub(super) struct Deadlines(Mutex<Watched>);
-
-#[derive(Default)]
-struct Watched {
-    writes: VecDeque<(Instant, Arc<dyn Expires>)>,
-    /// Whether a task looks after them.
-    has_watcher: bool,
+struct DeadlineQueue {
+    /// Sorted by deadline.
+    writes: VecDeque<Arc<WriteInFlight>>,
+    /// When the task wakes next. `None` if no task is running.
+    wakes_at: Option<Instant>,
 }
 
 impl fmt::Debug for Deadlines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Deadlines").field("writes", &self.watched().writes.len()).finish()
+        f.debug_struct("Deadlines").finish_non_exhaustive()
     }
 }
 
 impl Deadlines {
-    fn watched(&self) -> MutexGuard<'_, Watched> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the queue and drops the finished writes at its front.
+    fn queue(&self) -> MutexGuard<'_, DeadlineQueue> {
+        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        while queue.writes.pop_front_if(|write| write.is_finished()).is_some() {}
+        queue
     }
-}
 
-impl Watched {
-    fn forget_ended(&mut self) {
-        while self.writes.front().is_some_and(|(_, write)| write.is_over()) {
-            self.writes.pop_front();
-        }
+    fn next_wake(&self) -> Option<Instant> {
+        let mut queue = self.queue();
+        queue.wakes_at = queue.writes.front().map(|write| write.deadline);
+        queue.wakes_at
+    }
+
+    fn pop_due(&self, now: Instant) -> Option<Arc<WriteInFlight>> {
+        self.queue().writes.pop_front_if(|write| write.deadline <= now)
     }
 }
 
 impl Coordinator {
-    /// Ends a write at its deadline; whether that is possible.
-    pub(super) fn watch(&self, deadline: Instant, write: Arc<dyn Expires>) -> bool {
-        let mut watched = self.deadlines.watched();
-        watched.forget_ended();
-        if watched.writes.len() == WRITES_MAX {
+    /// Arranges for a write to end at its deadline. Returns `false` if the queue is full.
+    pub(super) fn watch(&self, write: &Arc<WriteInFlight>) -> bool {
+        let (mut queue, deadline) = (self.deadlines.queue(), write.deadline);
+        if queue.writes.len() == WRITES_MAX {
             return false;
         }
-        watched.writes.push_back((deadline, write));
-        if !std::mem::replace(&mut watched.has_watcher, true) {
-            let coordinator = self.clone();
-            self.spawn(async move { coordinator.expire_all().await });
+        let at = match queue.writes.back() {
+            Some(last) if last.deadline > deadline => {
+                queue.writes.partition_point(|other| other.deadline <= deadline)
+            }
+            _ => queue.writes.len(),
+        };
+        queue.writes.insert(at, Arc::clone(write));
+        match queue.wakes_at {
+            Some(wakes_at) if wakes_at <= deadline => return true,
+            Some(_) => self.deadlines.earlier_deadline.notify_one(),
+            None => self.spawn(self.clone().expire_writes()),
         }
+        queue.wakes_at = Some(deadline);
         true
     }
 
-    /// Ends writes as their time comes, until there is none.
-    async fn expire_all(self) {
-        loop {
-            let next = {
-                let mut watched = self.deadlines.watched();
-                watched.forget_ended();
-                watched.has_watcher = !watched.writes.is_empty();
-                watched.writes.front().map(|(deadline, _)| *deadline)
-            };
-            let Some(next) = next else { return };
-            sleep_until(next).await;
+    /// Ends writes at their deadlines, until the queue is empty.
+    async fn expire_writes(self) {
+        while let Some(next) = self.deadlines.next_wake() {
+            // The timer and the notification both lead to another look at the queue.
+            let _ = timeout_at(next, self.deadlines.earlier_deadline.notified()).await;
             let now = self.clock.now();
-            while let Some(write) = self.next_due(now) {
-                write.expire();
+            while let Some(write) = self.deadlines.pop_due(now) {
+                write.event(WriteOp::on_deadline);
             }
         }
-    }
-
-    fn next_due(&self, now: Instant) -> Option<Arc<dyn Expires>> {
-        let mut watched = self.deadlines.watched();
-        let is_due = watched.writes.front().is_some_and(|(deadline, _)| *deadline <= now);
-        if is_due { watched.writes.pop_front().map(|(_, write)| write) } else { None }
     }
 }

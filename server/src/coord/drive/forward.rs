@@ -16,6 +16,7 @@ use types::Consistency;
 
 use super::Coordinator;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
+use super::write::{WriteOrigin, WriteRequest, wait_for_write};
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::{PlacementError, WriteError};
 use crate::coord::write::{WriteResult, WrittenRow};
@@ -68,11 +69,13 @@ impl Coordinator {
             Ok(plan) if !plan.may_stamp(self.cluster.me()) => {
                 return Err(Refusal::NotReplica { epoch: plan.snapshot.epoch() });
             }
-            Ok(plan) => match self.write_here(&plan, &write, deadline).await {
-                // The write has made its one hop: it is the sender who asks another replica.
-                Err(WriteError::NotReady) => return Err(Refusal::NotReady),
-                outcome => outcome,
-            },
+            Ok(plan) => {
+                let request = |done| WriteRequest::new(write, WriteOrigin::Peer, deadline, done);
+                match wait_for_write(|done| self.attempt_with(plan, request(done))).await {
+                    Err(WriteError::NotReady) => return Err(Refusal::NotReady),
+                    outcome => outcome,
+                }
+            }
             Err(PlacementError::Outdated) => {
                 return Err(Refusal::TableEnded { epoch: self.cluster.epoch() });
             }

@@ -1,248 +1,326 @@
-//! A write whose sends are under way: no future waits for them.
+//! One attempt of a write: feeds events to its [`WriteOp`] and executes the steps that come back.
 //!
 //! ```text
-//! links, commit loop, deadline ──> WriteInFlight ──> BlindOp | WriteOp ──> the client is told, once
-//!                                                                     └──> hints of who has missed it
+//! peer links, commit loop, deadline ──> WriteInFlight ──> WriteOp ──> the result, once
+//!                                                                └──> hints for missed replicas
 //! ```
 //!
-//! An answer is handed in by the thread that has it. The write continues after its client was told,
-//! until all have answered or its time is up. Callers: `blind` and `write`.
+//! Each event is handled on the thread that produces it, and no step runs under the lock. The
+//! attempt continues after its result is known, until all targets respond or the deadline passes.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use ring::HostId;
+use schema::PartitionWrite;
 use smallvec::SmallVec;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep_until};
 
-use super::deadlines::Expires;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
+use super::write::WriteRequest;
 use super::{CoordCounters, Coordinator};
-use crate::coord::ack_count::AckCount;
-use crate::coord::ack_tracker::{KeepHint, SendTo};
+use crate::coord::ack_tracker::SendTo;
 use crate::coord::error::WriteError;
-use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, Target};
+use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
+use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
+use crate::replica::{StampedRows, WriteFailure};
+use crate::trace::Component;
 
-/// What one node has made of a write.
+/// Keys, and the values that are merged into them.
+type Rows = [(Bytes, Bytes)];
+
+/// One attempt of a write, under one replica plan.
+pub(super) struct WriteInFlight {
+    pub(super) coordinator: Coordinator,
+    pub(super) plan: Arc<ReplicaPlan>,
+    pub(super) deadline: Instant,
+    state: Mutex<State>,
+    /// A copy of [`WriteOp::is_finished`] that the deadline queue reads without the lock.
+    is_finished: AtomicBool,
+}
+
+struct State {
+    op: WriteOp,
+    /// Taken when the attempt has its result.
+    request: Option<WriteRequest>,
+    /// The keys of the rows that were sent, for hints.
+    keys: SmallVec<[Bytes; 1]>,
+    newer: NewerEpoch,
+    /// Enforces the deadline if the deadline queue was full.
+    timer: Option<AbortHandle>,
+}
+
+/// What one target did with a write.
 #[derive(Debug)]
-pub(super) enum Sent {
+enum TargetResponse {
     /// It has the write on disk.
     Acknowledged,
-    /// The same, but in an epoch in which others are to hold it.
+    /// It has the write on disk, but its metadata names another replica set.
     Outdated(NewerEpoch),
-    /// It may have it.
+    /// It may or may not have the write.
     Lost,
-    /// It has not merged it.
+    /// It has not merged the write.
     Refused(WriteError, NewerEpoch),
 }
 
-/// What follows from an event.
-#[derive(Debug, Default)]
-pub(super) struct Progress {
-    /// What the client is told.
-    pub(super) answer: Option<Result<AckCount, WriteError>>,
-    /// The write is finished, and these hints are to be kept of it.
-    pub(super) hints: Option<SmallVec<[KeepHint; 2]>>,
-}
-
-/// An operation whose write was sent.
-pub(super) trait Sending: Send + 'static {
-    /// A node has answered, or cannot.
-    fn on_sent(&mut self, host: HostId, sent: &Sent) -> Progress;
-
-    /// The deadline has come.
-    fn on_deadline(&mut self) -> Progress;
-}
-
-/// Who hears what the client is to be told, and of newer metadata that a refusal has told of.
-type Then = Box<dyn FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send>;
-
-/// A write under way.
-pub(super) struct WriteInFlight<O> {
-    coordinator: Coordinator,
-    plan: Arc<ReplicaPlan>,
-    /// The keys of its rows.
-    keys: SmallVec<[Bytes; 1]>,
-    deadline: Instant,
-    state: Mutex<State<O>>,
-    is_over: AtomicBool,
-}
-
-struct State<O> {
-    operation: O,
-    newer: NewerEpoch,
-    then: Option<Then>,
-}
-
-impl<O> fmt::Debug for WriteInFlight<O> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WriteInFlight").field("deadline", &self.deadline).finish_non_exhaustive()
-    }
-}
-
-impl<O: Sending> WriteInFlight<O> {
-    pub(super) fn new(
+impl WriteInFlight {
+    /// Starts an attempt that this node stamps.
+    pub(super) fn stamp(
         coordinator: &Coordinator,
-        plan: &Arc<ReplicaPlan>,
-        operation: O,
-        keys: SmallVec<[Bytes; 1]>,
+        plan: Arc<ReplicaPlan>,
+        mut request: WriteRequest,
+    ) {
+        coordinator.inject_into_write(&mut request.write);
+        let reads_first = request.write.changes.iter().any(|it| it.reads_first);
+        let (me, targets) = (coordinator.cluster.me(), coordinator.write_targets(&plan));
+        let (op, steps) = WriteOp::start(me, &targets, reads_first);
+        Self::new(coordinator, plan, op, request.deadline, Some(request)).event(|_| steps);
+    }
+
+    /// Starts an attempt whose `rows` need no stamp.
+    pub(super) fn merge(
+        coordinator: &Coordinator,
+        plan: Arc<ReplicaPlan>,
+        request: WriteRequest,
+        rows: &Rows,
+    ) {
+        let (me, targets) = (coordinator.cluster.me(), coordinator.write_targets(&plan));
+        let (op, steps) = WriteOp::start_merge(me, &targets);
+        Self::new(coordinator, plan, op, request.deadline, Some(request)).advance(rows, |_| steps);
+    }
+
+    /// Sends the rows that this node has stamped, and returns the attempt that tracks them.
+    ///
+    /// If this attempt has already timed out, that is a new one with a new deadline and no caller.
+    pub(super) fn send_stamped(self: &Arc<Self>, stamped: &Arc<StampedRows>) -> Arc<Self> {
+        let (coordinator, now) = (&self.coordinator, self.coordinator.clock.now());
+        let mut is_late = false;
+        self.advance(&stamped.rows, |state| match &mut state.request {
+            Some(request) if now < self.deadline => {
+                request.stamped = Some(Arc::clone(stamped));
+                state.op.on_stamped()
+            }
+            _ => {
+                is_late = true;
+                state.op.on_deadline()
+            }
+        });
+        if !is_late {
+            return Arc::clone(self);
+        }
+        let (op, _) = WriteOp::start(coordinator.cluster.me(), &self.plan.targets, false);
+        let deadline = now + coordinator.timeouts.write;
+        let late = Self::new(coordinator, Arc::clone(&self.plan), op, deadline, None);
+        late.advance(&stamped.rows, |state| state.op.on_stamped());
+        late
+    }
+
+    /// This node has the write on its disk.
+    pub(super) fn on_local_sync(self: &Arc<Self>) {
+        let checked = self.coordinator.check_local_epoch(self.plan.plan_epoch());
+        self.on_response(self.coordinator.cluster.me(), &of_acknowledgement(checked));
+    }
+
+    /// Applies an event to the state machine and executes the resulting steps.
+    pub(super) fn event(self: &Arc<Self>, event: impl FnOnce(&mut WriteOp) -> WriteSteps) {
+        self.advance(&[], |state| event(&mut state.op));
+    }
+
+    /// Gives access to the caller's write. Returns `None` once the attempt has its result.
+    pub(super) fn with_write<T>(&self, access: impl FnOnce(&mut PartitionWrite) -> T) -> Option<T> {
+        self.state().request.as_mut().map(|request| access(&mut request.write))
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.is_finished.load(Ordering::Relaxed)
+    }
+
+    fn new(
+        coordinator: &Coordinator,
+        plan: Arc<ReplicaPlan>,
+        op: WriteOp,
         deadline: Instant,
-        then: impl FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send + 'static,
+        request: Option<WriteRequest>,
     ) -> Arc<Self> {
-        let then: Option<Then> = Some(Box::new(then));
+        let (keys, newer) = (SmallVec::new(), NewerEpoch::default());
         let write = Arc::new(Self {
             coordinator: coordinator.clone(),
-            plan: Arc::clone(plan),
-            keys,
+            plan,
             deadline,
-            state: Mutex::new(State { operation, newer: NewerEpoch::default(), then }),
-            is_over: AtomicBool::new(false),
+            state: Mutex::new(State { op, request, keys, newer, timer: None }),
+            is_finished: AtomicBool::new(false),
         });
-        let watched: Arc<dyn Expires> = write.clone();
-        if !coordinator.watch(deadline, watched) {
+        if !coordinator.watch(&write) {
             CoordCounters::count(&coordinator.counters.hints_forgone);
+            write.start_timer();
         }
         write
     }
 
-    /// Sends the rows to another node: the request is handed in when this returns.
-    pub(super) fn send(self: &Arc<Self>, send: &SendTo, body: &Bytes) {
-        let (coordinator, SendTo { to, as_stand_in, missed }) = (&self.coordinator, send);
-        let snapshot = &self.plan.snapshot;
-        let address = snapshot.member(*to).expect("replicas are members of their epoch").internode;
-        let made_us = coordinator.clock.wall_us();
-        let (missed, as_stand_in) = (missed.to_vec(), *as_stand_in);
-        let request = PeerRequest::Apply { made_us, missed, as_stand_in };
-        let (epoch, body) = (snapshot.epoch(), Body::from_iter([body.clone()]));
-        if coordinator.trace.is_on() {
-            let target = Target { address, host: Some(*to) };
-            let call = coordinator.call_traced(target, epoch, request, body, self.deadline);
-            let (write, to) = (Arc::clone(self), *to);
-            return coordinator.spawn(async move { write.on_reply(to, call.await) });
+    /// Enforces the deadline with a task that lasts only while the caller waits.
+    fn start_timer(self: &Arc<Self>) {
+        let mut state = self.state();
+        if state.request.is_some() {
+            let write = Arc::clone(self);
+            let timer = self.coordinator.runtime.spawn(async move {
+                sleep_until(write.deadline).await;
+                write.event(WriteOp::on_deadline);
+            });
+            state.timer = Some(timer.abort_handle());
         }
-        let operation: Arc<dyn OnReply> = self.clone();
-        let pool = &coordinator.pool;
-        pool.ask_for(operation, (*to, address), epoch, request, body, self.deadline);
     }
 
-    /// A node has answered, or cannot.
-    pub(super) fn on_sent(&self, host: HostId, sent: &Sent) {
-        self.event(|state| {
-            if let Sent::Refused(_, newer) | Sent::Outdated(newer) = sent {
-                state.newer.note(*newer);
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Like [`Self::event`]. `rows` is what the event's send steps send.
+    fn advance(self: &Arc<Self>, rows: &Rows, event: impl FnOnce(&mut State) -> WriteSteps) {
+        let mut state = self.state();
+        let steps = event(&mut state);
+        state.keys.extend(rows.iter().map(|(key, _)| key.clone()));
+        self.is_finished.store(state.op.is_finished(), Ordering::Relaxed);
+        let (mut request, newer) = (None, state.newer);
+        if steps.iter().any(|step| matches!(step, WriteStep::Answer(_))) {
+            request = state.request.take();
+            state.timer.take().inspect(AbortHandle::abort);
+        }
+        drop(state);
+        let mut body = None;
+        for step in steps {
+            match step {
+                WriteStep::Read => self.start_read(),
+                WriteStep::Learn => self.start_learn(),
+                WriteStep::Stamp { missed } => self.start_stamp(&missed),
+                WriteStep::Send(send) if send.to == self.coordinator.cluster.me() => {
+                    self.merge_locally(&send, rows);
+                }
+                WriteStep::Send(send) => {
+                    self.send(send, body.get_or_insert_with(|| row_list(rows)));
+                }
+                WriteStep::Answer(outcome) => {
+                    if let Some(request) = request.take() {
+                        self.coordinator.finish_attempt(&self.plan, request, outcome, newer);
+                    }
+                }
+                WriteStep::StoreHints(hints) if hints.is_empty() => {}
+                WriteStep::StoreHints(hints) => {
+                    let keys = self.state().keys.to_vec();
+                    self.coordinator.finish_in_background(&self.plan, hints, keys);
+                }
             }
-            state.operation.on_sent(host, sent)
+        }
+    }
+
+    fn send(self: &Arc<Self>, SendTo { to, as_stand_in, missed }: SendTo, body: &Bytes) {
+        let made_us = self.coordinator.clock.wall_us();
+        let request = PeerRequest::Apply { made_us, missed: missed.into_vec(), as_stand_in };
+        let (write, body) = (Arc::clone(self), Body::from_iter([body.clone()]));
+        self.coordinator.call_with_callback(&self.plan, to, request, body, self.deadline, write);
+    }
+
+    fn merge_locally(self: &Arc<Self>, send: &SendTo, rows: &Rows) {
+        let (coordinator, me) = (&self.coordinator, send.to);
+        if !coordinator.admits(&self.plan, rows.iter().map(|(key, row)| key.len() + row.len())) {
+            return self.on_response(me, &of_local_failure(&WriteFailure::Overloaded));
+        }
+        let count = rows.len();
+        coordinator.trace.note(Component::Replica, || format!("Merging here: {count} rows"));
+        let missed = coordinator.hinted_beside(&self.plan, &send.missed);
+        let write = Arc::clone(self);
+        coordinator.replica.apply_with_callback(rows.to_vec(), &missed, move |outcome| {
+            write.coordinator.trace.note(Component::Replica, || match &outcome {
+                Ok(()) => "Merged, and on disk here".to_owned(),
+                Err(failure) => format!("Not merged here: {failure:?}"),
+            });
+            match outcome {
+                Ok(()) => write.on_local_sync(),
+                Err(failure) => write.on_response(me, &of_local_failure(&failure)),
+            }
         });
     }
 
-    /// This node has the write on its own disk.
-    pub(super) fn on_synced_here(&self) {
-        let checked = self.coordinator.check_local_epoch(self.plan.plan_epoch());
-        let sent = checked.map_or_else(Sent::Outdated, |()| Sent::Acknowledged);
-        self.on_sent(self.coordinator.cluster.me(), &sent);
+    fn on_response(self: &Arc<Self>, from: HostId, response: &TargetResponse) {
+        self.advance(&[], |state| match response {
+            TargetResponse::Acknowledged => state.op.on_acknowledged(from),
+            TargetResponse::Lost => state.op.on_failed(from),
+            TargetResponse::Outdated(newer) => {
+                state.newer.note(*newer);
+                state.op.on_outdated(from)
+            }
+            TargetResponse::Refused(reason, newer) => {
+                state.newer.note(*newer);
+                state.op.on_refused(from, reason)
+            }
+        });
     }
 
-    /// Nobody knows whether this node has the write.
-    pub(super) fn on_lost_here(&self) {
-        self.on_sent(self.coordinator.cluster.me(), &Sent::Lost);
+    /// Classifies a reply. Returns `None` if that needs metadata which this node must fetch first.
+    fn classify(&self, reply: &PeerReply) -> Option<TargetResponse> {
+        match reply.answer {
+            PeerAnswer::Applied => {
+                self.coordinator.check_epoch(self.plan.plan_epoch(), reply).map(of_acknowledgement)
+            }
+            PeerAnswer::Refused(Refusal::TableEnded { .. }) => None,
+            _ => Some(of_failure_reply(reply, self.plan.snapshot.epoch())),
+        }
     }
 
-    fn event(&self, event: impl FnOnce(&mut State<O>) -> Progress) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let Progress { answer, hints } = event(&mut state);
-        let answer = answer.and_then(|answer| Some((state.then.take()?, answer, state.newer)));
-        drop(state);
-        if let Some((then, answer, newer)) = answer {
-            self.coordinator.note_answered(answer.as_ref());
-            then(answer, newer);
+    async fn classify_after_fetch(&self, reply: &PeerReply) -> TargetResponse {
+        let (coordinator, deadline) = (&self.coordinator, self.deadline);
+        if let PeerAnswer::Refused(Refusal::TableEnded { epoch }) = reply.answer {
+            // With the new metadata, `front` sees the TRUNCATE and executes the statement again.
+            coordinator.metadata_cache.catch_up(reply.from.internode, epoch, deadline).await;
+            return of_failure_reply(reply, self.plan.snapshot.epoch());
         }
-        if let Some(hints) = hints
-            && !self.is_over.swap(true, Ordering::Relaxed)
-            && !hints.is_empty()
-        {
-            self.coordinator.finish_in_background(&self.plan, hints, self.keys.to_vec());
-        }
+        let checked = coordinator.check_epoch_after_fetch(self.plan.plan_epoch(), reply, deadline);
+        of_acknowledgement(checked.await)
     }
 }
 
-impl<O: Sending> OnReply for WriteInFlight<O> {
-    fn on_reply(self: Arc<Self>, of: HostId, outcome: Result<PeerReply, CallError>) {
-        if let Ok(reply) = &outcome
-            && let PeerAnswer::Refused(Refusal::TableEnded { epoch }) = reply.answer
-        {
-            // The statement is carried out again, on the rows that the table has now.
-            let (write, from, epoch) = (Arc::clone(&self), reply.from.internode, epoch);
-            let sent = answered(reply, self.plan.snapshot.epoch());
-            return self.coordinator.spawn(async move {
-                write.coordinator.metadata_cache.catch_up(from, epoch, write.deadline).await;
-                write.on_sent(of, &sent);
-            });
-        }
-        let epoch = self.plan.snapshot.epoch();
-        let reply = match outcome {
-            Ok(reply) if reply.answer == PeerAnswer::Applied => reply,
-            other => {
-                let sent = other.map_or(Sent::Lost, |reply| answered(&reply, epoch));
-                return self.on_sent(of, &sent);
-            }
-        };
-        let acknowledged = |checked: Result<(), NewerEpoch>| {
-            checked.map_or_else(Sent::Outdated, |()| Sent::Acknowledged)
-        };
-        if let Some(checked) = self.coordinator.check_epoch(self.plan.plan_epoch(), &reply) {
-            return self.on_sent(of, &acknowledged(checked));
+impl OnReply for WriteInFlight {
+    fn on_reply(self: Arc<Self>, from: HostId, outcome: Result<PeerReply, CallError>) {
+        let Ok(reply) = outcome else { return self.on_response(from, &TargetResponse::Lost) };
+        if let Some(response) = self.classify(&reply) {
+            return self.on_response(from, &response);
         }
         let write = Arc::clone(&self);
         self.coordinator.spawn(async move {
-            let (plan_epoch, deadline) = (write.plan.plan_epoch(), write.deadline);
-            let checked =
-                write.coordinator.check_epoch_after_fetch(plan_epoch, &reply, deadline).await;
-            write.on_sent(of, &acknowledged(checked));
+            let response = write.classify_after_fetch(&reply).await;
+            write.on_response(from, &response);
         });
     }
 }
 
-impl<O: Sending> Expires for WriteInFlight<O> {
-    fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Relaxed)
+/// Encodes keys and values as the body of a request.
+pub(super) fn row_list(rows: &[(Bytes, Bytes)]) -> Bytes {
+    let mut list = RowList::default();
+    for (key, row) in rows {
+        list.push(key, row);
     }
-
-    fn expire(&self) {
-        self.event(|state| state.operation.on_deadline());
-    }
+    list.into_body()
 }
 
-/// What the client of a write is told, for one who waits.
-pub(super) struct Outcome(oneshot::Receiver<(Result<AckCount, WriteError>, NewerEpoch)>);
-
-/// Who tells it, and who waits for it.
-pub(super) fn outcome()
--> (impl FnOnce(Result<AckCount, WriteError>, NewerEpoch) + Send + 'static, Outcome) {
-    let (tell, told) = oneshot::channel();
-    // A caller that does not wait for the outcome needs none.
-    (move |outcome, newer| drop(tell.send((outcome, newer))), Outcome(told))
+fn of_acknowledgement(epoch_check: Result<(), NewerEpoch>) -> TargetResponse {
+    epoch_check.map_or_else(TargetResponse::Outdated, |()| TargetResponse::Acknowledged)
 }
 
-impl Outcome {
-    /// Waits for it, until the deadline at most: then it is what has come by then.
-    pub(super) async fn of<O: Sending>(
-        mut self,
-        write: &WriteInFlight<O>,
-    ) -> (Result<AckCount, WriteError>, NewerEpoch) {
-        if let Ok(told) = timeout_at(write.deadline, &mut self.0).await {
-            return told.expect("a write tells its outcome before it is dropped");
-        }
-        write.expire();
-        self.0.await.expect("a write tells its outcome at its deadline")
-    }
+fn of_local_failure(failure: &WriteFailure) -> TargetResponse {
+    let reason = match failure {
+        WriteFailure::Store | WriteFailure::NoSpaceAfterSending => return TargetResponse::Lost,
+        WriteFailure::Damaged | WriteFailure::Row(_) => WriteError::Damaged,
+        WriteFailure::Epoch(_) => WriteError::NotReady,
+        WriteFailure::Overloaded => WriteError::Overloaded,
+        WriteFailure::NoSpace => WriteError::NoSpace,
+    };
+    TargetResponse::Refused(reason, NewerEpoch::default())
 }
 
-/// What a reply says to a request of `epoch`, where it is not that the write is on disk.
-fn answered(reply: &PeerReply, epoch: u64) -> Sent {
-    let PeerAnswer::Refused(refusal) = &reply.answer else { return Sent::Lost };
+/// Classifies a reply other than an acknowledgement, to a request that was made in `epoch`.
+fn of_failure_reply(reply: &PeerReply, epoch: u64) -> TargetResponse {
+    let PeerAnswer::Refused(refusal) = &reply.answer else { return TargetResponse::Lost };
     let why = match refusal {
         Refusal::NotReplica { .. } | Refusal::TableEnded { .. } => WriteError::Outdated,
         Refusal::Overloaded | Refusal::NoStandIn => WriteError::Overloaded,
@@ -253,8 +331,8 @@ fn answered(reply: &PeerReply, epoch: u64) -> Sent {
         | Refusal::Stale { .. }
         | Refusal::StoreFailed
         | Refusal::Fenced => {
-            return Sent::Lost;
+            return TargetResponse::Lost;
         }
     };
-    Sent::Refused(why, NewerEpoch::of(reply, epoch))
+    TargetResponse::Refused(why, NewerEpoch::of(reply, epoch))
 }

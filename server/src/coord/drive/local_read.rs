@@ -1,19 +1,22 @@
-//! A read of one row that this node's own copy answers: alone, or where one other replica has the same.
+//! The first round of a point read on a replica: the local row, and at most one digest request.
 //!
 //! ```text
-//! own row ── the level needs no more ─────────────────> answer
-//!        └── a digest of one other ── the same ───────> answer
-//!                                  └─ all else ───────> a read like any other (read.rs)
+//! local row ── the level needs no other replica ──────> answer
+//!          └── one digest request ── digests match ───> answer
+//!                                 └─ mismatch, error or delay ──> `continue_read` in read.rs
 //! ```
 //!
-//! Most reads are of this kind, and they need no future. Law: what is answered here is what
-//! [`ReadOp`](crate::coord::ReadOp) would answer. Caller: `front`.
+//! Most reads end in this round, which needs no future. It sends the same requests that
+//! [`ReadOp`](crate::coord::ReadOp) would start with. If they do not settle the read, `ReadOp`
+//! takes over their results and their deadline.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
+use futures::task::AtomicWaker;
 use ring::{HostId, Tally};
 use schema::{ReadDigest, RowCopy, RowKey, SpeculativeRetry, Table};
 use tokio::time::Instant;
@@ -21,35 +24,187 @@ use types::Consistency;
 
 use super::Coordinator;
 use super::replica_plan::ReplicaPlan;
-use super::speculation::SLOW_PART;
-use crate::clock::Clock;
+use super::speculation::{SLOW_PART, Timing, slow_at};
 use crate::coord::gather::Hosts;
-use crate::coord::latency::{Kind, Latencies};
+use crate::coord::latency::Kind;
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest};
 
-/// For so long it is known who answers fast.
-const KNOWN_FOR: Duration = Duration::from_millis(10);
+/// How long a ranking of replicas by latency is reused.
+const RANKING_TTL: Duration = Duration::from_millis(10);
 
-/// Who meets the level of a read together with this node.
-#[derive(Debug, Default)]
-pub(super) struct DigestCandidates {
-    /// Whether this node meets it alone.
-    is_enough: bool,
-    hosts: Hosts,
-    known: Mutex<Option<Known>>,
+/// The local copy of a row.
+#[derive(Debug)]
+pub struct LocalRead {
+    /// The row. It is empty if it was never written.
+    pub row: RowCopy,
+    /// The request that must confirm the row. `None` if this node meets the level alone.
+    pub digest_request: Option<Arc<DigestRequest>>,
 }
 
-/// Who of them answers fast, and how long that usually takes.
+/// Receives the result of a [`DigestRequest`].
+pub trait DigestListener: Send + Sync {
+    /// Reports whether the replica has confirmed the local row. This is called at most once, on any
+    /// thread, and must not block.
+    fn on_digest(self: Arc<Self>, is_confirmed: bool);
+}
+
+/// A request for another replica's digest of a row.
+pub struct DigestRequest {
+    pub(super) plan: Arc<ReplicaPlan>,
+    /// The replica, the start of the read, and its deadline.
+    pub(super) timing: Timing,
+    pub(super) retry_delay: Option<Duration>,
+    pub(super) local_digest: ReadDigest,
+    /// The client's connection owns the listener.
+    listener: OnceLock<Weak<dyn DigestListener>>,
+    /// Kept for the read that continues.
+    response: Mutex<Option<Result<PeerReply, CallError>>>,
+    waker: AtomicWaker,
+}
+
+/// The replicas that each meet a read's level together with this node.
+#[derive(Debug, Default)]
+pub(super) struct DigestCandidates {
+    /// Whether this node meets the level alone.
+    is_enough: bool,
+    hosts: Hosts,
+    ranked: Mutex<Option<RankedCandidates>>,
+}
+
+/// The fast candidates, and their usual latency.
 #[derive(Debug)]
-struct Known {
+struct RankedCandidates {
     until: Instant,
     retry: SpeculativeRetry,
     fast: Hosts,
     retry_delay: Option<Duration>,
 }
 
+impl Coordinator {
+    /// Reads the local copy of a row. Returns `None` if the read needs [`Self::read_row`]: this node
+    /// has no readable copy, a replica is down, or the level needs more than two replicas.
+    pub fn read_locally(
+        &self,
+        table: &Table,
+        key: &RowKey,
+        level: Consistency,
+    ) -> Option<LocalRead> {
+        let plan = self.replica_plan([table], key.token(), level).ok()?;
+        let candidates = plan.digest_candidates.as_deref()?;
+        if candidates.is_enough {
+            let row = self.replica.fetch(table.conflict, key).ok()?;
+            let row = row.unwrap_or_else(|| RowCopy::new(table.conflict));
+            self.note_read(table.conflict, Ok(Some(&row)));
+            self.check_local_epoch(plan.plan_epoch()).ok()?;
+            return Some(LocalRead { row, digest_request: None });
+        }
+        if candidates.hosts.is_empty() {
+            return None;
+        }
+        let (row, local_digest) = self.replica.fetch_with_digest(table.conflict, key).ok()?;
+        self.note_read(table.conflict, Ok(Some(&row)));
+        self.check_local_epoch(plan.plan_epoch()).ok()?;
+        let now = self.clock.now();
+        let (host, retry_delay) =
+            self.choose_digest_replica(candidates, table.speculative_retry, now);
+        let request = DigestRequest {
+            plan,
+            timing: self.timing(host, Kind::Row, now, now + self.timeouts.read),
+            retry_delay,
+            local_digest,
+            listener: OnceLock::new(),
+            response: Mutex::new(None),
+            waker: AtomicWaker::new(),
+        };
+        Some(LocalRead { row, digest_request: Some(Arc::new(request)) })
+    }
+
+    /// Sends a digest request. The caller keeps `listener` alive, and calls [`Self::continue_read`]
+    /// if the row is not confirmed by [`DigestRequest::slow_at`].
+    pub fn request_digest(
+        &self,
+        request: &Arc<DigestRequest>,
+        key: &RowKey,
+        listener: Weak<dyn DigestListener>,
+    ) {
+        request.listener.get_or_init(|| listener);
+        let Timing { host, begun, deadline, .. } = request.timing;
+        self.latencies.note_asked(host, begun.into_std());
+        let message = PeerRequest::ReadRow { as_stand_in: false, digest: true };
+        let body = Body::from_iter([key.as_bytes().clone()]);
+        self.call_with_callback(&request.plan, host, message, body, deadline, request.clone());
+    }
+
+    /// Chooses the replica for the digest request, and the delay before a speculative retry.
+    fn choose_digest_replica(
+        &self,
+        candidates: &DigestCandidates,
+        retry: SpeculativeRetry,
+        now: Instant,
+    ) -> (HostId, Option<Duration>) {
+        self.latencies.refill();
+        let turn = self.random.below(candidates.hosts.len());
+        let mut ranked = candidates.ranked.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(RankedCandidates { fast, retry_delay, .. }) =
+            ranked.as_ref().filter(|ranked| ranked.until > now && ranked.retry == retry)
+        {
+            return (fast[turn % fast.len()], *retry_delay);
+        }
+        let mut hosts = candidates.hosts.clone();
+        hosts.rotate_left(turn);
+        let usual = self.timeouts.read / SLOW_PART;
+        let retry_delay =
+            self.latencies.retry_delay(retry, &hosts, Kind::Row, usual, now.into_std());
+        let fast = self.latencies.fast(&hosts, now.into_std());
+        // A slow one that is to be tried again is tried once.
+        self.latencies.fast_first(&mut hosts, now.into_std());
+        *ranked = Some(RankedCandidates { until: now + RANKING_TTL, retry, fast, retry_delay });
+        (hosts[0], retry_delay)
+    }
+}
+
+impl DigestRequest {
+    /// When the replica counts as slow. This is never after the read's deadline.
+    pub fn slow_at(&self) -> Instant {
+        slow_at(self.timing.begun, self.retry_delay, self.timing.deadline)
+    }
+
+    /// Waits for the response, without a time limit.
+    pub(super) async fn response(&self) -> Result<PeerReply, CallError> {
+        poll_fn(|cx| {
+            self.waker.register(cx.waker());
+            let mut response = self.response.lock().unwrap_or_else(PoisonError::into_inner);
+            response.take().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
+
+impl OnReply for DigestRequest {
+    fn on_reply(self: Arc<Self>, _: HostId, outcome: Result<PeerReply, CallError>) {
+        self.timing.note(&outcome);
+        // If the replica has a newer epoch, the continued read checks whether its digest counts.
+        let is_confirmed = outcome.as_ref().is_ok_and(|reply| {
+            reply.answer == PeerAnswer::Digest(self.local_digest.0)
+                && reply.epoch <= self.plan.snapshot.epoch()
+        });
+        *self.response.lock().unwrap_or_else(PoisonError::into_inner) = Some(outcome);
+        self.waker.wake();
+        if let Some(listener) = self.listener.get().and_then(Weak::upgrade) {
+            listener.on_digest(is_confirmed);
+        }
+    }
+}
+
+impl fmt::Debug for DigestRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DigestRequest").field("host", &self.timing.host).finish_non_exhaustive()
+    }
+}
+
 impl DigestCandidates {
-    /// `me` has a copy; `others` are alive, and `is_near` says who is in the data center of this node.
+    /// `me` is a replica and `others` are the live ones. Those in this node's data center
+    /// (`is_near`) are preferred.
     pub(super) fn of(
         tally: &Tally,
         me: HostId,
@@ -67,186 +222,6 @@ impl DigestCandidates {
         if hosts.iter().any(|host| is_near(*host)) {
             hosts.retain(|host| is_near(*host));
         }
-        Self { is_enough: with_me.is_met(), hosts, known: Mutex::default() }
-    }
-}
-
-/// A row as this node has it.
-#[derive(Debug)]
-pub struct LocalRead {
-    /// Its copy.
-    pub row: RowCopy,
-    /// Who must have the same before the client is answered; none where nobody must.
-    pub second: Option<Arc<DigestRequest>>,
-}
-
-/// A read that waits for the word of another replica.
-pub trait OnSecond: Send + Sync {
-    /// The other replica has the same row, or something else has happened. Called once at most, and must be
-    /// quick.
-    fn on_second(self: Arc<Self>, has_the_same: bool);
-}
-
-/// Another replica that is asked whether it has the same row.
-pub struct DigestRequest {
-    plan: Arc<ReplicaPlan>,
-    host: HostId,
-    digest: ReadDigest,
-    asked_at: Instant,
-    /// When it takes long.
-    pub slow_at: Instant,
-    /// When it takes so long that one more is asked whatever that costs.
-    pub slow_at_last: Instant,
-    is_free: bool,
-    given_up: Duration,
-    clock: Arc<dyn Clock>,
-    latencies: Arc<Latencies>,
-    /// Who waits; its connection owns it.
-    read: OnceLock<Weak<dyn OnSecond>>,
-    has_answered: AtomicBool,
-}
-
-impl fmt::Debug for DigestRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DigestRequest").field("host", &self.host).finish_non_exhaustive()
-    }
-}
-
-impl DigestRequest {
-    /// Whether the replica has the same row; and notes how long it took.
-    fn is_the_same(&self, outcome: &Result<PeerReply, CallError>) -> bool {
-        let now = self.clock.now();
-        let took = now.saturating_duration_since(self.asked_at);
-        match outcome {
-            Ok(PeerReply { answer: PeerAnswer::Refused(_), .. }) => {
-                self.latencies.note_refused(self.host, now.into_std());
-                false
-            }
-            Ok(PeerReply { answer, epoch, .. }) => {
-                self.latencies.note(self.host, Kind::Row, took, now.into_std());
-                // What newer metadata mean for the answer finds the read out that begins again.
-                *answer == PeerAnswer::Digest(self.digest.0) && *epoch <= self.plan.snapshot.epoch()
-            }
-            Err(_) => {
-                let took = took.max(self.given_up);
-                self.latencies.note(self.host, Kind::Row, took, now.into_std());
-                false
-            }
-        }
-    }
-}
-
-impl OnReply for DigestRequest {
-    fn on_reply(self: Arc<Self>, _: HostId, outcome: Result<PeerReply, CallError>) {
-        self.has_answered.store(outcome.is_ok(), Ordering::Relaxed);
-        let has_the_same = self.is_the_same(&outcome);
-        if let Some(read) = self.read.get().and_then(Weak::upgrade) {
-            read.on_second(has_the_same);
-        }
-    }
-}
-
-impl Coordinator {
-    /// Reads this node's own copy of a row; none where more than one other replica is needed, or anything is
-    /// unusual.
-    pub fn read_locally(
-        &self,
-        table: &Table,
-        key: &RowKey,
-        level: Consistency,
-    ) -> Option<LocalRead> {
-        let plan = self.replica_plan([table], key.token(), level).ok()?;
-        let seconds = plan.digest_candidates.as_deref()?;
-        if seconds.is_enough {
-            let row = self.replica.fetch(table.conflict, key).ok()?;
-            let row = row.unwrap_or_else(|| RowCopy::new(table.conflict));
-            self.check_local_epoch(plan.plan_epoch()).ok()?;
-            return Some(LocalRead { row, second: None });
-        }
-        if seconds.hosts.is_empty() {
-            return None;
-        }
-        let (row, digest) = self.replica.fetch_with_digest(table.conflict, key).ok()?;
-        self.check_local_epoch(plan.plan_epoch()).ok()?;
-        let asked_at = self.clock.now();
-        let (host, retry_delay) = self.second_of(seconds, table.speculative_retry, asked_at);
-        let deadline = asked_at + self.timeouts.read;
-        let second = DigestRequest {
-            host,
-            digest,
-            asked_at,
-            slow_at: retry_delay
-                .map_or(deadline, |retry_delay| (asked_at + retry_delay).min(deadline)),
-            slow_at_last: asked_at + self.timeouts.read / SLOW_PART,
-            is_free: !matches!(table.speculative_retry, SpeculativeRetry::Percentile(_)),
-            given_up: self.timeouts.read,
-            clock: Arc::clone(&self.clock),
-            latencies: Arc::clone(&self.latencies),
-            read: OnceLock::new(),
-            has_answered: AtomicBool::new(false),
-            plan,
-        };
-        Some(LocalRead { row, second: Some(Arc::new(second)) })
-    }
-
-    /// Whom to ask, and how long that may take.
-    fn second_of(
-        &self,
-        seconds: &DigestCandidates,
-        retry: SpeculativeRetry,
-        now: Instant,
-    ) -> (HostId, Option<Duration>) {
-        self.latencies.refill();
-        let turn = self.random.below(seconds.hosts.len());
-        let mut known = seconds.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(Known { fast, retry_delay, .. }) =
-            known.as_ref().filter(|known| known.until > now && known.retry == retry)
-        {
-            return (fast[turn % fast.len()], *retry_delay);
-        }
-        let mut hosts = seconds.hosts.clone();
-        hosts.rotate_left(turn);
-        let usual = self.timeouts.read / SLOW_PART;
-        let retry_delay =
-            self.latencies.retry_delay(retry, &hosts, Kind::Row, usual, now.into_std());
-        let fast = self.latencies.fast(&hosts, now.into_std());
-        // A slow one that is to be tried again is tried once.
-        self.latencies.fast_first(&mut hosts, now.into_std());
-        *known = Some(Known { until: now + KNOWN_FOR, retry, fast, retry_delay });
-        (hosts[0], retry_delay)
-    }
-
-    /// Asks the second replica on behalf of `read`, which the caller keeps alive.
-    pub fn confirm(&self, second: &Arc<DigestRequest>, key: &RowKey, read: Weak<dyn OnSecond>) {
-        // There is one read of each.
-        let _ = second.read.set(read);
-        let DigestRequest { plan, host, asked_at, .. } = second.as_ref();
-        self.latencies.note_asked(*host, asked_at.into_std());
-        let snapshot = &plan.snapshot;
-        let member = snapshot.member(*host).expect("replicas are members of their epoch");
-        let request = PeerRequest::ReadRow { as_stand_in: false, digest: true };
-        let (to, body) = ((*host, member.internode), Body::from_iter([key.as_bytes().clone()]));
-        let deadline = *asked_at + self.timeouts.read;
-        let operation: Arc<dyn OnReply> = second.clone();
-        self.pool.ask_for(operation, to, snapshot.epoch(), request, body, deadline);
-    }
-
-    /// The read has begun again because the second one took long, and is finished now.
-    pub fn note_over(&self, second: &DigestRequest) {
-        if !second.has_answered.load(Ordering::Relaxed) {
-            self.latencies.spares_won.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    /// Whether one replica more may be asked now that the second one takes long: there is a bound on how
-    /// many are.
-    pub fn may_ask_more(&self, second: &DigestRequest) -> bool {
-        let may = second.is_free
-            || self.clock.now() >= second.slow_at_last
-            || self.latencies.try_acquire();
-        if may {
-            self.latencies.spares.fetch_add(1, Ordering::Relaxed);
-        }
-        may
+        Self { is_enough: with_me.is_met(), hosts, ranked: Mutex::default() }
     }
 }

@@ -1,7 +1,5 @@
 //! The bugs that tests plant into operations; without one all of this does what is right.
 
-use std::borrow::Cow;
-
 use ring::Tally;
 use schema::{CopyChange, PartitionWrite};
 
@@ -26,19 +24,15 @@ impl Coordinator {
         self.planted.is(bug).then(|| self.tally_unless(bug, plan))
     }
 
-    /// The write as it is carried out: where that is planted, what it does to static columns beside a row
-    /// replaces all that is there.
-    pub(super) fn as_planted<'w>(&self, write: &'w PartitionWrite) -> Cow<'w, PartitionWrite> {
-        if !self.planted.is(Planted::CoverStatic) || write.changes.len() < 2 {
-            return Cow::Borrowed(write);
-        }
-        let mut write = write.clone();
-        for change in &mut write.changes {
-            if let CopyChange::Versioned { key, .. } = &change.change {
-                change.reads_first |= key.is_static();
+    /// With [`Planted::CoverStatic`], a change of static columns beside a row replaces all siblings.
+    pub(super) fn inject_into_write(&self, write: &mut PartitionWrite) {
+        if self.planted.is(Planted::CoverStatic) && write.changes.len() >= 2 {
+            for change in &mut write.changes {
+                if let CopyChange::Versioned { key, .. } = &change.change {
+                    change.reads_first |= key.is_static();
+                }
             }
         }
-        Cow::Owned(write)
     }
 }
 

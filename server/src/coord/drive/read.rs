@@ -1,22 +1,34 @@
-//! Reading one row: whom [`ReadOp`] names is asked, and brought up to date, at most until the deadline.
+//! The read driver for one row: executes the requests and read repairs of a [`ReadOp`].
+//!
+//! Invariant: a read has one deadline, also if it began in `local_read` or restarts under newer
+//! metadata.
+
+use std::future::ready;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::Either;
 use ring::{HostId, Tally, Token};
-use schema::{Conflict, RangeRead, ReadDigest, RowCopy, RowKey, RowRead, Table};
+use schema::{RangeRead, ReadDigest, RowCopy, RowRead, Table};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use super::future_set::SmallFutureSet;
+use super::local_read::DigestRequest;
 use super::planted::as_if_repaired;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
+use super::speculation::Speculation;
 use super::{CoordCounters, Coordinator};
 use crate::config::Planted;
-use crate::coord::error::ReadError;
+use crate::coord::error::{PlacementError, ReadError};
 use crate::coord::gather::Hosts;
 use crate::coord::latency::Kind;
 use crate::coord::read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
 
-/// What became of one question, or of one repair.
+/// The local row and the digest request with which `local_read` began a read.
+type FirstRound = (RowCopy, Arc<DigestRequest>);
+
+/// The result of one request or read repair.
 enum ReplicaResponse {
     Row(Option<RowCopy>),
     Digest(ReadDigest),
@@ -37,19 +49,71 @@ impl Coordinator {
         self.read_row_by(&read, deadline).await
     }
 
+    /// Continues a read whose local `row` was not confirmed in time by `request`. The row and the
+    /// digest are reused, so a mismatch costs only the fetch of the other replica's row.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn continue_read(
+        &self,
+        read: RowRead,
+        row: RowCopy,
+        request: Arc<DigestRequest>,
+    ) -> Result<FoundRow, ReadError> {
+        let (plan, deadline) = (Arc::clone(&request.plan), request.timing.deadline);
+        self.read_with_retries(plan, &read, deadline, Some((row, request))).await
+    }
+
     pub(super) async fn read_row_by(
         &self,
         read: &RowRead,
         deadline: Instant,
     ) -> Result<FoundRow, ReadError> {
+        self.read_with_retries(self.plan_read(read)?, read, deadline, None).await
+    }
+
+    fn plan_read(&self, read: &RowRead) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        self.replica_plan([read.table.as_ref()], read.key.token(), read.level)
+    }
+
+    /// Reads, and starts over whenever a replica reports newer metadata.
+    async fn read_with_retries(
+        &self,
+        mut plan: Arc<ReplicaPlan>,
+        read: &RowRead,
+        deadline: Instant,
+        mut first_round: Option<FirstRound>,
+    ) -> Result<FoundRow, ReadError> {
         loop {
-            let plan = self.replica_plan([read.table.as_ref()], read.key.token(), read.level)?;
             let mut newer = NewerEpoch::default();
-            let outcome = self.read_row_at(&plan, read, deadline, &mut newer).await;
+            let attempt = self.read_row_at(&plan, read, deadline, first_round.take(), &mut newer);
+            let outcome = attempt.await;
             if outcome.is_ok() || !self.catch_up(newer, deadline).await {
                 return outcome;
             }
+            plan = self.plan_read(read)?;
         }
+    }
+
+    /// The live replicas in the order in which they are asked, the read's speculative retry, and the
+    /// wall time at which the read began.
+    fn begin_read(
+        &self,
+        plan: &ReplicaPlan,
+        read: &RowRead,
+        deadline: Instant,
+        sent: Option<&DigestRequest>,
+    ) -> (Hosts, Speculation, i64) {
+        let (retry, mut replicas) = (read.table.speculative_retry, self.nearest(plan));
+        let Some(DigestRequest { timing, retry_delay, .. }) = sent else {
+            let speculation = self.speculation(retry, &replicas, Kind::Row, deadline);
+            return (replicas, speculation, self.clock.wall_us());
+        };
+        replicas.sort_by_key(|host| (*host != self.cluster.me(), *host != timing.host));
+        let speculation = self.speculation_since(timing.begun, retry, *retry_delay, deadline);
+        let elapsed = self.clock.now().saturating_duration_since(timing.begun);
+        let elapsed_us = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);
+        (replicas, speculation, self.clock.wall_us().saturating_sub(elapsed_us))
     }
 
     async fn read_row_at(
@@ -57,12 +121,12 @@ impl Coordinator {
         plan: &ReplicaPlan,
         read: &RowRead,
         deadline: Instant,
+        first_round: Option<FirstRound>,
         newer: &mut NewerEpoch,
     ) -> Result<FoundRow, ReadError> {
-        let conflict = read.table.conflict;
-        let begun_us = self.clock.wall_us();
-        let (retry, nearest) = (read.table.speculative_retry, self.nearest(plan));
-        let mut speculation = self.speculation(retry, &nearest, Kind::Row, deadline);
+        let (mut local_row, mut sent) = first_round.unzip();
+        let (nearest, mut speculation, begun_us) =
+            self.begin_read(plan, read, deadline, sent.as_deref());
         let (mut op, mut steps) = ReadOp::ask(self.asking(plan, read, nearest));
         let (mut asked, mut is_repairing) = (SmallFutureSet::new(), false);
         loop {
@@ -84,8 +148,20 @@ impl Coordinator {
                         let rows = encoded(&[(read.key.as_bytes().clone(), row)]);
                         self.repair_later(plan, to, rows, begun_us);
                     }
-                    step => asked
-                        .push(self.execute(plan, conflict, &read.key, step, begun_us, deadline)),
+                    ReadStep::AskRow { of, .. }
+                        if of == self.cluster.me() && local_row.is_some() =>
+                    {
+                        let response = (of, ReplicaResponse::Row(local_row.take()));
+                        asked.push(Either::Left(ready(response)));
+                    }
+                    step => {
+                        let is_asked = |it: &mut Arc<DigestRequest>| {
+                            step == ReadStep::AskDigest { of: it.timing.host }
+                        };
+                        let sent = sent.take_if(is_asked);
+                        let step = self.execute(plan, read, step, sent, begun_us, deadline);
+                        asked.push(Either::Right(step));
+                    }
                 }
             }
             if let Some(outcome) = outcome {
@@ -108,10 +184,10 @@ impl Coordinator {
                 }
                 Ok(Some((
                     _,
-                    ReplicaResponse::Failed(told) | ReplicaResponse::Repaired(Err(told)),
-                ))) if told.is_some() => {
+                    ReplicaResponse::Failed(reported) | ReplicaResponse::Repaired(Err(reported)),
+                ))) if reported.is_some() => {
                     // Others may hold the row by now: all begins again.
-                    newer.note(told);
+                    newer.note(reported);
                     return Err(ReadError::timeout(plan.tally()));
                 }
                 Ok(Some((from, ReplicaResponse::Failed(_)))) => op.on_failed(from),
@@ -163,23 +239,31 @@ impl Coordinator {
         placement.tally(snapshot.ring.partition_of(token), Consistency::Quorum, "", &[])
     }
 
-    /// Asks one node, or brings one up to date.
+    /// Executes one request or read repair. `sent` is the request, if the first round has sent it.
     async fn execute(
         &self,
         plan: &ReplicaPlan,
-        conflict: Conflict,
-        key: &RowKey,
+        read: &RowRead,
         step: ReadStep,
+        sent: Option<Arc<DigestRequest>>,
         made_us: i64,
         deadline: Instant,
     ) -> (HostId, ReplicaResponse) {
+        let (conflict, key) = (read.table.conflict, &read.key);
         match step {
             ReadStep::AskRow { of, as_stand_in } => {
                 let row = self.client(plan, of, deadline).row(conflict, key, as_stand_in).await;
                 (of, row.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Row))
             }
             ReadStep::AskDigest { of } => {
-                let digest = self.client(plan, of, deadline).digest(conflict, key).await;
+                let client = self.client(plan, of, deadline);
+                let digest = match sent {
+                    Some(sent) if self.planted.is(Planted::IgnoreDigestMismatch) => {
+                        Ok(sent.local_digest)
+                    }
+                    Some(sent) => client.digest_of(sent.response().await).await,
+                    None => client.digest(conflict, key).await,
+                };
                 (of, digest.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Digest))
             }
             ReadStep::Repair { to, .. } if self.planted.is(Planted::SkipReadRepair) => {

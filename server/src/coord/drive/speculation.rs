@@ -56,13 +56,24 @@ impl Coordinator {
         let others = &nearest[others..];
         let retry_delay = self.latencies.retry_delay(retry, others, kind, usual, now.into_std());
         self.latencies.refill();
-        let at = retry_delay.map_or(deadline, |retry_delay| (now + retry_delay).min(deadline));
+        self.speculation_since(now, retry, retry_delay, deadline)
+    }
+
+    /// The speculative retry of a read that sent its first requests at `started`.
+    pub(super) fn speculation_since(
+        &self,
+        started: Instant,
+        retry: SpeculativeRetry,
+        retry_delay: Option<Duration>,
+        deadline: Instant,
+    ) -> Speculation {
+        let usual = self.timeouts.read / SLOW_PART;
         Speculation {
             latencies: Arc::clone(&self.latencies),
             is_free: !matches!(retry, SpeculativeRetry::Percentile(_)),
             repair_delay: retry_delay.map(|_| usual),
-            at,
-            at_last: (now + usual).min(deadline),
+            at: slow_at(started, retry_delay, deadline),
+            at_last: (started + usual).min(deadline),
             deadline,
             asked: None,
         }
@@ -78,11 +89,25 @@ impl Coordinator {
     ) -> Timed {
         let begun = self.clock.now();
         self.latencies.note_asked(host, begun.into_std());
-        let (latencies, clock) = (Arc::clone(&self.latencies), Arc::clone(&self.clock));
-        let given_up = self.timeouts.read;
-        let timing = Timing { latencies, clock, host, kind, begun, deadline, given_up };
-        Timed { call: Some(call), timing }
+        Timed { call: Some(call), timing: self.timing(host, kind, begun, deadline) }
     }
+
+    /// Prepares to record the latency of a request that is sent at `begun`.
+    pub(super) fn timing(
+        &self,
+        host: HostId,
+        kind: Kind,
+        begun: Instant,
+        deadline: Instant,
+    ) -> Timing {
+        let (latencies, clock) = (Arc::clone(&self.latencies), Arc::clone(&self.clock));
+        Timing { latencies, clock, host, kind, begun, deadline, given_up: self.timeouts.read }
+    }
+}
+
+/// When requests sent at `started` count as slow. Without a `delay`, that is the deadline.
+pub(super) fn slow_at(started: Instant, delay: Option<Duration>, deadline: Instant) -> Instant {
+    delay.map_or(deadline, |delay| (started + delay).min(deadline))
 }
 
 impl Speculation {
@@ -108,8 +133,7 @@ impl Speculation {
 
     /// The read begins to wait for repairs. They take an fsync, of which the times of reads say nothing.
     pub(super) fn on_repairs(&mut self, now: Instant) {
-        let slow_at = self.repair_delay.map(|delay| (now + delay).min(self.deadline));
-        self.at = slow_at.unwrap_or(self.deadline);
+        self.at = slow_at(now, self.repair_delay, self.deadline);
         self.at_last = self.at;
     }
 
@@ -145,20 +169,21 @@ pub(super) struct Timed {
     timing: Timing,
 }
 
+/// Records the latency of one read request.
 #[derive(Clone)]
-struct Timing {
+pub(super) struct Timing {
     latencies: Arc<Latencies>,
     clock: Arc<dyn Clock>,
-    host: HostId,
+    pub(super) host: HostId,
     kind: Kind,
-    begun: Instant,
-    deadline: Instant,
+    pub(super) begun: Instant,
+    pub(super) deadline: Instant,
     /// What one that fails is taken to need.
     given_up: Duration,
 }
 
 impl Timing {
-    fn note(&self, outcome: &Result<PeerReply, CallError>) {
+    pub(super) fn note(&self, outcome: &Result<PeerReply, CallError>) {
         let now = self.clock.now();
         let took = now.saturating_duration_since(self.begun);
         let took = match outcome {

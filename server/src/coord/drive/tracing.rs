@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ring::HostId;
-use schema::{Member, RowCopy};
+use schema::{Conflict, Member, RowCopy};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -82,8 +82,8 @@ impl Coordinator {
     }
 
     /// Notes what was made of the answers to a read of one row.
-    pub(super) fn note_merged(&self, row: &RowCopy) {
-        self.note(|| format!("Merged the answers: {}", row_told(row)));
+    pub fn note_merged(&self, row: &RowCopy) {
+        self.note(|| format!("Merged the answers: {}", describe_row(row)));
     }
 
     /// Notes that a write is finished for its client.
@@ -99,11 +99,17 @@ impl Coordinator {
         });
     }
 
-    /// Notes what this node's own copy of a row is.
-    pub(super) fn note_read(&self, row: &Result<Option<RowCopy>, FetchFailure>) {
+    /// Adds the result of reading the local row to the trace.
+    pub(super) fn note_read(
+        &self,
+        conflict: Conflict,
+        row: Result<Option<&RowCopy>, &FetchFailure>,
+    ) {
         self.trace.note(Component::Replica, || match row {
-            Ok(Some(row)) => format!("Read the row here: {}", row_told(row)),
-            Ok(None) => "There is no such row here".to_owned(),
+            Ok(Some(row)) if *row != RowCopy::new(conflict) => {
+                format!("Read the row here: {}", describe_row(row))
+            }
+            Ok(_) => "There is no such row here".to_owned(),
             Err(failure) => failure.to_string(),
         });
     }
@@ -119,7 +125,7 @@ impl Coordinator {
 }
 
 /// A row in a few words.
-pub(super) fn row_told(row: &RowCopy) -> String {
+pub(super) fn describe_row(row: &RowCopy) -> String {
     match row {
         RowCopy::Siblings(row) => match row.versions().len() {
             1 => "1 version".to_owned(),

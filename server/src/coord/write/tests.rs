@@ -9,7 +9,9 @@ use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 use crate::store::identity::EpochError;
 
-fn placed(level: Consistency, reads_first: bool) -> (WriteOp, WriteSteps) {
+mod merge;
+
+fn started(level: Consistency, reads_first: bool) -> (WriteOp, WriteSteps) {
     WriteOp::start(host(1), &targets(level, &[], &[]), reads_first)
 }
 
@@ -21,12 +23,12 @@ fn answered(replicas: u32) -> WriteStep {
     WriteStep::Answer(Ok(AckCount { replicas, stand_ins: 0 }))
 }
 
-fn mended(missed: &[u128]) -> WriteStep {
+fn hinted_to_self(missed: &[u128]) -> WriteStep {
     WriteStep::StoreHints(missed.iter().map(|missed| kept(*missed, 1)).collect())
 }
 
 fn op(level: Consistency) -> WriteOp {
-    placed(level, false).0
+    started(level, false).0
 }
 
 /// A write that is stamped, and on disk here.
@@ -47,7 +49,7 @@ fn timeout(level: Consistency, received: u32, required: u32) -> WriteStep {
 
 #[test]
 fn the_row_is_stamped_here_before_it_is_sent_to_anybody() {
-    let (mut op, steps) = placed(Consistency::Quorum, false);
+    let (mut op, steps) = started(Consistency::Quorum, false);
     assert_eq!(steps[..], [stamp()]);
     assert_eq!(op.on_stamped()[..], sends());
 }
@@ -63,7 +65,7 @@ fn a_disk_that_fills_up_under_a_commit_that_others_heard_of_is_a_timeout_and_no_
 fn the_client_is_answered_when_its_level_is_met_and_only_once() {
     let mut op = stamped(Consistency::Quorum);
     assert_eq!(op.on_acknowledged(host(3))[..], [answered(2)]);
-    assert_eq!(op.on_acknowledged(host(2))[..], [mended(&[])]);
+    assert_eq!(op.on_acknowledged(host(2))[..], [hinted_to_self(&[])]);
 }
 
 #[test]
@@ -83,7 +85,7 @@ fn others_may_have_it_on_disk_before_this_node_has() {
         "a reader who asks this node next would miss it"
     );
     let mut full = op.clone();
-    assert_eq!(op.on_acknowledged(host(1))[..], [answered(3), mended(&[])]);
+    assert_eq!(op.on_acknowledged(host(1))[..], [answered(3), hinted_to_self(&[])]);
     // The disk here is full: a node that has the write keeps a hint of it for this node.
     let hinted = WriteStep::StoreHints([kept(1, 2)].into_iter().collect());
     assert_eq!(full.on_failed(host(1))[..], [answered(2), hinted]);
@@ -93,14 +95,14 @@ fn others_may_have_it_on_disk_before_this_node_has() {
 fn at_all_every_replica_counts() {
     let mut op = stamped(Consistency::All);
     assert!(op.on_acknowledged(host(2)).is_empty());
-    assert_eq!(op.on_acknowledged(host(3))[..], [answered(3), mended(&[])]);
+    assert_eq!(op.on_acknowledged(host(3))[..], [answered(3), hinted_to_self(&[])]);
 }
 
 #[test]
 fn when_nobody_is_left_who_could_acknowledge_the_client_does_not_wait() {
     let mut op = stamped(Consistency::Quorum);
     assert!(op.on_failed(host(2)).is_empty());
-    let ended = [timeout(Consistency::Quorum, 1, 2), mended(&[2, 3])];
+    let ended = [timeout(Consistency::Quorum, 1, 2), hinted_to_self(&[2, 3])];
     assert_eq!(op.on_failed(host(3))[..], ended);
 }
 
@@ -114,16 +116,16 @@ fn an_acknowledgement_that_comes_twice_counts_once() {
 #[test]
 fn at_the_deadline_the_counts_are_told() {
     let mut op = stamped(Consistency::Quorum);
-    let ended = [timeout(Consistency::Quorum, 1, 2), mended(&[2, 3])];
+    let ended = [timeout(Consistency::Quorum, 1, 2), hinted_to_self(&[2, 3])];
     assert_eq!(op.on_deadline()[..], ended);
 }
 
 #[test]
 fn a_delete_without_context_reads_first_and_removes_nothing_when_it_cannot() {
-    let (mut op, steps) = placed(Consistency::Quorum, true);
+    let (mut op, steps) = started(Consistency::Quorum, true);
     assert_eq!(steps[..], [WriteStep::Read]);
     assert_eq!(op.on_read(false)[..], [timeout(Consistency::Quorum, 0, 2)]);
-    let (mut op, _) = placed(Consistency::Quorum, true);
+    let (mut op, _) = started(Consistency::Quorum, true);
     assert_eq!(op.on_read(true)[..], [stamp()]);
 }
 
@@ -178,7 +180,7 @@ fn whoever_is_silent_after_the_answer_is_hinted() {
     op.on_stamped();
     assert_eq!(op.on_acknowledged(host(1))[..], [answered(1)]);
     assert!(op.on_acknowledged(host(3)).is_empty());
-    assert_eq!(op.on_deadline()[..], [mended(&[2])]);
+    assert_eq!(op.on_deadline()[..], [hinted_to_self(&[2])]);
 }
 
 #[test]
@@ -188,5 +190,23 @@ fn a_dead_replica_is_hinted_in_the_batch_of_the_row_itself() {
     assert_eq!(steps[..], [WriteStep::Stamp { missed: [host(2)].into_iter().collect() }]);
     assert_eq!(op.on_stamped()[..], [WriteStep::Send(send(3))]);
     assert!(op.on_acknowledged(host(1)).is_empty());
-    assert_eq!(op.on_acknowledged(host(3))[..], [answered(2), mended(&[])]);
+    assert_eq!(op.on_acknowledged(host(3))[..], [answered(2), hinted_to_self(&[])]);
+}
+
+#[test]
+fn a_stamped_write_that_all_others_refuse_is_a_timeout() {
+    let mut op = op(Consistency::Quorum);
+    op.on_stamped();
+    op.on_failed(host(1));
+    op.on_refused(host(2), &WriteError::NoSpace);
+    let ended = [timeout(Consistency::Quorum, 0, 2), hinted_to_self(&[])];
+    assert_eq!(op.on_refused(host(3), &WriteError::NoSpace)[..], ended);
+}
+
+#[test]
+fn hints_are_stored_once() {
+    let mut op = stamped(Consistency::Quorum);
+    op.on_deadline();
+    assert!(op.is_finished());
+    assert!(op.on_acknowledged(host(2)).is_empty());
 }

@@ -169,39 +169,12 @@ async fn a_read_for_an_ended_life_of_its_table_is_to_be_planned_again() {
     assert_eq!(restarted.coordinator.read_row(read).await, Err(ReadError::Outdated));
 }
 
-/// What becomes of a write that was begun, to its end.
-pub(super) async fn begun(
-    coordinator: &Coordinator,
-    write: PartitionWrite,
-) -> Result<WriteResult, WriteError> {
-    let (tell, told) = tokio::sync::oneshot::channel();
-    coordinator.begin_write(write, |begun| drop(tell.send(begun)));
-    match told.await.unwrap() {
-        BegunWrite::Done(outcome) => outcome,
-        BegunWrite::Rest(rest) => rest.await,
-    }
-}
-
 #[tokio::test]
-async fn a_write_that_was_begun_ends_as_one_that_is_waited_for() {
-    let restarted = Restarted::with_peers([true, true], 1).await;
-    let coordinator = &restarted.coordinator;
-    let cells = begun(coordinator, restarted.cells_write(Consistency::All)).await;
-    assert_eq!((cells, restarted.sent()), (Ok(taken_by(3)), [1, 1]));
-    // This store may not mint, so another one stamps.
-    let versions = begun(coordinator, restarted.write()).await;
-    assert_eq!(versions.map(|done| replaced(&done.written)), Ok(7));
-    restarted.drop_tables_at_the_peers();
-    let ended = begun(coordinator, restarted.cells_write(Consistency::All)).await;
-    assert_eq!(ended, Err(WriteError::Outdated));
-}
-
-#[tokio::test]
-async fn a_write_that_was_begun_ends_at_its_deadline() {
+async fn a_write_ends_at_its_deadline() {
     let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     restarted.coordinator.parts_mut().timeouts.write = Duration::from_millis(300);
     let level = Consistency::All;
-    let outcome = begun(&restarted.coordinator, restarted.cells_write(level)).await;
+    let outcome = restarted.coordinator.write(restarted.cells_write(level)).await;
     assert_eq!(outcome, Err(WriteError::Timeout { level, received: 2, required: 3 }));
 }
 
@@ -210,8 +183,8 @@ async fn a_read_that_this_copy_answers_asks_one_other_replica_at_most() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let (coordinator, key) = (&restarted.coordinator, restarted.cells_key());
     let read = |level| coordinator.read_locally(&restarted.cells, &key, level);
-    assert!(read(Consistency::One).is_some_and(|read| read.second.is_none()));
-    assert!(read(Consistency::Quorum).is_some_and(|read| read.second.is_some()));
+    assert!(read(Consistency::One).is_some_and(|read| read.digest_request.is_none()));
+    assert!(read(Consistency::Quorum).is_some_and(|read| read.digest_request.is_some()));
     assert!(read(Consistency::All).is_none(), "two others are needed");
     coordinator.cluster.set_alive(BTreeSet::from([host(2)]));
     assert!(read(Consistency::Quorum).is_none(), "one may stand in for the dead");

@@ -53,7 +53,7 @@ async fn others_have_a_row_on_disk_while_it_is_still_synced_here() {
         PartitionWrite { level, ..write_of(vec![confirmed.insert(row)]) }
     };
     // The first epoch since a start is on disk before others hear of it.
-    let first = cells::begun(&confirmed.coordinator, write(b"a")).await.unwrap();
+    let first = confirmed.coordinator.write(write(b"a")).await.unwrap();
     assert_eq!(first.written.len(), 1);
     confirmed.peers[0].applied.lock().unwrap().clear();
     confirmed.commit_ms.store(500, Ordering::Relaxed);
@@ -63,7 +63,7 @@ async fn others_have_a_row_on_disk_while_it_is_still_synced_here() {
         }
         confirmed.fetch(b"b")
     };
-    let (second, here) = tokio::join!(cells::begun(&confirmed.coordinator, write(b"b")), sent);
+    let (second, here) = tokio::join!(confirmed.coordinator.write(write(b"b")), sent);
     assert_eq!(here, None);
     assert_eq!(second.unwrap().ack_count, AckCount { replicas: 3, stand_ins: 0 });
     assert!(confirmed.fetch(b"b").is_some(), "whoever asks this node next finds it");
@@ -127,7 +127,7 @@ async fn a_traced_write_tells_where_it_was_stamped_and_who_has_it() {
     confirmed.coordinator.tracing(trace.clone()).write(write).await.unwrap();
     let told: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();
     let at = |phrase: &str| told.iter().position(|activity| activity.contains(phrase));
-    let steps = ["replicas", "Stamping here", "on disk here", "Sending rows", "has it on disk"];
+    let steps = ["replicas", "Stamping here", "Sending rows", "on disk here", "has it on disk"];
     let places = steps.map(|phrase| at(phrase).unwrap_or_else(|| panic!("{phrase}: {told:?}")));
     assert!(places.is_sorted(), "{told:?}");
     let acknowledged = told.iter().filter(|activity| activity.contains("has it on disk"));

@@ -1,0 +1,184 @@
+//! Turns a client's QUERY, EXECUTE or BATCH into a plan. Every such request is bound here, once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use plan::{self, BindContext, Plan, PlanError, Prepared, TypeNames};
+use ring::HostId;
+use schema::{PeerMetadata, Snapshot};
+use wire::{Batch, ErrorKind, ErrorReply, Execute, QueryParams, Values};
+
+use super::Front;
+use super::request::{InFlightRequest, RequestContext, StatementRequest};
+use super::statement::{KnownStatement, SentColumns, parse, unprepared};
+
+/// How many prepared statements a connection caches.
+const RECENT_MAX: usize = 8;
+
+impl Front {
+    /// Plans a request under the current metadata and binds its values. The planned statements are
+    /// left in [`InFlightRequest::prepared`].
+    pub(super) fn bind(
+        &self,
+        request: &mut InFlightRequest,
+        recent: &mut RecentStatements,
+    ) -> Result<Plan, ErrorReply> {
+        let InFlightRequest { statement, context, prepared: planned, .. } = request;
+        let (snapshot, peers) = (self.snapshot()?, self.parts.cluster.peer_metadata());
+        planned.clear();
+        let (prepared, params) = match &*statement {
+            StatementRequest::Query(query) => {
+                (plan_text(&query.text, &snapshot, context)?, &query.params)
+            }
+            StatementRequest::Execute(execute) => {
+                (self.plan_execute(execute, &snapshot, context, recent)?, &execute.params)
+            }
+            StatementRequest::Batch(batch) => {
+                let statements = self.plan_batch(batch, &snapshot, context)?;
+                planned.extend(statements.iter().map(|(prepared, _)| Arc::clone(prepared)));
+                let params = batch_params(batch);
+                let bind_context =
+                    self.bind_context(&params, context.type_names, &snapshot, &peers);
+                return Ok(plan::bind_batch(batch.kind, &statements, &bind_context)?);
+            }
+        };
+        context.note(|| format!("Planned under epoch {} of the metadata", snapshot.epoch()));
+        let bind_context = self.bind_context(params, context.type_names, &snapshot, &peers);
+        let plan = prepared.bind(&params.values, &bind_context);
+        planned.push(prepared);
+        Ok(plan?)
+    }
+
+    fn plan_execute(
+        &self,
+        execute: &Execute,
+        snapshot: &Snapshot,
+        context: &RequestContext,
+        recent: &mut RecentStatements,
+    ) -> Result<Arc<Prepared>, ErrorReply> {
+        let known = recent.find(self, &execute.id).ok_or_else(|| unprepared(&execute.id))?;
+        match known.under(snapshot) {
+            // Protocol v5 sends changed result columns with the rows, so no new PREPARE is needed.
+            Err(ErrorReply { kind: ErrorKind::Unprepared { .. }, .. })
+                if context.known_columns.is_some() =>
+            {
+                self.statements.renew(&known, snapshot)
+            }
+            prepared => prepared,
+        }
+    }
+
+    fn plan_batch(
+        &self,
+        batch: &Batch,
+        snapshot: &Snapshot,
+        context: &RequestContext,
+    ) -> Result<Vec<(Arc<Prepared>, Values)>, ErrorReply> {
+        let (count, max) = (batch.statements.len(), self.limits.batch_statements_max);
+        if count > max as usize {
+            return Err(PlanError::BatchTooLong { count, max }.into());
+        }
+        let plan = |statement: &wire::Statement| match statement {
+            wire::Statement::Text(text) => plan_text(text, snapshot, context),
+            wire::Statement::Prepared(id) => {
+                self.statements.find(id).ok_or_else(|| unprepared(id))?.under(snapshot)
+            }
+        };
+        batch.statements.iter().map(|it| Ok((plan(&it.statement)?, it.values.clone()))).collect()
+    }
+
+    /// The time, randomness and metadata with which one attempt is bound.
+    pub(super) fn bind_context<'a>(
+        &'a self,
+        params: &'a QueryParams,
+        type_names: TypeNames,
+        snapshot: &'a Snapshot,
+        peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
+    ) -> BindContext<'a> {
+        let wall_us = self.parts.clock.wall_us();
+        BindContext {
+            now_us: params.now_us().unwrap_or(wall_us),
+            wall_us,
+            write_time_us: self.parts.write_clock.tick_us(),
+            client_timestamp_us: params.timestamp_us,
+            operation: self.parts.random.next_u64(),
+            consistency: params.consistency,
+            page_size: params.page_size,
+            paging_state: params.paging_state.as_deref(),
+            snapshot,
+            type_names,
+            local: &self.parts.local,
+            peer_metadata,
+            limits: &self.limits,
+        }
+    }
+}
+
+/// The parameters that all statements of a batch share.
+pub(super) fn batch_params(batch: &Batch) -> QueryParams {
+    QueryParams {
+        consistency: batch.consistency,
+        values: Values::default(),
+        skip_metadata: false,
+        page_size: None,
+        paging_state: None,
+        serial_consistency: batch.serial_consistency,
+        timestamp_us: batch.timestamp_us,
+        overrides: batch.overrides.clone(),
+    }
+}
+
+fn plan_text(
+    text: &str,
+    snapshot: &Snapshot,
+    context: &RequestContext,
+) -> Result<Arc<Prepared>, ErrorReply> {
+    let syntax = parse(text)?;
+    context.note(|| "Parsed".to_owned());
+    Ok(Arc::new(plan::prepare(&syntax, context.keyspace.as_deref(), snapshot)?))
+}
+
+/// The statements that a connection has used last.
+#[derive(Debug, Default)]
+pub(super) struct RecentStatements {
+    statements: Vec<Arc<KnownStatement>>,
+    next: usize,
+    sent_columns: SentColumns,
+}
+
+impl RecentStatements {
+    fn find(&mut self, front: &Front, id: &[u8]) -> Option<Arc<KnownStatement>> {
+        let at = self.statements.iter().position(|known| known.id == *id);
+        if let Some(at) = at {
+            let known = &self.statements[at];
+            if !known.is_over() {
+                return Some(Arc::clone(known));
+            }
+            self.statements.swap_remove(at);
+            self.next = 0;
+        }
+        let known = front.statements.find(id)?;
+        if self.statements.len() < RECENT_MAX {
+            self.statements.push(Arc::clone(&known));
+        } else {
+            self.statements[self.next] = Arc::clone(&known);
+            self.next = (self.next + 1) % RECENT_MAX;
+        }
+        Some(known)
+    }
+
+    /// The client learns the columns of a statement from the answer to its PREPARE.
+    pub(super) fn note_prepared(&mut self, known: &KnownStatement) {
+        self.sent_columns.note(known);
+    }
+
+    /// The client is told of other columns with the rows, and need not prepare a statement again for them.
+    pub(super) fn tell_columns_with_rows(&mut self) {
+        self.sent_columns.come_with_rows();
+    }
+
+    /// Whether the client has to prepare a statement again before it can read the answer.
+    pub(super) fn is_outdated(&mut self, front: &Front, id: &[u8]) -> bool {
+        self.find(front, id).is_some_and(|known| self.sent_columns.is_news(&known))
+    }
+}

@@ -1,0 +1,121 @@
+//! Encodes the replies to statements and to PREPARE.
+
+use bytes::BytesMut;
+use plan::PlanError;
+use wire::{ErrorKind, ErrorReply, Prepare, ReplyWriter, RowsHead};
+
+use super::bind::RecentStatements;
+use super::request::{ClientReply, Done, Outcome, RequestContext};
+use super::{Front, FrontCounters};
+
+impl Front {
+    /// Answers PREPARE.
+    pub(super) fn prepare(
+        &self,
+        prepare: &Prepare,
+        context: &RequestContext,
+        recent: &mut RecentStatements,
+    ) -> ClientReply {
+        FrontCounters::count(&self.counters.prepares);
+        context.note_asked("Preparing CQL3 query", &prepare.text, None);
+        let known = self.snapshot().and_then(|snapshot| {
+            let keyspace = context.keyspace.as_ref();
+            let known = self.statements.prepare(&prepare.text, keyspace, &snapshot)?;
+            let prepared = known.under(&snapshot)?;
+            recent.note_prepared(&known);
+            Ok((known.id, prepared))
+        });
+        let mut reply = ClientReply::default();
+        let writer = writer(&mut reply.bytes, context);
+        match known {
+            Ok((id, prepared)) => writer.prepared(&wire::Prepared {
+                id: &id,
+                markers: prepared.markers(),
+                partition_key: prepared.partition_key(),
+                columns: prepared.columns(),
+            }),
+            Err(error) => {
+                FrontCounters::count(&self.counters.errors);
+                writer.error(&error);
+            }
+        }
+        self.end_trace(context, reply.bytes.len());
+        reply
+    }
+
+    /// The answer to a request that was carried out, or was not.
+    pub(super) fn reply(
+        &self,
+        done: Result<Done, ErrorReply>,
+        context: &RequestContext,
+    ) -> ClientReply {
+        // A request that ran out of memory has usually built a large row first.
+        let is_long = match &done {
+            Ok(done) => done.memory.is_some(),
+            Err(error) => error.kind == ErrorKind::Overloaded,
+        };
+        let mut reply = ClientReply { is_long, ..ClientReply::default() };
+        let written = done.and_then(|done| {
+            if let Outcome::Keyspace(keyspace) = &done.outcome {
+                reply.keyspace = Some(keyspace.as_str().into());
+            }
+            if let Some(table) = &done.collects {
+                FrontCounters::count(&self.counters.writes_leaving_siblings);
+                self.collectors.name(table, self.parts.clock.now());
+            }
+            write_done(&done, &mut reply.bytes, context).map_err(|error| {
+                if let PlanError::Damaged(damage) = &error {
+                    tracing::error!(%damage, "a stored key cannot be read");
+                }
+                error.into()
+            })
+        });
+        if let Err(error) = written {
+            FrontCounters::count(&self.counters.errors);
+            reply.bytes.clear();
+            context.note(|| format!("Refused: {}", error.message));
+            writer(&mut reply.bytes, context).error(&error);
+        }
+        self.end_trace(context, reply.bytes.len());
+        reply
+    }
+}
+
+fn writer<'a>(out: &'a mut BytesMut, context: &RequestContext) -> ReplyWriter<'a> {
+    ReplyWriter::new(out, context.stream)
+        .of_version(context.version)
+        .compressed(context.compression)
+        .traced(context.tracing_id())
+}
+
+/// Writes what a statement led to. The columns of a result are always told, also to a client that
+/// asked to leave them out: they may be other ones than when it prepared the statement, and version
+/// 4 of the protocol has no other way to say that. In version 5 the client names those that it knows.
+fn write_done(done: &Done, out: &mut BytesMut, context: &RequestContext) -> Result<(), PlanError> {
+    let writer = writer(out, context)
+        .warned(&done.warnings)
+        .with_known_columns(context.known_columns.as_deref());
+    let skip_metadata = context.may_skip_columns;
+    let head = |columns, paging_state| RowsHead { columns, paging_state, skip_metadata };
+    match &done.outcome {
+        Outcome::Void => writer.void(),
+        Outcome::Keyspace(keyspace) => writer.set_keyspace(keyspace),
+        Outcome::Schema(event) => writer.schema_change(event),
+        Outcome::Rows(local) => {
+            let mut rows = writer.rows(&head(&local.columns, local.paging_state.as_deref()));
+            local.write(&mut rows);
+            rows.finish();
+        }
+        Outcome::Row { answer, key, row } => {
+            let mut rows = writer.rows(&head(answer.columns(), None));
+            answer.write(&mut rows, key, row)?;
+            rows.finish();
+        }
+        Outcome::Page(page) => {
+            let mut rows = writer.rows(&head(page.columns(), page.paging_state()));
+            page.write(&mut rows)?;
+            rows.finish();
+        }
+    }
+    Ok(())
+}
