@@ -7,7 +7,6 @@ pub mod admin;
 pub mod backup;
 pub mod clock;
 pub mod cluster;
-pub mod commits;
 pub mod config;
 pub mod coord;
 pub mod durations;

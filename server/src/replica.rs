@@ -53,14 +53,15 @@ pub use suspect_ranges::OldRow;
 use tokio::sync::watch;
 
 use self::planted::Bugs;
-use crate::commits::{Commits, StoreIdentity};
 use crate::config::Planted;
+use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
+use crate::store::identity::StoreIdentity;
 
 /// This node's copies.
 pub struct Replica {
     engine: Arc<dyn Engine>,
-    commits: Commits,
+    commits: CommitHandle,
     counters: Arc<ReplicaCounters>,
     stand_in_quota: StandInQuota,
     missed_unhinted: MissedUnhinted,
@@ -97,7 +98,11 @@ impl std::fmt::Debug for Replica {
 impl Replica {
     /// The copies in `engine`, which change by way of `commits` only; of rows of other nodes at most
     /// `held` are taken in.
-    pub fn new(engine: Arc<dyn Engine>, commits: Commits, stand_in_quota: StandInQuota) -> Self {
+    pub fn new(
+        engine: Arc<dyn Engine>,
+        commits: CommitHandle,
+        stand_in_quota: StandInQuota,
+    ) -> Self {
         let me = commits.store_identity().host;
         let batch_log = BatchLog::load(Arc::clone(&engine), commits.clone(), me);
         Self {
@@ -147,7 +152,7 @@ impl Replica {
 
     /// Tells when it is another store.
     pub fn watch_store_identity(&self) -> watch::Receiver<StoreIdentity> {
-        self.commits.handle().watch_store_identity()
+        self.commits.watch_store_identity()
     }
 
     /// Whether they may lack what was acknowledged; see [`Fence`].

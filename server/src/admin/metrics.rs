@@ -34,12 +34,12 @@ pub(super) async fn render(state: &AdminState) -> String {
 }
 
 fn store(registry: &mut Registry, state: &AdminState) {
-    let commits = state.commits.handle().counters();
+    let commits = state.commits.counters();
     counter(registry, "commit_groups", "Groups of writes committed", &commits.groups);
     counter(registry, "commit_mutations", "Row changes committed", &commits.mutations);
     let help = "Row changes that are committed together";
     registry.register("commit_group_size", help, GroupSizes::of(commits));
-    let waiting = state.commits.handle().queued() as u64;
+    let waiting = state.commits.queued() as u64;
     gauge(registry, "commit_waiting", "Row changes that wait for the commit loop", waiting);
     counter(registry, "commit_log_syncs", "Fsyncs of the log by commits", &commits.log_syncs);
     counter(registry, "commit_bytes", "Bytes of keys and values committed", &commits.bytes);

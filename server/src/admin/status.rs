@@ -11,13 +11,13 @@ use super::guard::OwnNames;
 use super::outage::outage;
 use crate::backup::{Backups, Restore};
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::coord::{ClusterView, CoordCounters, Latencies};
 use crate::front::Front;
 use crate::node::Skews;
 use crate::peer::PeerCounters;
 use crate::register::Proposals;
 use crate::replica::Replica;
+use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::handoff::HandOffProgress;
@@ -33,7 +33,7 @@ pub struct AdminState {
     /// How far this node has come.
     pub phase: Arc<ArcSwap<Phase>>,
     /// Whose store it is, and what the commit loop has done.
-    pub commits: Commits,
+    pub commits: CommitHandle,
     /// Changes of the metadata.
     pub proposals: Arc<Proposals>,
     /// What should not happen, counted.

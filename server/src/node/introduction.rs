@@ -9,14 +9,14 @@ use ring::HostId;
 
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::peer::{Class, Hello, Introduce, PROTOCOL};
+use crate::store::commit::CommitHandle;
 
 /// Who this node is, for handshakes.
 #[derive(Debug)]
 pub(crate) struct Introduction {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) commits: Commits,
+    pub(crate) commits: CommitHandle,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) cluster_name: String,
     pub(crate) internode: SocketAddr,

@@ -19,14 +19,13 @@ use crate::admin::{AdminState, OwnNames, Views};
 use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::config::{Config, Planted};
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::front::{Front, FrontParts};
 use crate::peer::{Pool, PoolOptions};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
-use crate::store::commit::{CommitLoop, Promise, QueueLimits, queue};
+use crate::store::commit::{CommitHandle, CommitLoop, Promise, QueueLimits, queue};
 use crate::store::engine::Engine;
 use crate::store::row_cache::RowCache;
 use crate::store::{Opened, clock_bound};
@@ -57,7 +56,7 @@ pub(super) struct Parts {
     pub(super) random: Random,
     pub(super) threads: Threads,
     pub(super) engine: Arc<dyn Engine>,
-    pub(super) commits: Commits,
+    pub(super) commits: CommitHandle,
     pub(super) cluster: Arc<Cluster>,
     pub(super) introduction: Arc<Introduction>,
     pub(super) pool: Arc<Pool>,
@@ -93,8 +92,7 @@ impl Parts {
         if planted.is(Planted::ReuseStoreId) {
             opened.identity.reuse_retired();
         }
-        let (handle, commit_loop) = queue(opened, limits, promise(planted))?;
-        let commits = Commits::new(handle);
+        let (commits, commit_loop) = queue(opened, limits, promise(planted))?;
         let cluster = view_of_cluster(&config, &commits);
         let introduction = introduction(&config, &cluster, &commits, &clock);
         let pool_options = PoolOptions {
@@ -401,7 +399,7 @@ fn cached(config: &Config, opened: &mut Opened) -> Arc<dyn Engine> {
 fn digests(
     config: &Config,
     engine: &Arc<dyn Engine>,
-    commits: &Commits,
+    commits: &CommitHandle,
     pool: &Pool,
     clock: &Arc<dyn Clock>,
 ) -> Arc<Digests> {
@@ -414,14 +412,14 @@ fn digests(
         row_bytes_max: pool.row_bytes_max(),
         clears_marks: config.testing.planted.is(Planted::ClearMarkEarly),
     };
-    let marks = Arc::clone(commits.handle().marks());
+    let marks = Arc::clone(commits.marks());
     Arc::new(Digests::new(Arc::clone(engine), marks, Arc::clone(clock), options))
 }
 
 fn introduction(
     config: &Config,
     cluster: &Arc<Cluster>,
-    commits: &Commits,
+    commits: &CommitHandle,
     clock: &Arc<dyn Clock>,
 ) -> Arc<Introduction> {
     Arc::new(Introduction {
@@ -436,7 +434,7 @@ fn introduction(
 }
 
 /// What this node knows of its cluster before it has heard of any other.
-fn view_of_cluster(config: &Config, commits: &Commits) -> Arc<Cluster> {
+fn view_of_cluster(config: &Config, commits: &CommitHandle) -> Arc<Cluster> {
     let me = commits.store_identity().host;
     let cluster = Cluster::new(me);
     cluster.note_default_conflict(me, config.tables.default_conflict.name());

@@ -148,7 +148,7 @@ async fn serve(
     parts.pool.flush(deadline.min(parts.clock.now() + FLUSH_MAX)).await;
     jobs.stop().await;
     let stop_store = async {
-        parts.commits.handle().stop().await;
+        parts.commits.stop().await;
         committing.ended().await;
     };
     if tokio::time::timeout(STORE_STOP_MAX, stop_store).await.is_err() {

@@ -21,9 +21,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// The key of the newest chosen value.
@@ -64,7 +63,7 @@ pub struct EpochRecord {
 #[derive(Debug)]
 pub struct MetadataCache {
     cluster: Arc<Cluster>,
-    commits: Commits,
+    commits: CommitHandle,
     pool: Arc<Pool>,
     clock: Arc<dyn Clock>,
     /// One at a time asks the same peer: the others take what it brought.
@@ -77,7 +76,7 @@ impl MetadataCache {
     /// A keeper; [`MetadataCache::load`] brings in what the disk has.
     pub fn new(
         cluster: Arc<Cluster>,
-        commits: Commits,
+        commits: CommitHandle,
         pool: Arc<Pool>,
         clock: Arc<dyn Clock>,
     ) -> Self {
@@ -108,7 +107,7 @@ impl MetadataCache {
                 return Ok(());
             }
         };
-        self.commits.submit(Learn { value }).await?;
+        self.commits.commit(Learn { value }).await?;
         if self.cluster.install(snapshot) {
             tracing::info!(epoch = self.cluster.epoch(), "installed new cluster metadata");
         }

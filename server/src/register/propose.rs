@@ -30,9 +30,8 @@ use super::acceptor::{Vote, VoteError};
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
-use crate::store::commit::CommitError;
+use crate::store::commit::{CommitError, CommitHandle};
 
 /// How many changes may wait on one node.
 const QUEUE_MAX: usize = 256;
@@ -133,7 +132,7 @@ struct Waiting {
 pub struct Proposals {
     cluster: Arc<Cluster>,
     metadata_cache: Arc<MetadataCache>,
-    commits: Commits,
+    commits: CommitHandle,
     pool: Arc<Pool>,
     clock: Arc<dyn Clock>,
     random: Random,
@@ -152,7 +151,7 @@ impl Proposals {
     pub fn new(
         cluster: Arc<Cluster>,
         metadata_cache: Arc<MetadataCache>,
-        commits: Commits,
+        commits: CommitHandle,
         pool: Arc<Pool>,
         clock: Arc<dyn Clock>,
         random: Random,
@@ -298,7 +297,7 @@ impl Proposals {
         self.settle(deadline).await;
         if is_alone {
             let fresh = StoreId(self.random.next_u128());
-            if let Err(error) = self.commits.handle().confirm(mine, None, fresh).await {
+            if let Err(error) = self.commits.confirm(mine, None, fresh).await {
                 tracing::warn!(%error, "could not confirm this store's identity yet");
             }
         }
@@ -510,7 +509,7 @@ impl Proposals {
     /// This store's own vote.
     pub async fn vote(&self, request: Bytes) -> Option<RegisterAnswer<ClusterMetadata>> {
         let vote = Vote { request, seeds: self.seeds.clone(), voter: self.voter };
-        match self.commits.submit(vote).await {
+        match self.commits.commit(vote).await {
             Ok(Ok(answer)) => Some(answer),
             Ok(Err(error @ VoteError::Unconfirmed)) => {
                 tracing::debug!(%error, "cannot vote on cluster metadata yet");

@@ -26,8 +26,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::WriteFailure;
-use crate::commits::Commits;
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{CommitHandle, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
 const PREFIX: &[u8] = b"batch-log/";
@@ -54,7 +53,7 @@ const PAUSE_ROUNDS_MAX: u64 = 16;
 /// The batches that this node keeps.
 pub struct BatchLog {
     engine: Arc<dyn Engine>,
-    commits: Commits,
+    commits: CommitHandle,
     state: Arc<Shared>,
 }
 
@@ -189,7 +188,7 @@ impl Mutation for Forget {
 
 impl BatchLog {
     /// Those that are on disk, to be replayed soon.
-    pub(super) fn load(engine: Arc<dyn Engine>, commits: Commits, me: HostId) -> Self {
+    pub(super) fn load(engine: Arc<dyn Engine>, commits: CommitHandle, me: HostId) -> Self {
         let mut kept = Kept { round: LATE_ROUNDS, ..Kept::default() };
         let range = KeyRange::prefix(PREFIX);
         let read = engine.scan(Family::Local, &range, Order::Forward, &mut |key, value| {
@@ -219,7 +218,7 @@ impl BatchLog {
             return Err(WriteFailure::Overloaded);
         }
         let (turn, state) = (turn_of(me, &read), Arc::clone(&self.state));
-        match self.commits.submit(Keep { id, batch, turn, state }).await {
+        match self.commits.commit(Keep { id, batch, turn, state }).await {
             Ok(Some(_)) => Ok(()),
             // Its coordinator has told its client that nothing was done, or this node is about to leave.
             Ok(None) => Err(WriteFailure::Overloaded),
@@ -233,7 +232,7 @@ impl BatchLog {
     /// It may still be here.
     pub async fn forget(&self, id: BatchId, is_withdrawn: bool) -> Result<(), WriteFailure> {
         let forget = Forget { id, is_withdrawn, state: Arc::clone(&self.state) };
-        self.commits.submit(forget).await?;
+        self.commits.commit(forget).await?;
         // It may have come once more meanwhile: then it is replayed and forgotten later.
         self.read(id).map(drop).map_err(|_| WriteFailure::Store)
     }

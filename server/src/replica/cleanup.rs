@@ -47,7 +47,7 @@ impl Replica {
             return Ok(None);
         }
         // Read first: a row that comes with its hint after the look for hints raises it.
-        let mark = self.commits.handle().marks().newest(table_epoch, tokens);
+        let mark = self.commits.marks().newest(table_epoch, tokens);
         for owner in owners {
             if self.has_hints_for(*owner, &table_epoch.range_of_tokens(tokens))? {
                 return Ok(None);
@@ -63,7 +63,7 @@ impl Replica {
     /// # Errors
     /// The store failed: they may be gone all the same.
     pub async fn drop_at_once(&self, removal: Removal, count: u64) -> Result<bool, CommitError> {
-        let are_gone = self.commits.submit(removal).await?;
+        let are_gone = self.commits.commit(removal).await?;
         if are_gone {
             let count = usize::try_from(count).unwrap_or(usize::MAX);
             ReplicaCounters::count(&self.counters.cleaned_up_rows, count);

@@ -15,8 +15,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use ring::StoreId;
 
-use crate::commits::Commits;
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 use crate::store::suspect_ranges;
 
@@ -26,7 +25,7 @@ const VERSION: u8 = 1;
 /// Whether this node's store has been exchanged with its peers.
 #[derive(Debug)]
 pub struct Fence {
-    commits: Commits,
+    commits: CommitHandle,
     exchanged: ArcSwapOption<StoreId>,
     /// Whether peers were asked since the start what they know of this store.
     has_asked: AtomicBool,
@@ -37,7 +36,7 @@ impl Fence {
     ///
     /// # Errors
     /// Where the disk cannot be read. A record that is damaged leaves the fence up.
-    pub fn load(engine: &dyn Engine, commits: Commits) -> Result<Self, EngineError> {
+    pub fn load(engine: &dyn Engine, commits: CommitHandle) -> Result<Self, EngineError> {
         let record = engine.get(Family::Local, KEY)?;
         let exchanged = record.as_deref().and_then(decode).map(Arc::new);
         let (exchanged, has_asked) = (ArcSwapOption::new(exchanged), AtomicBool::new(false));
@@ -70,7 +69,7 @@ impl Fence {
     /// # Errors
     /// [`CommitError`]: the fence is as it was.
     pub async fn lower(&self, store: StoreId) -> Result<(), CommitError> {
-        self.commits.submit(NoteExchanged(store)).await?;
+        self.commits.commit(NoteExchanged(store)).await?;
         self.exchanged.store(Some(Arc::new(store)));
         Ok(())
     }
@@ -126,7 +125,7 @@ mod tests {
         let engine = Arc::clone(&opened.engine);
         let (handle, commit_loop) =
             queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
-        (Fence::load(engine.as_ref(), Commits::new(handle)).unwrap(), commit_loop)
+        (Fence::load(engine.as_ref(), handle).unwrap(), commit_loop)
     }
 
     #[tokio::test]
@@ -138,12 +137,12 @@ mod tests {
         let lowering = async {
             fence.lower(store).await.unwrap();
             assert!(!fence.is_up());
-            fence.commits.handle().renew(StoreId(99)).await.unwrap();
+            fence.commits.renew(StoreId(99)).await.unwrap();
             assert!(fence.is_up(), "the store is another one now");
             fence.lower(store).await.unwrap();
             assert!(fence.is_up(), "what was exchanged is not this store");
             fence.lower(StoreId(99)).await.unwrap();
-            fence.commits.handle().stop().await;
+            fence.commits.stop().await;
         };
         let (ended, ()) = tokio::join!(commit_loop.run(), lowering);
         ended.unwrap();

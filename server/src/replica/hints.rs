@@ -134,7 +134,7 @@ impl Replica {
         if missed.is_empty() {
             return Ok(());
         }
-        self.commits.submit(KeepHints { rows, missed: missed.into() }).await
+        self.commits.commit(KeepHints { rows, missed: missed.into() }).await
     }
 
     /// Whether a hint is kept that one of these hosts has missed the row.
@@ -179,7 +179,7 @@ impl Replica {
     pub async fn forget(&self, delivered: Vec<Delivered>) -> Result<usize, CommitError> {
         let (counters, bugs) = (Arc::clone(&self.counters), self.bugs);
         let forget = Forget { delivered, counters, bugs };
-        Ok(self.commits.submit(forget).await?.unwrap_or(0))
+        Ok(self.commits.commit(forget).await?.unwrap_or(0))
     }
 }
 

@@ -398,7 +398,7 @@ impl Replica {
         notes: Vec<(Bytes, Option<Confirmed>)>,
     ) -> Result<(), CommitError> {
         for piece in notes.chunks(PIECE) {
-            self.commits.submit(Notes(piece.to_vec())).await?;
+            self.commits.commit(Notes(piece.to_vec())).await?;
         }
         Ok(())
     }
@@ -425,7 +425,7 @@ impl Replica {
             }
             let counters = Arc::clone(&self.counters);
             let purge = Purge { rows: piece.to_vec(), are_given, counters };
-            gone += self.commits.submit(purge).await?.unwrap_or(0);
+            gone += self.commits.commit(purge).await?.unwrap_or(0);
         }
         Ok(gone)
     }

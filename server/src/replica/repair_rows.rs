@@ -187,7 +187,7 @@ impl Replica {
             let (rows, counters) =
                 (rest.by_ref().take(piece_rows).collect(), Arc::clone(&self.counters));
             let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
-            self.commits.submit(RepairRows { apply, overwrites: self.bugs.overwrites() }).await??;
+            self.commits.commit(RepairRows { apply, overwrites: self.bugs.overwrites() }).await??;
         }
         Ok(())
     }

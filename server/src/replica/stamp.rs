@@ -14,8 +14,7 @@ use schema::{CopyChange, RowKey};
 use super::hints::{Missed, put_hints};
 use super::planted::Rule;
 use super::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
-use crate::commits::Listener;
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Listener, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
 
@@ -180,7 +179,7 @@ impl Replica {
         missed: &[HostId],
     ) -> Result<Arc<StampedRows>, WriteFailure> {
         let stamp = self.to_stamp(changes, missed)?;
-        self.commits.submit(stamp).await.unwrap_or_else(|error| Err(error.into()))
+        self.commits.commit(stamp).await.unwrap_or_else(|error| Err(error.into()))
     }
 
     /// The same for one who does not wait: `writer` hears of it on the thread of the commit loop or, where

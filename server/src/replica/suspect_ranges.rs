@@ -91,6 +91,6 @@ impl Replica {
         &self,
         times: Vec<(TableEpoch, HostId, Option<i64>)>,
     ) -> Result<(), CommitError> {
-        self.commits.submit(NoteExchangeTimes(times)).await
+        self.commits.commit(NoteExchangeTimes(times)).await
     }
 }

@@ -34,7 +34,7 @@ impl Replica {
     /// # Errors
     /// The store took no more commits: nothing has changed.
     pub async fn set_accepting_writes(&self, is_open: bool) -> Result<(), CommitError> {
-        self.commits.submit(WriteGate { is_open }).await
+        self.commits.commit(WriteGate { is_open }).await
     }
 }
 

@@ -12,18 +12,18 @@ use std::time::Duration;
 
 use crate::clock::{HybridClock, LEASE_US};
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::store::clock_bound::RaiseBound;
+use crate::store::commit::CommitHandle;
 
 const PAUSE: Duration = Duration::from_micros(LEASE_US.unsigned_abs() / 8);
 
 /// Renews the bound continuously.
-pub async fn keep(clock: Arc<HybridClock>, commits: Commits, cluster: Arc<Cluster>) {
+pub async fn keep(clock: Arc<HybridClock>, commits: CommitHandle, cluster: Arc<Cluster>) {
     let mut is_failing = false;
     loop {
         if let Some(bound_us) = clock.wanted_bound_us() {
             let others = cluster.clock_bounds();
-            match commits.submit(RaiseBound { bound_us, others }).await {
+            match commits.commit(RaiseBound { bound_us, others }).await {
                 Ok(told) => {
                     clock.raise_bound(bound_us);
                     if let Some(store) = told {

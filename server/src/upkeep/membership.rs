@@ -32,10 +32,10 @@ pub use self::phase::Phase;
 pub use self::remarks::Remarks;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
 use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;
+use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::store::joined::{NoteJoined, has_joined};
 
@@ -70,7 +70,7 @@ pub struct Membership {
     /// Changes of the metadata.
     pub proposals: Arc<Proposals>,
     /// Whose store this is.
-    pub commits: Commits,
+    pub commits: CommitHandle,
     /// Whether this node was a member before.
     pub engine: Arc<dyn Engine>,
     /// Keeps the store from answering before its peers were asked about it.
@@ -359,7 +359,7 @@ impl Membership {
         }
         let seen = seen.filter(|epoch| *epoch > 0);
         let fresh = StoreId(self.random.next_u128());
-        match self.commits.handle().confirm(store_identity.store, seen, fresh).await {
+        match self.commits.confirm(store_identity.store, seen, fresh).await {
             Ok(now) => {
                 if now.store != store_identity.store {
                     tracing::warn!(
@@ -477,7 +477,7 @@ impl Membership {
         if has_joined(self.engine.as_ref()) == Ok(true) {
             return true;
         }
-        self.commits.submit(NoteJoined).await.is_ok()
+        self.commits.commit(NoteJoined).await.is_ok()
     }
 
     /// Another node that runs with this one's identity, at the address where it registered.

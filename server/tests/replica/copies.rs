@@ -9,7 +9,6 @@ use repair::version::{
     Change, Columns, Expiry, SafeRule, Siblings, Stamped, VersionColumn, VersionVector, Write,
 };
 use schema::{Conflict, CopyChange, KeyRange, Order};
-use starling_server::commits::Commits;
 use starling_server::replica::{FetchFailure, Missed, Replica, Stamp, StandInQuota, WriteFailure};
 use starling_server::store::commit::{CommitError, Job, Promise, QueueLimits, queue};
 use starling_server::store::engine::Family;
@@ -187,7 +186,7 @@ pub(crate) fn reader(disk: &MemoryDisk) -> Replica {
     let engine = Arc::clone(&opened.engine);
     let (handle, _) =
         queue(opened, QueueLimits::default(), Promise::AfterSync).expect("the disk reads");
-    Replica::new(engine, Commits::new(handle), StandInQuota::up_to(1 << 20))
+    Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
 }
 
 #[test]

@@ -20,11 +20,10 @@ const ROOMS: &[(&str, &[&str])] = &[
     // Copies of the store are taken as they are, and go back as rows of another replica do.
     ("backup", &["coord", "peer", "replica", "register", "store"]),
     ("coord", &["peer", "replica", "register"]),
-    ("upkeep", &["peer", "replica", "register", "commits", "store"]),
-    ("register", &["peer", "commits", "store"]),
+    ("upkeep", &["peer", "replica", "register", "store"]),
+    ("register", &["peer", "store"]),
     ("peer", &[]),
-    ("replica", &["commits", "store"]),
-    ("commits", &["store"]),
+    ("replica", &["store"]),
     ("store", &[]),
 ];
 

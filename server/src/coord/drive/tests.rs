@@ -22,7 +22,6 @@ use uuid::Uuid;
 use super::forward::{Outcome, forwarded_body, read_forwarded};
 use super::*;
 use crate::clock::SystemClock;
-use crate::commits::Commits;
 use crate::coord::{AckCount, ReadError, WriteError, WriteResult, WrittenRow};
 use crate::network::TcpNetwork;
 use crate::peer::{
@@ -30,7 +29,7 @@ use crate::peer::{
     Refusal, RowList,
 };
 use crate::replica::{ReplicaPage, StandInQuota};
-use crate::store::commit::{Promise, QueueLimits, queue};
+use crate::store::commit::{CommitHandle, Promise, QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
 use crate::trace::Trace;
@@ -252,7 +251,7 @@ fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
 /// A replica that has just restarted, and the two others.
 struct Restarted {
     coordinator: Coordinator,
-    commits: Commits,
+    commits: CommitHandle,
     peers: [Arc<Peer>; 2],
     table: Arc<Table>,
     cells: Arc<Table>,
@@ -275,7 +274,7 @@ impl Restarted {
         drop(open_in_memory(&disk, &mut || 1).unwrap());
         let opened = open_in_memory(&disk, &mut || 1).unwrap();
         let engine = Arc::clone(&opened.engine);
-        let (handle, commit_loop) =
+        let (commits, commit_loop) =
             queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
         let may_commit = Arc::new(Notify::new());
         let (hanging, commit_ms) = (Arc::clone(&may_commit), Arc::new(AtomicU64::new(0)));
@@ -284,7 +283,6 @@ impl Restarted {
             hanging.notified().await;
             commit_loop.run_paced(move || Duration::from_millis(pace.load(Ordering::Relaxed))).await
         });
-        let commits = Commits::new(handle);
         let me = commits.store_identity().host;
         let (one, one_at) = serve(2, are_ready[0]).await;
         let (other, other_at) = serve(3, are_ready[1]).await;
@@ -432,7 +430,7 @@ async fn a_forwarded_write_is_refused_and_goes_no_further() {
 async fn a_confirmed_replica_carries_its_writes_out_itself() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let store = restarted.commits.store_identity().store;
-    restarted.commits.handle().confirm(store, None, StoreId(9)).await.unwrap();
+    restarted.commits.confirm(store, None, StoreId(9)).await.unwrap();
     assert_eq!(restarted.replaced().await, Ok(0));
     assert_eq!(restarted.forwarded(), [0, 0]);
 }
@@ -442,7 +440,7 @@ async fn a_row_whose_stamp_comes_after_the_deadline_is_sent_all_the_same() {
     let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     restarted.coordinator.parts_mut().timeouts.write = Duration::from_millis(100);
     let store = restarted.commits.store_identity().store;
-    let handle = restarted.commits.handle().clone();
+    let handle = restarted.commits.clone();
     let confirming = handle.confirm(store, None, StoreId(9));
     tokio::pin!(confirming);
     let outcome = tokio::select! {

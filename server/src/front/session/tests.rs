@@ -16,7 +16,6 @@ use uuid::Uuid;
 use super::*;
 use crate::clock::{Clock, HybridClock, Random, SystemClock};
 use crate::cluster::Cluster;
-use crate::commits::Commits;
 use crate::config::Config;
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
@@ -86,7 +85,7 @@ fn front() -> Arc<Front> {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
     let engine = Arc::clone(&opened.engine);
     let (handle, _) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
-    let commits = Commits::new(handle);
+    let commits = handle;
     let me = HostId(Uuid::from_u128(1));
     let (cluster, config) = (Arc::new(Cluster::new(me)), Config::default());
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);

@@ -7,7 +7,8 @@ use repair::merkle::Digest;
 use ring::{HostId, Token};
 use schema::TableEpoch;
 
-use super::{Outcome, PeerHandler, refusal, still_current, table_epochs};
+use super::rows::{still_current, table_epochs};
+use super::{Outcome, PeerHandler, refusal};
 use crate::peer::{Body, PeerAnswer, Refusal, RowList};
 use crate::upkeep::purge::{digests_body, read_digests};
 

@@ -25,7 +25,7 @@ fn log(disk: &MemoryDisk) -> BatchLog {
     let engine = Arc::clone(&opened.engine);
     let (handle, commit_loop) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
     tokio::spawn(commit_loop.run());
-    BatchLog::load(engine, Commits::new(handle), host(1))
+    BatchLog::load(engine, handle, host(1))
 }
 
 /// The rounds in which the batches are due, up to the 40th.

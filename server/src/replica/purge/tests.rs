@@ -7,7 +7,6 @@ use ring::StoreId;
 use schema::RowKey;
 
 use super::*;
-use crate::commits::Commits;
 use crate::replica::{Fence, StandInQuota};
 use crate::store::commit::{Promise, QueueLimits, queue};
 use crate::store::engine::{Batch, Durability};
@@ -25,7 +24,7 @@ fn replica() -> Replica {
     let engine = Arc::clone(&opened.engine);
     let (handle, commit_loop) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
     tokio::spawn(commit_loop.run());
-    Replica::new(engine, Commits::new(handle), StandInQuota::up_to(1 << 20))
+    Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
 }
 
 /// The row with this clustering key in the one partition that there is.

@@ -105,6 +105,12 @@ pub struct CommitHandle {
     store_identity: watch::Receiver<StoreIdentity>,
 }
 
+impl std::fmt::Debug for CommitHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CommitHandle").field("queued", &self.queued()).finish_non_exhaustive()
+    }
+}
+
 impl CommitHandle {
     /// Hands in a mutation; it is in the queue when this returns, without waiting.
     ///
@@ -115,6 +121,14 @@ impl CommitHandle {
         let (job, answer) = Job::new(mutation);
         place.send(Request::Run(job));
         Ok(answer)
+    }
+
+    /// Queues a mutation and waits until it is durable. Dropping the future does not withdraw it.
+    ///
+    /// # Errors
+    /// [`CommitError::may_have_applied`] tells whether the change may be on disk.
+    pub async fn commit<M: Mutation>(&self, mutation: M) -> Result<M::Answer, CommitError> {
+        self.submit(mutation)?.await
     }
 
     /// Hands in a mutation of which a listener hears, here where it is refused.

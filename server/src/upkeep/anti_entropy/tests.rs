@@ -21,14 +21,13 @@ use schema::{
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::commits::Commits;
 use crate::network::TcpNetwork;
 use crate::peer::{
     Body, Class, Handler, Hello, Introduce, Listener, PROTOCOL, PeerAnswer, PeerRequest,
     PoolOptions, Received, Refusal, RowList,
 };
 use crate::replica::{DigestOptions, Missed, StandInQuota};
-use crate::store::commit::{Promise, QueueLimits, queue};
+use crate::store::commit::{CommitHandle, Promise, QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Engine, Family};
 use crate::store::memory::MemoryDisk;
 use crate::store::{open_in_memory, suspect_ranges};
@@ -107,7 +106,7 @@ impl Handler for Door {
 /// One node.
 struct Node {
     all: Arc<AntiEntropy>,
-    commits: Commits,
+    commits: CommitHandle,
     engine: Arc<dyn Engine>,
     host: HostId,
     in_time_max: Arc<AtomicUsize>,
@@ -116,7 +115,7 @@ struct Node {
 /// A node that does not know yet who else there is.
 struct Unborn {
     listener: Listener,
-    commits: Commits,
+    commits: CommitHandle,
     engine: Arc<dyn Engine>,
     address: SocketAddr,
 }
@@ -135,7 +134,7 @@ async fn unborn(number: u128) -> Unborn {
     let listener =
         Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 16 << 20).await.unwrap();
     let address = listener.address().unwrap();
-    Unborn { listener, commits: Commits::new(handle), engine, address }
+    Unborn { listener, commits: handle, engine, address }
 }
 
 /// The metadata of these nodes: a table `app.t` that all of them hold all of.
@@ -196,7 +195,7 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
     let replica = replica.behind(Arc::clone(&fence));
     let digests = Arc::new(Digests::new(
         Arc::clone(&engine),
-        Arc::clone(commits.handle().marks()),
+        Arc::clone(commits.marks()),
         Arc::clone(&clock),
         DigestOptions {
             trusted_for: Duration::from_hours(1),
@@ -237,7 +236,7 @@ async fn fenced(count: u128, conflict: Conflict) -> Vec<Node> {
     for number in 1..=count {
         let node = unborn(number).await;
         // A new node has no fence.
-        node.commits.handle().renew(StoreId(number << 32)).await.unwrap();
+        node.commits.renew(StoreId(number << 32)).await.unwrap();
         nodes.push(node);
     }
     nodes.sort_by_key(|node| node.commits.store_identity().host);
@@ -590,9 +589,9 @@ async fn a_store_that_shares_nothing_is_free_at_once_but_not_before_it_is_regist
     let node = &nodes[0];
     let mut fetched = Fetched::default();
     let store = node.commits.store_identity().store;
-    node.commits.handle().renew(StoreId(4_711)).await.unwrap();
+    node.commits.renew(StoreId(4_711)).await.unwrap();
     assert!(!node.all.fetch(&mut fetched).await, "the metadata name another store");
-    node.commits.handle().renew(store).await.unwrap();
+    node.commits.renew(store).await.unwrap();
     assert!(node.all.fetch(&mut fetched).await);
 }
 
@@ -644,7 +643,7 @@ async fn purged_rows_that_an_old_store_brings_back_go_before_its_fence_falls() {
         node.behind_its_back(purged.clone(), None);
     }
     new.stamp(unspread, new.all.clock.wall_us()).await;
-    new.commits.handle().renew(StoreId(4_711)).await.unwrap();
+    new.commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, new);
     assert!(new.all.fetch(&mut Fetched::default()).await);
     let left: BTreeSet<Bytes> = new.rows().into_iter().map(|(key, _)| key).collect();

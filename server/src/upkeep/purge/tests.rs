@@ -7,7 +7,6 @@ use schema::{KeyRange, MetadataChange, Order, RowKey};
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::commits::Commits;
 use crate::network::TcpNetwork;
 use crate::peer::{Hello, Introduce, PoolOptions};
 use crate::replica::StandInQuota;
@@ -53,7 +52,7 @@ fn worker() -> PurgeWorker {
     PurgeWorker {
         cluster,
         pool: Arc::new(Pool::new(Arc::new(Alone), pool_options)),
-        replica: Arc::new(Replica::new(engine, Commits::new(handle), StandInQuota::up_to(1 << 20))),
+        replica: Arc::new(Replica::new(engine, handle, StandInQuota::up_to(1 << 20))),
         clock,
         random: Random::seeded(1),
         age: Duration::ZERO,

@@ -7,7 +7,7 @@ impl Restarted {
     async fn confirmed() -> Self {
         let confirmed = Self::with_peers([true, true], 1).await;
         let store = confirmed.commits.store_identity().store;
-        confirmed.commits.handle().confirm(store, None, StoreId(9)).await.unwrap();
+        confirmed.commits.confirm(store, None, StoreId(9)).await.unwrap();
         confirmed
     }
 

@@ -1,0 +1,210 @@
+//! The replica's side of client reads and writes: one function for each message.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring::{HostId, Token};
+use schema::{KeyRange, Order, ReadDigest, RowKey, Table, TableEpoch};
+use types::Consistency;
+
+use super::{Outcome, PeerHandler, refusal};
+use crate::cluster::Cluster;
+use crate::coord::page_answer;
+use crate::node::table_epoch::current_table;
+use crate::peer::{Body, PeerAnswer, PeerRequest, Received, Refusal, RowList};
+use crate::replica::Missed;
+use crate::trace::Trace;
+
+impl PeerHandler {
+    /// Merges rows into the local copy. `respond` gets the response after the fsync, or a refusal at
+    /// once. It must not block.
+    pub(super) fn apply(
+        &self,
+        body: Bytes,
+        made_us: i64,
+        missed: &[HostId],
+        as_stand_in: bool,
+        respond: impl FnOnce(&Cluster, PeerAnswer) + Send + 'static,
+    ) {
+        let Merge { rows, missed, table_epochs } =
+            match self.to_apply(body, made_us, missed, as_stand_in) {
+                Ok(merge) => merge,
+                Err(refusal) => return respond(&self.cluster, PeerAnswer::Refused(refusal)),
+            };
+        let cluster = Arc::clone(&self.cluster);
+        self.replica.apply_with_callback(rows, &missed, move |applied| {
+            let applied = applied.map_err(|failure| refusal(&failure));
+            let applied = applied.and_then(|()| still_current(&cluster, &table_epochs));
+            respond(&cluster, applied.map_or_else(PeerAnswer::Refused, |()| PeerAnswer::Applied));
+        });
+    }
+
+    pub(super) fn read_row(&self, key: Bytes, as_stand_in: bool, digest: bool) -> Outcome {
+        if self.anti_entropy.fence().is_up() {
+            return Err(Refusal::Fenced);
+        }
+        let (key, table) = self.row(key, as_stand_in)?;
+        if digest {
+            let digest = self.replica.digest(table.conflict, &key);
+            let ReadDigest(digest) = digest.map_err(|_| Refusal::StoreFailed)?;
+            return Ok((PeerAnswer::Digest(digest), Body::new()));
+        }
+        let row = self.replica.fetch(table.conflict, &key);
+        let row = row.map_err(|_| Refusal::StoreFailed)?;
+        Ok((PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect()))
+    }
+
+    /// Coordinates a write that another node has forwarded.
+    pub(super) async fn write(
+        &self,
+        body: Bytes,
+        level: Consistency,
+        as_stand_in: bool,
+        wait: Duration,
+        trace: Trace,
+    ) -> Outcome {
+        let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
+        let placed =
+            |(key, change)| self.row(key, as_stand_in).map(|(key, table)| (table, key, change));
+        let changes = rows.into_iter().map(placed).collect::<Result<Vec<_>, _>>()?;
+        let table_epochs = table_epochs(changes.iter().map(|(_, key, _)| key));
+        let traced = trace.is_on().then(|| self.coordinator.tracing(trace));
+        let coordinator = traced.as_ref().unwrap_or(&self.coordinator);
+        let written = coordinator.write_forwarded(changes, level, wait, self.limits).await?;
+        still_current(&self.cluster, &table_epochs)?;
+        Ok((PeerAnswer::Written, Body::from_iter([written])))
+    }
+
+    /// The rows that another node has sent to be merged, if they may be.
+    fn to_apply(
+        &self,
+        body: Bytes,
+        made_us: i64,
+        missed: &[HostId],
+        as_stand_in: bool,
+    ) -> Result<Merge, Refusal> {
+        self.refuse_old(made_us)?;
+        let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
+        let keys =
+            rows.iter().map(|(key, _)| self.row(key.clone(), as_stand_in).map(|(key, _)| key));
+        let table_epochs = table_epochs(&keys.collect::<Result<Vec<_>, _>>()?);
+        if as_stand_in {
+            self.admit(rows.iter().map(|(key, row)| key.len() + row.len()).sum())?;
+        }
+        let missed = if as_stand_in { missed.into() } else { self.coordinator.hinted(missed) };
+        Ok(Merge { rows, missed, table_epochs })
+    }
+
+    /// Refuses rows that were read or made too long ago.
+    pub(super) fn refuse_old(&self, made_us: i64) -> Result<(), Refusal> {
+        let age_us = self.clock.wall_us().saturating_sub(made_us);
+        let is_old = i128::from(age_us) > self.age_max.as_micros().cast_signed();
+        if is_old { Err(Refusal::Stale { age_us }) } else { Ok(()) }
+    }
+
+    /// Takes in rows of another node, if there is room for them.
+    fn admit(&self, bytes: usize) -> Result<(), Refusal> {
+        if self.replica.stand_in_quota().admit(bytes) { Ok(()) } else { Err(Refusal::NoStandIn) }
+    }
+
+    /// Reads a page of a range of keys, or its digest.
+    pub(super) fn read_range(&self, received: &Received) -> Outcome {
+        let PeerRequest::ReadRange {
+            table,
+            table_epoch,
+            first,
+            last,
+            start_len,
+            rows_max,
+            is_reverse,
+            as_stand_in,
+            digest,
+        } = received.request
+        else {
+            return Err(Refusal::Damaged);
+        };
+        if self.anti_entropy.fence().is_up() {
+            return Err(Refusal::Fenced);
+        }
+        let (start, end) = received.split_body(start_len).ok_or(Refusal::Damaged)?;
+        let asked =
+            if end.is_empty() { KeyRange::from(start) } else { KeyRange::between(start, end) };
+        let table_epoch = TableEpoch { table, epoch: table_epoch };
+        let tokens = Token::new(first)..=Token::new(last);
+        let table = self.table(table_epoch, &tokens, as_stand_in)?;
+        // Rows outside these tokens may belong to ring partitions that this node does not own.
+        let range = asked.within(&table_epoch.range_of_tokens(&tokens));
+        if range.is_empty() {
+            return Err(Refusal::Damaged);
+        }
+        let order = if is_reverse { Order::Reverse } else { Order::Forward };
+        let page = self.replica.fetch_range(table.conflict, &range, order, rows_max);
+        Ok(page_answer(&page.map_err(|_| Refusal::StoreFailed)?, digest))
+    }
+
+    /// The row of a key, if the table epoch that the key names is the current one and this node
+    /// owns a part of the row, or stands in for one who does.
+    pub(super) fn row(
+        &self,
+        key: Bytes,
+        as_stand_in: bool,
+    ) -> Result<(RowKey, Arc<Table>), Refusal> {
+        let key = RowKey::read(key).map_err(|_| Refusal::Damaged)?;
+        let token = key.token();
+        let table = self.table(key.table_epoch(), &(token..=token), as_stand_in)?;
+        Ok((key, table))
+    }
+
+    /// The table, if this is its current epoch and this node owns a part of all these tokens, or
+    /// stands in for those who do.
+    pub(super) fn table(
+        &self,
+        table_epoch: TableEpoch,
+        tokens: &RangeInclusive<Token>,
+        as_stand_in: bool,
+    ) -> Result<Arc<Table>, Refusal> {
+        let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
+        let epoch = snapshot.epoch();
+        let table = current_table(&snapshot, table_epoch)?;
+        let keyspace = snapshot.keyspaces.get(&table.keyspace);
+        let placement = &keyspace.ok_or(Refusal::NotReplica { epoch })?.placement;
+        let ring = &snapshot.ring;
+        let mine = |partition| placement.replicas(partition).contains(&self.cluster.me());
+        let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
+        let owns_all = if as_stand_in {
+            true
+        } else if first == last {
+            mine(first)
+        } else {
+            ring.partitions().iter().filter(|it| (first..=last).contains(it)).all(mine)
+        };
+        if owns_all { Ok(Arc::clone(table)) } else { Err(Refusal::NotReplica { epoch }) }
+    }
+}
+
+/// Rows that are to be merged into this node's own.
+struct Merge {
+    /// Keys and rows.
+    rows: Vec<(Bytes, Bytes)>,
+    /// Who is to be hinted that it has missed them.
+    missed: Missed,
+    table_epochs: Vec<TableEpoch>,
+}
+
+/// Whether rows that were written belong to current epochs of their tables still: else the client
+/// that asked must not count them.
+pub(super) fn still_current(cluster: &Cluster, table_epochs: &[TableEpoch]) -> Result<(), Refusal> {
+    let snapshot = cluster.snapshot().ok_or(Refusal::NotReady)?;
+    table_epochs
+        .iter()
+        .try_for_each(|table_epoch| current_table(&snapshot, *table_epoch).map(|_| ()))
+}
+
+/// The epochs of tables that rows of one write belong to; of neighbours that have the same, one.
+pub(super) fn table_epochs<'a>(keys: impl IntoIterator<Item = &'a RowKey>) -> Vec<TableEpoch> {
+    let mut table_epochs: Vec<TableEpoch> = keys.into_iter().map(RowKey::table_epoch).collect();
+    table_epochs.dedup();
+    table_epochs
+}
