@@ -22,9 +22,10 @@ use ring::{HostId, StoreId, Token};
 use schema::{ClusterMetadata, Founding, Member, RowKey, Secret, Secrets, Snapshot, TableEpoch};
 use starling_server::clock::Stopwatch;
 use starling_server::config::Config;
+use starling_server::faults::Faults;
 use starling_server::replica::{Apply, Incoming, Missed};
 use starling_server::store;
-use starling_server::store::commit::{Committer, Job, Promise};
+use starling_server::store::commit::{Committer, Job};
 use starling_server::store::rocks::RocksOptions;
 use tokio_util::codec::Decoder;
 use types::Consistency;
@@ -251,7 +252,7 @@ fn commits() {
     let home = tempfile::tempdir().expect("a directory");
     let opened =
         store::open(home.path(), &RocksOptions::default(), &mut || 1).expect("a new store");
-    let mut committer = Committer::new(opened, Promise::AfterSync).expect("a new store");
+    let mut committer = Committer::new(opened, Faults::NONE).expect("a new store");
     let (operand, counters) = (Bytes::from(cells_of(1).encode()), Arc::default());
     let mut number = 0_u64;
     measure("commit one of 64 writes, fsync included", GROUP, || {

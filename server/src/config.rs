@@ -7,7 +7,6 @@
 mod advertise;
 mod layers;
 mod limits;
-mod planted;
 mod settings;
 mod units;
 
@@ -21,8 +20,9 @@ use serde::{Deserialize, Serialize};
 
 pub use advertise::{Advertise, NotFound};
 pub use layers::{ConfigError, Layers};
-pub use planted::{Planted, TestingConfig};
 pub use units::ByteSize;
+
+use crate::faults::Faults;
 
 /// Everything a node can be told.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -68,9 +68,20 @@ pub struct Config {
     pub clock: ClockConfig,
     /// What is kept of requests that clients trace.
     pub traces: TraceConfig,
-    /// Planted bugs, with which tests show that they would find them; in no shipped file.
+    /// Fault injection for tests.
+    #[cfg(feature = "faults")]
     #[serde(skip_serializing)]
-    pub testing: TestingConfig,
+    pub testing: crate::faults::TestingConfig,
+}
+
+impl Config {
+    /// The faults to inject. A build without the feature `faults` has none.
+    pub fn faults(&self) -> Faults {
+        #[cfg(feature = "faults")]
+        return self.testing.into();
+        #[cfg(not(feature = "faults"))]
+        Faults::NONE
+    }
 }
 
 /// What an acknowledgement means.

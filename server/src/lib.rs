@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod config;
 pub mod coord;
 pub mod durations;
+pub mod faults;
 pub mod front;
 pub mod network;
 pub mod node;

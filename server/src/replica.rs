@@ -19,11 +19,11 @@ mod bulk;
 mod cleanup;
 mod digests;
 mod failure;
+mod faults;
 mod fence;
 mod fetch;
 mod hints;
 mod missed_unhinted;
-mod planted;
 mod purge;
 mod repair_rows;
 mod stamp;
@@ -52,8 +52,7 @@ pub use suspect_ranges::OldRow;
 
 use tokio::sync::watch;
 
-use self::planted::Bugs;
-use crate::config::Planted;
+use crate::faults::Faults;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::store::identity::StoreIdentity;
@@ -69,7 +68,7 @@ pub struct Replica {
     batch_log: BatchLog,
     /// How many rows of bulk work go into one commit; none: that follows from the disk.
     piece_rows: Option<usize>,
-    bugs: Bugs,
+    faults: Faults,
 }
 
 /// What should not happen, counted.
@@ -114,7 +113,7 @@ impl Replica {
             fence: None,
             batch_log,
             piece_rows: None,
-            bugs: Bugs::default(),
+            faults: Faults::NONE,
         }
     }
 
@@ -139,10 +138,10 @@ impl Replica {
         Self { fence: Some(fence), ..self }
     }
 
-    /// The same, with a bug that a test looks for.
+    /// Injects faults.
     #[must_use]
-    pub fn plant(self, planted: Planted) -> Self {
-        Self { bugs: Bugs::new(planted), ..self }
+    pub fn with_faults(self, faults: Faults) -> Self {
+        Self { faults, ..self }
     }
 
     /// Whose store holds them, now.

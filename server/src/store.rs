@@ -112,10 +112,11 @@ pub fn open_in_memory(
 
 #[cfg(test)]
 mod tests {
-    use super::commit::{CommitError, Committer, Mutation, Promise, View};
+    use super::commit::{CommitError, Committer, Mutation, View};
     use super::engine::Family;
     use super::identity::{Origin, Renewal};
     use super::*;
+    use crate::faults::Faults;
 
     struct Put(u32);
 
@@ -133,7 +134,7 @@ mod tests {
 
     fn open_at(path: &Path, drawn: u128) -> Result<Committer, OpenError> {
         let opened = open(path, &RocksOptions::default(), &mut || drawn)?;
-        Ok(Committer::new(opened, Promise::AfterSync)?)
+        Ok(Committer::new(opened, Faults::NONE)?)
     }
 
     fn write(committer: &mut Committer) -> Result<(), CommitError> {

@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::http::refuse_stranger;
 use super::status::AdminState;
+use crate::faults::Fault;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
 use crate::upkeep::anti_entropy::{RoundRefusal, RoundRequest};
 
@@ -21,7 +22,11 @@ use crate::upkeep::anti_entropy::{RoundRefusal, RoundRequest};
 pub(super) fn routes(state: &AdminState) -> Router<AdminState> {
     let routes =
         Router::new().route("/api/repair", get(show).post(ask)).route("/api/digests", get(digests));
-    if state.forgets { routes.route("/api/testing/forget", post(forget)) } else { routes }
+    if state.faults.on(Fault::ForgetRows) {
+        routes.route("/api/testing/forget", post(forget))
+    } else {
+        routes
+    }
 }
 
 async fn show(State(state): State<AdminState>) -> Response {

@@ -12,6 +12,7 @@ use super::outage::outage;
 use crate::backup::{Backups, Restore};
 use crate::cluster::Cluster;
 use crate::coord::{ClusterView, CoordCounters, Latencies};
+use crate::faults::Faults;
 use crate::front::Front;
 use crate::node::Skews;
 use crate::peer::PeerCounters;
@@ -58,8 +59,8 @@ pub struct AdminState {
     pub anti_entropy: Arc<AntiEntropy>,
     /// By which names browsers may open the port.
     pub names: Arc<OwnNames>,
-    /// Whether tests may remove rows behind the node's back.
-    pub forgets: bool,
+    /// Injected faults.
+    pub faults: Faults,
     /// What clients see and have asked for.
     pub front: Arc<Front>,
     /// The release and the commit that it was built from.

@@ -16,13 +16,13 @@ mod background;
 mod client;
 mod counters;
 mod deadlines;
+mod faults;
 mod forward;
 mod future_set;
 mod in_flight;
 mod local_read;
 mod logged;
 mod plan_cache;
-mod planted;
 mod range;
 mod range_repair;
 mod read;
@@ -59,7 +59,7 @@ use super::latency::Latencies;
 use super::timeouts::Timeouts;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
-use crate::config::Planted;
+use crate::faults::{Fault, Faults};
 use crate::peer::{
     Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target,
 };
@@ -105,8 +105,6 @@ pub struct CoordinatorParts {
     pub timeouts: Timeouts,
     /// A replica that is down for longer than this is not hinted to by others.
     pub hint_window: Duration,
-    /// Tests plant this bug: hints are forgotten without a word.
-    pub keeps_hints: bool,
     /// What operations have needed.
     pub counters: Arc<CoordCounters>,
     /// One permit for each write that is waited for after its answer.
@@ -115,8 +113,8 @@ pub struct CoordinatorParts {
     pub latencies: Arc<Latencies>,
     /// Where rows were found to lie.
     pub plans: ReplicaPlanCache,
-    /// A bug that tests look for.
-    pub planted: Planted,
+    /// Injected faults.
+    pub faults: Faults,
 }
 
 impl Coordinator {
@@ -156,14 +154,17 @@ impl Coordinator {
     /// Those of the replicas of which this node keeps hints: not of one that is down for longer than
     /// the window, whose partitions anti-entropy takes first when it is back.
     pub(crate) fn hinted(&self, missed: &[HostId]) -> Missed {
+        if self.faults.on(Fault::ForgetHints) {
+            return Missed::new();
+        }
         let now = self.clock.now();
         let is_hinted = |host: &HostId| {
             let is_within = self.cluster.silent_for(*host, now) < self.hint_window;
-            if !is_within && self.keeps_hints {
+            if !is_within {
                 self.replica.missed_unhinted().note(*host);
                 CoordCounters::count(&self.counters.hints_past_window);
             }
-            is_within && self.keeps_hints
+            is_within
         };
         missed.iter().copied().filter(is_hinted).collect()
     }

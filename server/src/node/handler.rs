@@ -23,6 +23,7 @@ use crate::backup::Backups;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::coord::Coordinator;
+use crate::faults::{Fault, Faults};
 use crate::peer::{
     Answers, Body, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Pool, Received,
     Refusal, Target,
@@ -57,8 +58,7 @@ pub(crate) struct PeerHandler {
     pub(crate) traces: Arc<Traces>,
     /// Copies of this node's store.
     pub(crate) backups: Arc<Backups>,
-    /// A bug that tests plant: whether answers tell of the metadata that this node knew when a write came.
-    pub(crate) looks_once: bool,
+    pub(crate) faults: Faults,
 }
 
 impl Handler for PeerHandler {
@@ -75,7 +75,7 @@ impl Handler for PeerHandler {
             }
             PeerRequest::Apply { made_us, missed, as_stand_in } => {
                 let (id, answers) = (received.id, Arc::clone(answers));
-                let early_epoch = self.looks_once.then(|| self.cluster.epoch());
+                let early_epoch = self.faults.on(Fault::LookOnce).then(|| self.cluster.epoch());
                 self.apply(received.body, made_us, &missed, as_stand_in, move |cluster, answer| {
                     answers.put(id, early_epoch.unwrap_or_else(|| cluster.epoch()), answer);
                 });

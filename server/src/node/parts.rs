@@ -19,13 +19,14 @@ use crate::admin::{AdminState, OwnNames, Views};
 use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::Cluster;
-use crate::config::{Config, Planted};
+use crate::config::Config;
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
+use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
 use crate::peer::{Pool, PoolOptions};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
-use crate::store::commit::{CommitHandle, CommitLoop, Promise, QueueLimits, queue};
+use crate::store::commit::{CommitHandle, CommitLoop, QueueLimits, queue};
 use crate::store::engine::Engine;
 use crate::store::row_cache::RowCache;
 use crate::store::{Opened, clock_bound};
@@ -34,7 +35,7 @@ use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, AntiEntropyPa
 use crate::upkeep::gossip::Heartbeat;
 use crate::upkeep::handoff::{HandOff, HandOffProgress};
 use crate::upkeep::membership::{FoundingTerms, MemberAddress, Membership, Phase};
-use crate::upkeep::moves::{Bugs, Gone, MoveProgress, Moves};
+use crate::upkeep::moves::{Gone, MoveProgress, Moves, PastReports};
 use crate::upkeep::purge::{PurgeCounters, PurgeWorker};
 use crate::upkeep::scrub::Scrub;
 
@@ -87,12 +88,12 @@ impl Parts {
         let write_clock = HybridClock::new(Arc::clone(&clock), start.floor_us, start.bound_us);
         let write_clock = Arc::new(write_clock);
         let limits = queue_limits(&config);
-        let planted = config.testing.planted;
-        planted.warn_if_planted();
-        if planted.is(Planted::ReuseStoreId) {
+        let faults = config.faults();
+        faults.log();
+        if faults.on(Fault::ReuseStoreId) {
             opened.identity.reuse_retired();
         }
-        let (commits, commit_loop) = queue(opened, limits, promise(planted))?;
+        let (commits, commit_loop) = queue(opened, limits, faults)?;
         let cluster = view_of_cluster(&config, &commits);
         let introduction = introduction(&config, &cluster, &commits, &clock);
         let pool_options = PoolOptions {
@@ -114,7 +115,7 @@ impl Parts {
         let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?);
         let replica =
             Replica::new(Arc::clone(&engine), commits.clone(), quota).behind(Arc::clone(&fence));
-        let replica = Arc::new(replica.plant(planted).in_pieces_of(threads.piece_rows()));
+        let replica = Arc::new(replica.with_faults(faults).in_pieces_of(threads.piece_rows()));
         let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
             cluster: Arc::clone(&cluster),
             metadata_cache: Arc::clone(&metadata_cache),
@@ -136,12 +137,11 @@ impl Parts {
             random: random.clone(),
             timeouts: Timeouts { read: config.timeouts.read, write: config.timeouts.write },
             hint_window: config.hints.window,
-            keeps_hints: keeps_hints(&config),
             counters: Arc::default(),
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
-            planted,
+            faults,
         }));
         let (proposals, queued) = Proposals::new(
             Arc::clone(&cluster),
@@ -152,7 +152,7 @@ impl Parts {
             random.clone(),
             seeds(&config)?,
         );
-        let votes_blank = |_: &_| planted.is(Planted::LetBlankSeedVote);
+        let votes_blank = |_: &_| faults.on(Fault::LetBlankSeedVote);
         let voter = commits.store_identity().retired().filter(votes_blank);
         let parts = Self {
             clock,
@@ -250,7 +250,7 @@ impl Parts {
             internode: advertised(&self.config, self.config.internode.port),
             traces: Arc::clone(&self.traces),
             backups: Arc::clone(backups),
-            looks_once: self.config.testing.planted.is(Planted::LookOnce),
+            faults: self.config.faults(),
         })
     }
 
@@ -286,7 +286,7 @@ impl Parts {
             clock: Arc::clone(&self.clock),
             rate: self.config.hints.rate.bytes(),
             progress: Arc::clone(&self.handoff),
-            planted: self.config.testing.planted,
+            faults: self.config.faults(),
         }
     }
 
@@ -299,8 +299,7 @@ impl Parts {
             random: self.random.clone(),
             age: self.config.gc.age,
             counters: Arc::clone(&self.purged),
-            planted: self.config.testing.planted,
-            ends: self.config.testing.lose_job,
+            faults: self.config.faults(),
         }
     }
 
@@ -317,7 +316,8 @@ impl Parts {
             clients: front.clone(),
             gone: Arc::clone(&self.gone),
             removing: Mutex::default(),
-            bugs: Bugs::new(self.config.testing.planted),
+            faults: self.config.faults(),
+            past_reports: PastReports::default(),
         }
     }
 
@@ -378,7 +378,7 @@ impl Parts {
             moves: Arc::clone(&self.moves),
             anti_entropy: Arc::clone(&self.anti_entropy),
             names: Arc::new(OwnNames::of_this_machine(&self.config)),
-            forgets: self.config.testing.forgets,
+            faults: self.config.faults(),
             front: Arc::clone(front),
             version: self.version,
             backups,
@@ -390,8 +390,7 @@ impl Parts {
 /// Puts a cache of rows before the store.
 fn cached(config: &Config, opened: &mut Opened) -> Arc<dyn Engine> {
     let bytes_max = config.store.cache_bytes.as_len() / ROW_CACHE_PART;
-    let keeps_stale = config.testing.planted.is(Planted::KeepStaleRow);
-    let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, keeps_stale);
+    let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, config.faults());
     opened.engine = Arc::new(cache);
     Arc::clone(&opened.engine)
 }
@@ -403,14 +402,11 @@ fn digests(
     pool: &Pool,
     clock: &Arc<dyn Clock>,
 ) -> Arc<Digests> {
-    if config.testing.forgets {
-        tracing::error!("testing.forgets: tests can remove rows from this node's disk");
-    }
     let options = DigestOptions {
         trusted_for: config.repair.scrub_interval,
         host: commits.store_identity().host,
         row_bytes_max: pool.row_bytes_max(),
-        clears_marks: config.testing.planted.is(Planted::ClearMarkEarly),
+        faults: config.faults(),
     };
     let marks = Arc::clone(commits.marks());
     Arc::new(Digests::new(Arc::clone(engine), marks, Arc::clone(clock), options))
@@ -450,7 +446,7 @@ fn exchanges(config: &Config) -> AntiEntropyOptions {
         moves_bytes_per_second: config.moves.bytes_per_second.bytes(),
         age_max: config.gc.age / 2,
         answer_wait: Duration::from_mins(1),
-        planted: config.testing.planted,
+        faults: config.faults(),
     }
 }
 
@@ -474,23 +470,8 @@ fn trace_limits(config: &Config) -> TraceLimits {
     }
 }
 
-fn keeps_hints(config: &Config) -> bool {
-    if config.testing.forget_hints {
-        tracing::error!("testing.forget_hints: replicas will miss acknowledged writes");
-    }
-    !config.testing.forget_hints
-}
-
 fn queue_limits(config: &Config) -> QueueLimits {
     QueueLimits { queue_max: config.store.queue_max as usize, ..QueueLimits::default() }
-}
-
-fn promise(planted: Planted) -> Promise {
-    if planted.is(Planted::AcknowledgeBeforeSync) {
-        Promise::BeforeSync
-    } else {
-        Promise::AfterSync
-    }
 }
 
 pub(super) fn advertised(config: &Config, port: u16) -> SocketAddr {

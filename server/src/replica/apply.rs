@@ -10,11 +10,12 @@ use ring::HostId;
 use schema::{RowKey, removes_only};
 use tokio::sync::oneshot;
 
+use super::faults::{Rule, is_unlucky, static_row_tombstones};
 use super::hints::{Missed, put_hints};
-use super::planted::Rule;
 use super::repair_rows::{Local, local_row, stored_row};
 use super::stamp::{Epochs, put_row};
 use super::{Replica, ReplicaCounters, WriteFailure};
+use crate::faults::Fault;
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
@@ -218,16 +219,18 @@ impl Replica {
     /// What the commit loop has to do; nothing where a planted bug forgets it.
     fn to_apply(
         &self,
-        rows: Vec<(Bytes, Bytes)>,
+        mut rows: Vec<(Bytes, Bytes)>,
         missed: &[HostId],
     ) -> Result<Option<Apply<Rule>>, WriteFailure> {
-        if self.bugs.leaves_unmade(&rows) {
+        if self.faults.on(Fault::AcknowledgeUnmade) && is_unlucky(&rows) {
             return Ok(None);
         }
-        let rows = self.bugs.taken(rows).into_iter();
-        let rows = rows.map(|(key, value)| Incoming::read(key, value));
+        if self.faults.on(Fault::RangeTakesStatic) {
+            rows.extend(static_row_tombstones(&rows));
+        }
+        let rows = rows.into_iter().map(|(key, value)| Incoming::read(key, value));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
         let (missed, counters) = (missed.into(), Arc::clone(&self.counters));
-        Ok(Some(Apply { rows, missed, rule: self.bugs.rule(), counters }))
+        Ok(Some(Apply { rows, missed, rule: Rule(self.faults), counters }))
     }
 }

@@ -53,8 +53,7 @@ impl Replica {
                 return Ok(None);
             }
         }
-        let keeps_marks = self.bugs.keeps_marks_of_removed();
-        Ok(Some(Removal { table_epoch, tokens: tokens.clone(), mark, keeps_marks }))
+        Ok(Some(Removal { table_epoch, tokens: tokens.clone(), mark }))
     }
 
     /// Takes these `count` rows away, which other nodes hold now and have; whether they went. None does where

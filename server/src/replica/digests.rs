@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::bulk::yield_between_rows;
 use crate::clock::Clock;
+use crate::faults::{Fault, Faults};
 use crate::store::engine::{Engine, EngineError, Family};
 use crate::store::marks::Marks;
 
@@ -49,9 +50,8 @@ pub struct DigestOptions {
     pub host: HostId,
     /// Rows longer than this are not answered.
     pub row_bytes_max: usize,
-    /// Tests plant this bug: the mark of a slice that was digested is taken back, late, with the writes
-    /// that have come since.
-    pub clears_marks: bool,
+    /// Injected faults.
+    pub faults: Faults,
 }
 
 /// What this copy holds of a partition. Clones share it.
@@ -231,7 +231,7 @@ impl Digests {
         mut gap: Option<Gap>,
         age_max: Duration,
     ) -> Vec<CachedLeaf> {
-        if self.options.clears_marks {
+        if self.options.faults.on(Fault::ClearMarkEarly) {
             let digested = slices_of(tokens).zip(&held).filter(|(_, (_, age))| age.is_some());
             digested.for_each(|(slice, _)| self.marks.clear(table_epoch, slice));
         }

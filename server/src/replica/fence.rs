@@ -110,7 +110,8 @@ fn decode(record: &[u8]) -> Option<StoreId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::commit::{CommitLoop, Promise, QueueLimits, queue};
+    use crate::faults::Faults;
+    use crate::store::commit::{CommitLoop, QueueLimits, queue};
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
 
@@ -123,8 +124,7 @@ mod tests {
         });
         let opened = opened.unwrap();
         let engine = Arc::clone(&opened.engine);
-        let (handle, commit_loop) =
-            queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+        let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
         (Fence::load(engine.as_ref(), handle).unwrap(), commit_loop)
     }
 

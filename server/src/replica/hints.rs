@@ -14,8 +14,8 @@ use ring::HostId;
 use schema::{KeyRange, Order};
 use smallvec::SmallVec;
 
-use super::planted::Bugs;
 use super::{FetchFailure, Replica, ReplicaCounters};
+use crate::faults::{Fault, Faults};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
@@ -80,7 +80,7 @@ pub struct Delivered {
 struct Forget {
     delivered: Vec<Delivered>,
     counters: Arc<ReplicaCounters>,
-    bugs: Bugs,
+    faults: Faults,
 }
 
 impl Mutation for Forget {
@@ -96,10 +96,10 @@ impl Mutation for Forget {
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let Self { delivered, counters, bugs } = self;
+        let Self { delivered, counters, faults } = self;
         let mut forgotten = 0;
         for Delivered { hint, hint_value, row, held } in delivered {
-            if bugs.forgets_uncompared() {
+            if faults.on(Fault::DeleteHintUncompared) {
                 if held.is_some() {
                     view.delete(Family::Rows, row);
                 }
@@ -177,8 +177,8 @@ impl Replica {
     /// # Errors
     /// The store failed, or one of the rows cannot be read: some may be forgotten all the same.
     pub async fn forget(&self, delivered: Vec<Delivered>) -> Result<usize, CommitError> {
-        let (counters, bugs) = (Arc::clone(&self.counters), self.bugs);
-        let forget = Forget { delivered, counters, bugs };
+        let (counters, faults) = (Arc::clone(&self.counters), self.faults);
+        let forget = Forget { delivered, counters, faults };
         Ok(self.commits.commit(forget).await?.unwrap_or(0))
     }
 }
@@ -201,7 +201,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::store::commit::{Committer, Promise};
+    use crate::store::commit::Committer;
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
 
@@ -213,7 +213,7 @@ mod tests {
 
     fn committer() -> Committer {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
-        Committer::new(opened, Promise::AfterSync).unwrap()
+        Committer::new(opened, Faults::NONE).unwrap()
     }
 
     /// A write of the row that the host has missed.
@@ -260,8 +260,8 @@ mod tests {
     }
 
     fn forget(committer: &mut Committer, delivered: Delivered) -> usize {
-        let (counters, bugs) = (Arc::default(), Bugs::default());
-        let forget = Forget { delivered: vec![delivered], counters, bugs };
+        let (counters, faults) = (Arc::default(), Faults::NONE);
+        let forget = Forget { delivered: vec![delivered], counters, faults };
         committer.run(forget).unwrap().unwrap()
     }
 

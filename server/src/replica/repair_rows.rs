@@ -18,6 +18,7 @@ use schema::RowKey;
 
 use super::bulk::{MERGE_COST, yield_between_rows};
 use super::{Apply, FetchFailure, Incoming, Missed, Replica, ReplicaCounters, WriteFailure};
+use crate::faults::Fault;
 use crate::store::commit::{Mutation, View};
 use crate::store::engine::{EngineError, Family};
 
@@ -84,8 +85,6 @@ fn note(counters: &ReplicaCounters, key: &[u8], why: &dyn std::fmt::Display) {
 pub struct RepairRows<R = SafeRule> {
     /// The rows.
     pub apply: Apply<R>,
-    /// A bug that tests plant: cells take the place of those that are stored.
-    pub overwrites: bool,
 }
 
 impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
@@ -100,7 +99,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let Self { apply: Apply { rows, missed, rule, counters }, overwrites } = self;
+        let Self { apply: Apply { rows, missed, rule, counters } } = self;
         let (mut merged, mut values) = (Vec::new(), BTreeMap::<Bytes, Bytes>::new());
         for incoming in rows {
             let Incoming::Cells { key, operand } = incoming else {
@@ -115,7 +114,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
                 Entry::Vacant(place) => match value_to_put(view, place.key(), &operand, &counters)?
                 {
                     Some(value) => drop(place.insert(value)),
-                    None if overwrites => drop(place.insert(operand)),
+                    None if view.faults.on(Fault::OverwriteCells) => drop(place.insert(operand)),
                     None => merged.push(Incoming::Cells { key: place.into_key(), operand }),
                 },
             }
@@ -181,13 +180,15 @@ impl Replica {
     /// As [`Replica::repair_rows`].
     pub async fn repair_decoded_rows(&self, mut rows: Vec<Incoming>) -> Result<(), WriteFailure> {
         let piece_rows = self.piece_rows(MERGE_COST);
-        rows.truncate(self.bugs.merged(rows.len(), piece_rows));
+        if self.faults.on(Fault::SkipLastPiece) {
+            rows.truncate(rows.len() - rows.len() % piece_rows);
+        }
         let mut rest = rows.into_iter();
         while rest.len() > 0 {
             let (rows, counters) =
                 (rest.by_ref().take(piece_rows).collect(), Arc::clone(&self.counters));
             let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
-            self.commits.commit(RepairRows { apply, overwrites: self.bugs.overwrites() }).await??;
+            self.commits.commit(RepairRows { apply }).await??;
         }
         Ok(())
     }

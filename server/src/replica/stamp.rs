@@ -11,8 +11,8 @@ use repair::version::{
 use ring::HostId;
 use schema::{CopyChange, RowKey};
 
+use super::faults::Rule;
 use super::hints::{Missed, put_hints};
-use super::planted::Rule;
 use super::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
 use crate::store::commit::{CommitError, Listener, Mutation, View};
 use crate::store::engine::Family;
@@ -210,7 +210,7 @@ impl Replica {
         if mints && self.is_fenced() {
             return Err(WriteFailure::Epoch(EpochError::Fenced));
         }
-        Ok(Stamp { changes, missed, rule: self.bugs.rule(), counters })
+        Ok(Stamp { changes, missed, rule: Rule(self.faults), counters })
     }
 }
 

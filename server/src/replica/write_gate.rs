@@ -46,8 +46,9 @@ mod tests {
     use ring::StoreId;
 
     use super::*;
+    use crate::faults::Faults;
     use crate::replica::{Apply, Missed, Stamp, WriteFailure};
-    use crate::store::commit::{Committer, Promise};
+    use crate::store::commit::Committer;
     use crate::store::identity::EpochError;
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
@@ -68,7 +69,7 @@ mod tests {
     #[test]
     fn a_node_that_is_about_to_leave_takes_nothing_until_it_stays_after_all() {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
-        let mut committer = Committer::new(opened, Promise::AfterSync).unwrap();
+        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         assert_eq!(take(&mut committer), [Ok(()), Ok(())]);
         committer.run(WriteGate { is_open: false }).unwrap();
         let refused = || Err(WriteFailure::Epoch(EpochError::Leaving));

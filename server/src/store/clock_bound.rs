@@ -147,11 +147,12 @@ mod tests {
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
 
-    use super::super::commit::{Committer, Promise};
+    use super::super::commit::Committer;
     use super::super::memory::MemoryDisk;
     use super::super::open_in_memory;
     use super::*;
     use crate::clock::{Clock, HybridClock, LEASE_US, SystemClock};
+    use crate::faults::Faults;
 
     const HOUR_US: i64 = 3_600_000_000;
 
@@ -181,7 +182,7 @@ mod tests {
             let start = boot(opened.engine.as_ref(), wall.wall_us(), LEASE_US).unwrap();
             let ticking: Arc<dyn Clock> = Arc::<Wall>::clone(&wall);
             let clock = HybridClock::new(ticking, start.floor_us, start.bound_us);
-            let committer = Committer::new(opened, Promise::AfterSync).unwrap();
+            let committer = Committer::new(opened, Faults::NONE).unwrap();
             Self { wall, disk, clock, committer }
         }
 
@@ -282,7 +283,7 @@ mod tests {
         let start = || {
             let opened = open_in_memory(&disk, &mut || 7).unwrap();
             let start = boot(opened.engine.as_ref(), 0, LEASE_US).unwrap();
-            (start.told_us, Committer::new(opened, Promise::AfterSync).unwrap())
+            (start.told_us, Committer::new(opened, Faults::NONE).unwrap())
         };
         let (_, mut committer) = start();
         assert_eq!(committer.run(raise(9_000_000)).unwrap(), Some(StoreId(7)));
@@ -302,7 +303,7 @@ mod tests {
         let disk = MemoryDisk::new();
         let opened = open_in_memory(&disk, &mut || 7).unwrap();
         let engine = Arc::clone(&opened.engine);
-        let mut committer = Committer::new(opened, Promise::AfterSync).unwrap();
+        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         let peer = StoreId(9);
         for (told, kept) in [(5, 5), (PEER_STEP_US + 4, 5), (PEER_STEP_US + 5, PEER_STEP_US + 5)] {
             committer.run(RaiseBound { bound_us: 1, others: vec![(peer, told)] }).unwrap();

@@ -39,6 +39,7 @@ use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
 use super::identity::{EpochError, Identity, Renewal, StoreIdentity};
 use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
+use crate::faults::{Fault, Faults};
 
 /// A change of rows that is made as a whole.
 pub trait Mutation: Send + 'static {
@@ -61,6 +62,8 @@ pub trait Mutation: Send + 'static {
 
 /// The rows as a mutation sees them: those on disk under the batch being built.
 pub struct View<'a> {
+    /// Injected faults.
+    pub faults: Faults,
     engine: &'a dyn Engine,
     batch: &'a mut Batch,
     identity: &'a mut Identity,
@@ -238,18 +241,7 @@ pub enum CommitFailure {
     Panicked,
 }
 
-/// When answers leave.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Promise {
-    /// After the fsync.
-    #[default]
-    AfterSync,
-    /// Before it, which a crash turns into lost writes. Tests plant this bug to show that they
-    /// would find it; a node that has it says so as an error.
-    BeforeSync,
-}
-
-/// A loop with [`Promise::BeforeSync`] syncs only before this many groups, so that its bug shows.
+/// With [`Fault::AcknowledgeBeforeSync`], the loop syncs once in this many groups.
 const PLANTED_SYNC_EVERY: u64 = 8;
 
 /// What the loop has done, for metrics.
@@ -296,17 +288,17 @@ pub struct Committer {
     marks: Arc<Marks>,
     /// The slices of the ranges that the group being made removes.
     emptied: Vec<(TableEpoch, Slice)>,
-    promise: Promise,
+    faults: Faults,
     failure: Option<EngineError>,
 }
 
 impl Committer {
     /// A committer on a store that was just opened.
-    pub fn new(opened: Opened, promise: Promise) -> Result<Self, EngineError> {
+    pub fn new(opened: Opened, faults: Faults) -> Result<Self, EngineError> {
         let Opened { engine, identity } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
         let (counters, marks, emptied) = (Arc::default(), Arc::default(), Vec::new());
-        Ok(Self { engine, identity, peers, counters, marks, emptied, promise, failure: None })
+        Ok(Self { engine, identity, peers, counters, marks, emptied, faults, failure: None })
     }
 
     /// Whose store it is.
@@ -427,6 +419,7 @@ impl Committer {
 
     fn view<'a>(&'a mut self, batch: &'a mut Batch) -> View<'a> {
         View {
+            faults: self.faults,
             sequence: self.engine.sequence().saturating_add(1),
             engine: self.engine.as_ref(),
             identity: &mut self.identity,
@@ -439,16 +432,14 @@ impl Committer {
     }
 
     fn make_durable(&mut self, batch: &mut Batch) -> Result<(), EngineError> {
-        let durability = match self.promise {
-            Promise::AfterSync => Durability::Synced,
-            Promise::BeforeSync => {
-                // Of the groups before: their answers are long gone.
-                if self.counters.groups.load(Ordering::Relaxed).is_multiple_of(PLANTED_SYNC_EVERY) {
-                    self.engine.sync()?;
-                }
-                Durability::Unsynced
+        let mut durability = Durability::Synced;
+        if self.faults.on(Fault::AcknowledgeBeforeSync) {
+            // This sync covers earlier groups, which were acknowledged long ago.
+            if self.counters.groups.load(Ordering::Relaxed).is_multiple_of(PLANTED_SYNC_EVERY) {
+                self.engine.sync()?;
             }
-        };
+            durability = Durability::Unsynced;
+        }
         self.peers.stage(batch);
         self.identity.stage(batch);
         if batch.is_empty() {

@@ -98,7 +98,8 @@ fn read_note(note: &[u8]) -> Option<(StoreId, i64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::commit::{Committer, Promise};
+    use crate::faults::Faults;
+    use crate::store::commit::Committer;
     use crate::store::engine::{Batch, Durability};
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
@@ -113,7 +114,7 @@ mod tests {
     fn times_outlive_a_restart_and_speak_of_one_store_alone() {
         let disk = MemoryDisk::new();
         let opened = open_in_memory(&disk, &mut || 7).unwrap();
-        let mut committer = Committer::new(opened, Promise::AfterSync).unwrap();
+        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         let mut run =
             |host, time| committer.run(NoteExchangeTimes(vec![(TABLE_EPOCH, host, time)]));
         run(host(1), Some(5)).unwrap();

@@ -30,6 +30,7 @@ use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, Space, StoreOp, Visitor,
 };
 use crate::durations::Durations;
+use crate::faults::{Fault, Faults};
 
 /// Longer rows are read from the engine.
 const ROW_BYTES_MAX: usize = 8 << 10;
@@ -52,8 +53,7 @@ pub struct RowCache {
     shard_bytes_max: usize,
     hashes: RandomState,
     hits: AtomicU64,
-    /// Tests plant this bug: what was written is not told to the cache.
-    keeps_stale: bool,
+    faults: Faults,
 }
 
 #[derive(Default)]
@@ -155,14 +155,14 @@ impl Shard {
 
 impl RowCache {
     /// A cache of at most this many bytes before `engine`.
-    pub fn before(engine: Arc<dyn Engine>, bytes_max: usize, keeps_stale: bool) -> Self {
+    pub fn before(engine: Arc<dyn Engine>, bytes_max: usize, faults: Faults) -> Self {
         Self {
             engine,
             shards: std::array::from_fn(|_| Mutex::default()),
             shard_bytes_max: bytes_max / SHARDS,
             hashes: RandomState::new(),
             hits: AtomicU64::new(0),
-            keeps_stale,
+            faults,
         }
     }
 
@@ -196,7 +196,7 @@ impl RowCache {
             if let Some(at) = shard.marked.iter().position(|marked| *marked == hash) {
                 shard.marked.swap_remove(at);
             }
-            if self.keeps_stale {
+            if self.faults.on(Fault::KeepStaleRow) {
                 continue;
             }
             let Some(entry) = shard.find(hash, key) else { continue };

@@ -47,7 +47,7 @@ use self::session::SessionOutcome;
 use self::shared_ranges::{SharedRanges, held, shares};
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
-use crate::config::Planted;
+use crate::faults::Faults;
 use crate::peer::Pool;
 use crate::register::MetadataCache;
 use crate::replica::{Digests, Fence, Replica};
@@ -86,8 +86,8 @@ pub struct AntiEntropyOptions {
     pub age_max: Duration,
     /// How long one answer may take: the peer may have to read all of some partitions first.
     pub answer_wait: Duration,
-    /// A bug that tests look for.
-    pub planted: Planted,
+    /// Injected faults.
+    pub faults: Faults,
 }
 
 /// The parts of a node that exchanges need.

@@ -32,7 +32,7 @@ use self::batch::{Batch, Receiver, Sender};
 pub use self::progress::{HandOffProgress, TargetProgress};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::config::Planted;
+use crate::faults::{Fault, Faults};
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
 use crate::replica::{Delivered, Replica};
 use crate::store::engine::{EngineError, Family};
@@ -60,8 +60,8 @@ pub struct HandOff {
     pub rate: u64,
     /// What was done.
     pub progress: Arc<HandOffProgress>,
-    /// A bug that tests look for.
-    pub planted: Planted,
+    /// Injected faults.
+    pub faults: Faults,
 }
 
 /// What became of one batch.
@@ -192,7 +192,7 @@ impl HandOff {
             Some(to)
         });
         let reached: Vec<Receiver> =
-            if self.planted.is(Planted::LeaveUndelivered) && self.is_leaving(snapshot) {
+            if self.faults.on(Fault::LeaveUndelivered) && self.is_leaving(snapshot) {
                 batch.receivers().cloned().collect()
             } else {
                 join_all(sends).await.into_iter().flatten().collect()

@@ -17,8 +17,8 @@
 
 mod clean_up;
 mod duties;
+mod faults;
 mod leave;
-mod planted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,10 +32,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::duties::{Source, Sources, View};
+pub use self::faults::PastReports;
 pub use self::leave::{Clients, to_leave};
-pub use self::planted::Bugs;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
+use crate::faults::{Fault, Faults};
 use crate::register::Proposals;
 use crate::replica::Replica;
 use crate::upkeep::anti_entropy::{AntiEntropy, Copied};
@@ -107,8 +108,10 @@ pub struct Moves {
     pub gone: Arc<Gone>,
     /// Held while rows are removed of partitions that this node holds no more.
     pub removing: tokio::sync::Mutex<()>,
-    /// A bug that tests look for.
-    pub bugs: Bugs,
+    /// Injected faults.
+    pub faults: Faults,
+    /// State of one injected fault.
+    pub past_reports: PastReports,
 }
 
 /// That a node is no member any more, and why.
@@ -149,8 +152,14 @@ impl Moves {
     /// Looks for what this node has to do, as long as `alive` answer.
     fn view<'a>(&self, snapshot: &'a Snapshot, alive: &'a BTreeSet<HostId>) -> View<'a> {
         let store = self.replica.store_identity().store;
-        let keeps_old_only = self.bugs.keeps_old_only();
-        View { snapshot, alive, me: self.cluster.me(), store, lacking: &NOBODY, keeps_old_only }
+        View {
+            snapshot,
+            alive,
+            me: self.cluster.me(),
+            store,
+            lacking: &NOBODY,
+            faults: self.faults,
+        }
     }
 
     async fn propose(&self, change: MetadataChange) -> bool {
@@ -199,7 +208,7 @@ impl Moves {
         for (partition, since) in wanted {
             if let Some(sources) = view.sources(partition, !self.replica.is_fenced()) {
                 open.insert(partition.number(), since);
-                asked.add(partition.number(), self.bugs.asked(view, partition, sources));
+                asked.add(partition.number(), self.inject_into_sources(view, partition, sources));
             }
         }
         let store = view.store;
@@ -218,7 +227,9 @@ impl Moves {
         if open.is_empty() {
             return false;
         }
-        self.bugs.note(open.keys().copied());
+        if self.faults.on(Fault::KeepReports) {
+            self.past_reports.lock().extend(open.keys());
+        }
         // What was noted of exchanges is of partitions that this node held before.
         if let Err(error) = self.anti_entropy.forget_exchanges().await {
             tracing::warn!(%error, "could not forget the times of earlier repairs, will retry");
@@ -317,7 +328,8 @@ impl Moves {
         for partition in partitions {
             if let Some(source) = view.copy_sources(*partition) {
                 copied.push(partition.number());
-                asked.add(partition.number(), self.bugs.copied_from(source));
+                let source = if self.faults.on(Fault::MoveAtOnce) { Vec::new() } else { source };
+                asked.add(partition.number(), source);
             }
         }
         self.copy_from(asked, SOURCES_AHEAD_MAX, |_, partitions, outcome| {

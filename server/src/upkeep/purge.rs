@@ -31,7 +31,7 @@ use schema::{Snapshot, Table, TableEpoch};
 
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
-use crate::config::Planted;
+use crate::faults::{Fault, Faults};
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, RowList, Target};
 use crate::replica::{Removed, Replica};
 use crate::store::commit::CommitError;
@@ -59,10 +59,8 @@ pub struct PurgeWorker {
     pub age: Duration,
     /// What was done.
     pub counters: Arc<PurgeCounters>,
-    /// A bug that tests look for.
-    pub planted: Planted,
-    /// Tests end the job so, to see what the node does.
-    pub ends: bool,
+    /// Injected faults.
+    pub faults: Faults,
 }
 
 /// What purging has done, for metrics.
@@ -111,7 +109,7 @@ impl PurgeWorker {
     pub async fn run(&self) {
         loop {
             tokio::time::sleep(self.pause()).await;
-            if self.ends {
+            if self.faults.on(Fault::LoseJob) {
                 return;
             }
             let Some(snapshot) = self.cluster.snapshot() else { continue };
@@ -189,7 +187,7 @@ impl PurgeWorker {
         let removed =
             self.replica.removed(duty.table_epoch, &tokens, self.clock.wall_us(), age).await?;
         let Removed { new, ripe, covered, stale, waiting } = removed;
-        if self.planted.is(Planted::PurgeEarly) {
+        if self.faults.on(Fault::PurgeEarly) {
             return self.purge(duty, new).await.map(|()| 0);
         }
         self.forget(stale).await?;
@@ -234,7 +232,7 @@ impl PurgeWorker {
         }
         let TableEpoch { table, epoch } = duty.table_epoch;
         let (partition, table_epoch) = (duty.partition.number(), epoch);
-        let owners_only = self.planted.is(Planted::PurgeByOwners);
+        let owners_only = self.faults.on(Fault::PurgeByOwners);
         let members = duty.snapshot.value.members.iter().map(|member| member.host);
         let members = members.filter(|host| !owners_only || duty.others.contains(host));
         let asked = members.filter(|host| *host != me).map(async |host| {

@@ -14,6 +14,7 @@ use schema::{
     Conflict::{Lww, Siblings},
     CopyChange, KeyRange, Order, PartitionPrefix, RowCopy, RowKey, TableEpoch,
 };
+use starling_server::faults::{Fault, Faults};
 use starling_server::replica::{Apply, FetchFailure, Incoming, Missed, ReplicaPage, WriteFailure};
 use starling_server::store::commit::CommitError;
 use starling_server::store::engine::Family;
@@ -113,7 +114,7 @@ fn a_batch_over_tables_of_both_kinds_is_one_commit_whole_or_not_at_all() {
         ]
     };
     let length = {
-        let mut store = Store::promising(1, starling_server::store::commit::Promise::BeforeSync);
+        let mut store = Store::with_faults(1, Faults::only(Fault::AcknowledgeBeforeSync));
         let before = store.disk.unsynced_bytes();
         let stamped = store.stamp_all(batch(), SafeRule).unwrap();
         assert_eq!(stamped.len(), 2);
@@ -121,7 +122,7 @@ fn a_batch_over_tables_of_both_kinds_is_one_commit_whole_or_not_at_all() {
         store.disk.unsynced_bytes() - before
     };
     for cut in (0..=length).step_by(7).chain([length - 1, length]) {
-        let mut store = Store::promising(1, starling_server::store::commit::Promise::BeforeSync);
+        let mut store = Store::with_faults(1, Faults::only(Fault::AcknowledgeBeforeSync));
         let before = store.disk.unsynced_bytes();
         store.stamp_all(batch(), SafeRule).unwrap();
         store.disk.crash(before + cut);

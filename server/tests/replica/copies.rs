@@ -9,8 +9,9 @@ use repair::version::{
     Change, Columns, Expiry, SafeRule, Siblings, Stamped, VersionColumn, VersionVector, Write,
 };
 use schema::{Conflict, CopyChange, KeyRange, Order};
+use starling_server::faults::Faults;
 use starling_server::replica::{FetchFailure, Missed, Replica, Stamp, StandInQuota, WriteFailure};
-use starling_server::store::commit::{CommitError, Job, Promise, QueueLimits, queue};
+use starling_server::store::commit::{CommitError, Job, QueueLimits, queue};
 use starling_server::store::engine::Family;
 use starling_server::store::identity::EpochError;
 use starling_server::store::memory::{MemoryDisk, Room};
@@ -184,8 +185,7 @@ pub(crate) fn reader(disk: &MemoryDisk) -> Replica {
     });
     let opened = opened.expect("the disk opens");
     let engine = Arc::clone(&opened.engine);
-    let (handle, _) =
-        queue(opened, QueueLimits::default(), Promise::AfterSync).expect("the disk reads");
+    let (handle, _) = queue(opened, QueueLimits::default(), Faults::NONE).expect("the disk reads");
     Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
 }
 

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use repair::version::{Change, Columns, Expiry, SafeRule, VersionVector};
+use starling_server::faults::{Fault, Faults};
 use starling_server::replica::{Missed, Stamp};
-use starling_server::store::commit::{Job, Mutation, Pending, Promise};
+use starling_server::store::commit::{Job, Mutation, Pending};
 
 use super::store::{Store, key, write};
 
@@ -38,8 +39,8 @@ fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
 }
 
 /// How many acknowledged rows are gone after all cuts, of how many.
-fn lost(promise: Promise) -> (usize, usize) {
-    let mut store = Store::promising(1, promise);
+fn lost(faults: Faults) -> (usize, usize) {
+    let mut store = Store::with_faults(1, faults);
     let mut acknowledged = Vec::new();
     for round in 0..CUTS {
         let group = usize::try_from(1 + round * 7 % WRITERS).expect("a small number");
@@ -57,14 +58,14 @@ fn lost(promise: Promise) -> (usize, usize) {
 
 #[test]
 fn no_acknowledged_write_is_lost_to_a_power_cut() {
-    let (gone, acknowledged) = lost(Promise::AfterSync);
+    let (gone, acknowledged) = lost(Faults::NONE);
     assert_eq!(gone, 0, "of {acknowledged}");
     assert_eq!(acknowledged as u64, WRITERS * CUTS);
 }
 
 #[test]
 fn an_acknowledgement_before_the_fsync_loses_writes() {
-    let (gone, acknowledged) = lost(Promise::BeforeSync);
+    let (gone, acknowledged) = lost(Faults::only(Fault::AcknowledgeBeforeSync));
     eprintln!("{gone} of {acknowledged} acknowledged writes lost");
     assert!(gone > 0);
 }

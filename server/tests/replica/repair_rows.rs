@@ -69,7 +69,7 @@ fn mend_pieces<const N: usize>(store: &mut Store, key: &Bytes, pieces: [Vec<u8>;
     let rows = pieces.map(|piece| read(piece).expect("it was just encoded")).into();
     let counters = Arc::clone(&store.counters);
     let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
-    let repair_rows = RepairRows { apply, overwrites: false };
+    let repair_rows = RepairRows { apply };
     store.committer.run(repair_rows).expect("the store is sound").expect("it is there");
 }
 

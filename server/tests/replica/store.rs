@@ -6,8 +6,9 @@ use bytes::Bytes;
 use repair::version::{self, ActorRule, SiblingLimits, Siblings, Stamped, VersionVector, Write};
 use ring::{StoreId, Token};
 use schema::{CopyChange, RowKey, TableEpoch};
+use starling_server::faults::Faults;
 use starling_server::replica::{Apply, Incoming, Missed, ReplicaCounters, Stamp, WriteFailure};
-use starling_server::store::commit::{CommitError, Committer, Mutation, Promise, View};
+use starling_server::store::commit::{CommitError, Committer, Mutation, View};
 use starling_server::store::engine::{Engine, Family};
 use starling_server::store::memory::MemoryDisk;
 use starling_server::store::open_in_memory;
@@ -32,34 +33,34 @@ pub(crate) struct Store {
     /// The last store id that was drawn.
     drawn: u128,
     /// When answers leave.
-    promise: Promise,
+    faults: Faults,
 }
 
 impl Store {
     /// An empty store; stores of different numbers never have the same id.
     pub(crate) fn new(number: u128) -> Self {
-        Self::promising(number, Promise::AfterSync)
+        Self::with_faults(number, Faults::NONE)
     }
 
     /// An empty store whose answers leave when `promise` says.
-    pub(crate) fn promising(number: u128, promise: Promise) -> Self {
-        Self::open(MemoryDisk::new(), number << 64, promise)
+    pub(crate) fn with_faults(number: u128, faults: Faults) -> Self {
+        Self::open(MemoryDisk::new(), number << 64, faults)
     }
 
     /// The same store after a restart of its node.
     pub(crate) fn restarted(self) -> Self {
-        Self::open(self.disk, self.drawn, self.promise)
+        Self::open(self.disk, self.drawn, self.faults)
     }
 
-    fn open(disk: MemoryDisk, mut drawn: u128, promise: Promise) -> Self {
+    fn open(disk: MemoryDisk, mut drawn: u128, faults: Faults) -> Self {
         let opened = open_in_memory(&disk, &mut || {
             drawn += 1;
             drawn
         });
         let opened = opened.expect("the disk opens");
         let engine = Arc::clone(&opened.engine);
-        let committer = Committer::new(opened, promise).expect("the disk reads");
-        Self { disk, engine, committer, counters: Arc::default(), drawn, promise }
+        let committer = Committer::new(opened, faults).expect("the disk reads");
+        Self { disk, engine, committer, counters: Arc::default(), drawn, faults }
     }
 
     pub(crate) fn id(&self) -> StoreId {

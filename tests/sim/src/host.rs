@@ -10,7 +10,8 @@ use std::time::Duration;
 use schema::{MetadataChange, WEIGHT};
 
 use server::clock::{Clock, Random};
-use server::config::{ByteSize, Config, Planted};
+use server::config::{ByteSize, Config};
+use server::faults::Fault;
 use server::node::{Environment, Pace, Threads, run_on};
 use server::store::memory::{MemoryDisk, Room};
 use server::store::open_in_memory;
@@ -60,7 +61,7 @@ pub(crate) fn address(node: u8) -> IpAddr {
 pub(crate) struct Host {
     node: u8,
     seed: u64,
-    planted: Planted,
+    planted: Option<Fault>,
     fabric: Fabric,
     disk: MemoryDisk,
     starts: Cell<u64>,
@@ -80,7 +81,7 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(node: u8, seed: u64, planted: Planted, fabric: Fabric) -> Rc<Self> {
+    pub(crate) fn new(node: u8, seed: u64, planted: Option<Fault>, fabric: Fabric) -> Rc<Self> {
         let skew = i64::try_from(2 * SKEW_MAX.as_micros()).expect("it is short");
         let skew_us = seed.rotate_left(u32::from(node) * 8).cast_signed() % skew / 2;
         Rc::new(Self {

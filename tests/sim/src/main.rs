@@ -42,7 +42,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
-use server::config::Planted;
+use server::faults::Fault;
 
 /// What the program is asked for.
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ struct Options {
     /// Whether many seeds end with the first that finds something: the bug is planted.
     is_search: bool,
     /// What is wrong with the nodes.
-    planted: Planted,
+    planted: Option<(Fault, &'static str)>,
     /// Where the trace goes.
     trace: Option<PathBuf>,
     /// What nodes log, such as `debug`; errors are always looked for.
@@ -66,7 +66,7 @@ const USAGE: &str = "--seed N [--trace FILE] [--log FILTER] [--planted BUG] | \
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Result<Self> {
-        let (seeds, planted) = (None, Planted::None);
+        let (seeds, planted) = (None, None);
         let mut options =
             Self { seed: 1, seeds, is_search: false, planted, trace: None, log: None };
         while let Some(word) = words.next() {
@@ -75,7 +75,7 @@ impl Options {
                 "--seed" => options.seed = value()?.parse()?,
                 "--seeds" => options.seeds = Some(range(&value()?)?),
                 "--search" => options.is_search = true,
-                "--planted" => options.planted = planted_bug(&value()?)?,
+                "--planted" => options.planted = Some(planted_bug(&value()?)?),
                 "--trace" => options.trace = Some(value()?.into()),
                 "--log" => options.log = Some(value()?),
                 _ => bail!("{word}: known are {USAGE}"),
@@ -90,15 +90,15 @@ fn range(words: &str) -> Result<RangeInclusive<u64>> {
     Ok(first.parse()?..=last.parse()?)
 }
 
-fn planted_bug(name: &str) -> Result<Planted> {
-    let found = Planted::ALL.into_iter().find(|bug| bug.name() == name);
-    found.with_context(|| format!("{name} is none of {:?}", Planted::ALL.map(Planted::name)))
+fn planted_bug(name: &str) -> Result<(Fault, &'static str)> {
+    let found = Fault::BUGS.iter().copied().find(|(_, bug)| *bug == name);
+    found.with_context(|| format!("unknown bug {name}: --bugs lists them"))
 }
 
 fn main() -> ExitCode {
     if std::env::args().nth(1).is_some_and(|word| word == "--bugs") {
-        for bug in Planted::ALL {
-            say(bug.name(), ());
+        for (_, bug) in Fault::BUGS {
+            say(bug, ());
         }
         return ExitCode::SUCCESS;
     }

@@ -62,8 +62,8 @@ pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
 fn run_one(seed: u64, options: &Options) -> Result<String> {
     let mut program = Command::new(std::env::current_exe()?);
     program.args(["--seed", &seed.to_string()]);
-    if options.planted != server::config::Planted::None {
-        program.args(["--planted", options.planted.name()]);
+    if let Some((_, bug)) = options.planted {
+        program.args(["--planted", bug]);
     }
     let output = program.output()?;
     let text = String::from_utf8_lossy(&output.stdout);

@@ -73,7 +73,7 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
 }
 
 fn simulate(options: &Options, record: &Record) -> Result<Figures> {
-    let Options { seed, planted, .. } = *options;
+    let (seed, planted) = (options.seed, options.planted.map(|(fault, _)| fault));
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(UNIX_EPOCH)

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use server::config::Planted;
+use server::faults::Fault;
 use tests::place::scratch;
 
 /// How many seeds a run of the tests takes; more with `SIM_SEEDS`.
@@ -88,10 +88,10 @@ fn read(path: &Path) -> Result<String> {
 #[test]
 fn planted_bugs_are_found() -> Result<()> {
     let mut missed = Vec::new();
-    for bug in Planted::ALL {
+    for (_, bug) in Fault::BUGS {
         match find(bug)? {
-            Some(line) => eprintln!("{}: {line}", bug.name()),
-            None => missed.push(bug.name()),
+            Some(line) => eprintln!("{bug}: {line}"),
+            None => missed.push(bug),
         }
     }
     ensure!(missed.is_empty(), "no seed up to {SEARCHED} has found {missed:?}");
@@ -99,22 +99,22 @@ fn planted_bugs_are_found() -> Result<()> {
 }
 
 /// How a planted bug was found: by its recorded seed, or by another.
-fn find(bug: Planted) -> Result<Option<String>> {
+fn find(bug: &str) -> Result<Option<String>> {
     if let Some(seed) = recorded(bug)? {
-        let outcome = sim(&["--seed", seed, "--planted", bug.name()])?;
+        let outcome = sim(&["--seed", seed, "--planted", bug])?;
         if !outcome.is_good && outcome.last().contains("promises broken") {
             return Ok(Some(outcome.last().to_owned()));
         }
     }
     let seeds = format!("1-{SEARCHED}");
-    let outcome = sim(&["--seeds", &seeds, "--search", "--planted", bug.name()])?;
+    let outcome = sim(&["--seeds", &seeds, "--search", "--planted", bug])?;
     let first = outcome.text.lines().next().unwrap_or_default();
     Ok(outcome.is_good.then(|| format!("(to be noted in tests/sim/planted.txt) {first}")))
 }
 
-fn recorded(bug: Planted) -> Result<Option<&'static str>> {
+fn recorded(bug: &str) -> Result<Option<&'static str>> {
     let mut lines = RECORDED.lines().filter(|line| !line.starts_with('#'));
-    let line = lines.find_map(|line| line.strip_prefix(bug.name())?.strip_prefix(' '));
+    let line = lines.find_map(|line| line.strip_prefix(bug)?.strip_prefix(' '));
     let seed = line.map(str::trim);
     ensure!(seed.is_none_or(|seed| seed.parse::<u64>().is_ok()), "{bug:?} is recorded badly");
     Ok(seed)
@@ -123,7 +123,7 @@ fn recorded(bug: Planted) -> Result<Option<&'static str>> {
 #[test]
 fn every_recorded_seed_is_of_a_bug_that_can_be_planted() {
     for line in RECORDED.lines().filter(|line| !line.starts_with('#')) {
-        let is_of_line = |bug: &Planted| line.split(' ').next() == Some(bug.name());
-        assert!(Planted::ALL.iter().any(is_of_line), "{line}");
+        let is_of_line = |(_, bug): &(Fault, &str)| line.split(' ').next() == Some(bug);
+        assert!(Fault::BUGS.iter().any(is_of_line), "{line}");
     }
 }

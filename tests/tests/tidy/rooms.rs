@@ -11,7 +11,8 @@
 use super::{Source, assert_none, rust_files};
 
 /// Everybody may import these; they import each other only.
-const BASE: &[&str] = &["clock", "cluster", "config", "durations", "network", "outbox", "trace"];
+const BASE: &[&str] =
+    &["clock", "cluster", "config", "durations", "faults", "network", "outbox", "trace"];
 
 /// A room and the rooms that it may import, which all stand further down.
 const ROOMS: &[(&str, &[&str])] = &[

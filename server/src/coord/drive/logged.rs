@@ -26,11 +26,11 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::Coordinator;
-use crate::config::Planted;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::{BatchError, WriteError};
 use crate::coord::log_holders::{HOLDERS, Location, in_order};
 use crate::coord::write::WriteResult;
+use crate::faults::Fault;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
 use crate::replica::WriteFailure;
 
@@ -76,7 +76,7 @@ impl Coordinator {
         let wanted = holders.iter().copied().take(HOLDERS).collect();
         let batch = LoggedBatch { holders: wanted, writes };
         let keepers = self.log_batch(id, &batch, &holders).await?;
-        if self.planted.is(Planted::ForgetLogEarly) {
+        if self.faults.on(Fault::ForgetLogEarly) {
             self.forget_logged(id, &keepers).await;
         }
         let ack_count = self.write_all_logged(batch.writes, &needs).await?;

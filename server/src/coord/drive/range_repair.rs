@@ -16,10 +16,10 @@ use super::read::encoded;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::speculation::Speculation;
 use super::{CoordCounters, Coordinator};
-use crate::config::Planted;
 use crate::coord::error::ReadError;
 use crate::coord::gather::{Gather, Hosts};
 use crate::coord::read::repairs_first;
+use crate::faults::Fault;
 
 /// Replicas that have sent the same page, and the merged rows that it lacks.
 pub(super) struct Lacking {
@@ -80,7 +80,7 @@ impl RangeRepair<'_> {
                 Err(_) if speculation.on_slow().is_some() => repairs.on_slow(),
                 Ok(None) | Err(_) => return Err(repairs.timeout()),
             };
-            if coordinator.planted.is(Planted::SkipSparePage) {
+            if coordinator.faults.on(Fault::SkipSparePage) {
                 others.into_iter().for_each(|to| repairs.on_answer(to));
             } else {
                 sent.extend(others.into_iter().map(|to| self.send(to)));

@@ -13,17 +13,17 @@ use schema::{RangeRead, ReadDigest, RowCopy, RowRead, Table};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
+use super::faults::as_if_repaired;
 use super::future_set::SmallFutureSet;
 use super::local_read::DigestRequest;
-use super::planted::as_if_repaired;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::speculation::Speculation;
 use super::{CoordCounters, Coordinator};
-use crate::config::Planted;
 use crate::coord::error::{PlacementError, ReadError};
 use crate::coord::gather::Hosts;
 use crate::coord::latency::Kind;
 use crate::coord::read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
+use crate::faults::Fault;
 
 /// The local row and the digest request with which `local_read` began a read.
 type FirstRound = (RowCopy, Arc<DigestRequest>);
@@ -130,7 +130,7 @@ impl Coordinator {
         let (mut op, mut steps) = ReadOp::ask(self.asking(plan, read, nearest));
         let (mut asked, mut is_repairing) = (SmallFutureSet::new(), false);
         loop {
-            if is_repairing && self.planted.is(Planted::SkipSpareRow) {
+            if is_repairing && self.faults.on(Fault::SkipSpareRow) {
                 steps = as_if_repaired(&mut op, steps);
             }
             if !is_repairing && op.is_repairing() {
@@ -215,7 +215,7 @@ impl Coordinator {
             replicas,
             stand_ins: plan.stand_ins(),
             others: others.unwrap_or_default(),
-            tally: self.tally_unless(Planted::AskOldList, plan),
+            tally: self.tally_unless(Fault::AskOldList, plan),
             write_quorum: (read.level == Consistency::All)
                 .then(|| Self::quorum_at(plan, &read.table, read.key.token()))
                 .or_else(|| self.repaired_by_bug(plan)),
@@ -258,7 +258,7 @@ impl Coordinator {
             ReadStep::AskDigest { of } => {
                 let client = self.client(plan, of, deadline);
                 let digest = match sent {
-                    Some(sent) if self.planted.is(Planted::IgnoreDigestMismatch) => {
+                    Some(sent) if self.faults.on(Fault::IgnoreDigestMismatch) => {
                         Ok(sent.local_digest)
                     }
                     Some(sent) => client.digest_of(sent.response().await).await,
@@ -266,7 +266,7 @@ impl Coordinator {
                 };
                 (of, digest.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Digest))
             }
-            ReadStep::Repair { to, .. } if self.planted.is(Planted::SkipReadRepair) => {
+            ReadStep::Repair { to, .. } if self.faults.on(Fault::SkipReadRepair) => {
                 (to, ReplicaResponse::Repaired(Ok(())))
             }
             ReadStep::Repair { to, row } => {

@@ -19,7 +19,7 @@ use ring::HostId;
 use tokio::time::sleep;
 
 use super::{CoordCounters, Coordinator};
-use crate::config::Planted;
+use crate::faults::Fault;
 
 /// How long a round is; [`BatchLog`](crate::replica::BatchLog) counts them.
 const ROUND: Duration = Duration::from_secs(1);
@@ -89,9 +89,10 @@ impl Coordinator {
     async fn write_again(&self, batch: &LoggedBatch, id: BatchId) -> bool {
         let mut is_whole = true;
         for write in &batch.writes {
-            let written = match self.planted {
-                Planted::StampReplay => self.write_rows_logged(&stamped_again(write, id)).await,
-                _ => self.write_rows_logged(write).await,
+            let written = if self.faults.on(Fault::StampReplay) {
+                self.write_rows_logged(&stamped_again(write, id)).await
+            } else {
+                self.write_rows_logged(write).await
             };
             if let Err(error) = written {
                 tracing::debug!(%error, "a logged batch is not finished yet, will retry");

@@ -16,11 +16,11 @@ use types::Consistency;
 use super::Coordinator;
 use super::local_read::DigestCandidates;
 use super::plan_cache::PlanKey;
-use crate::config::Planted;
 use crate::coord::ack_tracker::WriteTargets;
 use crate::coord::availability::{ClusterView, allows_stand_ins};
 use crate::coord::error::PlacementError;
 use crate::coord::gather::Hosts;
+use crate::faults::Fault;
 use crate::peer::{PeerAnswer, PeerReply};
 use crate::replica::Missed;
 
@@ -203,7 +203,7 @@ impl Coordinator {
             replicas.iter().copied().partition(|host| alive.contains(host));
         let (stand_ins, tally) =
             ClusterView { snapshot, alive, me }.who_counts(placement, partition, level, is_sloppy);
-        let counts_dead = self.planted.is(Planted::CountHintAtQuorum);
+        let counts_dead = self.faults.on(Fault::CountHintAtQuorum);
         let may_count = |host| alive.contains(&host) || counts_dead;
         tally.check_alive(may_count).map_err(PlacementError::Unavailable)?;
         let digest_candidates = (down.is_empty() && replicas.contains(&me)).then(|| {
@@ -255,10 +255,10 @@ impl Coordinator {
     /// Who is to hold a write; where that is planted, hints of the dead count as acknowledgements.
     pub(super) fn write_targets<'a>(&self, plan: &'a ReplicaPlan) -> Cow<'a, WriteTargets> {
         let mut targets = Cow::Borrowed(&plan.targets);
-        if self.planted.is(Planted::CountOldAcks) {
-            targets.to_mut().tally = self.tally_unless(Planted::CountOldAcks, plan);
+        if self.faults.on(Fault::CountOldAcks) {
+            targets.to_mut().tally = self.tally_unless(Fault::CountOldAcks, plan);
         }
-        if self.planted.is(Planted::CountHintAtQuorum) {
+        if self.faults.on(Fault::CountHintAtQuorum) {
             for down in &plan.targets.down {
                 targets.to_mut().tally.acknowledge(*down);
             }
@@ -286,7 +286,7 @@ impl Coordinator {
         reply: &PeerReply,
     ) -> Option<Result<(), NewerEpoch>> {
         let PlanEpoch { snapshot, partitions } = plan_epoch;
-        if reply.epoch <= snapshot.epoch() || self.planted.is(Planted::SkipRecount) {
+        if reply.epoch <= snapshot.epoch() || self.faults.on(Fault::SkipRecount) {
             return Some(Ok(()));
         }
         let now = self.metadata();
@@ -316,7 +316,7 @@ impl Coordinator {
         let PlanEpoch { snapshot, partitions } = plan_epoch;
         let now = self.metadata();
         let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
-        let skips = self.planted.is(Planted::SkipRecount);
+        let skips = self.faults.on(Fault::SkipRecount);
         if skips || Arc::ptr_eq(&now, snapshot) || partitions.all(is_placed) {
             return Ok(());
         }

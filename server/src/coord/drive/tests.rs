@@ -29,7 +29,7 @@ use crate::peer::{
     Refusal, RowList,
 };
 use crate::replica::{ReplicaPage, StandInQuota};
-use crate::store::commit::{CommitHandle, Promise, QueueLimits, queue};
+use crate::store::commit::{CommitHandle, QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
 use crate::trace::Trace;
@@ -274,8 +274,7 @@ impl Restarted {
         drop(open_in_memory(&disk, &mut || 1).unwrap());
         let opened = open_in_memory(&disk, &mut || 1).unwrap();
         let engine = Arc::clone(&opened.engine);
-        let (commits, commit_loop) =
-            queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+        let (commits, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
         let may_commit = Arc::new(Notify::new());
         let (hanging, commit_ms) = (Arc::clone(&may_commit), Arc::new(AtomicU64::new(0)));
         let pace = Arc::clone(&commit_ms);
@@ -317,12 +316,11 @@ impl Restarted {
             random: Random::seeded(seed),
             timeouts: Timeouts { read: WAIT, write: WAIT },
             hint_window: WAIT,
-            keeps_hints: true,
             counters: Arc::default(),
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
-            planted: Planted::None,
+            faults: Faults::NONE,
         });
         Self { coordinator, commits, peers: [one, other], table, cells, may_commit, commit_ms }
     }

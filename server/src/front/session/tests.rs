@@ -18,13 +18,14 @@ use crate::clock::{Clock, HybridClock, Random, SystemClock};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
+use crate::faults::Faults;
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
 use crate::front::{FrontParts, NodeViews, ViewFailure};
 use crate::network::TcpNetwork;
 use crate::peer::{Class, Hello, Introduce, PROTOCOL, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
-use crate::store::commit::{Promise, QueueLimits, queue};
+use crate::store::commit::{QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
 use crate::trace::{TraceLimits, Traces};
@@ -84,7 +85,7 @@ impl Introduce for Local {
 fn front() -> Arc<Front> {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
     let engine = Arc::clone(&opened.engine);
-    let (handle, _) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+    let (handle, _) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     let commits = handle;
     let me = HostId(Uuid::from_u128(1));
     let (cluster, config) = (Arc::new(Cluster::new(me)), Config::default());
@@ -123,12 +124,11 @@ fn front() -> Arc<Front> {
         random,
         timeouts: Timeouts { read: config.timeouts.read, write: config.timeouts.write },
         hint_window: config.hints.window,
-        keeps_hints: true,
         counters: Arc::default(),
         background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
         latencies: Arc::default(),
         plans: ReplicaPlanCache::default(),
-        planted: config.testing.planted,
+        faults: config.faults(),
     });
     let local = LocalNode {
         host: me,

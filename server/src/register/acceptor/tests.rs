@@ -7,7 +7,8 @@ use ring::register::{
 use schema::testing::{founded, golden};
 
 use super::*;
-use crate::store::commit::{Committer, Promise};
+use crate::faults::Faults;
+use crate::store::commit::Committer;
 use crate::store::engine::{Batch, Durability, Engine};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
@@ -22,7 +23,7 @@ fn seeds() -> SeedList {
 fn committer(disk: &MemoryDisk) -> Committer {
     let mut drawn = [1, 101].into_iter();
     let opened = open_in_memory(disk, &mut || drawn.next().unwrap()).unwrap();
-    Committer::new(opened, Promise::AfterSync).unwrap()
+    Committer::new(opened, Faults::NONE).unwrap()
 }
 
 fn ballot(counter: u64) -> Ballot {

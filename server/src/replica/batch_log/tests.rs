@@ -1,7 +1,8 @@
 //! What is kept over restarts, when it is due, and what is not taken any more.
 
 use super::*;
-use crate::store::commit::{Promise, QueueLimits, queue};
+use crate::faults::Faults;
+use crate::store::commit::{QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
 
@@ -23,7 +24,7 @@ fn batch(holders: &[u128]) -> Bytes {
 fn log(disk: &MemoryDisk) -> BatchLog {
     let opened = open_in_memory(disk, &mut || 1).unwrap();
     let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     tokio::spawn(commit_loop.run());
     BatchLog::load(engine, handle, host(1))
 }

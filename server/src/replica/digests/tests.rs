@@ -9,7 +9,7 @@ use schema::{Conflict, RowCopy};
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::store::commit::{Committer, Mutation, Promise, View};
+use crate::store::commit::{Committer, Mutation, View};
 use crate::store::engine::{Batch, Durability};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
@@ -102,12 +102,12 @@ proptest! {
     ) {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
         let engine = Arc::clone(&opened.engine);
-        let mut committer = Committer::new(opened, Promise::AfterSync).unwrap();
+        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         let options = DigestOptions {
             trusted_for: Duration::from_hours(1),
             host: HostId(uuid::Uuid::nil()),
             row_bytes_max: 1 << 20,
-            clears_marks: false,
+            faults: Faults::NONE,
         };
         let (marks, clock) = (Arc::clone(committer.marks()), Arc::new(SystemClock));
         let digests = Digests::new(Arc::clone(&engine), marks, clock, options);

@@ -7,8 +7,9 @@ use ring::StoreId;
 use schema::RowKey;
 
 use super::*;
+use crate::faults::Faults;
 use crate::replica::{Fence, StandInQuota};
-use crate::store::commit::{Promise, QueueLimits, queue};
+use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
@@ -22,7 +23,7 @@ const AGE: i64 = 1_000;
 fn replica() -> Replica {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
     let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     tokio::spawn(commit_loop.run());
     Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
 }

@@ -19,9 +19,10 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    CommitCounters, CommitError, CommitFailure, Committer, Group, Job, Listener, Mutation, Promise,
-    count, refusal,
+    CommitCounters, CommitError, CommitFailure, Committer, Group, Job, Listener, Mutation, count,
+    refusal,
 };
+use crate::faults::Faults;
 use crate::store::Opened;
 use crate::store::engine::EngineError;
 use crate::store::identity::StoreIdentity;
@@ -239,9 +240,9 @@ pub struct CommitLoop {
 pub fn queue(
     opened: Opened,
     limits: QueueLimits,
-    promise: Promise,
+    faults: Faults,
 ) -> Result<(CommitHandle, CommitLoop), EngineError> {
-    let committer = Committer::new(opened, promise)?;
+    let committer = Committer::new(opened, faults)?;
     let (sender, requests) = mpsc::channel(limits.queue_max);
     let (tell, store_identity) = watch::channel(committer.store_identity());
     let queued_bytes = Arc::<AtomicUsize>::default();

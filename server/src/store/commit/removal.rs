@@ -10,6 +10,7 @@ use ring::Token;
 use schema::TableEpoch;
 
 use super::{Mutation, View};
+use crate::faults::Fault;
 use crate::store::engine::Family;
 
 /// The removal of the rows of some tokens of a table.
@@ -21,8 +22,6 @@ pub struct Removal {
     pub tokens: RangeInclusive<Token>,
     /// Their [newest mark](crate::store::marks::Marks::newest), as read before the rows were looked at.
     pub mark: u64,
-    /// Tests plant this bug: the marks stay, and with them the digests of rows that are gone.
-    pub keeps_marks: bool,
 }
 
 impl Mutation for Removal {
@@ -38,7 +37,7 @@ impl Mutation for Removal {
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let Self { table_epoch, tokens, mark, keeps_marks } = self;
+        let Self { table_epoch, tokens, mark } = self;
         let range = table_epoch.range_of_tokens(&tokens);
         // What this group has written has raised no mark yet.
         let is_being_written = view.batch.keys(Family::Rows).any(|key| range.contains(key));
@@ -46,7 +45,7 @@ impl Mutation for Removal {
             return false;
         }
         view.batch.remove_range(Family::Rows, range);
-        if !keeps_marks {
+        if !view.faults.on(Fault::KeepDigestsOfDropped) {
             view.emptied.extend(slices_of(&tokens).map(|slice| (table_epoch, slice)));
         }
         true
@@ -59,7 +58,8 @@ mod tests {
     use schema::{KeyRange, Order, RowKey};
 
     use super::*;
-    use crate::store::commit::{CommitError, Committer, Job, Promise};
+    use crate::faults::Faults;
+    use crate::store::commit::{CommitError, Committer, Job};
     use crate::store::engine::Engine;
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
@@ -92,12 +92,12 @@ mod tests {
     /// Rows at both ends of the tokens and beside them, and the removal of those between.
     fn filled(disk: &MemoryDisk) -> (Committer, Removal) {
         let opened = open_in_memory(disk, &mut || 1).unwrap();
-        let mut committer = Committer::new(opened, Promise::AfterSync).unwrap();
+        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         for token in [-1, 0, (1 << 56) - 1, 1 << 56] {
             committer.run(Put(token)).unwrap();
         }
         let mark = committer.marks().newest(TABLE, &tokens());
-        (committer, Removal { table_epoch: TABLE, tokens: tokens(), mark, keeps_marks: false })
+        (committer, Removal { table_epoch: TABLE, tokens: tokens(), mark })
     }
 
     fn keys(engine: &dyn Engine) -> Vec<Bytes> {

@@ -87,17 +87,17 @@ fn stored(disk: &MemoryDisk) -> BTreeMap<Bytes, u64> {
     rows.unwrap().into_iter().map(|(key, value)| (key, read_number(&value))).collect()
 }
 
-fn committer(disk: &MemoryDisk, promise: Promise) -> Committer {
+fn committer(disk: &MemoryDisk, faults: Faults) -> Committer {
     let mut drawn = 0;
     let opened = open_in_memory(disk, &mut || {
         drawn += 1;
         drawn
     });
-    Committer::new(opened.unwrap(), promise).unwrap()
+    Committer::new(opened.unwrap(), faults).unwrap()
 }
 
 fn running(disk: &MemoryDisk, limits: QueueLimits) -> (CommitHandle, CommitLoop) {
-    queue(open_in_memory(disk, &mut || 7).unwrap(), limits, Promise::AfterSync).unwrap()
+    queue(open_in_memory(disk, &mut || 7).unwrap(), limits, Faults::NONE).unwrap()
 }
 
 fn jobs<const N: usize>(ops: [Op; N]) -> ([Job; N], [Pending<u64>; N]) {
@@ -116,7 +116,7 @@ fn syncs(committer: &Committer) -> u64 {
 
 #[test]
 fn writers_of_one_row_in_one_group_see_one_another_and_share_an_fsync() {
-    let mut committer = committer(&MemoryDisk::new(), Promise::AfterSync);
+    let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
     let before = syncs(&committer);
     let (group, answers) = jobs([Op::Add(K); 5]);
     committer.run_group(group).unwrap();
@@ -128,7 +128,7 @@ fn writers_of_one_row_in_one_group_see_one_another_and_share_an_fsync() {
 #[test]
 fn a_store_on_a_full_disk_is_stopped_without_a_failure() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     committer.run(Op::Add(K)).unwrap();
     disk.set_room(Room::None);
     assert_eq!(committer.finish(), Ok(()));
@@ -152,7 +152,7 @@ impl Listener<u64> for Witness {
 #[test]
 fn what_shares_a_group_with_a_write_that_others_have_heard_of_may_live_on_when_the_disk_is_full() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     let (tell, told) = mpsc::channel();
     let with_callback =
         Job::with_callback(Op::Mint(1), Witness(tell, Arc::clone(&committer.engine)));
@@ -170,7 +170,7 @@ fn what_shares_a_group_with_a_write_that_others_have_heard_of_may_live_on_when_t
 #[test]
 fn others_may_hear_of_a_write_before_its_fsync_and_no_epoch_of_one_that_fails_is_used_again() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     let (tell, told) = mpsc::channel();
     let run = |committer: &mut Committer, op| {
         let witness = Witness(tell.clone(), Arc::clone(&committer.engine));
@@ -191,7 +191,7 @@ fn others_may_hear_of_a_write_before_its_fsync_and_no_epoch_of_one_that_fails_is
 
 #[test]
 fn group_that_writes_nothing_needs_no_fsync() {
-    let mut committer = committer(&MemoryDisk::new(), Promise::AfterSync);
+    let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
     let before = syncs(&committer);
     assert_eq!(committer.run(Op::Read(K)), Ok(0));
     assert_eq!(committer.run(Op::DeleteIf(K, 3)), Ok(0));
@@ -201,7 +201,7 @@ fn group_that_writes_nothing_needs_no_fsync() {
 #[test]
 fn what_was_read_in_a_group_is_answered_only_if_the_group_is_durable() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     disk.set_syncs_fail(true);
     let (group, [wrote, read]) = jobs([Op::Add(K), Op::Read(K)]);
     let failure = committer.run_group(group).unwrap_err();
@@ -215,7 +215,7 @@ fn what_was_read_in_a_group_is_answered_only_if_the_group_is_durable() {
 #[test]
 fn failed_sync_ends_all_writing_even_if_the_next_would_succeed() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     disk.set_syncs_fail(true);
     committer.run(Op::Add(K)).unwrap_err();
     disk.set_syncs_fail(false);
@@ -226,7 +226,7 @@ fn failed_sync_ends_all_writing_even_if_the_next_would_succeed() {
 #[test]
 fn full_disk_refuses_its_group_and_writing_resumes_when_there_is_room() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     committer.run(Op::Add(K)).unwrap();
     disk.set_room(Room::ReserveOnly);
     let refused = committer.run(Op::Add(K)).unwrap_err();
@@ -246,7 +246,7 @@ fn full_disk_refuses_its_group_and_writing_resumes_when_there_is_room() {
 
 #[test]
 fn row_is_deleted_only_if_it_is_what_was_looked_at() {
-    let mut committer = committer(&MemoryDisk::new(), Promise::AfterSync);
+    let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
     committer.run(Op::Add(K)).unwrap();
     let (group, answers) = jobs([Op::Add(K), Op::DeleteIf(K, 1), Op::DeleteIf(K, 2), Op::Read(K)]);
     committer.run_group(group).unwrap();
@@ -256,7 +256,7 @@ fn row_is_deleted_only_if_it_is_what_was_looked_at() {
 
 #[test]
 fn sequence_of_a_group_is_above_all_that_was_on_disk_before_it() {
-    let mut committer = committer(&MemoryDisk::new(), Promise::AfterSync);
+    let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
     for key in [b"a", b"b"] {
         let before = committer.engine.sequence();
         let (group, answers) = jobs([Op::Sequence(key), Op::Sequence(K)]);
@@ -270,7 +270,7 @@ fn sequence_of_a_group_is_above_all_that_was_on_disk_before_it() {
 #[test]
 fn epoch_of_a_peer_is_on_disk_with_the_group_that_saw_it() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     let (peer, own) = (StoreId(500), committer.store_identity().store);
     let (group, _) = jobs([Op::Note(peer, 3), Op::Note(peer, 2), Op::Note(own, 9)]);
     committer.run_group(group).unwrap();
@@ -285,7 +285,7 @@ fn epoch_of_a_peer_is_on_disk_with_the_group_that_saw_it() {
 #[test]
 fn epoch_is_on_disk_as_dealt_out_with_the_group_that_took_it() {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Promise::AfterSync);
+    let mut committer = committer(&disk, Faults::NONE);
     let store = committer.store_identity().store;
     assert_eq!(committer.run(Op::Mint(3)), Ok(3));
     let (earlier, before) = (disk.copy(), syncs(&committer));
@@ -294,7 +294,7 @@ fn epoch_is_on_disk_as_dealt_out_with_the_group_that_took_it() {
     assert_eq!(syncs(&committer), before + 1);
     disk.crash(0);
     let store_on = |disk: &MemoryDisk| {
-        let mut restarted = self::committer(disk, Promise::AfterSync);
+        let mut restarted = self::committer(disk, Faults::NONE);
         restarted.confirm(store, Some(4 + EARLY_MAX), StoreId(8)).unwrap().store
     };
     assert_eq!(store_on(&disk), store);
@@ -304,7 +304,7 @@ fn epoch_is_on_disk_as_dealt_out_with_the_group_that_took_it() {
 #[test]
 fn lease_is_renewed_on_the_way_and_no_write_waits_for_it() {
     const STEP: u64 = LEASE_BLOCK / 3;
-    let mut committer = committer(&MemoryDisk::new(), Promise::AfterSync);
+    let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
     for round in 1..=9 {
         assert_eq!(committer.run(Op::Mint(STEP)), Ok(round * STEP));
     }
@@ -316,9 +316,9 @@ fn lease_is_renewed_on_the_way_and_no_write_waits_for_it() {
 }
 
 /// Writes that were acknowledged and are gone after the power was cut, of four.
-fn lost_writes(promise: Promise) -> u64 {
+fn lost_writes(faults: Faults) -> u64 {
     let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, promise);
+    let mut committer = committer(&disk, faults);
     let acknowledged = (0..4).filter_map(|_| committer.run(Op::Add(K)).ok()).max().unwrap();
     disk.crash(0);
     acknowledged - stored(&disk).get(K).copied().unwrap_or_default()
@@ -326,8 +326,8 @@ fn lost_writes(promise: Promise) -> u64 {
 
 #[test]
 fn power_cut_tells_an_answer_before_the_sync_from_one_after_it() {
-    assert_eq!(lost_writes(Promise::AfterSync), 0);
-    assert!(lost_writes(Promise::BeforeSync) > 0);
+    assert_eq!(lost_writes(Faults::NONE), 0);
+    assert!(lost_writes(Faults::only(Fault::AcknowledgeBeforeSync)) > 0);
 }
 
 #[test]
@@ -398,7 +398,7 @@ async fn loop_ends_when_the_last_handle_is_gone() {
 #[tokio::test]
 async fn store_that_was_kept_mints_once_it_is_confirmed() {
     let disk = MemoryDisk::new();
-    assert_eq!(committer(&disk, Promise::AfterSync).run(Op::Mint(1)), Ok(1));
+    assert_eq!(committer(&disk, Faults::NONE).run(Op::Mint(1)), Ok(1));
     let (handle, commit_loop) = running(&disk, QueueLimits::default());
     let kept = handle.store_identity();
     assert_eq!((kept.origin, kept.is_confirmed), (Origin::Kept, false));
@@ -456,7 +456,7 @@ fn writers_at_once_on_a_real_disk_share_fsyncs_and_lose_nothing() {
     let opened = open(home.path(), &RocksOptions::default(), &mut || 7).unwrap();
     let engine = Arc::clone(&opened.engine);
     let before = engine.stats().log_syncs;
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     let thread = commit_loop.spawn(|failure| panic!("{failure}")).unwrap();
     let write = || handle.submit(Op::Add(K)).unwrap().wait().unwrap();
     let write_all = || (0..WRITES).map(|_| write()).collect::<Vec<_>>();
@@ -486,7 +486,7 @@ proptest! {
     ) {
         const KEYS: [&[u8]; 3] = [b"a", b"b", b"c"];
         let disk = MemoryDisk::new();
-        let mut committer = committer(&disk, Promise::AfterSync);
+        let mut committer = committer(&disk, Faults::NONE);
         let mut acknowledged = BTreeMap::new();
         for (size, first, fails, cut) in groups {
             disk.set_syncs_fail(fails);
@@ -510,7 +510,7 @@ proptest! {
                 for (key, sum) in &acknowledged {
                     prop_assert!(kept.get(*key).is_some_and(|kept| kept >= sum));
                 }
-                committer = self::committer(&disk, Promise::AfterSync);
+                committer = self::committer(&disk, Faults::NONE);
             }
         }
     }

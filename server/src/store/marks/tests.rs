@@ -9,12 +9,13 @@ use proptest::prelude::*;
 use ring::Token;
 use schema::{Order, RowKey};
 
-use super::super::commit::{Committer, Mutation, Promise, View};
+use super::super::commit::{Committer, Mutation, View};
 use super::super::engine::Engine;
 use super::super::memory::{MemoryDisk, Room};
 use super::super::rocks::RocksOptions;
 use super::super::{Opened, open, open_in_memory};
 use super::*;
+use crate::faults::Faults;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 const ENDED: TableEpoch = TableEpoch { table: 1, epoch: 1 };
@@ -78,7 +79,7 @@ struct World {
 impl World {
     fn new(opened: Opened, clears: bool) -> Self {
         let engine = Arc::clone(&opened.engine);
-        let committer = Committer::new(opened, Promise::AfterSync).unwrap();
+        let committer = Committer::new(opened, Faults::NONE).unwrap();
         Self { engine, committer, writes: 0, slices: Default::default(), clears }
     }
 

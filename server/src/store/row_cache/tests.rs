@@ -7,7 +7,7 @@ use super::super::memory::MemoryDisk;
 use super::*;
 
 fn cached(disk: &MemoryDisk, bytes_max: usize) -> RowCache {
-    RowCache::before(Arc::new(disk.open()), bytes_max, false)
+    RowCache::before(Arc::new(disk.open()), bytes_max, Faults::NONE)
 }
 
 fn row(timestamp: i64) -> Bytes {

@@ -23,7 +23,7 @@ use schema::{KeyRange, Snapshot, TableEpoch};
 
 use super::AntiEntropy;
 use super::shared_ranges::{SharedRanges, lists_of, shares, table_epoch_of};
-use crate::config::Planted;
+use crate::faults::{Fault, Faults};
 use crate::upkeep::membership::LISTEN_MAX;
 
 /// How many partitions are fetched together.
@@ -64,27 +64,27 @@ impl Others {
     }
 
     /// Whether enough of those that are before their fences are among `hosts`: half of each list.
-    fn suffice(&self, planted: Planted, hosts: &[&HostId]) -> bool {
+    fn suffice(&self, faults: Faults, hosts: &[&HostId]) -> bool {
         self.lists.iter().all(|list| {
             let half =
-                if planted.is(Planted::LeaveFenceEarly) { 1 } else { (list.len() + 1).div_ceil(2) };
+                if faults.on(Fault::LeaveFenceEarly) { 1 } else { (list.len() + 1).div_ceil(2) };
             let found = hosts.iter().filter(|host| list.contains(host)).count();
             found >= half.min(list.len())
         })
     }
 
     /// Whom to ask: those behind their fences only where there are too few others.
-    fn asked(&self, planted: Planted) -> impl Iterator<Item = &HostId> {
-        let are_few = !self.suffice(planted, &self.whole.iter().collect::<Vec<_>>());
+    fn asked(&self, faults: Faults) -> impl Iterator<Item = &HostId> {
+        let are_few = !self.suffice(faults, &self.whole.iter().collect::<Vec<_>>());
         self.whole.iter().chain(self.fenced.iter().filter(move |_| are_few))
     }
 
     /// Whether enough have given all that they hold.
-    fn are_enough(&self, planted: Planted, has_given: impl Fn(&HostId) -> bool) -> bool {
+    fn are_enough(&self, faults: Faults, has_given: impl Fn(&HostId) -> bool) -> bool {
         let whole: Vec<_> = self.whole.iter().filter(|host| has_given(host)).collect();
         let is_there = |host| self.whole.contains(host) || self.fenced.contains(host);
         let is_all = self.lists.iter().flatten().all(is_there);
-        self.suffice(planted, &whole)
+        self.suffice(faults, &whole)
             || (is_all && self.whole.iter().chain(&self.fenced).all(has_given))
     }
 }
@@ -204,12 +204,12 @@ impl AntiEntropy {
                 }
             }
         }
-        let planted = self.options.planted;
+        let faults = self.options.faults;
         let mut given = BTreeSet::new();
         for share in shares {
             let is_open = |partition: &u16| {
                 let others = &partitions[&(share.table_epoch, *partition)];
-                others.asked(planted).any(|peer| *peer == share.peer)
+                others.asked(faults).any(|peer| *peer == share.peer)
                     && !fetched.complete.contains(&(share.table_epoch, share.peer, *partition))
             };
             let open = share.of(share.partitions.iter().copied().filter(is_open).collect());
@@ -229,7 +229,7 @@ impl AntiEntropy {
                 let source = (*table_epoch, *peer, *number);
                 given.contains(&source) || fetched.complete.contains(&source)
             };
-            !others.are_enough(planted, has_given)
+            !others.are_enough(faults, has_given)
         });
         let lacking = lacking.count();
         if lacking > 0 && !std::mem::replace(&mut fetched.has_told, true) {

@@ -27,7 +27,7 @@ use crate::peer::{
     PoolOptions, Received, Refusal, RowList,
 };
 use crate::replica::{DigestOptions, Missed, StandInQuota};
-use crate::store::commit::{CommitHandle, Promise, QueueLimits, queue};
+use crate::store::commit::{CommitHandle, QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Engine, Family};
 use crate::store::memory::MemoryDisk;
 use crate::store::{open_in_memory, suspect_ranges};
@@ -129,7 +129,7 @@ async fn unborn(number: u128) -> Unborn {
     });
     let opened = opened.unwrap();
     let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     tokio::spawn(commit_loop.run());
     let listener =
         Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 16 << 20).await.unwrap();
@@ -201,7 +201,7 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
             trusted_for: Duration::from_hours(1),
             host: store_identity.host,
             row_bytes_max: pool.row_bytes_max(),
-            clears_marks: false,
+            faults: Faults::NONE,
         },
     ));
     let all = Arc::new(AntiEntropy::new(AntiEntropyParts {
@@ -221,7 +221,7 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
             moves_bytes_per_second: 1 << 30,
             age_max: Duration::from_mins(1),
             answer_wait: ANSWER_WAIT,
-            planted: Planted::default(),
+            faults: Faults::NONE,
         },
     }));
     let in_time_max = Arc::new(AtomicUsize::new(usize::MAX));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::faults::{Fault, Faults};
 use ring::{HostId, PartitionId, Placement, StoreId};
 use schema::{Member, Place, Snapshot};
 
@@ -38,8 +39,7 @@ pub(super) struct View<'a> {
     pub(super) store: StoreId,
     /// Who has said last time that it may lack rows: it is asked only where others are too few.
     pub(super) lacking: &'a BTreeSet<HostId>,
-    /// A bug that tests plant: whether all is foreign that old lists do not give this node.
-    pub(super) keeps_old_only: bool,
+    pub(super) faults: Faults,
 }
 
 impl<'a> View<'a> {
@@ -187,7 +187,7 @@ impl<'a> View<'a> {
         if placement.old(partition).contains(&self.me) {
             return false;
         }
-        self.keeps_old_only
+        self.faults.on(Fault::CleanEagerly)
             || (!placement.is_moving(partition) && !placement.goal(partition).contains(&self.me))
     }
 

@@ -10,7 +10,7 @@ use crate::clock::SystemClock;
 use crate::network::TcpNetwork;
 use crate::peer::{Hello, Introduce, PoolOptions};
 use crate::replica::StandInQuota;
-use crate::store::commit::{Promise, QueueLimits, queue};
+use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
@@ -33,7 +33,7 @@ impl Introduce for Alone {
 fn worker() -> PurgeWorker {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
     let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Promise::AfterSync).unwrap();
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     tokio::spawn(commit_loop.run());
     let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
     let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
@@ -57,8 +57,7 @@ fn worker() -> PurgeWorker {
         random: Random::seeded(1),
         age: Duration::ZERO,
         counters: Arc::default(),
-        planted: Planted::default(),
-        ends: false,
+        faults: Faults::NONE,
     }
 }
 

@@ -36,7 +36,7 @@ fn leaver(replication_factor: u8, alive: &[u8], has_moved: bool) -> (bool, bool)
     let snapshot = Snapshot::new(value).unwrap();
     let alive = alive.iter().map(|number| member(*number).host).collect();
     let (snapshot, alive, lacking) = (&snapshot, &alive, &BTreeSet::new());
-    let view = View { snapshot, alive, me, store, lacking, keeps_old_only: false };
+    let view = View { snapshot, alive, me, store, lacking, faults: Faults::NONE };
     (view.waits_for_dead(|host| !alive.contains(&host)), view.is_spare())
 }
 

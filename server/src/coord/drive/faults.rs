@@ -1,18 +1,18 @@
-//! The bugs that tests plant into operations; without one all of this does what is right.
+//! The planted bugs of the coordinator that need code of their own. See [`crate::faults`].
 
 use ring::Tally;
 use schema::{CopyChange, PartitionWrite};
 
 use super::Coordinator;
 use super::replica_plan::ReplicaPlan;
-use crate::config::Planted;
 use crate::coord::read::{ReadOp, ReadStep, ReadSteps};
+use crate::faults::Fault;
 
 impl Coordinator {
     /// The tally of a place; where `bug` is planted the new list of a partition that moves counts as met.
-    pub(super) fn tally_unless(&self, bug: Planted, plan: &ReplicaPlan) -> Tally {
+    pub(super) fn tally_unless(&self, bug: Fault, plan: &ReplicaPlan) -> Tally {
         let mut tally = plan.tally().clone();
-        if self.planted.is(bug) {
+        if self.faults.on(bug) {
             plan.newcomers().for_each(|host| _ = tally.acknowledge(host));
         }
         tally
@@ -20,13 +20,13 @@ impl Coordinator {
 
     /// Who must have what a read shows, where a planted bug says so.
     pub(super) fn repaired_by_bug(&self, plan: &ReplicaPlan) -> Option<Tally> {
-        let bug = Planted::RepairOldList;
-        self.planted.is(bug).then(|| self.tally_unless(bug, plan))
+        let bug = Fault::RepairOldList;
+        self.faults.on(bug).then(|| self.tally_unless(bug, plan))
     }
 
-    /// With [`Planted::CoverStatic`], a change of static columns beside a row replaces all siblings.
+    /// With [`Fault::CoverStatic`], a change of static columns beside a row replaces all siblings.
     pub(super) fn inject_into_write(&self, write: &mut PartitionWrite) {
-        if self.planted.is(Planted::CoverStatic) && write.changes.len() >= 2 {
+        if self.faults.on(Fault::CoverStatic) && write.changes.len() >= 2 {
             for change in &mut write.changes {
                 if let CopyChange::Versioned { key, .. } = &change.change {
                     change.reads_first |= key.is_static();

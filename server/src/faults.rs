@@ -1,0 +1,198 @@
+//! Fault injection: deliberate bugs that prove that the checkers work.
+//!
+//! Each planted bug breaks one invariant, and the simulation must find a seed that exposes it. Code
+//! asks `faults.on(Fault::X)` at the place of the bug. Without the Cargo feature `faults` that is
+//! the constant `false`, so the compiler removes the bugs, and the `[testing]` section of the
+//! configuration does not exist. Builds with `--workspace` have the feature, because the
+//! simulation needs it. Packages and images do not.
+
+use serde::Deserialize;
+
+/// Whether faults can be injected in this build.
+const IS_ENABLED: bool = cfg!(any(test, feature = "faults"));
+
+/// Defines [`Fault`] with the name of each planted bug.
+macro_rules! planted_bugs {
+    ($($(#[$doc:meta])* $bug:ident = $name:literal,)*) => {
+        /// A deliberate misbehaviour of a node.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+        pub enum Fault {
+            $($(#[$doc])* #[serde(rename = $name)] $bug,)*
+            /// `/api/testing/forget` removes rows from the disk without the node noticing.
+            #[serde(skip)]
+            ForgetRows,
+            /// No hints are stored, so read repair and anti-entropy must repair missed writes.
+            #[serde(skip)]
+            ForgetHints,
+            /// The purge job ends after its first pause.
+            #[serde(skip)]
+            LoseJob,
+        }
+
+        impl Fault {
+            /// The planted bugs, with their names in `testing.planted`.
+            pub const BUGS: &[(Self, &str)] = &[$((Self::$bug, $name),)*];
+        }
+    };
+}
+
+planted_bugs! {
+    /// Writes are acknowledged before their fsync, so a power cut loses them.
+    AcknowledgeBeforeSync = "acknowledge_before_sync",
+    /// One in a thousand replicated writes is acknowledged but not merged.
+    AcknowledgeUnmade = "acknowledge_unmade",
+    /// A row without an entry for its own store restarts its counter, so dots are reused.
+    ReuseDot = "reuse_dot",
+    /// After a crash, a store keeps its counters although peers may have later dots.
+    CountOnAfterCrash = "count_on_after_crash",
+    /// A store that was rolled back keeps its id and restarts its actor epochs.
+    ReuseStoreId = "reuse_store_id",
+    /// A merge keeps only one of two siblings with equal content.
+    CollapseEqual = "collapse_equal",
+    /// A hint for a replica that is down counts as that replica's acknowledgement.
+    CountHintAtQuorum = "count_hint_at_quorum",
+    /// A read answers without repairing the stale replicas that it found.
+    SkipReadRepair = "skip_read_repair",
+    /// A delivered hint and its row are deleted even if a write arrived meanwhile.
+    DeleteHintUncompared = "delete_hint_uncompared",
+    /// A tombstone is purged although some replica may not have it.
+    PurgeEarly = "purge_early",
+    /// A slice's dirty mark is cleared after digesting, which hides concurrent writes.
+    ClearMarkEarly = "clear_mark_early",
+    /// A seed whose store has lost its promises still votes on the metadata.
+    LetBlankSeedVote = "let_blank_seed_vote",
+    /// Writes do not update the row cache.
+    KeepStaleRow = "keep_stale_row",
+    /// A rebuilt store serves reads after streaming from only one replica.
+    LeaveFenceEarly = "leave_fence_early",
+    /// A joining replica reports completion after streaming from only one replica.
+    CompleteFromOne = "complete_from_one",
+    /// A joining replica reports completion without streaming anything.
+    MoveAtOnce = "move_at_once",
+    /// Rows streamed before both replica sets counted are treated as complete.
+    TrustEarlyCopy = "trust_early_copy",
+    /// A node that once had a whole ring partition reports it complete in later moves.
+    KeepReports = "keep_reports",
+    /// Cleanup drops ring partitions that the node is about to own.
+    CleanEagerly = "clean_eagerly",
+    /// Responses count even if their senders know a newer replica set.
+    SkipRecount = "skip_recount",
+    /// During a move, a write waits only for the old replica set.
+    CountOldAcks = "count_old_acks",
+    /// During a move, a read asks only the old replica set.
+    AskOldList = "ask_old_list",
+    /// A replica reports the metadata epoch of a write's arrival, not of its fsync.
+    LookOnce = "look_once",
+    /// During a move, read repair ignores the new replica set.
+    RepairOldList = "repair_old_list",
+    /// When the replication factor drops, the remaining replicas stream nothing.
+    AskNewcomersOnly = "ask_newcomers_only",
+    /// When the replication factor drops, half of the remaining replicas suffice.
+    AskHalfOfFewer = "ask_half_of_fewer",
+    /// A purge asks only the replicas, not the nodes that have streamed ahead.
+    PurgeByOwners = "purge_by_owners",
+    /// A batch log entry is deleted before its partitions are written.
+    ForgetLogEarly = "forget_log_early",
+    /// Replaying a logged batch gives its rows new dots.
+    StampReplay = "stamp_replay",
+    /// A range tombstone also deletes the static row of its CQL partition.
+    RangeTakesStatic = "range_takes_static",
+    /// A row's context also covers static-row siblings that the client never saw.
+    CoverStatic = "cover_static",
+    /// A leaving node drops its hints whether or not they were delivered.
+    LeaveUndelivered = "leave_undelivered",
+    /// Anti-entropy does not merge the rows of a last, partial chunk.
+    SkipLastPiece = "skip_last_piece",
+    /// Anti-entropy overwrites stored cells instead of merging with them.
+    OverwriteCells = "overwrite_cells",
+    /// A substitute target of a read repair counts without being sent the row.
+    SkipSpareRow = "skip_spare_row",
+    /// A substitute target of a range repair counts without being sent the rows.
+    SkipSparePage = "skip_spare_page",
+    /// Cached digests survive the removal of their ring partition.
+    KeepDigestsOfDropped = "keep_digests_of_dropped",
+    /// A read that continues after its first round assumes that the digest matched.
+    IgnoreDigestMismatch = "ignore_digest_mismatch",
+}
+
+/// The set of faults that a node has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Faults(u64);
+
+/// The `[testing]` section of the configuration.
+#[cfg(feature = "faults")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TestingConfig {
+    /// One of [`Fault::BUGS`].
+    pub planted: Option<Fault>,
+    /// [`Fault::ForgetRows`].
+    pub forgets: bool,
+    /// [`Fault::ForgetHints`].
+    pub forget_hints: bool,
+    /// [`Fault::LoseJob`].
+    pub lose_job: bool,
+}
+
+impl Faults {
+    /// A correct node.
+    pub const NONE: Self = Self(0);
+
+    /// Whether the node has this fault.
+    #[inline]
+    pub const fn on(self, fault: Fault) -> bool {
+        IS_ENABLED && self.0 & Self::only(fault).0 != 0
+    }
+
+    /// The set with one fault.
+    pub const fn only(fault: Fault) -> Self {
+        Self(1 << fault as u32)
+    }
+
+    /// Logs an error for each fault that can lose data.
+    pub fn log(self) {
+        for (_, bug) in Fault::BUGS.iter().filter(|(fault, _)| self.on(*fault)) {
+            tracing::error!(
+                bug,
+                "testing.planted: this node has a deliberate bug and may lose writes"
+            );
+        }
+        if self.on(Fault::ForgetRows) {
+            tracing::error!("testing.forgets: tests can remove rows from this node's disk");
+        }
+        if self.on(Fault::ForgetHints) {
+            tracing::error!("testing.forget_hints: replicas will miss acknowledged writes");
+        }
+    }
+}
+
+// `LoseJob` is the last variant. Widen the set when this fails.
+const _: () = assert!((Fault::LoseJob as u32) < u64::BITS);
+
+#[cfg(feature = "faults")]
+impl From<TestingConfig> for Faults {
+    fn from(config: TestingConfig) -> Self {
+        let faults = [
+            config.planted,
+            config.forgets.then_some(Fault::ForgetRows),
+            config.forget_hints.then_some(Fault::ForgetHints),
+            config.lose_job.then_some(Fault::LoseJob),
+        ];
+        Self(faults.into_iter().flatten().map(|fault| Self::only(fault).0).sum())
+    }
+}
+
+#[cfg(all(test, feature = "faults"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_turns_on_its_bug_and_no_other() {
+        for (planted, name) in Fault::BUGS {
+            let config: TestingConfig = toml::from_str(&format!("planted = '{name}'")).unwrap();
+            let on = Fault::BUGS.iter().filter(|(fault, _)| Faults::from(config).on(*fault));
+            assert_eq!(on.collect::<Vec<_>>(), [&(*planted, *name)]);
+        }
+        assert_eq!(Faults::from(TestingConfig::default()), Faults::NONE);
+    }
+}

@@ -1,0 +1,45 @@
+//! The planted bugs of streaming that need code of their own. See [`crate::faults`].
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ring::PartitionId;
+
+use super::Moves;
+use super::duties::{Source, View};
+use crate::faults::Fault;
+
+/// The ring partitions that this node has ever reported complete. Only [`Fault::KeepReports`] adds
+/// to the set.
+#[derive(Debug, Default)]
+pub struct PastReports(Mutex<BTreeSet<u16>>);
+
+impl Moves {
+    /// Removes the sources that a fault skips before the node reports a ring partition complete.
+    pub(super) fn inject_into_sources(
+        &self,
+        view: View<'_>,
+        partition: PartitionId,
+        mut sources: Vec<Source>,
+    ) -> Vec<Source> {
+        let faults = self.faults;
+        if faults.on(Fault::CompleteFromOne) {
+            // Leaving replicas come first in the list, and they stream in any case.
+            return sources.pop().into_iter().collect();
+        }
+        let stays = || !view.is_new_to(partition);
+        let skips_all = faults.on(Fault::MoveAtOnce)
+            || faults.on(Fault::TrustEarlyCopy)
+            || (faults.on(Fault::KeepReports)
+                && self.past_reports.lock().contains(&partition.number()))
+            || (faults.on(Fault::AskNewcomersOnly) && stays())
+            || (faults.on(Fault::AskHalfOfFewer) && stays() && view.has_been_told(partition));
+        if skips_all { Vec::new() } else { sources }
+    }
+}
+
+impl PastReports {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeSet<u16>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
