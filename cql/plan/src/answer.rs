@@ -1,17 +1,15 @@
-//! How stored rows are shown to the client that asked.
+//! Converts stored rows into result rows.
 //!
-//! Every living version of a row is a result row, newest first; a row of a table of last-write-wins
-//! is one, put together from its living cells. A row without any is none, unless the statement
-//! always answers: RETURNING, and a SELECT of one whole primary key that names `context()`, then
-//! show one row with the key, its context, a `sibling_count()` of 0 and null elsewhere, so that a
-//! client that deleted or never saw a row can still write with its context.
+//! In a siblings table, each live version of a row is one result row, newest first. In an LWW
+//! table, the live cells of a row form one result row. A row with nothing live yields no result
+//! row, with two exceptions: RETURNING, and a SELECT of one full primary key that includes
+//! `context()`. These return one row with the key, its causal context, a `sibling_count()` of 0 and
+//! null elsewhere. A client can then write with the context of a deleted or never written row.
 //!
-//! LIMIT counts result rows, and so it may cut within a row: `LIMIT 1` of a row with three versions
-//! shows the newest; its `sibling_count()` and `context()` still speak of all three. Aggregates are
-//! one result row about all, or one about each group (`group`). Of the versions of a row only those
-//! are result rows that pass the filter, if there is one.
-//!
-//! Callers: `front`, when the coordinator has answered. Pure.
+//! LIMIT counts result rows, so it may cut between the versions of one row. `LIMIT 1` on a row with
+//! three versions returns the newest, but its `sibling_count()` and `context()` still cover all
+//! three. Aggregates yield one result row in total, or one per group (see `group`). A filter is
+//! applied to each version separately.
 
 mod evaluate;
 mod group;
@@ -37,31 +35,31 @@ use super::seal::{Purpose, seal};
 use super::total::Running;
 use super::writers::Writers;
 
-/// How the rows of one execution are shown.
+/// Formats the result rows of one statement execution.
 #[derive(Debug, Clone)]
 pub struct ResultFormat {
     execution: Execution,
-    /// Seals contexts.
+    /// The key that seals causal contexts.
     secret: Secret,
-    /// When they are made.
+    /// The creation time recorded in sealed contexts.
     wall_us: i64,
-    /// How many result rows there may be.
+    /// The maximum number of result rows.
     limit: usize,
-    /// Whether a row without versions is shown too.
+    /// Whether a row without live versions is also returned.
     is_always: bool,
-    /// What a version has to pass to be a result row.
+    /// The filter that a version must pass to become a result row.
     filter: Option<Arc<Filter>>,
-    /// What rows of one group have in common, where there are groups.
+    /// The GROUP BY expressions, if any.
     by: Option<Box<Execution>>,
-    /// The static row of the partition whose rows are shown; none where it was never written.
+    /// The static row of the current CQL partition, or `None` if it was never written.
     static_row: Option<RowCopy>,
-    /// What the static row must have seen.
+    /// The causal context that the static row must cover.
     static_at_least: Option<VersionVector>,
-    /// Whether the filter needs it.
+    /// Whether the filter reads static columns.
     tests_static: bool,
 }
 
-/// The one result row of aggregates, as far as rows were added.
+/// The running state of an aggregate result row.
 #[derive(Debug, Clone)]
 pub(super) struct Totals {
     items: Vec<RunningItem>,
@@ -72,9 +70,9 @@ pub(super) struct Totals {
 #[derive(Debug, Clone)]
 enum RunningItem {
     Total(Running),
-    /// What the first row has.
+    /// A non-aggregate selection, which takes its value from the first row.
     First(Option<Vec<u8>>),
-    /// What is made of others, and what it takes to make it.
+    /// An expression over aggregates: its operands, and what is needed to evaluate it.
     Made(Vec<RunningItem>, Box<(Shown, Execution)>),
 }
 
@@ -110,24 +108,25 @@ impl ResultFormat {
         }
     }
 
-    /// What RETURNING shows: a row in any case. Its terms are constants, which no value is bound to.
+    /// Creates the format for RETURNING, which always yields a row. Its terms are constants, so no
+    /// values are bound.
     pub(super) fn returning(projection: &Arc<Projection>, request: &BindContext<'_>) -> Self {
         let values = BoundValues::default().calling(Calls::of(request));
         let terms = projection.bind(&values).unwrap_or_default();
         Self::new(projection, terms, request).always()
     }
 
-    /// Shows no more than this many result rows.
+    /// Limits the number of result rows.
     pub(super) fn limited(self, limit: usize) -> Self {
         Self { limit, ..self }
     }
 
-    /// Shows a row also where no version lives.
+    /// Yields a result row even if no version is live.
     pub(super) fn always(self) -> Self {
         Self { is_always: true, ..self }
     }
 
-    /// Shows only what passes.
+    /// Yields only the rows that pass `filter`.
     pub(super) fn filtered(self, filter: Option<Filter>) -> Self {
         Self { filter: filter.map(Arc::new), ..self }
     }
@@ -142,10 +141,11 @@ impl ResultFormat {
         &self.execution.projection.columns
     }
 
-    /// Appends the result rows of one stored row, which is the whole result.
+    /// Appends the result rows of a query that reads a single stored row.
     ///
     /// # Errors
-    /// [`PlanError::Damaged`] where the key does not fit the table, and what a function refuses.
+    /// Returns [`PlanError::Damaged`] if the key does not match the table, or the error of a failed
+    /// function call.
     pub fn write(
         &self,
         out: &mut impl wire::CellWriter,
@@ -160,12 +160,12 @@ impl ResultFormat {
         totals.write(out)
     }
 
-    /// Whether the result is one row about all rows.
+    /// Whether the result is a single row that aggregates all rows.
     pub(super) fn is_total(&self) -> bool {
         self.by.is_none() && self.execution.projection.is_total()
     }
 
-    /// How many result rows a stored row is.
+    /// Returns the number of result rows that a stored row yields.
     pub(super) fn count(&self, key: &Bytes, row: &RowCopy) -> Result<usize, PlanError> {
         let is_static = RowKey::is_of_static_row(key);
         let living = if is_static { self.living_static(row) } else { self.living(row) };
@@ -178,12 +178,12 @@ impl ResultFormat {
         self.lines(&cells, row).try_fold(0, |count, line| line.map(|_| count + 1))
     }
 
-    /// How many versions of a stored row live.
+    /// Returns the number of live versions of a stored row.
     pub(super) fn living(&self, row: &RowCopy) -> usize {
         View::count(row, &self.execution.projection.dropped, self.execution.now_us)
     }
 
-    /// The aggregates of no rows.
+    /// Returns the initial aggregate state.
     pub(super) fn totals(&self) -> Totals {
         let items = self.execution.projection.items.iter().map(|item| self.begin(item)).collect();
         Totals { items, has_row: false }
@@ -213,7 +213,7 @@ impl ResultFormat {
         self.add_first(totals, key, row, usize::MAX)
     }
 
-    /// Adds the first result rows of a stored row, at most this many.
+    /// Adds at most `most` result rows of a stored row to the aggregates.
     fn add_first(
         &self,
         totals: &mut Totals,
@@ -231,7 +231,8 @@ impl ResultFormat {
         self.lines(&cells, row).take(most).try_for_each(|line| self.add_line(totals, &line?))
     }
 
-    /// The result rows of a stored row: its living versions that pass the filter, newest first.
+    /// Returns the result rows of a stored row: its live versions that pass the filter, newest
+    /// first.
     fn lines<'a>(
         &'a self,
         cells: &'a RowCells,
@@ -253,7 +254,7 @@ impl ResultFormat {
         items.try_for_each(|(item, running)| running.add(item, line, is_first))
     }
 
-    /// Appends the newest versions of a row, at most this many.
+    /// Appends at most `limit` versions of a row, newest first.
     pub(super) fn write_versions(
         &self,
         out: &mut impl wire::CellWriter,
@@ -286,14 +287,14 @@ impl ResultFormat {
         Ok(())
     }
 
-    /// What the result rows of a row have in common.
+    /// Computes the values that all result rows of a stored row share.
     fn row_cells(&self, key: &RowKey, row: &RowCopy) -> Result<RowCells, DamagedKey> {
         let siblings = if key.is_static() { self.living_static(row) } else { self.living(row) };
         let siblings = i32::try_from(siblings).unwrap_or(i32::MAX);
         Ok(RowCells { context: self.context(key, row), siblings, ..self.key_cells(key)? })
     }
 
-    /// What of it the key says.
+    /// Computes the shared values that derive from the key.
     fn key_cells(&self, key: &RowKey) -> Result<RowCells, DamagedKey> {
         let table = &self.execution.projection.table;
         let damaged = || DamagedKey { len: key.as_bytes().len() };
@@ -316,8 +317,8 @@ impl ResultFormat {
         Ok(RowCells { partition, clustering, token, is_static, ..RowCells::default() })
     }
 
-    /// What the client has seen of the row when it has seen the answer, sealed; a row of a table of
-    /// last-write-wins has no context.
+    /// Returns the sealed causal context of the row. Returns `None` if it is not selected or the
+    /// table is an LWW table.
     fn context(&self, key: &RowKey, row: &RowCopy) -> Option<Vec<u8>> {
         if !self.execution.projection.shows_context() {
             return None;
@@ -332,10 +333,10 @@ impl ResultFormat {
 }
 
 impl Totals {
-    /// Appends the one result row.
+    /// Appends the aggregate result row.
     ///
     /// # Errors
-    /// [`PlanError::Overflow`].
+    /// Returns [`PlanError::Overflow`] if an aggregate does not fit its type.
     pub(super) fn write(&self, out: &mut impl wire::CellWriter) -> Result<(), PlanError> {
         for item in self.items.clone() {
             out.cell(item.finish()?.as_deref());

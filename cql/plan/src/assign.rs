@@ -1,14 +1,13 @@
-//! What INSERT, UPDATE and DELETE do to one column, in terms that both kinds of tables understand.
+//! The column operations of INSERT, UPDATE and DELETE, in a form common to both table kinds.
 //!
 //! ```text
 //! c = a       c = c + a    c = c - a    c = a + c    c[k] = a    DELETE c    DELETE c[k]
 //! any type    collections  collections  lists        maps, lists any type    collections
 //! ```
 //!
-//! An [`Operation`] becomes an [`Edit`] with the values of a request. In a siblings table the edits
-//! of a column become one [`ColumnChange`], which the stamping replica applies to the version that
-//! is its base; in a table of last-write-wins they become cells (`cells`).
-//! Callers: `insert`, `update`, `delete`. Pure.
+//! Binding a request's values turns an [`Operation`] into an [`Edit`]. In a siblings table, the
+//! edits of a column become one [`ColumnChange`], which the stamping replica applies to the base
+//! version. In an LWW table they become cells (see `cells`).
 
 use std::collections::BTreeMap;
 
@@ -23,15 +22,15 @@ use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::column;
 use super::error::PlanError;
 
-/// A column and what becomes of it.
+/// A column and the operations that a statement applies to it.
 #[derive(Debug, Clone)]
 pub(super) struct Assigned {
     column: Column,
-    /// One, or several that do not overwrite each other.
+    /// At least one operation. Multiple operations never overwrite each other.
     operations: Vec<Operation>,
 }
 
-/// What becomes of a column, before the values are known.
+/// An operation on a column, before values are bound.
 #[derive(Debug, Clone)]
 enum Operation {
     Set(Expression),
@@ -46,7 +45,7 @@ enum Operation {
     Take {
         at: Expression,
     },
-    /// A field of a user-defined type, by its place.
+    /// Sets a UDT field, identified by its index.
     PutField {
         place: u16,
         value: Expression,
@@ -56,48 +55,48 @@ enum Operation {
     },
 }
 
-/// What becomes of a column.
+/// An operation on a column, with its values bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Edit {
-    /// It has this value.
+    /// Sets the column to this value.
     Set(Bytes),
-    /// It is null.
+    /// Sets the column to null.
     Clear,
-    /// A set or map has these elements too.
+    /// Adds elements to a set or map.
     Add(Bytes),
-    /// It loses these elements: a set, of a map those of these keys; or a list of values.
+    /// Removes elements. Holds a set of elements or map keys, or a list of values.
     Remove(Bytes),
-    /// A list has these elements too.
+    /// Appends or prepends elements to a list.
     Extend(ListEnd, Bytes),
-    /// The element of this key, or at this place of a list, is this one from now on, or gone.
+    /// Sets or removes one element or field.
     Put {
-        /// The key, or the place; of a field its place in two bytes.
+        /// The key, the list index, or the two-byte field index.
         at: Bytes,
-        /// The value; none: gone.
+        /// The new value, or `None` to remove the element.
         value: Option<Bytes>,
     },
 }
 
-/// One column of one execution.
+/// The edits of one column in one execution.
 #[derive(Debug, Clone)]
 pub(super) struct Edited<'p> {
     pub(super) column: &'p Column,
-    /// At least one.
+    /// Never empty.
     pub(super) edits: Vec<Edit>,
 }
 
 impl Assigned {
-    /// Whether the column is shared by all rows of its partition.
+    /// Whether the column is static.
     pub(super) fn is_static(&self) -> bool {
         self.column.kind == ColumnKind::Static
     }
 
-    /// A column that has a value from now on.
+    /// Assigns `value` to `column`.
     pub(super) fn set(column: &Column, value: Expression) -> Self {
         Self { column: column.clone(), operations: vec![Operation::Set(value)] }
     }
 
-    /// What the values make of it; none where it is left alone.
+    /// Binds the request's values. Returns `None` if the column stays unchanged.
     pub(super) fn bind(&self, values: &BoundValues<'_>) -> Result<Option<Edited<'_>>, PlanError> {
         let mut edits = Vec::with_capacity(self.operations.len());
         for operation in &self.operations {
@@ -107,7 +106,7 @@ impl Assigned {
     }
 }
 
-/// The columns that an UPDATE sets.
+/// Plans the SET clause of an UPDATE.
 pub(super) fn assignments(
     table: &Table,
     assignments: &[Assignment],
@@ -125,7 +124,7 @@ pub(super) fn assignments(
     Ok(assigned)
 }
 
-/// The columns, or parts of them, that a DELETE takes away.
+/// Plans the columns, elements and fields that a DELETE removes.
 pub(super) fn removals(
     table: &Table,
     targets: &[Target],
@@ -152,7 +151,7 @@ pub(super) fn removals(
                 Operation::TakeField { place: field_of(column, field, operation)?.0 }
             }
         };
-        // To name a column twice here is to say the same twice.
+        // Deleting the same column twice is redundant, not an error.
         let is_named = assigned
             .iter()
             .any(|other: &Assigned| is_cleared(other, column) && is_clear(&operation));
@@ -171,7 +170,7 @@ fn is_clear(operation: &Operation) -> bool {
     matches!(operation, Operation::Clear)
 }
 
-/// Adds an operation on a column, if it goes together with those that are there.
+/// Adds an operation on a column, unless it conflicts with earlier operations on that column.
 fn add(
     assigned: &mut Vec<Assigned>,
     table: &Table,
@@ -188,11 +187,11 @@ fn add(
         !overwrites(of)
             && !matches!(of, Operation::Add(_) | Operation::Remove(_) | Operation::Extend(..))
     };
-    // Those between were joined with the first one when they came.
+    // The operations in between were checked against the first one when they were added.
     let mut ends = same.operations.first().into_iter().chain(same.operations.last());
     let are_joined = match table.conflict {
         Conflict::Lww => !ends.any(overwrites),
-        // The base is changed once, so they must make one change.
+        // The base version is changed once, so the operations must combine into one change.
         Conflict::Siblings if matches!(column.ty, CqlType::Map(..)) => !ends.any(overwrites),
         Conflict::Siblings => {
             matches!(column.ty, CqlType::List(_) | CqlType::User(_)) && ends.all(is_part)
@@ -247,7 +246,7 @@ fn operation_of(
     }
 }
 
-/// Place and type of a field of a column of a user-defined type.
+/// Returns the index and type of a field of a UDT column.
 fn field_of(
     column: &Column,
     field: &sql::Name,
@@ -275,7 +274,7 @@ fn no_such(column: &Column, operation: String) -> PlanError {
 }
 
 impl Operation {
-    /// What the values make of it; none where the column is left alone.
+    /// Binds the request's values. Returns `None` if the column stays unchanged.
     fn bind(&self, values: &BoundValues<'_>) -> Result<Option<Edit>, PlanError> {
         let bound = |expression: &Expression| expression.bind(values).map(owned);
         let at =
@@ -316,7 +315,7 @@ impl Operation {
     }
 }
 
-/// The value, if there is one: to add nothing to a collection changes nothing.
+/// Returns the bound value, if any. Adding null to a collection is a no-op.
 fn owned(bound: Bound<'_>) -> Option<Bytes> {
     match bound {
         Bound::Value(value) => Some(value.into_owned().into()),
@@ -325,7 +324,8 @@ fn owned(bound: Bound<'_>) -> Option<Bytes> {
 }
 
 impl Edited<'_> {
-    /// What the stamping replica of a siblings table does to the column of its base.
+    /// Converts the edits into the change that the stamping replica applies to the base version
+    /// (siblings tables).
     pub(super) fn change(self, expiry: Expiry) -> Result<ColumnChange, PlanError> {
         let Self { column, mut edits } = self;
         if edits.iter().any(|edit| matches!(edit, Edit::Put { .. })) || edits.len() > 1 {
@@ -353,7 +353,7 @@ impl Edited<'_> {
     }
 }
 
-/// One change of several elements of a set, a map or a list; later edits win.
+/// Combines edits of individual elements or fields into one change. Later edits win.
 fn parts(column: &Column, edits: Vec<Edit>, expiry: Expiry) -> Result<ColumnChange, PlanError> {
     let refused = |source| PlanError::Value { name: column.name.clone(), source };
     let mut elements = BTreeMap::new();
@@ -395,7 +395,7 @@ fn parts(column: &Column, edits: Vec<Edit>, expiry: Expiry) -> Result<ColumnChan
     }
 }
 
-/// Takes an edit apart into elements, with none for those that go.
+/// Splits an edit into elements. A removed element maps to `None`.
 fn put_parts(
     kind: &CqlType,
     edit: Edit,
@@ -423,7 +423,7 @@ fn put_parts(
     Ok(())
 }
 
-/// A serialized collection of these elements, in canonical form.
+/// Serializes the elements as a collection in canonical form.
 fn serialized<'a>(
     kind: &CqlType,
     count: usize,
@@ -442,7 +442,7 @@ fn serialized<'a>(
     Ok(normalise(kind, &out)?.into_owned().into())
 }
 
-/// A place in a list, counted from 0.
+/// Decodes a zero-based list index.
 pub(super) fn place_of(at: &[u8]) -> Option<i32> {
     at.try_into().ok().map(i32::from_be_bytes)
 }

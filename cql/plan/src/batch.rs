@@ -1,10 +1,8 @@
-//! BATCH: several statements that are carried out together.
+//! Plans a BATCH: several statements that are executed together.
 //!
-//! What is of one partition is one commit on each replica. An UNLOGGED batch over several
-//! partitions promises nothing across them; a LOGGED one happens as a whole, by way of a log on
-//! other nodes. Of statements with one timestamp the later one wins, by its operation.
-//!
-//! Callers: `prepared` for the statement BATCH, `batch_request` for the request of that name. Pure.
+//! All changes to one CQL partition are one commit on each replica. An UNLOGGED batch is not atomic
+//! across partitions. A LOGGED batch is, by means of a batch log on other nodes. Among statements
+//! with the same timestamp, the later one wins because it has the greater operation id.
 
 use schema::Table;
 use sql::{BatchKind, BatchStatement};
@@ -22,10 +20,10 @@ use super::plan::{Plan, WritePlan};
 use super::update::UpdatePlan;
 use super::using::UsingPlan;
 
-/// The operations of a batch's statements differ in these bits only.
+/// The bits of the operation id that hold a statement's position in its batch.
 const STATEMENT_BITS: u64 = 0xFFFF;
 
-/// As many statements as have an operation of their own.
+/// The limit that lets each statement have a distinct operation id.
 const STATEMENTS_MAX: usize = 0xFFFF;
 
 /// The statement `BEGIN BATCH … APPLY BATCH`.
@@ -94,7 +92,7 @@ impl BatchPlan {
     }
 }
 
-/// The plan of statements that are carried out together, each with its values.
+/// Plans a batch from its statements and their bound values.
 pub(super) fn together<'a>(
     kind: BatchKind,
     statements: impl ExactSizeIterator<Item = (&'a Modification, &'a BoundValues<'a>)>,
@@ -128,8 +126,8 @@ pub(super) fn together<'a>(
     Ok(Plan::Write(Box::new(WritePlan { changes, returning: None })))
 }
 
-/// The request of the statement with this number: each has an operation of its own, the later one
-/// a greater.
+/// Returns the bind context for the statement at position `number`. Later statements get greater
+/// operation ids.
 pub(super) fn statement_of<'a>(request: &BindContext<'a>, number: u64) -> BindContext<'a> {
     let operation = (request.operation & !STATEMENT_BITS) | (number & STATEMENT_BITS);
     BindContext { operation, ..*request }

@@ -1,6 +1,4 @@
-//! The request BATCH: statements that were prepared one by one, carried out together.
-//!
-//! Callers: `front`. Pure.
+//! Plans the protocol's BATCH request, whose statements were prepared separately.
 
 use std::sync::Arc;
 
@@ -13,10 +11,10 @@ use super::plan::Plan;
 use super::prepared::Prepared;
 use super::using::UsingPlan;
 
-/// The plan of the statements of one BATCH request, each with its values.
+/// Plans a BATCH request from its statements and their values.
 ///
 /// # Errors
-/// [`PlanError`] where a statement cannot be carried out, or does not belong in a batch.
+/// Returns [`PlanError`] if a statement is invalid or is not allowed in a batch.
 pub fn bind_batch(
     kind: wire::BatchKind,
     statements: &[(Arc<Prepared>, wire::Values)],

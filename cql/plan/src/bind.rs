@@ -1,10 +1,8 @@
-//! Terms of a statement and the values of a request, checked against the types that they meet.
+//! Type-checks the terms of a statement and binds the values of a request to them.
 //!
-//! A term becomes an [`Expression`] once, when its statement is prepared: constants are encoded
-//! then, and each bind marker learns its name and type. With the values of a request it becomes a
+//! Preparing a statement turns each term into an [`Expression`]: constants are encoded, and each
+//! bind marker gets a name and a type. Binding a request's values turns an expression into a
 //! [`Bound`] value in the canonical form of its type.
-//!
-//! Callers: everything in `plan` that has a term. Pure.
 
 mod json;
 mod operation;
@@ -26,16 +24,16 @@ use self::json::{JsonRow, ReadRow};
 
 pub(super) use self::operation::{constant_kind, operands};
 
-/// The bind markers of a statement, as far as they were met.
+/// Collects the names and types of a statement's bind markers while it is prepared.
 #[derive(Debug)]
 pub(super) struct Markers {
-    /// By index in the text.
+    /// Indexed by the marker's position in the statement.
     specs: Vec<Option<(String, CqlType)>>,
-    /// How many calls of functions were met.
+    /// The number of function calls seen so far.
     calls: u16,
 }
 
-/// A term with its type and the name that errors call it by.
+/// A typed term, with the name that error messages use for it.
 #[derive(Debug, Clone)]
 pub(super) struct Expression {
     name: String,
@@ -46,22 +44,22 @@ pub(super) struct Expression {
 /// Where a value comes from.
 #[derive(Debug, Clone)]
 enum Slot {
-    /// The text: encoded already; none is null.
+    /// An encoded constant, or `None` for null.
     Constant(Option<Vec<u8>>),
-    /// The request: the value with this index.
+    /// The request's value at this index.
     Marker(u16),
-    /// Both: a list or a set, some of whose elements come with the request.
+    /// A list or set literal, whose elements may contain bind markers.
     Elements(Vec<Expression>),
-    /// The same of a map: keys and values.
+    /// A map literal, as key-value pairs.
     Entries(Vec<(Expression, Expression)>),
-    /// The same of a tuple, or of a value of a user-defined type.
+    /// A tuple or UDT literal.
     Fields(Vec<Expression>),
-    /// The same of a vector.
+    /// A vector literal.
     Vector(Vec<Expression>),
-    /// A function of other values. The number tells it from the statement's other calls: a call is
-    /// worth the same wherever in a request it is asked for.
+    /// A function call. `number` identifies the call within the statement, so that it is evaluated
+    /// only once per request.
     Call { number: u16, function: Function, arguments: Vec<Expression> },
-    /// The column of this name in the text of an INSERT JSON.
+    /// The entry with the expression's name in the document of an INSERT JSON.
     Json(Arc<JsonRow>),
 }
 
@@ -69,37 +67,37 @@ enum Slot {
 #[derive(Debug, Default)]
 pub(super) struct BoundValues<'a> {
     values: Vec<wire::Value<'a>>,
-    /// What functions draw on.
+    /// The inputs of time and UUID functions.
     calls: Option<Calls>,
-    /// What those were worth that were called already.
+    /// Cached results of function calls, by call number.
     called: RefCell<BTreeMap<u16, Option<Vec<u8>>>>,
-    /// The rows of INSERT JSON that were read already.
+    /// Cached parsed documents of INSERT JSON.
     rows: RefCell<BTreeMap<u16, Rc<ReadRow>>>,
 }
 
-/// What a term is worth in one request.
+/// The value of a term in one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Bound<'a> {
-    /// Null; also a collection without elements that is not frozen, which is the same.
+    /// Null. An empty non-frozen collection also counts as null.
     Null,
-    /// Not set: whatever it was for stays as it is.
+    /// Unset: the target stays unchanged.
     Unset,
     /// A value in the canonical form of its type.
     Value(Cow<'a, [u8]>),
 }
 
 impl Markers {
-    /// The markers of a statement, none of them met yet.
+    /// Creates a collector for the markers of `statement`.
     pub(super) fn of(statement: &sql::Statement) -> Self {
         Self { specs: vec![None; statement.markers().len()], calls: 0 }
     }
 
-    /// Those of a place that may have none.
+    /// Creates a collector for a clause that allows no markers.
     pub(super) fn none() -> Self {
         Self { specs: Vec::new(), calls: 0 }
     }
 
-    /// A term that is to be a value of `kind`, for what is called `name`.
+    /// Type-checks `term` as a value of type `kind`. Error messages call it `name`.
     pub(super) fn expression(
         &mut self,
         term: &Term,
@@ -171,7 +169,7 @@ impl Markers {
         Ok(Expression { name: name.to_owned(), kind: kind.clone(), slot })
     }
 
-    /// A marker that stands for a value of `kind`.
+    /// Records a bind marker of type `kind` and returns its expression.
     pub(super) fn marker(&mut self, marker: &Marker, name: &str, kind: &CqlType) -> Expression {
         let shown = marker.name.as_ref().map_or(name, |given| &given.text);
         if let Some(spec) = self.specs.get_mut(usize::from(marker.index)) {
@@ -181,22 +179,22 @@ impl Markers {
         Expression { name: shown.to_owned(), kind: kind.clone(), slot }
     }
 
-    /// Name and type of every marker.
+    /// Returns the name and type of every marker.
     ///
     /// # Errors
-    /// Where a marker was not met, so that nothing gives it a type.
+    /// Fails if a marker was never visited and so has no type.
     pub(super) fn specs(self) -> Result<Vec<(String, CqlType)>, PlanError> {
         let met = self.specs.into_iter().collect::<Option<_>>();
         met.ok_or_else(|| PlanError::unsupported("a bind marker in this place"))
     }
 
-    /// What the text of an INSERT JSON has for a column; see [`JsonRow`].
+    /// Returns an expression that reads one column from an INSERT JSON document. See [`JsonRow`].
     pub(super) fn json_column(row: &Arc<JsonRow>, name: &str, kind: &CqlType) -> Expression {
         let slot = Slot::Json(Arc::clone(row));
         Expression { name: name.to_owned(), kind: kind.clone(), slot }
     }
 
-    /// The text of an INSERT JSON into a table of these columns.
+    /// Plans the document of an INSERT JSON for a table with these columns.
     pub(super) fn json_row(
         &mut self,
         text: &Term,
@@ -208,7 +206,7 @@ impl Markers {
         Ok(Arc::new(JsonRow { number, text, columns, missing }))
     }
 
-    /// A number that no other call of the statement has.
+    /// Allocates a call number that is unique within the statement.
     fn number(&mut self) -> Result<u16, PlanError> {
         let number = self.calls;
         self.calls = number
@@ -246,7 +244,7 @@ impl Markers {
         Ok(Slot::Entries(each.collect::<Result<_, PlanError>>()?))
     }
 
-    /// The fields of a value of a user-defined type in their order; those that are left out are null.
+    /// Plans the fields of a UDT literal in declaration order. Omitted fields are null.
     fn named_fields(
         &mut self,
         given: &[(Name, Term)],
@@ -291,10 +289,11 @@ fn constant(term: &Term, name: &str, kind: &CqlType) -> Result<Option<Vec<u8>>, 
 }
 
 impl<'a> BoundValues<'a> {
-    /// The values of a request for markers of these names.
+    /// Matches the values of a request to the markers in `names`.
     ///
     /// # Errors
-    /// Where there are more or fewer values than markers, or a name is missing.
+    /// Fails if the number of values differs from the number of markers, or a named value is
+    /// missing.
     pub(super) fn new(
         values: &'a wire::Values,
         names: &[(String, CqlType)],
@@ -318,17 +317,17 @@ impl<'a> BoundValues<'a> {
         Self { values, calls: None, called: RefCell::default(), rows: RefCell::default() }
     }
 
-    /// The values in a request whose functions draw on this. Without it they are refused.
+    /// Enables function calls. Without `calls`, binding a function call fails.
     pub(super) fn calling(self, calls: Calls) -> Self {
         Self { calls: Some(calls), ..self }
     }
 
-    /// What functions draw on.
+    /// The inputs of time and UUID functions.
     pub(super) fn calls(&self) -> Option<&Calls> {
         self.calls.as_ref()
     }
 
-    /// Gives all of them as bytes, no two lists of values the same.
+    /// Passes all values to `take` in an unambiguous encoding, for hashing.
     pub(super) fn feed(&self, take: &mut impl FnMut(&[u8])) {
         for value in &self.values {
             match value {
@@ -336,7 +335,7 @@ impl<'a> BoundValues<'a> {
                     take(&(bytes.len() as u64).to_be_bytes());
                     take(bytes);
                 }
-                // No value is as long.
+                // No real value has this length.
                 wire::Value::Null => take(&u64::MAX.to_be_bytes()),
                 wire::Value::Unset => take(&(u64::MAX - 1).to_be_bytes()),
             }
@@ -349,7 +348,7 @@ impl<'a> BoundValues<'a> {
 }
 
 impl Expression {
-    /// The index of the marker that the whole expression is, if it is one.
+    /// Returns the marker's index if the expression is a single bind marker.
     pub(super) fn marker(&self) -> Option<u16> {
         match self.slot {
             Slot::Marker(index) => Some(index),
@@ -357,24 +356,24 @@ impl Expression {
         }
     }
 
-    /// The type of its values.
+    /// The type of the expression.
     pub(super) fn kind(&self) -> &CqlType {
         &self.kind
     }
 
-    /// What errors call it.
+    /// The name that error messages use.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    /// The value in this request.
+    /// Evaluates the expression with the request's values.
     pub(super) fn bind<'a>(&'a self, values: &BoundValues<'a>) -> Result<Bound<'a>, PlanError> {
         let bound = self.bind_whole(values)?;
         let is_empty = matches!(&bound, Bound::Value(value) if value[..] == [0_u8; 4]);
         Ok(if is_empty && self.kind.is_unfrozen_collection() { Bound::Null } else { bound })
     }
 
-    /// The value in this request, where a collection without elements is one.
+    /// Like [`Self::bind`], but does not turn an empty collection into null.
     fn bind_whole<'a>(&'a self, values: &BoundValues<'a>) -> Result<Bound<'a>, PlanError> {
         let bytes = match &self.slot {
             Slot::Constant(None) => return Ok(Bound::Null),
@@ -402,7 +401,7 @@ impl Expression {
         Ok(Bound::Value(bytes))
     }
 
-    /// The value, which must be there.
+    /// Like [`Self::bind`], but rejects null and unset.
     pub(super) fn bind_value<'a>(
         &'a self,
         values: &BoundValues<'a>,
@@ -410,8 +409,8 @@ impl Expression {
         self.there(self.bind(values)?)
     }
 
-    /// A number that steers the statement, or a key of a collection: the empty value is as little of
-    /// one as null.
+    /// Like [`Self::bind`], but treats the empty value as null. Used for statement parameters such
+    /// as LIMIT, and for collection keys.
     fn bind_proper<'a>(&'a self, values: &BoundValues<'a>) -> Result<Bound<'a>, PlanError> {
         Ok(match self.bind(values)? {
             Bound::Value(value) if self.kind.is_empty_value(&value) => Bound::Null,
@@ -419,7 +418,7 @@ impl Expression {
         })
     }
 
-    /// Such a number or key, which must be there.
+    /// Like [`Self::bind_proper`], but rejects null and unset.
     pub(super) fn bind_proper_value<'a>(
         &'a self,
         values: &BoundValues<'a>,
@@ -435,7 +434,7 @@ impl Expression {
         }
     }
 
-    /// The value of an `int`; none where it is not set.
+    /// Binds an `int`. Returns `None` if it is unset.
     pub(super) fn bind_int(&self, values: &BoundValues<'_>) -> Result<Option<i32>, PlanError> {
         let value = match self.bind_proper(values)? {
             Bound::Value(value) => value,
@@ -445,7 +444,7 @@ impl Expression {
         Ok(value.as_ref().try_into().ok().map(i32::from_be_bytes))
     }
 
-    /// The value of an `int`; none where it is null or not set.
+    /// Binds an `int`. Returns `None` if it is null or unset.
     pub(super) fn bind_int_or_null(
         &self,
         values: &BoundValues<'_>,
@@ -453,7 +452,7 @@ impl Expression {
         if self.bind_proper(values)? == Bound::Null { Ok(None) } else { self.bind_int(values) }
     }
 
-    /// The value of a `bigint`; none where it is not set.
+    /// Binds a `bigint`. Returns `None` if it is unset.
     pub(super) fn bind_bigint(&self, values: &BoundValues<'_>) -> Result<Option<i64>, PlanError> {
         let value = match self.bind_proper(values)? {
             Bound::Value(value) => value,
@@ -463,7 +462,7 @@ impl Expression {
         Ok(value.as_ref().try_into().ok().map(i64::from_be_bytes))
     }
 
-    /// The elements of a list or set.
+    /// Binds a list or set and returns its elements.
     pub(super) fn bind_elements(
         &self,
         values: &BoundValues<'_>,
@@ -478,7 +477,7 @@ impl Expression {
         normalise(&self.kind, bytes).map_err(|source| self.refused(source))
     }
 
-    /// What a call is worth in this request.
+    /// Evaluates a function call, or returns its cached result.
     fn called(
         &self,
         number: u16,
@@ -504,7 +503,7 @@ impl Expression {
         Ok(value)
     }
 
-    /// The collection of this many elements, each made of one value or, in a map, of two.
+    /// Serializes a collection of `count` elements. For a map, `each` alternates keys and values.
     fn joined<'s>(
         &self,
         count: usize,
@@ -520,7 +519,7 @@ impl Expression {
         self.normal(&joined).map(Cow::into_owned)
     }
 
-    /// The vector of the elements, none of which is null.
+    /// Serializes a vector. Null elements are rejected.
     fn vector(&self, each: &[Self], values: &BoundValues<'_>) -> Result<Vec<u8>, PlanError> {
         let elements = each.iter().map(|element| element.there(element.bind_whole(values)?));
         let elements = elements.collect::<Result<Vec<_>, _>>()?;
@@ -529,7 +528,7 @@ impl Expression {
         self.normal(&joined.map_err(|source| self.refused(source))?).map(Cow::into_owned)
     }
 
-    /// The tuple of the fields, some of which may be null.
+    /// Serializes a tuple. Fields may be null.
     fn tuple(&self, each: &[Self], values: &BoundValues<'_>) -> Result<Vec<u8>, PlanError> {
         let mut joined = Vec::new();
         for field in each {

@@ -1,7 +1,6 @@
-//! What the names of a statement mean: keyspaces, tables and columns.
+//! Resolves the keyspace and table names of a statement.
 //!
-//! The keyspaces of the server itself come first, so no keyspace of a user can hide them. Callers:
-//! every statement. Pure.
+//! System keyspaces are looked up first, so a user keyspace cannot shadow them.
 
 use std::sync::Arc;
 
@@ -14,23 +13,23 @@ use super::system::{self, SystemTable};
 /// A table that a statement may read.
 #[derive(Debug, Clone)]
 pub(super) enum Source {
-    /// One of the cluster's.
+    /// A replicated user table.
     Stored(Arc<Table>),
-    /// One that this node answers by itself.
+    /// A system table, which this node serves locally.
     System(&'static SystemTable),
 }
 
-/// Where a session stands when it prepares a statement.
+/// The session state under which a statement is prepared.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PrepareContext<'a> {
-    /// Its keyspace.
+    /// The session's current keyspace.
     pub(super) keyspace: Option<&'a str>,
-    /// The metadata.
+    /// The cluster metadata.
     pub(super) snapshot: &'a Snapshot,
 }
 
 impl<'a> PrepareContext<'a> {
-    /// The keyspace of a table.
+    /// Returns the table's explicit keyspace, or else the session's.
     pub(super) fn keyspace_of<'n>(&self, table: &'n Qualified) -> Result<&'n str, PlanError>
     where
         'a: 'n,
@@ -39,7 +38,7 @@ impl<'a> PrepareContext<'a> {
         named.or(self.keyspace).ok_or(PlanError::NoKeyspace)
     }
 
-    /// A keyspace to go to.
+    /// Resolves the keyspace of a USE statement.
     pub(super) fn existing_keyspace(&self, name: &Name) -> Result<String, PlanError> {
         let keyspace = name.text.clone();
         let is_there =
@@ -47,7 +46,7 @@ impl<'a> PrepareContext<'a> {
         if is_there { Ok(keyspace) } else { Err(PlanError::NoSuchKeyspace { keyspace }) }
     }
 
-    /// A table to read.
+    /// Resolves a table for reading.
     pub(super) fn source(&self, table: &Qualified) -> Result<Source, PlanError> {
         let keyspace = self.keyspace_of(table)?;
         let name = table.name.text.as_str();
@@ -61,7 +60,7 @@ impl<'a> PrepareContext<'a> {
         entry.tables.get(name).cloned().map(Source::Stored).ok_or_else(unknown)
     }
 
-    /// A table to write.
+    /// Resolves a table for writing.
     pub(super) fn stored(&self, table: &Qualified) -> Result<Arc<Table>, PlanError> {
         refuse_system(self.keyspace_of(table)?)?;
         match self.source(table)? {
@@ -73,7 +72,7 @@ impl<'a> PrepareContext<'a> {
     }
 }
 
-/// Refuses to change what belongs to the server.
+/// Rejects changes to a system keyspace.
 pub(super) fn refuse_system(keyspace: &str) -> Result<(), PlanError> {
     if system::is_system(keyspace) {
         return Err(PlanError::SystemKeyspace { keyspace: keyspace.to_owned() });

@@ -1,10 +1,9 @@
-//! What a statement writes into a table of last-write-wins: cells, tombstones, ranges.
+//! Converts column edits into the cells and tombstones of an LWW table.
 //!
-//! Nothing of it needs the row as it is, but for places of a list and values in it: those edits wait
-//! in [`ListEdits`] until the row was read at the statement's level. Law: all cells of one statement
-//! carry one stamp, so they win or lose together.
+//! Only list edits by index or by value depend on the current row. They are deferred in
+//! [`ListEdits`] until the row has been read at the statement's consistency level.
 //!
-//! Callers: `insert`, `update`, `delete`; `changes` when the row is there. Pure.
+//! Invariant: all cells of one statement carry the same stamp, so they win or lose together.
 
 use bytes::Bytes;
 use repair::cells::{self, Row, WriteStamp};
@@ -16,24 +15,24 @@ use types::tuple::fields;
 use super::assign::{Edit, Edited, place_of};
 use super::error::PlanError;
 
-/// The stamp of a statement, and when what it writes ends.
+/// The stamp of a statement and the expiry of its cells.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CellStamp {
     pub(super) stamp: WriteStamp,
-    /// Where new elements of lists stand: by the server's clock, whatever timestamp a client names, so that
-    /// they stand in the order in which they came.
+    /// Orders new list elements. It uses the server's clock and ignores client timestamps, so that
+    /// elements stay in arrival order.
     pub(super) place: WriteStamp,
     pub(super) expiry: Expiry,
 }
 
-/// The cells of one statement for each of its rows.
+/// The cells that one statement writes to each of its rows.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Written {
     pub(super) row: Row,
     pub(super) lists: ListEdits,
 }
 
-/// Edits of lists that need to know what is in them.
+/// List edits that require a read before the write.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ListEdits(Vec<ListEdit>);
 
@@ -46,19 +45,19 @@ struct ListEdit {
 
 #[derive(Debug, Clone)]
 enum ListEditKind {
-    /// Another element, or none, at a place.
+    /// Replaces or removes the element at an index.
     Put { place: i32, value: Option<Bytes> },
-    /// None of these values is left.
+    /// Removes all occurrences of these values.
     Remove(Vec<Bytes>),
 }
 
 impl Written {
-    /// Whether there is nothing to write, nor to read for.
+    /// Whether there are neither cells nor deferred list edits.
     pub(super) fn is_empty(&self) -> bool {
         self.row.is_unwritten() && self.lists.is_empty()
     }
 
-    /// Adds what becomes of one column.
+    /// Adds the edits of one column.
     pub(super) fn edit(
         &mut self,
         edited: Edited<'_>,
@@ -85,12 +84,12 @@ struct CellBuilder<'a> {
     row: &'a mut Row,
     id: u32,
     cell_stamp: CellStamp,
-    /// How many elements of a list were written: each has a path of its own.
+    /// The number of list elements written so far, which gives each a distinct path.
     appended: u32,
 }
 
 impl CellBuilder<'_> {
-    /// Writes an edit; answers with what has to wait for the row.
+    /// Writes an edit, or returns it if it must be deferred until the row is read.
     fn write(
         &mut self,
         kind: &CqlType,
@@ -144,7 +143,7 @@ impl CellBuilder<'_> {
         Ok(None)
     }
 
-    /// All elements of a set, or all entries of a map.
+    /// Writes all elements of a set or all entries of a map.
     fn put_all(&mut self, kind: &CqlType, all: &Bytes) -> Result<(), types::ValueError> {
         let mut each = elements(kind, all)?;
         while let Some(key) = each.next() {
@@ -158,7 +157,7 @@ impl CellBuilder<'_> {
         Ok(())
     }
 
-    /// All fields that are not null, each under its place.
+    /// Writes each non-null UDT field, with its index as the path.
     fn put_fields(&mut self, kind: &CqlType, value: &Bytes) -> Result<(), types::ValueError> {
         for (place, field) in (0_u16..).zip(fields(kind, value)) {
             if let (_, Some(field)) = field? {
@@ -169,7 +168,7 @@ impl CellBuilder<'_> {
         Ok(())
     }
 
-    /// All elements of a list, behind or before those that are there.
+    /// Appends or prepends elements to a list.
     fn extend(
         &mut self,
         kind: &CqlType,
@@ -191,15 +190,15 @@ impl CellBuilder<'_> {
 }
 
 impl ListEdits {
-    /// Whether there is none.
+    /// Whether there are no edits.
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The cells of all edits, given the row as it was read.
+    /// Resolves the edits against the row `before` and writes the resulting cells to `out`.
     ///
     /// # Errors
-    /// [`PlanError::ListIndex`] for a place that a list does not have.
+    /// Returns [`PlanError::ListIndex`] if an index is out of bounds.
     pub(super) fn write(&self, before: &Row, now_us: i64, out: &mut Row) -> Result<(), PlanError> {
         for ListEdit { column, cell_stamp, kind } in &self.0 {
             let elements: Vec<_> = before.elements(*column, now_us).collect();

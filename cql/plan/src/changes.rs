@@ -1,16 +1,16 @@
-//! What the statements of one request do to which rows, brought together by partition.
+//! Collects the row changes of one request and groups them by CQL partition.
 //!
 //! ```text
-//! statements -> items -> [reads that some of them need] -> one PartitionWrite a partition
+//! statements -> items -> [read before write, if needed] -> one PartitionWrite per partition
 //! ```
 //!
-//! A removal of a range of a siblings table has to know its rows, and an edit of a list by place
-//! its elements; [`ChangesOp`] says what to read for them. `replaced` has the order of a removal and what
-//! is written behind it. Law: nothing is written before all of
-//! this is read and within its limits; all changes of one partition key of one keyspace are one
-//! commit on each replica, in the order of their statements.
+//! A range delete in a siblings table must first read the rows in the range. A list edit by index
+//! or value must first read the list. [`ChangesOp`] tells its caller which reads to run. The
+//! `replaced` module orders the deletes and writes within a batch.
 //!
-//! Callers: `write` and `batch` make it, `front` runs its reads. Pure.
+//! Invariant: nothing is written until all reads are complete and all limits are checked. All
+//! changes to one partition key in one keyspace are one commit on each replica, in statement order.
+//! The exception is a large range delete outside a batch, which is split into several commits.
 
 mod replaced;
 
@@ -35,51 +35,51 @@ use super::key::RowRange;
 use super::page::Round;
 use super::remove::RemoveOp;
 
-/// A removal of many rows is cut into commits of this many.
+/// The number of rows per commit when a single statement deletes many rows.
 const REMOVALS_A_COMMIT: usize = 100;
 
-/// From here on a batch over several partitions is warned of, in bytes.
+/// A multi-partition batch of more bytes than this triggers a warning.
 const BATCH_BYTES_WARN: usize = 5 << 10;
 
-/// From here on an UNLOGGED batch is warned of, in partitions.
+/// An UNLOGGED batch over more CQL partitions than this triggers a warning.
 const BATCH_PARTITIONS_WARN: usize = 10;
 
-/// What to read before the changes are known.
+/// A read that must complete before the changes are known.
 #[derive(Debug, Clone)]
 pub enum ChangesRead {
     /// One row.
     Row {
         /// The table.
         table: Arc<Table>,
-        /// The row.
+        /// The row's key.
         key: RowKey,
     },
-    /// Some rows.
+    /// A range of rows.
     Rows {
         /// The table.
         table: Arc<Table>,
-        /// Which.
+        /// The rows to read.
         round: Round,
     },
 }
 
-/// All that one request writes.
+/// Everything that one request writes.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
-    /// Partition by partition.
+    /// The writes, grouped by CQL partition.
     pub writes: Vec<PartitionWrite>,
-    /// What the client is warned of.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
-    /// Whether all of it happens or nothing, over several partitions.
+    /// Whether the writes must be atomic across partitions, using the batch log.
     pub is_logged: bool,
 }
 
-/// A range of a partition of a table of last-write-wins that is removed.
+/// A range tombstone in an LWW table.
 #[derive(Debug, Clone)]
 pub(super) struct RemovedRange {
     /// The clustering part of the keys.
     pub(super) clustering: KeyRange,
-    /// As it was up to then.
+    /// Data written at or before this time is deleted.
     pub(super) timestamp: i64,
 }
 
@@ -92,7 +92,7 @@ impl RemovedRange {
     }
 }
 
-/// What a statement does to a row or a range.
+/// A statement's change to one row or range.
 #[derive(Debug, Clone)]
 enum Item {
     Versioned { table: Arc<Table>, key: RowKey, write: Write, reads_first: bool },
@@ -101,8 +101,8 @@ enum Item {
     Removal { table: Arc<Table>, rows: RemoveOp },
 }
 
-/// The changes of one request, some of which may have to be read for. Reads and writes nothing
-/// itself.
+/// A state machine that collects the changes of one request and names the reads that they need. It
+/// performs no I/O.
 #[derive(Debug, Clone)]
 pub struct ChangesOp {
     level: Consistency,
@@ -113,7 +113,7 @@ pub struct ChangesOp {
     bytes_max: usize,
     warnings: Warnings,
     items: Vec<Item>,
-    /// Items before this one need nothing read.
+    /// The index of the first item that may still need a read.
     at: usize,
 }
 
@@ -132,32 +132,32 @@ impl ChangesOp {
         }
     }
 
-    /// Of a BATCH, which may write so much and is warned of.
+    /// Marks the request as a BATCH, which enables the batch size limit and warnings.
     pub(super) fn of_batch(self, request: &BindContext<'_>) -> Self {
         Self { is_batch: true, bytes_max: request.limits.batch_bytes_max, ..self }
     }
 
-    /// The same of a LOGGED one.
+    /// Sets whether the batch is LOGGED.
     pub(super) fn logged(self, is_logged: bool) -> Self {
         Self { is_logged, ..self }
     }
 
-    /// How many replicas each read and each write waits for.
+    /// The consistency level of all reads and writes.
     pub fn level(&self) -> Consistency {
         self.level
     }
 
-    /// What the client is warned of so far.
+    /// The warnings collected so far.
     pub(super) fn warnings(&mut self) -> &mut Warnings {
         &mut self.warnings
     }
 
-    /// Whether nothing is to be done.
+    /// Whether there are no changes.
     pub(super) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 
-    /// Changes a row of a siblings table.
+    /// Adds a write to a row of a siblings table.
     pub(super) fn write(
         &mut self,
         table: &Arc<Table>,
@@ -171,7 +171,7 @@ impl ChangesOp {
         Ok(())
     }
 
-    /// Writes cells of one timestamp into a row.
+    /// Adds cells with one timestamp to a row of an LWW table.
     pub(super) fn cells(
         &mut self,
         table: &Arc<Table>,
@@ -184,7 +184,7 @@ impl ChangesOp {
         Ok(())
     }
 
-    /// Removes a range of a partition.
+    /// Adds a range tombstone.
     pub(super) fn ranges(
         &mut self,
         table: &Arc<Table>,
@@ -196,7 +196,7 @@ impl ChangesOp {
         Ok(())
     }
 
-    /// Removes all rows of some ranges of a siblings table.
+    /// Adds a delete of all rows in these ranges of a siblings table.
     pub(super) fn removal(
         &mut self,
         table: &Arc<Table>,
@@ -207,7 +207,7 @@ impl ChangesOp {
         self.items.push(Item::Removal { table: Arc::clone(table), rows });
     }
 
-    /// Counts what a batch writes; what a statement alone writes has no bound of its own.
+    /// Enforces the batch size limit. It does not apply to a single statement.
     fn count(&mut self, bytes: impl FnOnce() -> usize) -> Result<(), PlanError> {
         if !self.is_batch {
             return Ok(());
@@ -219,7 +219,7 @@ impl ChangesOp {
         Ok(())
     }
 
-    /// What to read next; none when all changes are known.
+    /// Returns the next read to run, or `None` once all changes are known.
     pub fn next_read(&mut self) -> Option<ChangesRead> {
         while let Some(item) = self.items.get(self.at) {
             match item {
@@ -239,10 +239,10 @@ impl ChangesOp {
         None
     }
 
-    /// Takes the row that was asked for.
+    /// Accepts the result of a [`ChangesRead::Row`].
     ///
     /// # Errors
-    /// [`PlanError::ListIndex`] where a list of it has no such place.
+    /// Returns [`PlanError::ListIndex`] if a list index is out of bounds.
     pub fn on_row(&mut self, row: &RowCopy) -> Result<(), PlanError> {
         if let (Some(Item::Cells { written, .. }), RowCopy::Cells(row)) =
             (self.items.get_mut(self.at), row)
@@ -254,10 +254,12 @@ impl ChangesOp {
         Ok(())
     }
 
-    /// Takes the rows that were asked for, and the key behind which the next ones begin.
+    /// Accepts the result of a [`ChangesRead::Rows`], and the key after which the next read
+    /// resumes.
     ///
     /// # Errors
-    /// [`PlanError::TooManyRows`], and then nothing is written; [`PlanError::Damaged`].
+    /// Returns [`PlanError::TooManyRows`] if the delete exceeds its limit, in which case nothing is
+    /// written. Returns [`PlanError::Damaged`] for a corrupt key.
     pub fn on_rows(
         &mut self,
         rows: Vec<(Bytes, RowCopy)>,
@@ -272,10 +274,10 @@ impl ChangesOp {
         }
     }
 
-    /// All changes, partition by partition. The caller has read what there was to read.
+    /// Returns all changes, grouped by CQL partition. All reads must have completed.
     pub fn finish(mut self) -> Changes {
         let (is_batch, is_logged, bytes) = (self.is_batch, self.is_logged, self.bytes);
-        // The ordinary statement writes one row: there is nothing to bring together.
+        // Fast path: a single-row write needs no grouping.
         if !is_batch
             && self.items.len() == 1
             && let Some(write) = self.items.pop_if(|it| it.is_of_one_row()).map(Item::change)
@@ -327,7 +329,7 @@ fn name(table: &Table, partition: &PartitionPrefix) -> PartitionName {
     (table.keyspace.clone(), key.token(), key.partition_key())
 }
 
-/// What is worth a word about a batch.
+/// Returns the warnings for a batch that is large or spans many partitions.
 fn of_batch(partitions: usize, bytes: usize, tables: &[String], is_logged: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     let tables = tables.join(", ");
@@ -347,7 +349,7 @@ fn of_batch(partitions: usize, bytes: usize, tables: &[String], is_logged: bool)
     warnings
 }
 
-/// How much a change of a siblings row writes, roughly.
+/// Estimates the size in bytes of a change to a row of a siblings table.
 fn change_bytes(change: &Change) -> usize {
     let of_column = |change: &ColumnChange| match change {
         ColumnChange::Set { value, .. } => value.len(),
@@ -376,7 +378,7 @@ impl Item {
         matches!(self, Self::Versioned { .. } | Self::Cells { .. })
     }
 
-    /// The change of the one row that it is of, and where that lies.
+    /// Converts a single-row item into its token and row change.
     fn change(self) -> (Token, RowChange) {
         match self {
             Self::Versioned { table, key, write, reads_first } => {
@@ -391,7 +393,7 @@ impl Item {
     }
 }
 
-/// What was gathered for one key of a table of last-write-wins.
+/// The merged cells or range tombstones for one key of an LWW table.
 #[derive(Debug, Clone, Default)]
 struct Operand {
     row: Row,
@@ -401,7 +403,7 @@ struct Operand {
 #[derive(Debug, Default)]
 struct Gathered {
     places: BTreeMap<PartitionName, usize>,
-    /// The operands of cells are empty until all that join are there.
+    /// LWW changes hold an empty operand until `finish` fills in the merged one.
     partitions: Vec<(Token, Vec<RowChange>)>,
     operands: BTreeMap<Bytes, Operand>,
 }
@@ -458,7 +460,8 @@ impl Gathered {
         }
     }
 
-    /// One commit a partition; of a statement that removes many rows, one for each hundred.
+    /// Returns one write per CQL partition. Outside a batch, a partition's changes are split into
+    /// writes of at most [`REMOVALS_A_COMMIT`] rows.
     fn finish(mut self, level: Consistency, is_batch: bool) -> Vec<PartitionWrite> {
         let mut all = Vec::new();
         for (token, mut changes) in self.partitions {

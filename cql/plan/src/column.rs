@@ -1,6 +1,4 @@
-//! The columns of a table, as statements name them.
-//!
-//! Callers: every part of a statement that names columns. Pure.
+//! Helpers that look up the columns of a table.
 
 use schema::{Column, ColumnKind, Table};
 use sql::Name;
@@ -8,7 +6,7 @@ use types::Order;
 
 use super::error::PlanError;
 
-/// The column of this name.
+/// Looks up a column by name.
 pub(super) fn named<'t>(table: &'t Table, name: &Name) -> Result<&'t Column, PlanError> {
     table.column(&name.text).ok_or_else(|| PlanError::UnknownColumn {
         column: name.to_string(),
@@ -16,12 +14,12 @@ pub(super) fn named<'t>(table: &'t Table, name: &Name) -> Result<&'t Column, Pla
     })
 }
 
-/// Whether some columns are shared by all rows of a partition.
+/// Whether the table has static columns.
 pub(super) fn has_static(table: &Table) -> bool {
     table.statics().next().is_some()
 }
 
-/// Which way a clustering column sorts.
+/// Returns the sort order of a clustering column.
 pub(super) fn order_of(column: &Column) -> Order {
     match column.kind {
         ColumnKind::Clustering(_, order) => order,

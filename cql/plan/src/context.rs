@@ -1,6 +1,4 @@
-//! What an execution of a statement is told: its time, its client's wishes, the metadata, this node.
-//!
-//! Callers: `front` makes it, and every part of a plan reads it. Pure.
+//! The inputs of a statement execution: clocks, request options, metadata, local node and limits.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -13,94 +11,95 @@ use types::Consistency;
 
 use super::guard::Guardrails;
 
-/// What one execution of a statement brings with it.
+/// The inputs of one statement execution.
 #[derive(Debug, Clone, Copy)]
 pub struct BindContext<'a> {
-    /// When rows are looked at, in microseconds since the Unix epoch: what has expired by then is not
-    /// seen, and a time to live begins then. The wall clock, unless the client names a time.
+    /// The time used for expiry, in microseconds since the Unix epoch. Data that has expired by
+    /// then is not returned, and new TTLs start then. It is the wall clock unless the client
+    /// supplies a time.
     pub now_us: i64,
-    /// The wall clock, in microseconds since the Unix epoch: for everything but what expires.
+    /// The wall clock, in microseconds since the Unix epoch. Used for everything except expiry.
     pub wall_us: i64,
     /// The hybrid logical clock, in microseconds since the Unix epoch: the time of a write.
     pub write_time_us: i64,
-    /// The time of a write by the client's clock, where it says one: drivers send it with
-    /// everything. Tables of last-write-wins heed it, siblings tables do not.
+    /// The client's write timestamp, if any. Drivers send one with every request. LWW tables use it
+    /// and siblings tables ignore it.
     pub client_timestamp_us: Option<i64>,
-    /// Which of the writes of one microsecond wins in a table of last-write-wins: drawn at random,
-    /// once for each execution.
+    /// The operation id, which breaks ties between LWW writes with equal timestamps. It is chosen
+    /// at random for each execution.
     pub operation: u64,
-    /// The level of the request; `USING CONSISTENCY` overrides it.
+    /// The request's consistency level. `USING CONSISTENCY` overrides it.
     pub consistency: Consistency,
-    /// How many rows a page may have; none: all rows are one answer.
+    /// The maximum number of rows per page, or `None` to disable paging.
     pub page_size: Option<NonZeroU32>,
-    /// Where the page begins: the bytes that came with the page before.
+    /// The paging state returned with the previous page.
     pub paging_state: Option<&'a [u8]>,
     /// The metadata that the statement was prepared under.
     pub snapshot: &'a Snapshot,
-    /// How the schema shows names of types.
+    /// How the schema tables format type names.
     pub type_names: TypeNames,
     /// This node.
     pub local: &'a LocalNode,
-    /// What other nodes told of their metadata last.
+    /// The metadata state that each peer last reported.
     pub peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
-    /// What the configuration allows.
+    /// The configured limits.
     pub limits: &'a Limits,
 }
 
-/// How the client that asks reads the names of user-defined types in the schema.
+/// The format in which the client expects UDT names in the schema tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TypeNames {
-    /// In quotes where CQL needs them.
+    /// Quoted where CQL requires it.
     #[default]
     Quoted,
-    /// Without.
+    /// Never quoted.
     Bare,
 }
 
 /// This node, as `system.local` shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalNode {
-    /// Its permanent name.
+    /// The permanent host id.
     pub host: HostId,
-    /// Where clients reach it.
+    /// The address that clients connect to.
     pub cql: SocketAddr,
-    /// Where other nodes reach it.
+    /// The address that other nodes connect to.
     pub internode: SocketAddr,
-    /// The address that it listens on, which need not be one that others can reach.
+    /// The listen address, which may not be reachable from other hosts.
     pub listen: IpAddr,
     /// Its data center.
     pub datacenter: String,
     /// Its rack.
     pub rack: String,
-    /// Grows with each start.
+    /// Increases with each start.
     pub generation: i32,
     /// This release and the commit that it was built from.
     pub version: String,
 }
 
-/// What the configuration allows a statement.
+/// The configured limits for statements.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// How old a context or a paging state may be, in microseconds: half of `gc.age`.
+    /// The maximum age of a causal context or paging state, in microseconds: half of `gc.age`.
     pub sealed_age_max_us: i64,
-    /// How many versions a write may leave.
+    /// The limits on the siblings that a write may leave.
     pub siblings: SiblingLimits,
-    /// How many rows one DELETE of a partition may remove.
+    /// The maximum number of rows that one partition or range DELETE may remove.
     pub delete_rows_max: u32,
-    /// How many rows one page may hold.
+    /// The maximum number of rows per page.
     pub page_rows_max: u32,
-    /// How many bytes an answer without pages may have.
+    /// The maximum size of an unpaged result, in bytes.
     pub result_bytes_max: usize,
-    /// How many statements one BATCH may have.
+    /// The maximum number of statements in a BATCH.
     pub batch_statements_max: u32,
-    /// How many bytes one BATCH may write.
+    /// The maximum number of bytes that a BATCH may write.
     pub batch_bytes_max: usize,
-    /// How far ahead of the wall clock a client's timestamp may lie, in microseconds.
+    /// How far a client's timestamp may be ahead of the wall clock, in microseconds.
     pub future_max_us: i64,
-    /// How many rows, or ranges of rows, the IN relations of one statement may select.
+    /// The maximum number of rows or row ranges that one statement's IN relations may select.
     pub in_max: u32,
-    /// From where on clients are warned of what makes clusters ill, and refused.
+    /// The guardrails' warning and rejection thresholds.
     pub guardrails: Guardrails,
-    /// The conflict mode of tables where neither they nor their keyspace name one.
+    /// The conflict mode to use if neither a table nor its keyspace specifies one.
     pub default_conflict: Conflict,
 }

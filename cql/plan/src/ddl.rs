@@ -1,8 +1,7 @@
-//! Statements about the schema, checked as far as they can be without the register.
+//! Validates DDL statements and converts them into metadata changes.
 //!
-//! What the statement itself gets wrong is refused here: names, types, keys, options. Whether a
-//! keyspace or a table exists is for the register to say, which has the newest value. Callers:
-//! `prepared`. Pure.
+//! This module rejects errors in the statement itself: names, types, keys and options. The metadata
+//! register checks whether a keyspace or table exists, because it has the latest schema.
 
 mod alter;
 mod keyspace;
@@ -25,22 +24,22 @@ use super::error::{DefinitionError, PlanError, TABLE};
 use super::guard::Warnings;
 use super::plan::{Plan, SchemaPlan, TruncatePlan};
 
-/// The longest name of a keyspace, as in Cassandra.
+/// The maximum length of a keyspace name, as in Cassandra.
 const KEYSPACE_NAME_BYTES_MAX: usize = 48;
-/// And of a table.
+/// The maximum length of a table name, as in Cassandra.
 const TABLE_NAME_BYTES_MAX: usize = 222;
-/// The longest name of a column.
+/// The maximum length of a column name.
 const COLUMN_NAME_BYTES_MAX: usize = 1024;
 
 impl PrepareContext<'_> {
-    /// The types that a definition in this keyspace may name.
+    /// Returns the UDTs that a definition in this keyspace may use.
     fn kinds<'k>(&'k self, keyspace: &'k str) -> Kinds<'k> {
         let types = self.snapshot.keyspaces.get(keyspace).map(|entry| &entry.keyspace.types);
         Kinds { keyspace, types }
     }
 }
 
-/// A change that is to be asked for.
+/// A validated DDL statement.
 #[derive(Debug, Clone)]
 pub(super) enum Definition {
     Schema(Box<SchemaPlan>),
@@ -48,7 +47,7 @@ pub(super) enum Definition {
 }
 
 impl Definition {
-    /// The change that a statement asks for; none where IF EXISTS leaves nothing to do.
+    /// Plans a DDL statement. Returns `None` if IF EXISTS makes it a no-op.
     pub(super) fn new(
         statement: &Statement,
         session: PrepareContext<'_>,
@@ -91,7 +90,7 @@ impl Definition {
     }
 }
 
-/// What a client is warned of that relies on something which nobody does.
+/// Returns a warning if the change enables an option that Starling accepts but ignores.
 fn idle_option(change: &MetadataChange) -> Option<String> {
     let options = match change {
         MetadataChange::CreateTable { spec, .. } => &spec.options,
@@ -120,23 +119,23 @@ fn planned(change: MetadataChange, event: SchemaChange) -> SchemaPlan {
     SchemaPlan { change, event, warnings: Vec::new() }
 }
 
-/// The name of a keyspace that the statement may change.
+/// Rejects system keyspaces and returns the name.
 fn own_keyspace(name: &str) -> Result<String, PlanError> {
     refuse_system(name)?;
     Ok(name.to_owned())
 }
 
-/// The name of a keyspace that is to be made.
+/// Validates the name of a new keyspace.
 fn new_keyspace_name(name: &str) -> Result<String, DefinitionError> {
     new_name("Keyspace", name, KEYSPACE_NAME_BYTES_MAX)
 }
 
-/// The name of a table that is to be made.
+/// Validates the name of a new table.
 fn new_table_name(name: &str) -> Result<String, DefinitionError> {
     new_name(TABLE, name, TABLE_NAME_BYTES_MAX)
 }
 
-/// The name of a user-defined type that is to be made.
+/// Validates the name of a new UDT.
 fn new_type_name(name: &str) -> Result<String, DefinitionError> {
     new_name("Type", name, KEYSPACE_NAME_BYTES_MAX)
 }

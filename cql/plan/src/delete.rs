@@ -1,9 +1,9 @@
-//! DELETE: of columns, of rows, or of the rows of ranges of partitions.
+//! Plans a DELETE of columns, rows or row ranges.
 //!
-//! `DELETE c FROM t` is an UPDATE to null. In a siblings table a DELETE of a row without a context
-//! removes what a read at its level finds, and a DELETE of a range removes each row with its own
-//! context, so it takes none. In a table of last-write-wins both are tombstones, written without a
-//! look at what they cover. Callers: `prepared`, `batch`. Pure.
+//! `DELETE c FROM t` is equivalent to an UPDATE to null. In a siblings table, a row delete without
+//! a causal context removes the versions that a read at the same consistency level finds. A range
+//! delete removes each row with that row's own context, so it accepts no context from the client.
+//! In an LWW table, both write tombstones without reading.
 
 use repair::version::Change;
 use sql::Delete;
@@ -25,7 +25,7 @@ use super::write::WriteTarget;
 #[derive(Debug, Clone)]
 pub(super) struct DeletePlan {
     pub(super) target: WriteTarget,
-    /// The columns to clear, or parts of them; none for whole rows.
+    /// The columns, elements or fields to clear, or `None` to delete whole rows.
     columns: Option<Apart>,
 }
 

@@ -1,12 +1,13 @@
-//! DESCRIBE: names of what there is, and the statements that would make it again.
+//! DESCRIBE: lists schema objects and generates the statements that recreate them.
 //!
-//! Law: every CREATE statement that is shown of what users have made is accepted again, and makes the
-//! same; what is the server's own is shown within a comment, so that a whole schema is a script.
-//! The forms and the columns are those of Cassandra 4, whose `cqlsh` leaves DESCRIBE to the server.
-//! Functions, aggregates, indexes and views do not exist yet: their lists are empty, and none
-//! is found by name. WITH INTERNALS shows no more: nothing internal is needed to make it again.
+//! Invariant: every CREATE statement shown for a user object is valid and recreates the same
+//! object. System objects are shown inside comments, so that the full schema can be run as a
+//! script.
 //!
-//! Callers: `prepared`. Pure.
+//! The syntax and result columns are those of Cassandra 4, whose `cqlsh` sends DESCRIBE to the
+//! server. Functions, aggregates, indexes and views are not supported yet, so their lists are empty
+//! and lookups fail. WITH INTERNALS adds nothing, because no internal detail is needed to recreate
+//! an object.
 
 mod create;
 #[cfg(test)]
@@ -23,11 +24,11 @@ use super::error::{DescribeError, PlanError};
 use super::rows::LocalRows;
 use super::system::{self, DescribedTable};
 
-/// What Cassandra calls the table that DESCRIBE answers from.
+/// The keyspace and table that Cassandra reports in the result metadata of DESCRIBE.
 const KEYSPACE: &str = "system";
 const TABLE: &str = "describe";
 
-/// As far as drivers ask: who tells nodes apart. Data center and rack are in each node's own file.
+/// The snitch reported to drivers. Each node's data center and rack come from its own config file.
 const SNITCH: &str = "GossipingPropertyFileSnitch";
 const PARTITIONER: &str = "Murmur3Partitioner";
 
@@ -40,7 +41,7 @@ pub(super) struct DescribePlan {
     columns: wire::Columns,
 }
 
-/// A part of the schema.
+/// A schema object and its CREATE statement.
 struct Element {
     keyspace: String,
     kind: &'static str,
@@ -62,7 +63,7 @@ impl DescribePlan {
         &self.columns
     }
 
-    /// The answer under these metadata.
+    /// Computes the result from this metadata snapshot.
     pub(super) fn bind(&self, snapshot: &Snapshot) -> Result<LocalRows, PlanError> {
         let (columns, rows) = (self.columns.clone(), self.rows(snapshot)?);
         Ok(LocalRows { columns, rows, paging_state: None })
@@ -117,7 +118,7 @@ struct Schema<'a> {
 }
 
 impl<'a> Schema<'a> {
-    /// All keyspaces, the server's own among them, by name.
+    /// Returns all keyspaces, including system keyspaces, sorted by name.
     fn keyspaces(&self) -> Vec<&'a str> {
         let users = self.snapshot.keyspaces.keys().map(String::as_str);
         let mut names: Vec<&str> = users.chain(system::keyspaces()).collect();
@@ -125,12 +126,13 @@ impl<'a> Schema<'a> {
         names
     }
 
-    /// The tables of a keyspace, by name.
+    /// Returns the tables of a keyspace, sorted by name.
     fn tables(&self, keyspace: &str) -> Vec<DescribedTable<'a>> {
         system::described(self.snapshot, keyspace)
     }
 
-    /// The user-defined types of a keyspace, those before others that these are made of.
+    /// Returns the UDTs of a keyspace in dependency order: each type follows the types that it
+    /// uses.
     fn types(&self, keyspace: &str) -> Vec<&'a UserType> {
         let Some(own) = self.own(keyspace) else { return Vec::new() };
         let mut left: Vec<_> = own.types.values().collect();
@@ -141,7 +143,8 @@ impl<'a> Schema<'a> {
                 !left.iter().any(uses)
             };
             let (made, others): (Vec<_>, Vec<_>) = left.iter().copied().partition(is_made);
-            // None is made of itself: the first that names another one finds it there.
+            // Types cannot form a cycle, so `made` should never be empty. The loop ends even if it
+            // is.
             ordered.extend(if made.is_empty() { &others } else { &made });
             left = if made.is_empty() { Vec::new() } else { others };
         }
@@ -165,7 +168,7 @@ impl<'a> Schema<'a> {
         named.or(self.current).ok_or(DescribeError::NoKeyspace)
     }
 
-    /// Names of all of a kind: of the current keyspace, of all where there is none.
+    /// Lists the objects of one kind in the current keyspace, or in all keyspaces if none is set.
     fn list(&self, kind: DescribeKind) -> Result<Vec<Vec<Option<Bytes>>>, DescribeError> {
         if kind == DescribeKind::Keyspace {
             let names = self.keyspaces().into_iter();
@@ -190,7 +193,7 @@ impl<'a> Schema<'a> {
         Ok(tables.map(|table| listed(table.keyspace, "table", table.name)).collect())
     }
 
-    /// A keyspace and, unless it alone is asked for, what is in it.
+    /// Describes a keyspace and, unless `is_only` is set, its types and tables.
     fn keyspace(&self, keyspace: &str, is_only: bool) -> Result<Vec<Element>, DescribeError> {
         self.check(keyspace)?;
         let create = keyspace_text(keyspace, self.own(keyspace));
@@ -220,7 +223,7 @@ impl<'a> Schema<'a> {
         found.ok_or_else(|| DescribeError::missing(kind, &name.name.text, keyspace))
     }
 
-    /// A keyspace of this name, or something in the one that is named or current.
+    /// Describes the keyspace with this name, or else an object in the given or current keyspace.
     fn any(&self, name: &Qualified) -> Result<Vec<Element>, DescribeError> {
         let text = name.name.text.as_str();
         if name.keyspace.is_none() && self.keyspaces().contains(&text) {
@@ -245,7 +248,7 @@ impl<'a> Schema<'a> {
         self.tables(keyspace).iter().find(|it| it.name == table).map(Element::of_table)
     }
 
-    /// The cluster; where the session has a keyspace of users, the replicas of each of its tokens too.
+    /// Describes the cluster. If the session uses a user keyspace, includes its token ownership.
     fn cluster(&self) -> Result<Vec<Option<Bytes>>, DescribeError> {
         let name = &self.snapshot.value.name;
         let mut row = [cell(name), cell(PARTITIONER), cell(SNITCH)].map(Some).to_vec();
@@ -257,14 +260,14 @@ impl<'a> Schema<'a> {
         Ok(row)
     }
 
-    /// The last token of each partition, and where its replicas are reached.
+    /// Maps the last token of each ring partition to the addresses of its replicas.
     fn ownership(&self, keyspace: &str) -> Value {
         let Some(entry) = self.snapshot.keyspaces.get(keyspace) else {
             return Value::Map(Vec::new());
         };
         let ring = &self.snapshot.ring;
         let mut ranges: Vec<_> = ring.partitions().iter().collect();
-        // As texts, for so the keys of a map are sorted.
+        // The map's keys are strings, so they must be in string order.
         ranges.sort_by_cached_key(|partition| ring.end_of(*partition).value().to_string());
         let range = |partition| {
             let replicas = entry.placement.replicas(partition).iter();
@@ -302,7 +305,7 @@ fn columns(subject: &DescribeSubject, current: Option<&str>) -> wire::Columns {
     wire::Columns::new(&specs)
 }
 
-/// The cells of a list; names are in quotes where statements need them.
+/// Returns one row of a listing. Names are quoted where CQL requires it.
 fn listed(keyspace: &str, kind: &str, name: &str) -> Vec<Option<Bytes>> {
     let quoted = |name: &str| Name::new(name).to_string();
     [cell(&quoted(keyspace)), cell(kind), cell(&quoted(name))].map(Some).to_vec()

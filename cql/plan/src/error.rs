@@ -1,6 +1,7 @@
-//! Why a statement is refused before any replica is asked.
+//! The errors with which the planner rejects a statement.
 //!
-//! The words are Cassandra's where it has some, for people and tests look for them.
+//! Messages copy Cassandra's wording where it has an equivalent, because users and tests search for
+//! it.
 
 mod definition;
 mod describe;
@@ -25,22 +26,22 @@ pub use static_columns::StaticError;
 
 use super::seal::SealError;
 
-/// A stored key that does not fit its table.
+/// A stored key that cannot be decoded with its table's schema.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a stored key of {len} bytes does not fit its table")]
 pub struct DamagedKey {
-    /// How long it is.
+    /// The key's length in bytes.
     pub len: usize,
 }
 
-/// Why a statement is refused. Nothing was done.
+/// The reason why a statement was rejected. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlanError {
-    /// A part of the language that is Cassandra's or ours, and not there yet.
+    /// A language feature that is not implemented yet.
     #[error("{what} is not supported yet")]
     Unsupported {
-        /// The part's name.
+        /// The feature's name.
         what: String,
     },
     /// The statement names a table without its keyspace, and the session has none.
@@ -54,7 +55,7 @@ pub enum PlanError {
         /// The name given.
         keyspace: String,
     },
-    /// There is no such keyspace to go to.
+    /// USE names a keyspace that does not exist.
     #[error("Keyspace '{keyspace}' does not exist")]
     NoSuchKeyspace {
         /// The name given.
@@ -80,152 +81,152 @@ pub enum PlanError {
         /// The name given.
         function: String,
     },
-    /// A function is called with something else than it takes.
+    /// A function is called with invalid arguments.
     #[error("{function}() takes {takes}")]
     Arguments {
         /// The function.
         function: String,
-        /// What it takes.
+        /// A description of the expected arguments.
         takes: String,
     },
-    /// A CAST between types that do not go together.
+    /// A CAST between incompatible types.
     #[error("{from} cannot be cast to {to}")]
     Cast {
-        /// The type of what is cast.
+        /// The source type.
         from: CqlType,
-        /// The type asked for.
+        /// The target type.
         to: CqlType,
     },
-    /// An element of something that has none.
+    /// An element selection on a value that is not a collection.
     #[error("Invalid element selection: {name} is of type {kind}, which is not a collection")]
     NoElements {
-        /// What is to have elements.
+        /// The name of the value.
         name: String,
         /// Its type.
         kind: CqlType,
     },
-    /// A field of something that has no such field.
+    /// A selection of a field that does not exist.
     #[error("{name} of type {kind} has no field {field}")]
     NoField {
-        /// What is to have it.
+        /// The name of the value.
         name: String,
         /// Its type.
         kind: CqlType,
         /// The field.
         field: String,
     },
-    /// An aggregate of more than its type can hold.
+    /// A function result overflows its type.
     #[error("{function}() is out of the range of {kind}")]
     Overflow {
-        /// The aggregate.
+        /// The function.
         function: &'static str,
         /// The type.
         kind: CqlType,
     },
-    /// Something whose type nothing tells.
+    /// A term whose type cannot be inferred.
     #[error("Cannot infer the type of {term}: write (type) before it")]
     Untyped {
-        /// What it is.
+        /// The term.
         term: String,
     },
-    /// Something of another type than there should be.
+    /// A term of the wrong type.
     #[error("{term} is {}, not {}", gives.with_article(), wanted.with_article())]
     OtherType {
-        /// What it is.
+        /// The term.
         term: String,
         /// Its type.
         gives: CqlType,
-        /// The type that there should be.
+        /// The expected type.
         wanted: CqlType,
     },
-    /// An operator between values that do not go together.
+    /// An operator that does not support its operand types.
     #[error("the '{operator}' operation is not supported between {left} and {right}")]
     Operands {
         /// The operator.
         operator: sql::Operator,
-        /// The value before it, with its type.
+        /// The left operand, with its type.
         left: String,
-        /// The value behind it, with its type.
+        /// The right operand, with its type.
         right: String,
     },
-    /// An operation that gives no value.
+    /// An arithmetic operation failed.
     #[error("the operation '{}' failed: {source}", operation(*operator, arguments))]
     Arithmetic {
         /// The operator.
         operator: sql::Operator,
-        /// The types of its operands; one for a sign.
+        /// The operand types. Negation has only one.
         arguments: Vec<CqlType>,
-        /// What is wrong.
+        /// The cause.
         source: ArithmeticError,
     },
-    /// JSON that is no value of the type that it should have.
+    /// JSON that is invalid for the expected type.
     #[error("Error decoding JSON value for {name}: {source}")]
     Json {
-        /// What it is for.
+        /// The column or function that receives the value.
         name: String,
-        /// What is wrong with it.
+        /// The cause.
         source: JsonError,
     },
-    /// SELECT DISTINCT of something else than the partition key.
+    /// SELECT DISTINCT of a column outside the partition key.
     #[error("SELECT DISTINCT queries must only request partition key columns (not {name})")]
     DistinctOther {
-        /// What is selected.
+        /// The offending selection.
         name: String,
     },
-    /// SELECT DISTINCT of a part of the partition key.
+    /// SELECT DISTINCT of only part of the partition key.
     #[error(
         "SELECT DISTINCT queries must request all the partition key columns (missing {column})"
     )]
     DistinctPart {
-        /// What is missing.
+        /// The missing column.
         column: String,
     },
     /// SELECT DISTINCT with a relation on the clustering key.
     #[error("SELECT DISTINCT with WHERE clause only supports restriction by partition key")]
     DistinctClustering,
-    /// PER PARTITION LIMIT where there is nothing to limit.
+    /// PER PARTITION LIMIT in a query that does not support it.
     #[error("PER PARTITION LIMIT is not allowed with {clause} queries")]
     PerPartitionLimit {
-        /// What it does not go with.
+        /// The conflicting kind of query.
         clause: &'static str,
     },
-    /// More columns in a result than anybody reads.
+    /// A result with too many columns.
     #[error("A result has at most {max} columns")]
     TooManySelections {
-        /// How many it may have.
+        /// The limit.
         max: usize,
     },
-    /// The keyspace is the server's own.
+    /// A change to a system keyspace.
     #[error("{keyspace} keyspace is not user-modifiable.")]
     SystemKeyspace {
         /// Its name.
         keyspace: String,
     },
-    /// The request brings more or fewer values than the statement has markers.
+    /// The number of values differs from the number of bind markers.
     #[error(
         "Invalid amount of bind variables: {markers} markers in the statement, {values} values"
     )]
     ValueCount {
-        /// How many markers there are.
+        /// The number of markers.
         markers: usize,
-        /// How many values came.
+        /// The number of values.
         values: usize,
     },
-    /// The request names its values, and one is missing.
+    /// The request uses named values, and one is missing.
     #[error("no value is bound to marker {name}")]
     NoValue {
         /// The marker's name.
         name: String,
     },
-    /// A constant that is none of the type it should have.
+    /// A constant that is invalid for the expected type.
     #[error("Invalid value for {name}: {source}")]
     Constant {
-        /// What it is for.
+        /// The column or parameter that receives the value.
         name: String,
-        /// What is wrong with it.
+        /// The cause.
         source: sql::ConstantError,
     },
-    /// A function or a cast that returns another type than there should be.
+    /// A function or cast that returns the wrong type.
     #[error(
         "{call} returns {}, not {}{}",
         gives.with_article(),
@@ -233,34 +234,34 @@ pub enum PlanError {
         conversion(call, gives, wanted)
     )]
     Returns {
-        /// The call as the statement has it, without its arguments.
+        /// The call, without its arguments.
         call: String,
         /// The type that it returns.
         gives: CqlType,
-        /// The type that there should be.
+        /// The expected type.
         wanted: CqlType,
     },
-    /// Bytes that are no value of the type they should have.
+    /// Bytes that are invalid for the expected type.
     #[error("Invalid value for {name}: {source}")]
     Value {
-        /// What it is for.
+        /// The column or parameter that receives the value.
         name: String,
-        /// What is wrong with it.
+        /// The cause.
         source: types::ValueError,
     },
-    /// Null where there must be a value.
+    /// Null where a value is required.
     #[error("Invalid null value for {name}")]
     Null {
-        /// What it is for.
+        /// The column or parameter that receives the value.
         name: String,
     },
-    /// A value that is not set where there must be one.
+    /// An unset value where a value is required.
     #[error("Invalid unset value for {name}")]
     Unset {
-        /// What it is for.
+        /// The column or parameter that receives the value.
         name: String,
     },
-    /// A partition key of one empty value.
+    /// A single-column partition key with an empty value.
     #[error("Key may not be empty")]
     EmptyKey,
     /// A key, or a part of it, that is too long.
@@ -269,19 +270,19 @@ pub enum PlanError {
         /// Its length.
         len: usize,
     },
-    /// A part of the partition key is not named.
+    /// Some partition key columns are missing.
     #[error("Some partition key parts are missing: {columns}")]
     PartitionKeyMissing {
         /// The columns.
         columns: String,
     },
-    /// A part of the clustering key is not named.
+    /// Some clustering columns are missing.
     #[error("Some clustering keys are missing: {columns}")]
     ClusteringMissing {
         /// The columns.
         columns: String,
     },
-    /// A clustering column is restricted, and one before it is not.
+    /// A clustering column is restricted, but a preceding one is not.
     #[error(
         "PRIMARY KEY column \"{column}\" cannot be restricted as preceding column \"{preceding}\" \
          is not restricted"
@@ -289,10 +290,10 @@ pub enum PlanError {
     ClusteringGap {
         /// The restricted column.
         column: String,
-        /// The one that is not.
+        /// The unrestricted column.
         preceding: String,
     },
-    /// A clustering column is restricted behind one that has a range.
+    /// A clustering column is restricted after one with a range restriction.
     #[error(
         "Clustering column \"{column}\" cannot be restricted (preceding column \"{preceding}\" is \
          restricted by a non-EQ relation)"
@@ -300,10 +301,10 @@ pub enum PlanError {
     ClusteringBehindSlice {
         /// The restricted column.
         column: String,
-        /// The one with the range.
+        /// The column with the range restriction.
         preceding: String,
     },
-    /// A range of a column of the partition key.
+    /// A range restriction on a partition key column.
     #[error(
         "Only EQ and IN relation are supported on the partition key (unless you use the token() \
          function), got a range of {column}"
@@ -312,7 +313,7 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// A relation of several columns, one of which is no clustering column.
+    /// A multi-column relation includes a non-clustering column.
     #[error(
         "Multi-column relations can only be applied to clustering columns but was applied to: \
          {column}"
@@ -321,7 +322,7 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// A relation of several columns that do not follow one another.
+    /// A multi-column relation whose columns are not consecutive in the key.
     #[error(
         "Clustering columns must appear in the PRIMARY KEY order in multi-column relations: \
          ({columns})"
@@ -330,42 +331,42 @@ pub enum PlanError {
         /// The columns as they were given.
         columns: String,
     },
-    /// A tuple with more or fewer values than there are columns.
+    /// A tuple whose length differs from the number of columns.
     #[error("Expected {expected} elements in value tuple, but got {given}")]
     TupleLength {
-        /// How many columns there are.
+        /// The number of columns.
         expected: usize,
-        /// How many values.
+        /// The number of values.
         given: usize,
     },
-    /// `token()` of something else than the partition key.
+    /// The arguments of `token()` are not the partition key.
     #[error("The token function arguments must be in the partition key order: {columns}")]
     TokenOrder {
         /// The partition key.
         columns: String,
     },
-    /// `token()` in the WHERE of a write.
+    /// `token()` in the WHERE clause of a write.
     #[error("The token function cannot be used in WHERE clauses of writes")]
     TokenInWrite,
     /// `token(k) IN (…)`.
     #[error("token() is compared by =, <, <=, > or >=")]
     TokenRelation,
-    /// Lists after IN that make too many combinations.
+    /// IN lists whose Cartesian product is too large.
     #[error(
         "the IN relations select more than {max} rows or ranges of rows, or very long ones: split \
          the statement"
     )]
     TooManyCombinations {
-        /// How many one statement may name.
+        /// The limit per statement.
         max: u32,
     },
-    /// ORDER BY over several partitions, page by page.
+    /// A paged query with ORDER BY over several partitions.
     #[error(
         "Cannot page queries with both ORDER BY and a IN restriction on the partition key; you \
          must either remove the ORDER BY or the IN and sort client side"
     )]
     OrderByOfPartitions,
-    /// ORDER BY of a scan.
+    /// ORDER BY in a token range scan.
     #[error("ORDER BY is only supported when the partition key is restricted by an EQ or an IN.")]
     OrderByOfScan,
     /// A write selects by a column outside the primary key.
@@ -374,7 +375,7 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// Two relations on one column that do not go together.
+    /// Two conflicting relations on one column.
     #[error(
         "{column} cannot be restricted by more than one relation if it includes an Equal, nor \
          twice from the same side"
@@ -383,19 +384,19 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// `!=` in a WHERE.
+    /// `!=` in a WHERE clause.
     #[error("Unsupported \"!=\" relation on {column}")]
     NotEqual {
         /// The column.
         column: String,
     },
-    /// UPDATE sets a part of the key.
+    /// UPDATE sets a primary key column.
     #[error("PRIMARY KEY part {column} found in SET part")]
     SetKey {
         /// The column.
         column: String,
     },
-    /// DELETE of a part of the key.
+    /// DELETE names a primary key column.
     #[error("Invalid identifier {column} for deletion (should not be a PRIMARY KEY part)")]
     DeleteKey {
         /// The column.
@@ -407,20 +408,20 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// INSERT has more or fewer values than columns.
+    /// INSERT has different numbers of columns and values.
     #[error("Unmatched column names/values")]
     ColumnCount,
-    /// An operation that the type of the column does not have.
+    /// An operation that the column's type does not support.
     #[error("Invalid operation ({operation}) for column {column} of type {kind}")]
     Operation {
-        /// The operation, as it would be written.
+        /// The operation, in CQL syntax.
         operation: String,
         /// The column.
         column: String,
         /// Its type.
         kind: CqlType,
     },
-    /// A key column in a place for columns outside the key.
+    /// A function that requires a non-key column is applied to a key column.
     #[error("Cannot use selection function {function} on PRIMARY KEY part {column}")]
     FunctionOfKey {
         /// The function.
@@ -428,21 +429,21 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// A time to live below zero.
+    /// A negative TTL.
     #[error("A TTL must be greater or equal to 0, but was {ttl}")]
     TtlNegative {
         /// The time given, in seconds.
         ttl: i32,
     },
-    /// A time to live of more than twenty years.
+    /// A TTL of more than twenty years.
     #[error("ttl is too large. requested ({ttl}) maximum ({max})")]
     TtlTooLarge {
         /// The time given, in seconds.
         ttl: i32,
-        /// The longest there is.
+        /// The maximum, in seconds.
         max: i32,
     },
-    /// An attribute that the statement does not take.
+    /// A USING attribute that the statement does not support.
     #[error("USING {attribute} is not allowed in {verb}")]
     Attribute {
         /// The attribute.
@@ -450,7 +451,7 @@ pub enum PlanError {
         /// The statement's first word.
         verb: &'static str,
     },
-    /// A timestamp for a siblings table.
+    /// USING TIMESTAMP on a siblings table.
     #[error(
         "USING TIMESTAMP is not allowed on {table}: the versions of a siblings table carry the \
          server's own clock"
@@ -459,13 +460,13 @@ pub enum PlanError {
         /// The table, with its keyspace.
         table: String,
     },
-    /// A timestamp that stands for none.
+    /// A timestamp equal to the value reserved for "no timestamp".
     #[error("Out of bound timestamp {timestamp}, it must be above {}", i64::MIN)]
     TimestampBounds {
         /// The timestamp.
         timestamp: i64,
     },
-    /// A timestamp from the future: it would win over all writes until then.
+    /// A timestamp too far in the future. It would win over all writes until that time.
     #[error(
         "timestamp {timestamp} lies {ahead:?} ahead of the server's clock; clock.future_max allows \
          {ahead_max:?}"
@@ -473,12 +474,12 @@ pub enum PlanError {
     Future {
         /// The timestamp, in microseconds.
         timestamp: i64,
-        /// How far ahead it lies.
+        /// How far it is ahead of the server's clock.
         ahead: Duration,
-        /// How far ahead it may lie.
+        /// The configured limit.
         ahead_max: Duration,
     },
-    /// A clause about versions, of which a table of last-write-wins has none.
+    /// A clause that requires a siblings table is used on an LWW table.
     #[error("{clause} is not allowed on {table}: conflict = 'lww' keeps no versions")]
     NoSiblings {
         /// The clause.
@@ -486,73 +487,73 @@ pub enum PlanError {
         /// The table, with its keyspace.
         table: String,
     },
-    /// A place that a list does not have.
+    /// A list index is out of bounds.
     #[error("List index {index} out of bound, list has size {len}")]
     ListIndex {
-        /// The place asked for.
+        /// The index given.
         index: i32,
-        /// How many elements there are.
+        /// The length of the list.
         len: usize,
     },
-    /// BATCH with a time to live.
+    /// USING TTL on a whole BATCH.
     #[error("Global TTL on the BATCH statement is not supported.")]
     BatchTtl,
-    /// BATCH with a context.
+    /// USING CONTEXT on a whole BATCH.
     #[error("USING CONTEXT belongs to one statement of the BATCH: a context is of one row")]
     BatchContext,
-    /// A timestamp of a BATCH, and another one of a statement in it.
+    /// Both a BATCH and one of its statements specify a timestamp.
     #[error("Timestamp must be set either on BATCH or individual statements")]
     BatchTimestamp,
-    /// Something in a BATCH that belongs outside.
+    /// A statement or clause that is not allowed in a BATCH.
     #[error("{what} is not allowed in a BATCH")]
     InBatch {
-        /// What.
+        /// The statement or clause.
         what: &'static str,
     },
-    /// A BATCH of too many statements.
+    /// A BATCH with too many statements.
     #[error("Batch too large: {count} statements; guardrails.batch_statements_max is {max}")]
     BatchTooLong {
-        /// How many there are.
+        /// The number of statements.
         count: usize,
-        /// How many there may be.
+        /// The limit.
         max: u32,
     },
-    /// A BATCH that writes too much.
+    /// A BATCH that writes too many bytes.
     #[error("Batch too large: more than {bytes} bytes; guardrails.batch_bytes_max is {max}")]
     BatchTooLarge {
-        /// How much it writes at least.
+        /// The bytes counted when the limit was exceeded.
         bytes: usize,
-        /// How much it may write.
+        /// The limit.
         max: usize,
     },
-    /// A clause that is about one row, in a statement that is about several.
+    /// A single-row clause in a statement that may address several rows.
     #[error("{clause} needs the whole primary key: a context is of one row")]
     NeedsRow {
         /// The clause.
         clause: &'static str,
     },
-    /// A context that has expired.
+    /// An expired causal context.
     #[error("expired context: read the row again")]
     ExpiredContext,
-    /// A context that is none of this row.
+    /// A causal context that is invalid for this row.
     #[error("context not accepted: {source}")]
     BadContext {
-        /// What is wrong with it.
+        /// The cause.
         source: SealError,
     },
-    /// A paging state that is none of this statement.
+    /// A paging state that is invalid for this statement.
     #[error("paging state not accepted: {source}")]
     BadPagingState {
-        /// What is wrong with it.
+        /// The cause.
         source: SealError,
     },
-    /// A page of a table that each node has for itself, asked of another node than the one before.
+    /// The paging state of a node-local table was sent to a different node.
     #[error("fetch this page from the node that returned the previous one")]
     PageOfOtherNode,
-    /// A level that reads do not have.
+    /// A read at consistency level ANY.
     #[error("ANY ConsistencyLevel is only supported for writes")]
     ReadAtAny,
-    /// A level of conditional writes.
+    /// A serial consistency level, which applies only to conditional writes.
     #[error(
         "{level} is not supported as the consistency of a request: it belongs to conditional \
          writes, which do not exist yet"
@@ -561,19 +562,19 @@ pub enum PlanError {
         /// The level.
         level: Consistency,
     },
-    /// A LIMIT of nothing.
+    /// A limit that is zero or negative.
     #[error("{clause} must be strictly positive")]
     Limit {
         /// LIMIT or PER PARTITION LIMIT.
         clause: &'static str,
     },
-    /// An order that no stored row has.
+    /// An ORDER BY that is neither the clustering order nor its reverse.
     #[error(
         "Unsupported order by relation: only the clustering columns in their declared order, all \
          of them as declared or all the other way round"
     )]
     OrderBy,
-    /// An order by something else than a clustering column.
+    /// ORDER BY on a non-clustering column.
     #[error(
         "Order by is currently only supported on the clustered columns of the PRIMARY KEY, got \
          {column}"
@@ -582,51 +583,51 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// A DELETE of a partition finds too much.
+    /// A partition or range DELETE matches too many rows.
     #[error(
         "the DELETE would remove more than {max} rows: nothing was removed; name a smaller range"
     )]
     TooManyRows {
-        /// How many one statement may remove.
+        /// The limit per statement.
         max: u32,
     },
-    /// More of something than a guardrail allows.
+    /// A guardrail's rejection threshold is exceeded.
     #[error("{what}; guardrails.{name}_max is {max}")]
     Guardrail {
-        /// What there is so much of.
+        /// A description of the measured quantity.
         what: String,
         /// The guardrail.
         name: &'static str,
-        /// How much there may be.
+        /// The threshold.
         max: u64,
     },
-    /// All rows at once are too many.
+    /// An unpaged result is too large.
     #[error(
         "the result has more than {max} bytes: read it in pages (a driver's fetch size), or select less"
     )]
     ResultTooLong {
-        /// How many an answer without pages may have.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// A replica has sent a row under a key that is none.
+    /// A replica returned a row with a corrupt key.
     #[error(transparent)]
     Damaged(#[from] DamagedKey),
-    /// Something is wrong with a keyspace or table that is to be made.
+    /// An invalid keyspace, table or type definition.
     #[error(transparent)]
     Definition(#[from] DefinitionError),
-    /// Something is wrong with a use of static columns.
+    /// An invalid use of static columns.
     #[error(transparent)]
     Static(#[from] StaticError),
-    /// There is nothing to describe.
+    /// The object of a DESCRIBE was not found.
     #[error(transparent)]
     Describe(#[from] DescribeError),
-    /// Rows cannot be filtered in this way.
+    /// An invalid filter.
     #[error(transparent)]
     Filter(#[from] FilterError),
-    /// Rows cannot be grouped in this way.
+    /// An invalid GROUP BY.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// A part of Cassandra's language that stays out.
+    /// A Cassandra feature that Starling deliberately omits.
     #[error("{what}: {instead}")]
     StaysOut {
         /// The statement's first words.
@@ -634,7 +635,7 @@ pub enum PlanError {
         /// What to do instead.
         instead: &'static str,
     },
-    /// A statement about roles.
+    /// A statement about roles, which are not supported yet.
     #[error(
         "{what}: there are no roles yet: clients connect without a password and may do \
          everything"
@@ -645,7 +646,7 @@ pub enum PlanError {
     },
 }
 
-/// An operation between its types, as a statement would have it between values.
+/// Formats an operation with its operand types, such as `int + text`.
 fn operation(operator: sql::Operator, arguments: &[CqlType]) -> String {
     match arguments {
         [left, right] => format!("{left} {operator} {right}"),
@@ -656,7 +657,7 @@ fn operation(operator: sql::Operator, arguments: &[CqlType]) -> String {
     }
 }
 
-/// The function that makes the type wanted of what a call returns, where there is one.
+/// Suggests a function that converts the call's result to the expected type, if one exists.
 fn conversion(call: &str, gives: &CqlType, wanted: &CqlType) -> String {
     let function = match (gives, wanted) {
         (CqlType::Timeuuid | CqlType::Date, CqlType::Timestamp) => "toTimestamp",
@@ -671,7 +672,7 @@ impl PlanError {
         Self::Unsupported { what: what.into() }
     }
 
-    /// Of a statement that is known by its first words only.
+    /// Builds the error for a statement that the parser recognizes only by its leading keywords.
     pub(super) fn unsupported_statement(what: &'static str) -> Self {
         let instead = match what.split_once(' ') {
             Some((_, "MATERIALIZED VIEW")) => {
@@ -698,7 +699,7 @@ impl PlanError {
         Self::NoSiblings { clause, table: table.full_name() }
     }
 
-    /// What drivers look at.
+    /// Returns the protocol error kind, which drivers act on.
     pub fn kind(&self) -> wire::ErrorKind {
         match self {
             Self::SystemKeyspace { .. } => wire::ErrorKind::Unauthorized,

@@ -1,9 +1,8 @@
-//! The tests of ALLOW FILTERING, put to one result row.
+//! Evaluates the predicates of ALLOW FILTERING on one result row.
 //!
-//! Values compare by the bytes that sort as they do, so that 1.5 equals 1.50; those of types
-//! without an order are equal or not. Null passes no test. The tests run where the rows were merged:
-//! a replica alone may hold values that are no more. Callers: `key` makes them, `answer` puts them
-//! to rows. Pure.
+//! Values are compared by their order-preserving encoding, so 1.5 equals 1.50. Types without an
+//! ordering support only equality. Null fails every predicate. Filters run on the coordinator after
+//! rows are merged, because a single replica may hold stale values.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -15,34 +14,34 @@ use types::{CqlType, ValueError};
 use super::error::PlanError;
 use super::project::{Of, Shown};
 
-/// The tests of one execution.
+/// The bound predicates of one execution.
 #[derive(Debug, Clone)]
 pub(super) struct Filter {
     tests: Vec<RowTest>,
     needs_key: bool,
 }
 
-/// A test of one value of a row, or of several that compare as a tuple does.
+/// A predicate on one value of a row, or on several values compared as a tuple.
 #[derive(Debug, Clone)]
 pub(super) struct RowTest {
     pub(super) of: Vec<Shown>,
     pub(super) passes: Passes,
 }
 
-/// What passes a test; all values are in their [comparable] form.
+/// The condition of a predicate. All values are in their [comparable] form.
 #[derive(Debug, Clone)]
 pub(super) enum Passes {
-    /// One of these.
+    /// Equal to one of these values.
     Among(BTreeSet<Vec<u8>>),
-    /// What is greater than this, or this where it is included.
+    /// Greater than the value, or equal to it if the flag is set.
     Above(Vec<u8>, bool),
-    /// What is less.
+    /// Less than the value, or equal to it if the flag is set.
     Below(Vec<u8>, bool),
     /// A collection with this element, or a map with this value.
     Element(Vec<u8>),
     /// A map with this key.
     Key(Vec<u8>),
-    /// A map that has the second under the first.
+    /// A map with this key and value.
     Entry(Vec<u8>, Vec<u8>),
 }
 
@@ -53,12 +52,12 @@ impl Filter {
         Self { tests, needs_key }
     }
 
-    /// Whether a test looks at columns of the key.
+    /// Whether any predicate reads primary key columns.
     pub(super) fn needs_key(&self) -> bool {
         self.needs_key
     }
 
-    /// Whether a row passes all tests whose values are these.
+    /// Whether a row passes all predicates. `value_of` supplies the row's values.
     pub(super) fn passes<'v>(
         &self,
         value_of: impl Fn(&Of) -> Result<Option<Cow<'v, [u8]>>, PlanError>,
@@ -102,7 +101,7 @@ impl RowTest {
 }
 
 impl Passes {
-    /// Whether a collection has the element that is looked for.
+    /// Whether the collection contains the element, key or entry.
     fn has(&self, kind: &CqlType, collection: &[u8]) -> Result<bool, PlanError> {
         let is = |kind: &CqlType, value: &[u8], wanted: &[u8]| {
             let mut found = Vec::new();
@@ -137,10 +136,10 @@ impl Passes {
     }
 }
 
-/// Appends bytes that compare as a value does.
+/// Appends the order-preserving encoding of a value.
 pub(super) fn comparable(kind: &CqlType, value: &[u8], out: &mut Vec<u8>) -> Result<(), PlanError> {
     match encode_comparable(kind, value, out) {
-        // Without an order values are compared as they are.
+        // Values of a type without an ordering are compared by their raw bytes.
         Err(ValueError::NoOrder { .. }) => out.extend_from_slice(value),
         Err(source) => return Err(refused(source)),
         Ok(()) => {}

@@ -1,4 +1,4 @@
-//! A small cluster to plan against, and the other end of the wire: values that come, rows that go.
+//! Test fixtures: a small cluster to plan against, and the client side of the protocol.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -25,10 +25,10 @@ use super::{
     ResultFormat, TypeNames, prepare,
 };
 
-/// The time of every request that does not say another.
+/// The default request time.
 pub(super) const NOW_US: i64 = 1_700_000_000_000_000;
 
-/// Keyspace `app` on three nodes in two data centers; a fourth came later and owns nothing.
+/// Keyspace `app` on three nodes in two data centers. A fourth node joined later and owns nothing.
 pub(super) struct Fixture {
     pub(super) snapshot: Snapshot,
     pub(super) local: LocalNode,
@@ -67,13 +67,13 @@ impl Fixture {
         fixture
     }
 
-    /// Carries out a statement about the schema.
+    /// Executes a DDL statement.
     pub(super) fn define(&mut self, text: &str) {
         let Ok(Plan::Schema(plan)) = self.plan(text) else { panic!("{text}") };
         self.change(&plan.change);
     }
 
-    /// Makes a table that was defined one of last-write-wins, as if it had been from the start.
+    /// Turns an existing table into an LWW table, as if it had been created as one.
     pub(super) fn make_lww(mut self, table: &str) -> Self {
         let tables = &mut self.snapshot.keyspaces.get_mut("app").unwrap().tables;
         Arc::make_mut(tables.get_mut(table).unwrap()).conflict = Conflict::Lww;
@@ -143,7 +143,7 @@ fn limits() -> Limits {
     }
 }
 
-/// All are off.
+/// Returns guardrails that are all disabled.
 fn guardrails() -> Guardrails {
     let off = |name| Guardrail { name, warn: 0, max: 0 };
     Guardrails {
@@ -214,11 +214,11 @@ pub(super) enum Sent<'a> {
     Named(&'a str, &'a [u8]),
 }
 
-/// The values of a QUERY.
+/// Encodes the values in a QUERY frame and decodes them as the server does.
 pub(super) fn values(sent: &[Sent<'_>]) -> wire::Values {
     let is_named = matches!(sent.first(), Some(Sent::Named(..)));
     let mut body = BytesMut::new();
-    body.put_slice(b"\0\0\0\x01x\0\x01"); // A statement, and ONE.
+    body.put_slice(b"\0\0\0\x01x\0\x01"); // The statement text and level ONE.
     body.put_u8(if is_named { 0x41 } else { 0x01 });
     body.put_u16(sent.len().try_into().unwrap());
     for one in sent {
@@ -261,7 +261,7 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    /// The rows as people read them, cells parted by ` | `.
+    /// Formats each row as text, with cells separated by ` | `.
     pub(super) fn texts(&self) -> Vec<String> {
         let cell = |(cell, (_, kind)): (&Option<Vec<u8>>, &(String, CqlType))| match cell {
             None => "null".to_owned(),
@@ -278,7 +278,7 @@ impl Shown {
     }
 }
 
-/// What a client reads of a result that `write` fills.
+/// Encodes a result with `write` and decodes it as a client does.
 pub(super) fn shown(
     columns: &wire::Columns,
     write: impl FnOnce(&mut wire::RowsWriter<'_>),
@@ -366,19 +366,19 @@ fn read_type(body: &mut Bytes) -> CqlType {
     CqlType::from_str(simple).unwrap()
 }
 
-/// Bytes in hexadecimal digits.
+/// Formats bytes as hexadecimal.
 pub(super) fn hex(bytes: &[u8]) -> String {
     let literal = types::Value::Blob(Bytes::copy_from_slice(bytes)).to_string();
     literal.trim_start_matches("0x").to_owned()
 }
 
-/// The `counter`-th write of the only store there is.
+/// The dot of the `counter`-th write of the fixture's only actor.
 pub(super) fn dot(counter: u64) -> Dot {
     let actor = Actor { store: StoreId(1), epoch: 1 };
     Dot { actor, counter: NonZeroU64::new(counter).unwrap() }
 }
 
-/// A version with these columns, written in the microsecond of its counter.
+/// A version with these columns. Its write time in microseconds equals `counter`.
 pub(super) fn version(counter: u64, columns: &[(u32, &[u8], Expiry)]) -> Version {
     let column = |&(id, value, expiry): &(u32, _, _)| VersionColumn { id, value, expiry };
     Version {
@@ -389,13 +389,13 @@ pub(super) fn version(counter: u64, columns: &[(u32, &[u8], Expiry)]) -> Version
     }
 }
 
-/// A row of these versions, in whose history there were `counter` writes.
+/// A row with these versions, whose version vector covers `counter` writes.
 pub(super) fn row(counter: u64, versions: Vec<Version>) -> Siblings {
     let seen: VersionVector = NonZeroU64::new(counter).map(|_| dot(counter)).into_iter().collect();
     Siblings::from_parts(seen, versions, 0).unwrap()
 }
 
-/// A change of one row of a siblings table, and the answer to it.
+/// A write to one row of a siblings table, and its RETURNING format.
 #[derive(Debug)]
 pub(super) struct OneWrite {
     pub(super) table: Arc<Table>,
@@ -406,7 +406,7 @@ pub(super) struct OneWrite {
     pub(super) returning: Option<ResultFormat>,
 }
 
-/// What a plan writes, reading nothing.
+/// Returns the changes of a plan, and asserts that it needs no reads.
 pub(super) fn changes_of(plan: Result<Plan, PlanError>) -> Changes {
     match plan {
         Ok(Plan::Write(mut plan)) => {
@@ -417,7 +417,7 @@ pub(super) fn changes_of(plan: Result<Plan, PlanError>) -> Changes {
     }
 }
 
-/// The one row that a plan changes.
+/// Returns the change of a plan that writes exactly one row.
 pub(super) fn one_write(plan: Result<Plan, PlanError>) -> OneWrite {
     let returning = match &plan {
         Ok(Plan::Write(plan)) => plan.returning.as_ref().map(|(_, answer)| answer.clone()),

@@ -1,16 +1,15 @@
-//! The functions of CQL that take values and give one, and CAST.
+//! Evaluates CQL's scalar functions, operators and CAST.
 //!
 //! ```text
-//! now() uuid() currenttimestamp()     new with every call
-//! totimestamp(id)                     from one time to another
-//! intasblob(w), blobasint(b)          bytes as they are
-//! mask_null(v), mask_replace(v, 'x')  what is shown instead of a value
+//! now() uuid() currenttimestamp()     depend on the request
+//! totimestamp(id)                     convert between time types
+//! intasblob(w), blobasint(b)          reinterpret bytes
+//! mask_null(v), mask_replace(v, 'x')  mask a value
 //! ```
 //!
-//! `sql::FUNCTIONS` has their names and types; here is what they compute, and the operations that have
-//! no name. Null in, null out, but masks hide null too. What is new with every call follows from the
-//! request's time and its random operation, so this code draws nothing itself. Callers: `project`,
-//! `bind`. Pure.
+//! `sql::FUNCTIONS` declares the names and signatures. A null argument gives a null result, except
+//! that masks also hide null. Times and UUIDs derive from the request's time and its random
+//! operation id, so this module needs no clock or random number generator.
 
 mod arithmetic;
 mod cast;
@@ -45,46 +44,47 @@ use self::math::Math;
 use super::context::BindContext;
 use super::error::PlanError;
 
-/// What makes a value of others.
+/// A resolved function or operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Function {
-    /// A function by name, for arguments of these types.
+    /// A named function with its argument and result types.
     Named { id: FunctionId, takes: Vec<CqlType>, gives: CqlType },
-    /// A value of the first type as one of the second.
+    /// A cast from the first type to the second.
     Cast(CqlType, CqlType),
-    /// An operation between values of two types, and the type of its result.
+    /// A binary operator with its operand and result types.
     Arithmetic(Operator, [CqlType; 2], CqlType),
-    /// A number of this type with the other sign.
+    /// Negation of a number of this type.
     Negated(CqlType),
-    /// A collection or tuple of this type; a map of keys and values in turn.
+    /// Constructs a collection or tuple of this type. For a map, the arguments alternate keys and
+    /// values.
     Made(CqlType),
-    /// The elements of a collection of this type from one key to another.
+    /// A slice of a collection of this type between two keys.
     Slice { kind: CqlType, has_from: bool },
-    /// A row with columns of these names as JSON; the values are JSON already.
+    /// Builds a JSON object with these column names. The arguments are already JSON.
     JsonRow(Vec<String>),
 }
 
-/// What the calls of one request have in common.
+/// State shared by the function calls of one request.
 #[derive(Debug, Clone)]
 pub(super) struct Calls {
     now_us: i64,
     operation: u64,
-    /// How many ids were made.
+    /// The number of UUIDs generated so far.
     made: Cell<u64>,
 }
 
 const NANOS_PER_US: i64 = 1_000;
-/// The clock sequence and node of the least and of the greatest id of a time, each byte of which
-/// compares as a signed number.
+/// The clock sequence and node of the least and the greatest timeuuid for a given time. These bytes
+/// compare as signed numbers.
 const LEAST_NODE: [u8; 8] = [0x80; 8];
 const GREATEST_NODE: [u8; 8] = [0x7F; 8];
 
 impl Function {
-    /// The function of this name for arguments of these types, and the type of what it gives; none
-    /// where no function has the name.
+    /// Resolves a function by name and argument types, and returns it with its result type. Returns
+    /// `None` if the name is unknown.
     ///
     /// # Errors
-    /// [`PlanError::Arguments`] where it takes others.
+    /// Returns [`PlanError::Arguments`] if the arguments do not match.
     #[cfg(test)]
     pub(super) fn find(
         name: &str,
@@ -95,14 +95,14 @@ impl Function {
         Ok(found.map(|function| (function.clone(), function.gives())))
     }
 
-    /// The operation between values of these types; none where there is no such.
+    /// Resolves a binary operator. Returns `None` if it does not support these types.
     pub(super) fn between(operator: Operator, left: &CqlType, right: &CqlType) -> Option<Self> {
         let gives = arithmetic::result(operator, left, right)?;
         let kinds = [left, right].map(|kind| kind.thawed().clone());
         Some(Self::Arithmetic(operator, kinds, gives))
     }
 
-    /// The sign before a number of this type, which errors call by its name.
+    /// Resolves the negation of a value of this type. Error messages call the operand `name`.
     pub(super) fn negated(kind: &CqlType, name: &str) -> Result<Self, PlanError> {
         if kind.is_number() {
             return Ok(Self::Negated(kind.clone()));
@@ -111,7 +111,7 @@ impl Function {
         Err(PlanError::Arguments { function: "-".to_owned(), takes })
     }
 
-    /// Whether it is about rows, their cells or their place, and not about values.
+    /// Whether this is an aggregate or a row metadata function, rather than a scalar function.
     pub(super) fn is_of_rows(&self) -> bool {
         let Self::Named { id, .. } = self else { return false };
         matches!(
@@ -131,7 +131,7 @@ impl Function {
         )
     }
 
-    /// The types that its arguments have, where they are told by its name.
+    /// Returns the argument types of a named function. The slice is empty for other functions.
     pub(super) fn takes(&self) -> &[CqlType] {
         match self {
             Self::Named { takes, .. } => takes,
@@ -139,7 +139,7 @@ impl Function {
         }
     }
 
-    /// The type of what it gives.
+    /// Returns the result type.
     pub(super) fn gives(&self) -> CqlType {
         match self {
             Self::Named { gives: kind, .. }
@@ -152,11 +152,11 @@ impl Function {
         }
     }
 
-    /// What a call gives. Of null and of the empty value nearly all functions make null.
+    /// Evaluates the function. Most functions return null for a null or empty argument.
     ///
     /// # Errors
-    /// [`PlanError::Value`] for bytes that are no value of the type that they should be, and what an
-    /// operation refuses.
+    /// Returns [`PlanError::Value`] if an argument is invalid for its type, or the error of a
+    /// failed operation.
     pub(super) fn call(
         &self,
         arguments: &[Option<Vec<u8>>],
@@ -193,7 +193,8 @@ impl Function {
         }))
     }
 
-    /// Whether an argument is the empty value, and not one that is only handed on, spelled or hidden.
+    /// Whether an argument is the empty value and the function computes with it. Functions that
+    /// only pass on, format or mask their argument accept the empty value.
     fn computes_with_empty(&self, arguments: &[Option<Vec<u8>>]) -> bool {
         let kinds = match self {
             Self::Named {
@@ -217,7 +218,7 @@ impl Function {
     }
 }
 
-/// What a function by name gives for arguments of these types.
+/// Evaluates a named function.
 fn named(
     id: FunctionId,
     takes: &[CqlType],
@@ -288,7 +289,7 @@ fn named(
             let value = value.map(|value| value.encode(gives)).transpose();
             return value.map_err(refused("from_json()".to_owned()));
         }
-        // The bytes of a value.
+        // `<type>_as_blob` returns the bytes unchanged.
         _ => value.clone(),
     }))
 }
@@ -306,17 +307,17 @@ impl Calls {
         self.now_us.rem_euclid(MS_PER_DAY * US_PER_MS) * NANOS_PER_US
     }
 
-    /// How many ids were made.
+    /// The number of UUIDs generated so far.
     pub(super) fn made(&self) -> u64 {
         self.made.get()
     }
 
-    /// Continues behind the ids of an earlier statement of the same batch.
+    /// Advances the UUID counter past that of an earlier statement in the same batch.
     pub(super) fn go_on_behind(&self, made: u64) {
         self.made.set(made.max(self.made.get()));
     }
 
-    /// Bytes that no other call gets.
+    /// Returns pseudo-random bytes that are unique to this call.
     fn fresh(&self) -> [u8; 16] {
         let made = self.made.get();
         self.made.set(made.wrapping_add(1));
@@ -333,13 +334,13 @@ impl Calls {
         uuid::Builder::from_random_bytes(self.fresh()).into_uuid().into_bytes()
     }
 
-    /// A later one than that of the call before.
+    /// Returns a timeuuid that sorts after the previous one.
     fn timeuuid(&self) -> [u8; 16] {
         let ticks = self.now_us.wrapping_mul(TICKS_PER_US).wrapping_add_unsigned(self.made.get());
         let mut node = [0; 8];
         node.copy_from_slice(&self.fresh()[..8]);
         node[0] = node[0] & 0x3F | 0x80; // The variant of RFC 4122.
-        node[2] |= 1; // A node that is no network card.
+        node[2] |= 1; // Multicast bit: not a real MAC address.
         timeuuid_of(ticks.wrapping_add(UUID_EPOCH), node)
     }
 }
@@ -355,7 +356,7 @@ mod tests {
         function.call(&[Some(argument.to_vec())], &Calls::of(&fixture.request())).unwrap()
     }
 
-    /// 2024-01-01 00:00:00.123 in each form, made by another implementation.
+    /// The vectors are 2024-01-01 00:00:00.123 in each form, generated by another implementation.
     #[test]
     fn an_id_tells_its_time_and_bounds_enclose_it() {
         const MS: i64 = 1_704_067_200_123;

@@ -1,8 +1,7 @@
-//! GROUP BY: columns that the key begins with, the last of which may be in a function.
+//! Validates GROUP BY: a prefix of the primary key, whose last column may be wrapped in a function.
 //!
-//! Rows of one group lie side by side only where every column of the key before the last one that is
-//! named has one value, in the group or in all rows. The words of the refusals are Cassandra's.
-//! Callers: `select`. Pure.
+//! The rows of a group must be adjacent in key order. So each key column before the last grouped
+//! one must be either grouped or restricted to a single value. The error messages are Cassandra's.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use super::error::{GroupError, PlanError};
 use super::project::Projection;
 use super::total::Total;
 
-/// What the rows of a group have in common; none without GROUP BY.
+/// Plans the GROUP BY expressions. Returns `None` if the statement has no GROUP BY.
 pub(super) fn groups(
     select: &Select,
     table: &Arc<Table>,
@@ -61,7 +60,7 @@ pub(super) fn groups(
     Ok(Some(Arc::new(Projection::of_group(table, &by, markers)?)))
 }
 
-/// The one clustering column that a function is of.
+/// Returns the single clustering column that a function call refers to.
 fn column_of_call<'t>(table: &'t Table, call: &Selector) -> Result<&'t Column, PlanError> {
     let named = RefCell::new(Vec::new());
     let aggregate = Cell::new(None);
@@ -96,7 +95,7 @@ fn column_of_call<'t>(table: &'t Table, call: &Selector) -> Result<&'t Column, P
     }
 }
 
-/// Whether the WHERE leaves a column one value.
+/// Whether the WHERE clause restricts the column to a single value.
 fn has_one_value(select: &Select, column: &Column) -> bool {
     select.relations.iter().any(|relation| {
         let is_of_it = match &relation.subject {

@@ -1,33 +1,32 @@
-//! Guardrails: from where on a client is warned of what makes clusters ill, and from where on it is
-//! refused.
+//! Guardrails: thresholds that warn about or reject usage that harms a cluster.
 //!
-//! Law: what is looked at is at hand anyway. No guardrail reads or asks anything, so a partition or a
-//! collection counts as far as one request meets it. Callers: `ddl`, `write`, `page`. Pure.
+//! Invariant: guardrails inspect only data that the request already has, and cause no extra reads.
+//! A CQL partition or a collection is therefore measured only as far as one request touches it.
 
 use schema::{Alteration, MetadataChange, RowKey, Snapshot, Table};
 
 use super::error::PlanError;
 
-/// How many warnings of one request are kept.
+/// The maximum number of warnings per request.
 const WARNINGS_MAX: usize = 16;
 
-/// A guardrail, which the configuration has as `guardrails.NAME_warn` and `guardrails.NAME_max`.
+/// A guardrail, configured by `guardrails.NAME_warn` and `guardrails.NAME_max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Guardrail {
     /// Its name in the configuration.
     pub name: &'static str,
-    /// More than this is warned of; 0: nothing is.
+    /// Values above this trigger a warning. 0 disables the warning.
     pub warn: u64,
-    /// More than this is refused; 0: nothing is.
+    /// Values above this are rejected. 0 disables the limit.
     pub max: u64,
 }
 
-/// All guardrails with two limits.
+/// All guardrails that have both a warning and a rejection threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Guardrails {
-    /// Tables of the cluster.
+    /// Tables in the cluster.
     pub tables: Guardrail,
-    /// Columns of a table.
+    /// Columns in a table.
     pub columns: Guardrail,
     /// Elements that a statement writes into a collection.
     pub collection_items: Guardrail,
@@ -35,7 +34,7 @@ pub struct Guardrails {
     pub collection_bytes: Guardrail,
     /// Bytes of a partition key.
     pub partition_key_bytes: Guardrail,
-    /// Bytes of a value that is no collection, or of an element.
+    /// Bytes of a non-collection value or of a collection element.
     pub value_bytes: Guardrail,
     /// Rows or ranges of rows that the IN relations of a statement select.
     pub selected: Guardrail,
@@ -43,29 +42,29 @@ pub struct Guardrails {
     pub partition_rows: Guardrail,
     /// Bytes of one partition that a request reads.
     pub partition_bytes: Guardrail,
-    /// Rows that a page reads although nothing of them lives.
+    /// Deleted or expired rows that one page reads.
     pub deleted_rows: Guardrail,
 }
 
-/// What a client is warned of: each thing once, and no more than it can take in.
+/// The warnings for a client, deduplicated and limited to [`WARNINGS_MAX`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Warnings(Vec<String>);
 
 impl Guardrail {
-    /// Whether there is something to look at.
+    /// Whether either threshold is enabled.
     pub(super) fn is_on(self) -> bool {
         self.warn > 0 || self.max > 0
     }
 
-    /// Whether so many are worth a word.
+    /// Whether `found` exceeds either threshold.
     fn is_met(self, found: u64) -> bool {
         (self.warn > 0 && found > self.warn) || (self.max > 0 && found > self.max)
     }
 
-    /// Refuses too many, and warns of many.
+    /// Checks `found` against both thresholds.
     ///
     /// # Errors
-    /// [`PlanError::Guardrail`] where there are more than may be.
+    /// Returns [`PlanError::Guardrail`] if `found` exceeds `max`.
     pub(super) fn check(
         self,
         found: usize,
@@ -77,10 +76,10 @@ impl Guardrail {
         Ok(())
     }
 
-    /// Refuses too many.
+    /// Checks `found` against the rejection threshold.
     ///
     /// # Errors
-    /// [`PlanError::Guardrail`] where there are more than may be.
+    /// Returns [`PlanError::Guardrail`] if `found` exceeds `max`.
     pub(super) fn refuse(
         self,
         found: usize,
@@ -92,7 +91,7 @@ impl Guardrail {
         Ok(())
     }
 
-    /// Warns of many.
+    /// Adds a warning if `found` exceeds the warning threshold.
     pub(super) fn warn(self, found: usize, warnings: &mut Warnings, what: impl FnOnce() -> String) {
         if self.warn > 0 && found as u64 > self.warn {
             let Self { name, warn, .. } = self;
@@ -114,7 +113,7 @@ impl Warnings {
 }
 
 impl Guardrails {
-    /// Looks at a change of the schema.
+    /// Checks the table and column counts that result from a schema change.
     pub(super) fn check_schema(
         &self,
         change: &MetadataChange,
@@ -141,7 +140,7 @@ impl Guardrails {
         self.columns.check(columns, warnings, what)
     }
 
-    /// Looks at the rows that a statement writes.
+    /// Checks the number of rows that a statement writes and the size of their partition keys.
     pub(super) fn check_keys(
         &self,
         keys: &[RowKey],
@@ -150,7 +149,7 @@ impl Guardrails {
     ) -> Result<(), PlanError> {
         self.check_selected(keys.len(), warnings)?;
         for key in keys {
-            // A stored key is longer than the partition key in it.
+            // Cheap pre-check: a stored key is longer than the partition key that it contains.
             if self.partition_key_bytes.is_met(key.as_bytes().len() as u64) {
                 let bytes = key.partition_key().len();
                 self.partition_key_bytes.check(bytes, warnings, || {
@@ -161,7 +160,7 @@ impl Guardrails {
         Ok(())
     }
 
-    /// Looks at how much the IN relations of a statement select.
+    /// Checks the number of rows or ranges that a statement's IN relations select.
     pub(super) fn check_selected(
         &self,
         count: usize,
@@ -173,7 +172,7 @@ impl Guardrails {
     }
 }
 
-/// How many columns an alteration adds; none where it adds none.
+/// Returns the number of new columns, or `None` if the alteration is not an ADD.
 fn added(alteration: &Alteration, table: &Table) -> Option<usize> {
     let Alteration::Add { columns, .. } = alteration else { return None };
     let is_new = |name: &str| table.column(name).is_none();

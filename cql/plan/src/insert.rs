@@ -1,9 +1,8 @@
-//! INSERT: a version, or cells, made of the columns that it names.
+//! Plans an INSERT, which writes a new version or cells from the columns that it names.
 //!
-//! In a siblings table what it does not name, or gives null for, is null in the new version, and a
-//! value that is not set counts as not named: an INSERT has no older version to take a column from.
-//! In a table of last-write-wins null is written as a cell without value, and the row's marker keeps
-//! the row alive without any column. Callers: `prepared`, `batch`. Pure.
+//! In a siblings table, omitted and null columns are null in the new version. An unset value counts
+//! as omitted, because an INSERT has no base version to copy from. In an LWW table, null is written
+//! as a cell tombstone, and a row marker keeps the row live even if it has no columns.
 
 use repair::version::{Change, Columns, VersionColumn};
 use schema::{Column, Table};
@@ -26,7 +25,7 @@ use super::write::WriteTarget;
 #[derive(Debug, Clone)]
 pub(super) struct InsertPlan {
     pub(super) target: WriteTarget,
-    /// The columns outside the key.
+    /// The non-key columns.
     columns: Apart,
 }
 
@@ -108,7 +107,7 @@ impl InsertPlan {
     }
 }
 
-/// The columns that the statement names, with their values.
+/// Pairs each column that the statement lists with its value.
 fn of_values<'t>(
     insert: &Insert,
     table: &'t Table,
@@ -128,7 +127,7 @@ fn of_values<'t>(
     Ok(named)
 }
 
-/// All columns: which of them the text names is known with the request.
+/// Plans every column of the table, because the JSON document is known only at execution time.
 fn of_json<'t>(
     insert: &Insert,
     table: &'t Table,

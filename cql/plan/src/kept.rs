@@ -1,8 +1,8 @@
-//! The options of Cassandra's tables that have nothing to act on here.
+//! Cassandra table options that Starling stores but does not act on.
 //!
-//! They are checked (`ddl`) and kept as CQL writes their values, so that DESCRIBE and the schema tables give
-//! back what a schema file or a mapper has asked for. What is shown where a table names none is Cassandra's
-//! default. Callers: `ddl`, `describe`, `system`. Pure.
+//! The `ddl` module validates them and stores them as CQL literals. DESCRIBE and the schema tables
+//! then return what a schema file or object mapper specified. The schema tables show Cassandra's
+//! default for an option that was not set.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use sql::{Literal, PropertyValue};
 use types::Value;
 use uuid::Uuid;
 
-/// The option that names a table in a snapshot of a schema.
+/// The option that carries the table id in a schema dump.
 pub(crate) const ID: &str = "id";
 
-/// What stands before the names of Cassandra's compaction strategies, which may be left out.
+/// The optional Java package prefix of Cassandra's compaction strategies.
 pub(crate) const COMPACTION_PACKAGE: &str = "org.apache.cassandra.db.compaction.";
-/// And before those of its compressors.
+/// The optional Java package prefix of Cassandra's compressors.
 pub(crate) const COMPRESSION_PACKAGE: &str = "org.apache.cassandra.io.compress.";
 
 const COMPACTION: &str = "{'class': 'org.apache.cassandra.db.compaction.SizeTieredCompactionStrategy', \
@@ -23,7 +23,7 @@ const COMPACTION: &str = "{'class': 'org.apache.cassandra.db.compaction.SizeTier
 const COMPRESSION: &str = "{'chunk_length_in_kb': '16', \
                            'class': 'org.apache.cassandra.io.compress.LZ4Compressor'}";
 
-/// How an option is shown.
+/// The type of an option in the schema tables.
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     Text,
@@ -34,7 +34,7 @@ enum Kind {
     Blobs,
 }
 
-/// Name, type, and Cassandra's default, which is empty where it shows null.
+/// Each option's name, type and Cassandra default. An empty default stands for null.
 const OPTIONS: &[(&str, Kind, &str)] = &[
     ("additional_write_policy", Kind::Text, "'99p'"),
     ("allow_auto_snapshot", Kind::Boolean, ""),
@@ -56,7 +56,7 @@ const OPTIONS: &[(&str, Kind, &str)] = &[
     ("read_repair_chance", Kind::Double, "0.0"),
 ];
 
-/// All options as the schema tables show them, but for those that are null.
+/// Returns all non-null options as the schema tables show them.
 pub(crate) fn shown(kept: Option<&BTreeMap<String, String>>) -> Vec<(&'static str, Value)> {
     let shown = |(name, kind, default): &(&'static str, Kind, &str)| {
         let text = kept.and_then(|kept| kept.get(*name)).map_or(*default, String::as_str);
@@ -65,7 +65,7 @@ pub(crate) fn shown(kept: Option<&BTreeMap<String, String>>) -> Vec<(&'static st
     OPTIONS.iter().filter_map(shown).collect()
 }
 
-/// The id that a table was made with.
+/// Returns the id that the table was created with, if any.
 pub(crate) fn id(kept: &BTreeMap<String, String>) -> Option<Uuid> {
     kept.get(ID)?.parse().ok()
 }
@@ -105,7 +105,7 @@ fn text(value: &PropertyValue) -> Option<String> {
     }
 }
 
-/// A constant without its quotes; none for null and blobs.
+/// Returns a constant's text without quotes, or `None` for null and blobs.
 pub(crate) fn plain(literal: &Literal) -> Option<String> {
     match literal {
         Literal::Boolean(claim) => Some(claim.to_string()),

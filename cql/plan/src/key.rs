@@ -1,19 +1,18 @@
-//! Which rows a statement is about: some by their whole keys, ranges of partitions, or all whose
-//! tokens lie between two bounds.
+//! Determines which rows a statement addresses: full primary keys, ranges within CQL partitions, or
+//! a token range.
 //!
 //! ```text
-//! WHERE p = 1 AND c = 2                  one row, where (p, c) is the whole primary key
-//! WHERE p IN (1, 2) AND c IN (3, 4)      rows by their whole keys: every combination
-//! WHERE p = 1 AND (c, d) > (2, 3)        ranges of a partition: points first, then one slice
-//! WHERE token(p) > 5                     a scan; without WHERE that of the whole table
+//! WHERE p = 1 AND c = 2                  one row, if (p, c) is the full primary key
+//! WHERE p IN (1, 2) AND c IN (3, 4)      the Cartesian product of full keys
+//! WHERE p = 1 AND (c, d) > (2, 3)        ranges of a partition: equalities, then one slice
+//! WHERE token(p) > 5                     a token range scan; no WHERE scans the whole table
 //! ```
 //!
-//! Law: rows and ranges come in the order in which they are read, no two of them alike and no
-//! row in two of them: by the values of the partition key, then in clustering order. How many there
-//! may be is bounded, for lists multiply.
+//! Invariant: rows and ranges are disjoint and are returned in read order: by partition key value,
+//! then in clustering order. Their number is limited, because IN lists multiply.
 //!
-//! `relations` reads a WHERE, `filter` finds what of it no key answers, `span` the ranges of
-//! clustering keys. Callers: INSERT names the key by its columns, all others by relations. Pure.
+//! `relations` parses the WHERE clause, `filter` separates the relations that need filtering, and
+//! `span` computes clustering key ranges. INSERT gives the key as columns instead of relations.
 
 mod filter;
 mod relations;
@@ -36,53 +35,54 @@ use super::bind::{BoundValues, Expression};
 use super::error::PlanError;
 use super::filter::comparable;
 
-/// The rows of a statement, before its values are known.
+/// The key restrictions of a statement, before values are bound.
 #[derive(Debug, Clone)]
 pub(super) struct KeyPlan {
     table: Arc<Table>,
-    /// A choice for each column of the partition key; none in a scan.
+    /// The restriction on each partition key column, or `None` for a scan.
     partition: Option<Vec<Choice>>,
-    /// The tokens that may be read.
+    /// The token range restriction.
     tokens: TokenSlice,
-    /// Choices for the first columns of the clustering key, each for one column or several.
+    /// The `=` and IN restrictions on a prefix of the clustering key. Each covers one or more
+    /// columns.
     clustering: Vec<Choice>,
-    /// Bounds for the columns behind them.
+    /// The range restriction on the clustering columns after that prefix.
     slice: Slice,
-    /// Whether it is the static rows of the partitions that are meant, and no others.
+    /// Whether the statement addresses only the static rows of its partitions.
     is_static: bool,
 }
 
-/// The values that some neighbouring columns of the key may have.
+/// An `=` or IN restriction on one or more consecutive key columns.
 #[derive(Debug, Clone)]
 struct Choice {
-    /// How many columns these are.
+    /// The number of columns.
     width: usize,
     allowed: Allowed,
 }
 
 #[derive(Debug, Clone)]
 enum Allowed {
-    /// This.
+    /// `= value`.
     Equal(Tuple),
-    /// One of these.
+    /// `IN (a, b, …)`.
     In(Vec<Tuple>),
-    /// One of a list that comes with the request, of values of one column.
+    /// `IN ?` on one column, bound to a list of values.
     List(Expression),
-    /// The same of tuples, each a value for each column.
+    /// `(a, b) IN ?`, bound to a list of tuples.
     Tuples(Expression),
 }
 
-/// A value for each of some neighbouring columns.
+/// The values of one or more consecutive columns.
 #[derive(Debug, Clone)]
 enum Tuple {
-    /// One by one.
+    /// One expression per column.
     Parts(Vec<Expression>),
-    /// All in a tuple that comes with the request.
+    /// One bind marker for the whole tuple.
     Whole(Expression),
 }
 
-/// Bounds of the clustering columns behind those that are chosen: each is one of the first of them
-/// or of several, which compare as a tuple does.
+/// The bounds on the clustering columns after the `=` and IN prefix. Each bound covers one or more
+/// columns, which are compared as a tuple.
 #[derive(Debug, Clone, Default)]
 struct Slice {
     lower: Option<Limit>,
@@ -109,30 +109,30 @@ struct TokenLimit {
     is_inclusive: bool,
 }
 
-/// What gives a token.
+/// A token bound.
 #[derive(Debug, Clone)]
 enum TokenTerm {
-    /// Its number.
+    /// A token value.
     Number(Expression),
-    /// A partition key that lies there.
+    /// The token of this partition key.
     Of(Vec<Expression>),
 }
 
-/// Rows that lie side by side.
+/// A contiguous range of rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RowRange {
-    /// Of one partition.
+    /// A range within one CQL partition.
     Partition {
-        /// Where it lies on the ring.
+        /// The partition's token.
         token: Token,
-        /// What its keys begin with.
+        /// The common prefix of the partition's stored keys.
         partition: PartitionPrefix,
-        /// The encoded clustering columns.
+        /// The range of encoded clustering keys.
         clustering: KeyRange,
-        /// Whether the partition's static row is one of them, which no clustering columns say.
+        /// Whether the range includes the static row, which has no clustering key.
         has_static: bool,
     },
-    /// Of all partitions whose tokens lie from the first to the last of these.
+    /// All CQL partitions in an inclusive token range.
     Scan {
         /// The table.
         table_epoch: TableEpoch,
@@ -141,14 +141,14 @@ pub(super) enum RowRange {
     },
 }
 
-/// How long table and epoch are at the beginning of a key.
+/// The length of the table id and table epoch at the start of a stored key.
 const LIFE_BYTES: usize = 8;
 
-/// The raw values of some columns.
+/// The serialized values of some columns.
 type Values<'a> = Vec<Cow<'a, [u8]>>;
 
 impl KeyPlan {
-    /// The row whose key columns INSERT names among its columns.
+    /// Plans the key of an INSERT from its column values.
     pub(super) fn of_columns(
         table: &Arc<Table>,
         value_of: impl Fn(&Column) -> Option<Expression>,
@@ -164,24 +164,24 @@ impl KeyPlan {
         })
     }
 
-    /// Whether it is one row, whatever the values are.
+    /// Whether the statement addresses exactly one row, regardless of the bound values.
     pub(super) fn is_row(&self) -> bool {
         let is_one = |choice: &Choice| matches!(choice.allowed, Allowed::Equal(_));
         self.is_rows() && self.tokens.is_free() && self.choices().all(is_one)
     }
 
-    /// Whether it is rows by their whole keys, and no range.
+    /// Whether the statement addresses rows by full primary key rather than by range.
     pub(super) fn is_rows(&self) -> bool {
         let clustering = self.table.clustering_key().count();
         self.partition.is_some() && (self.is_static || self.chosen() == clustering)
     }
 
-    /// Whether it is of no partition that the statement names.
+    /// Whether the partition key is unrestricted, so that the statement is a scan.
     pub(super) fn is_scan(&self) -> bool {
         self.partition.is_none()
     }
 
-    /// Whether the statement may name several partitions.
+    /// Whether the statement may address several CQL partitions.
     pub(super) fn has_partitions(&self) -> bool {
         let columns = self.partition.iter().flatten();
         columns.into_iter().any(|choice| match &choice.allowed {
@@ -191,7 +191,7 @@ impl KeyPlan {
         })
     }
 
-    /// How many of the first clustering columns have one value each.
+    /// Returns the number of leading clustering columns that are restricted by `=`.
     pub(super) fn fixed(&self) -> usize {
         let is_one = |choice: &&Choice| matches!(choice.allowed, Allowed::Equal(_));
         self.clustering.iter().take_while(is_one).map(|choice| choice.width).sum()
@@ -202,13 +202,13 @@ impl KeyPlan {
         !self.clustering.is_empty() || !self.slice.is_free()
     }
 
-    /// Refuses anything but one row.
+    /// Fails unless the statement addresses exactly one row.
     pub(super) fn require_row(&self) -> Result<(), PlanError> {
         self.require_rows()?;
         if self.is_row() { Ok(()) } else { Err(PlanError::NeedsRow { clause: "the statement" }) }
     }
 
-    /// Refuses anything but rows by their whole keys.
+    /// Fails unless the statement addresses rows by full primary key.
     pub(super) fn require_rows(&self) -> Result<(), PlanError> {
         if self.is_static {
             return Ok(());
@@ -222,7 +222,8 @@ impl KeyPlan {
         if rest.is_empty() { Ok(()) } else { Err(clustering_missing(rest.join(", "))) }
     }
 
-    /// The marker of each column of the partition key, if each is one.
+    /// Returns the marker index of each partition key column. The result is empty unless every
+    /// column is bound directly to a marker.
     pub(super) fn partition_markers(&self) -> Vec<u16> {
         let marker = |choice: &Choice| match &choice.allowed {
             Allowed::Equal(Tuple::Parts(values)) => values.first().and_then(Expression::marker),
@@ -231,10 +232,10 @@ impl KeyPlan {
         self.partition.iter().flatten().map(marker).collect::<Option<_>>().unwrap_or_default()
     }
 
-    /// The row's key.
+    /// Binds the key of the single row.
     ///
     /// # Errors
-    /// [`PlanError::NeedsRow`] where it is not [one row](Self::is_row).
+    /// Returns [`PlanError::NeedsRow`] unless the statement addresses [one row](Self::is_row).
     pub(super) fn bind_row(&self, values: &BoundValues<'_>) -> Result<RowKey, PlanError> {
         self.require_row()?;
         let mut key = Vec::new();
@@ -255,10 +256,10 @@ impl KeyPlan {
         Ok(partition.row(&clustering))
     }
 
-    /// The keys of the rows, which may be none; only where [`Self::is_rows`].
+    /// Binds the row keys, of which there may be none. Requires [`Self::is_rows`].
     ///
     /// # Errors
-    /// [`PlanError::TooManyCombinations`] for more than `max` of them.
+    /// Returns [`PlanError::TooManyCombinations`] if there are more than `max` keys.
     pub(super) fn bind_rows(
         &self,
         values: &BoundValues<'_>,
@@ -276,10 +277,11 @@ impl KeyPlan {
         Ok(partitions.iter().flat_map(of_partition).collect())
     }
 
-    /// The ranges in the order of a forward read, which may be none; rows are ranges too.
+    /// Binds the ranges, of which there may be none, in forward read order. A single row is also a
+    /// range.
     ///
     /// # Errors
-    /// [`PlanError::TooManyCombinations`] for more than `max` of them.
+    /// Returns [`PlanError::TooManyCombinations`] if there are more than `max` ranges.
     pub(super) fn bind_ranges(
         &self,
         values: &BoundValues<'_>,
@@ -308,13 +310,13 @@ impl KeyPlan {
         Ok(partitions.into_iter().flat_map(of_partition).collect())
     }
 
-    /// The partitions by the values of their keys.
+    /// Binds the CQL partitions, sorted by partition key value.
     fn bind_partitions(
         &self,
         values: &BoundValues<'_>,
         max: u32,
     ) -> Result<Vec<(Token, PartitionPrefix)>, PlanError> {
-        // Under the encoding of its values, which sorts as they do, each with its raw values.
+        // Maps the order-preserving encoding of each key to its serialized values.
         let mut keys: BTreeMap<Vec<u8>, Values<'_>> = BTreeMap::from([Default::default()]);
         for (column, choice) in self.table.partition_key().zip(self.partition.iter().flatten()) {
             let chosen = choice.bind(values)?;
@@ -347,14 +349,14 @@ impl KeyPlan {
         self.partition.iter().flatten().chain(&self.clustering)
     }
 
-    /// How many clustering columns have a choice.
+    /// Returns the number of clustering columns that are restricted by `=` or IN.
     fn chosen(&self) -> usize {
         self.clustering.iter().map(|choice| choice.width).sum()
     }
 }
 
 impl Choice {
-    /// The values of each choice in this request.
+    /// Binds all allowed values.
     fn bind<'a>(&'a self, values: &BoundValues<'a>) -> Result<Vec<Values<'a>>, PlanError> {
         match &self.allowed {
             Allowed::Equal(tuple) => Ok(vec![tuple.bind(self.width, values)?]),
@@ -374,7 +376,7 @@ impl Choice {
         }
     }
 
-    /// The one value of each column, where there is no choice.
+    /// Binds the values of an `=` restriction. Fails for IN.
     fn bind_one<'a>(&'a self, values: &BoundValues<'a>) -> Result<Values<'a>, PlanError> {
         match &self.allowed {
             Allowed::Equal(tuple) => tuple.bind(self.width, values),
@@ -386,7 +388,7 @@ impl Choice {
 }
 
 impl Tuple {
-    /// The value of one column.
+    /// Wraps the value of a single column.
     fn one(value: Expression) -> Self {
         Self::Parts(vec![value])
     }
@@ -401,7 +403,7 @@ impl Tuple {
     }
 }
 
-/// The one choice of each of these columns.
+/// Builds an `=` restriction for each column. Fails with `missing` if a column has no value.
 fn choices(
     columns: Vec<&Column>,
     value_of: &impl Fn(&Column) -> Option<Expression>,
@@ -417,7 +419,7 @@ fn choices(
     Ok(values.map(choice).collect())
 }
 
-/// The fields of a tuple of columns, none of which may be null.
+/// Splits a bound tuple into column values, and rejects nulls.
 fn parts(
     kind: &CqlType,
     tuple: &[u8],
@@ -445,7 +447,7 @@ impl TokenSlice {
         self.lower.is_none() && self.upper.is_none()
     }
 
-    /// The tokens between the bounds; none where there are none.
+    /// Binds the token range. Returns `None` if it is empty.
     fn bind(
         &self,
         values: &BoundValues<'_>,
@@ -462,8 +464,8 @@ impl TokenSlice {
         let mut last = Token::MAX;
         if let Some(limit) = &self.upper {
             let token = limit.value.bind(values)?;
-            // As an upper bound of a scan the least token stands for the end of the ring: drivers that
-            // cut the ring into ranges write the last one so.
+            // As the upper bound of a scan, the minimum token means the end of the ring. Drivers
+            // that split the ring into ranges write the last range that way.
             if token != Token::MIN || !is_scan {
                 let Some(before) = token.value().checked_sub(i64::from(!limit.is_inclusive)) else {
                     return Ok(None);
@@ -492,7 +494,7 @@ impl TokenTerm {
 }
 
 impl RowRange {
-    /// Where the rows lie on the ring.
+    /// Returns the token range of the rows.
     pub(super) fn tokens(&self) -> RangeInclusive<Token> {
         match self {
             Self::Partition { token, .. } => *token..=*token,
@@ -500,7 +502,7 @@ impl RowRange {
         }
     }
 
-    /// The keys.
+    /// Returns the range of stored keys.
     pub(super) fn range(&self) -> KeyRange {
         match self {
             Self::Partition { partition, has_static: true, .. } => partition.range_with_static(),
@@ -517,22 +519,22 @@ impl RowRange {
 }
 
 impl RowRange {
-    /// Whether the rows are of this partition alone.
+    /// Whether the range lies within this CQL partition.
     pub(super) fn is_of(&self, partition: &PartitionPrefix) -> bool {
         matches!(self, Self::Partition { partition: own, .. } if own == partition)
     }
 
-    /// What the range itself does not say of the key of one of its rows.
+    /// Returns a row's key without the prefix that all keys in the range share.
     pub(super) fn tail(&self, key: &[u8]) -> Bytes {
         Bytes::copy_from_slice(key.get(self.head().len()..).unwrap_or_default())
     }
 
-    /// The key with this [tail](Self::tail).
+    /// Rebuilds a key from its [tail](Self::tail).
     pub(super) fn key_of(&self, tail: &[u8]) -> Bytes {
         [&self.head(), tail].concat().into()
     }
 
-    /// What says which rows these are, without the table and its epoch.
+    /// Returns the bytes that identify the range, without the table id and table epoch.
     pub(super) fn parts(&self) -> [Bytes; 3] {
         let number = |token: &Token| Bytes::copy_from_slice(&token.value().to_be_bytes());
         match self {
@@ -549,7 +551,7 @@ impl RowRange {
         }
     }
 
-    /// What the keys of all rows begin with.
+    /// Returns the prefix that all keys in the range share.
     fn head(&self) -> Bytes {
         match self {
             Self::Partition { partition, .. } => partition.as_bytes().clone(),
@@ -560,7 +562,7 @@ impl RowRange {
     }
 }
 
-/// Where a partition key lies on the ring. No row has an empty one, and it lies before all others.
+/// Returns the token of a partition key. The empty key, which no row has, gets the minimum token.
 pub(super) fn token_of<C: AsRef<[u8]>>(columns: &[C]) -> Result<Token, PlanError> {
     match serialized(columns) {
         Ok(key) => Ok(Token::of_key(&key)),
@@ -569,7 +571,7 @@ pub(super) fn token_of<C: AsRef<[u8]>>(columns: &[C]) -> Result<Token, PlanError
     }
 }
 
-/// The serialized partition key of these columns, which is not empty.
+/// Serializes a partition key, and rejects an empty one.
 fn serialized<C: AsRef<[u8]>>(columns: &[C]) -> Result<Vec<u8>, PlanError> {
     let key = ring::partition_key(columns).map_err(|error| match error {
         KeyError::TooLong { bytes } => PlanError::KeyTooLong { len: bytes },
@@ -578,7 +580,7 @@ fn serialized<C: AsRef<[u8]>>(columns: &[C]) -> Result<Vec<u8>, PlanError> {
     if key.is_empty() { Err(PlanError::EmptyKey) } else { Ok(key) }
 }
 
-/// Refuses more than `max` combinations of these with those.
+/// Fails if `these * those` exceeds `max`.
 fn check_product(these: usize, those: usize, max: u32) -> Result<(), PlanError> {
     if these.saturating_mul(those) > max as usize {
         return Err(PlanError::TooManyCombinations { max });

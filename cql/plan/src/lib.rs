@@ -1,17 +1,18 @@
-//! What a statement asks of the cluster: text that was parsed, and a schema, become a plan.
+//! The query planner: turns a parsed statement and a schema into a plan.
 //!
 //! ```text
 //! sql::Statement + Snapshot --prepare--> Prepared --bind (values, clocks, limits)--> Plan
 //! ```
 //!
-//! A [`Prepared`] holds for one epoch of the metadata, and is bound as often as it is executed. A
-//! [`Plan`] says which rows to read or write, at which level, and how the answer is shown; it does
-//! none of it. Law: whatever is wrong with a statement that can be known before a replica is asked
-//! is refused here, by a [`PlanError`] that names it and knows its code in the protocol.
+//! A [`Prepared`] is valid for one metadata epoch and is bound once per execution. A [`Plan`]
+//! describes which rows to read or write, at which consistency level, and how to format the result.
+//! The server executes it. This crate is pure: it uses no I/O, clock or randomness.
 //!
-//! What clients carry around — contexts and paging states — is sealed and opened here (`seal`), and
-//! nowhere else are its bytes looked at. The system tables are answered here too, out of the same
-//! snapshot (`system`). Callers: `front`. Pure: no I/O, no clock, no randomness.
+//! Invariant: every error that can be detected without contacting a replica is reported here, as a
+//! [`PlanError`] with its protocol error code.
+//!
+//! Causal contexts and paging states are opaque to clients. Only this crate seals and opens them
+//! (`seal`). The crate also serves the system tables from the same metadata snapshot (`system`).
 
 mod answer;
 mod assign;

@@ -1,6 +1,4 @@
-//! LIMIT and PER PARTITION LIMIT.
-//!
-//! Callers: SELECT of stored and of system tables. Pure.
+//! Plans LIMIT and PER PARTITION LIMIT, for both user tables and system tables.
 
 use sql::Select;
 use types::CqlType;
@@ -9,7 +7,7 @@ use super::bind::{BoundValues, Expression, Markers};
 use super::error::PlanError;
 use super::project::Projection;
 
-/// The operand of PER PARTITION LIMIT.
+/// Plans the operand of PER PARTITION LIMIT.
 pub(super) fn per_partition(
     select: &Select,
     shown: &Projection,
@@ -25,7 +23,7 @@ pub(super) fn per_partition(
     markers.expression(term, "[per_partition_limit]", &CqlType::Int).map(Some)
 }
 
-/// The operand of LIMIT.
+/// Plans the operand of LIMIT.
 pub(super) fn limit(
     select: &Select,
     markers: &mut Markers,
@@ -34,7 +32,7 @@ pub(super) fn limit(
     limit.map(|term| markers.expression(term, "[limit]", &CqlType::Int)).transpose()
 }
 
-/// A limit in this request; none without it, and where it is not set.
+/// Binds a limit. Returns `None` if the clause is absent or its value is unset.
 pub(super) fn bind_limit(
     limit: Option<&Expression>,
     clause: &'static str,

@@ -1,6 +1,4 @@
-//! INSERT, UPDATE and DELETE as one thing: a statement that changes rows.
-//!
-//! Callers: `prepared` and `batch`. Pure.
+//! The common interface of INSERT, UPDATE and DELETE.
 
 use super::bind::BoundValues;
 use super::changes::ChangesOp;
@@ -21,7 +19,7 @@ pub(super) enum Modification {
 }
 
 impl Modification {
-    /// Its rows, attributes and answer.
+    /// Returns the statement's table, key, USING attributes and RETURNING clause.
     pub(super) fn target(&self) -> &WriteTarget {
         match self {
             Self::Insert(insert) => &insert.target,
@@ -30,7 +28,7 @@ impl Modification {
         }
     }
 
-    /// Adds what it does.
+    /// Adds the statement's changes to `changes`.
     pub(super) fn change(
         &self,
         values: &BoundValues<'_>,
@@ -44,7 +42,7 @@ impl Modification {
         }
     }
 
-    /// The plan of it alone.
+    /// Plans the statement for execution outside a batch.
     pub(super) fn bind(
         &self,
         values: &BoundValues<'_>,

@@ -1,24 +1,23 @@
-//! One page of some ranges of rows, gathered from rounds of reads.
+//! Assembles one result page from successive range reads ("rounds").
 //!
-//! The ranges are read one after the other. A page ends before the first row whose versions no
-//! longer fit: versions of one row are never split between two pages, so a page holds more result
-//! rows than were asked for only where one row alone has more versions. Rows without living
-//! versions take no room; while most are such, each round asks for more of them. A page also ends
-//! when it has grown long in bytes, or when its time is up: it may be short, and still have a
-//! successor, but then it is not empty. A client that asks for no pages gets all rows, or an error
-//! where they are more than fit into memory.
+//! The ranges are read in order. A page ends before the first row whose versions do not fit. The
+//! versions of a row are never split across pages, so a page exceeds the page size only if a single
+//! row has more versions than that. Rows without live versions do not count. While most rows are
+//! deleted, each round requests more rows than the previous one.
 //!
-//! `LIMIT n` counts result rows over all pages and cuts within the last row, `PER PARTITION LIMIT`
-//! those of one partition; what is left of them travels in the paging state. SELECT DISTINCT shows
-//! one result row of each partition. Once a partition has given what it may, the next round begins
-//! behind it. Aggregates read to the end and have one page, groups of rows (`group`) as many as they
-//! fill.
+//! A page also ends at a byte limit or at its deadline. It may then be short and still have a next
+//! page, but it is not empty. The exception is a filtered or grouped read, which may find nothing
+//! for a long time and so may return an empty page with a paging state. An unpaged request gets all
+//! rows, or an error if they exceed the result size limit.
 //!
-//! A read that searches, for rows that pass a filter or for the next group, may find nothing for a
-//! long time: such a page may be empty and have a successor.
+//! `LIMIT n` counts result rows across all pages and may cut between the versions of the last row.
+//! `PER PARTITION LIMIT` counts the result rows of one CQL partition. The paging state carries both
+//! counts. SELECT DISTINCT returns one result row per partition. Once a partition reaches its
+//! limit, the next round starts after it. Aggregates read to the end and return one page. GROUP BY
+//! (`group`) returns as many pages as its groups fill.
 //!
-//! `place` has the paging states, `static_row` what all rows of a partition share. Callers: `front`,
-//! which runs the rounds. Pure.
+//! `place` encodes paging states and `static_row` handles static columns. The server's `front`
+//! module executes the rounds.
 
 mod group;
 mod guard;
@@ -44,84 +43,85 @@ use super::error::{DamagedKey, PlanError};
 use super::key::RowRange;
 use super::seal::SealError;
 
-/// A page that holds this many bytes of cells takes no further row.
+/// A page ends once its cells reach this many bytes.
 const PAGE_BYTES_MAX: usize = 4 << 20;
-/// How many times as many rows the next round asks for where most are deleted, as a power of two.
+/// After a round of mostly deleted rows, the round size is multiplied by 2 to this power.
 const SPARSE_STEP: u32 = 2;
 const SPARSE_MAX: u32 = 20;
 
-/// One read that is to be done next.
+/// The next range read to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Round {
-    /// Where the rows lie on the ring: one token for a range of one partition.
+    /// The token range. It is a single token for a range within one CQL partition.
     pub tokens: RangeInclusive<Token>,
     /// The keys to read.
     pub range: KeyRange,
-    /// How many rows are wanted.
+    /// The maximum number of rows to return.
     pub rows_max: u32,
 }
 
-/// One page that is being gathered. Reads nothing itself.
+/// A state machine that assembles one page. It performs no I/O.
 #[derive(Debug, Clone)]
 pub struct PageOp {
     answer: ResultFormat,
     order: Order,
-    /// What is not read to its end, in the order of the read.
+    /// The ranges that are not fully read, in read order.
     row_ranges: VecDeque<RowRange>,
-    /// How many ranges the statement has.
+    /// The total number of ranges in the statement.
     ranges_max: usize,
-    /// What is not read of the first of them.
+    /// The unread part of the first range.
     rest: KeyRange,
-    /// How many result rows the page may have.
+    /// The maximum number of result rows in the page.
     page_rows: usize,
-    /// How many rows one round may ask for.
+    /// The maximum number of rows that one round may request.
     round_rows_max: usize,
-    /// How many bytes of cells there may be; none for a page, which ends before that.
+    /// The byte limit of an unpaged result. `None` for a paged read, which ends the page instead.
     whole_bytes_max: Option<usize>,
-    /// How many result rows LIMIT still allows; none without LIMIT.
+    /// The number of result rows that LIMIT still allows, or `None` without LIMIT.
     left: Option<usize>,
     of_partition: Option<PartitionLimit>,
     statics: StaticRows,
     paging: PagingSeal,
-    /// How much more than it wants the next round asks for, as a power of two.
+    /// The next round requests 2 to this power times the rows that it needs.
     sparse: u32,
-    /// Whether the last round has found something to show.
+    /// Whether the last round produced result rows.
     has_grown: bool,
-    /// How many rows were read of which nothing lives.
+    /// The number of deleted or expired rows read.
     deleted: usize,
     guard: PageGuard,
     cells: wire::Cells,
     totals: Option<Totals>,
     groups: Option<Groups>,
-    /// Whether a round was read.
+    /// Whether at least one round has completed.
     has_moved: bool,
-    /// How many result rows the page has.
+    /// The number of result rows in the page.
     shown: usize,
-    /// Behind it the next page begins.
+    /// The position after which the next page starts.
     last: Option<Place>,
     state: State,
 }
 
-/// How many result rows a partition may give.
+/// Tracks PER PARTITION LIMIT.
 #[derive(Debug, Clone)]
 struct PartitionLimit {
     limit: usize,
-    /// How many it has given, and which it is; none before the first row.
+    /// The number of result rows taken from `partition`, which is `None` before the first row.
     taken: usize,
     partition: Option<PartitionPrefix>,
-    /// Whether they are groups, and one more was met: the last of them ends only there.
+    /// Whether the limit counts groups. If so, the partition is finished only once an excess group
+    /// is seen (`has_refused`), because only that ends the last allowed group.
     is_of_groups: bool,
     has_refused: bool,
-    /// How many rows the next round of a scan asks for: fewer while most rows are passed over.
+    /// The size of a scan's next round. It shrinks while most rows are skipped.
     guess: usize,
 }
 
-/// What became of a stored row.
+/// The outcome of processing a stored row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Found {
-    /// Nothing of it lives.
+    /// The row has no live data.
     Deleted,
-    /// It is not shown.
+    /// The row is live but was skipped.
     Passed,
     Shown,
 }
@@ -130,21 +130,22 @@ enum Found {
 enum State {
     /// Another round is needed.
     Reading,
-    /// The page is full, or has taken long enough; there may be more rows.
+    /// The page is full or has reached its deadline. More rows may follow.
     Full,
-    /// There are no more rows, or LIMIT allows none.
+    /// There are no more rows, or LIMIT is reached.
     Ended,
 }
 
-/// What a page is made for.
+/// The parameters of a paged read.
 pub(super) struct PageRequest<'a> {
     /// The table.
     pub(super) table: &'a Arc<Table>,
-    /// Names the statement: the same for the same text in the same keyspace, on every node.
+    /// The statement's fingerprint. Equal text in the same keyspace gives the same value on every
+    /// node.
     pub(super) statement: &'a [u8; 32],
-    /// The rows to read, in the order of a forward read.
+    /// The ranges to read, in forward order.
     pub(super) row_ranges: Vec<RowRange>,
-    /// Which way.
+    /// The read direction.
     pub(super) order: Order,
     /// LIMIT.
     pub(super) limit: Option<usize>,
@@ -152,12 +153,12 @@ pub(super) struct PageRequest<'a> {
     pub(super) per_partition: Option<usize>,
     /// Whether it is a SELECT DISTINCT.
     pub(super) is_distinct: bool,
-    /// What becomes of static rows.
+    /// How static rows are handled.
     pub(super) statics: StaticRead,
 }
 
 impl PageOp {
-    /// The page that a request asks for: the first one, or that behind its paging state.
+    /// Starts the first page, or the page that follows the request's paging state.
     pub(super) fn new(
         asked: PageRequest<'_>,
         answer: ResultFormat,
@@ -216,23 +217,23 @@ impl PageOp {
         Ok(op)
     }
 
-    /// What to read next; none when the page is complete.
+    /// Returns the next read to run, or `None` if the page is complete.
     pub fn next_round(&self) -> Option<Round> {
         let row_range = self.row_ranges.front().filter(|_| self.state == State::Reading)?;
         if let Some(round) = self.static_round() {
             return Some(round);
         }
-        // One row more than fits shows whether this is the last page.
+        // One extra row reveals whether this is the last page.
         let wanted = self.page_rows.saturating_sub(self.shown).saturating_add(1);
         let wanted = self.left.map_or(wanted, |left| wanted.min(left));
         let wanted = match (&self.of_partition, row_range) {
             (None, _) => wanted,
-            // How many rows a group has is not known before it is read.
+            // The number of rows in a group is unknown until it is read.
             (Some(limit), _) if limit.is_of_groups => wanted,
             (Some(limit), RowRange::Partition { .. }) => wanted.min(limit.left()),
             (Some(limit), RowRange::Scan { .. }) => wanted.min(limit.guess),
         };
-        // Some of what is asked for will turn out to be deleted, and the static row is none of them.
+        // Allow for deleted rows, and for the static row, which does not count as a result row.
         let has_static = RowKey::is_of_static_row(self.rest.start());
         let wanted = wanted.saturating_add(usize::from(has_static));
         let wanted = wanted.max(1).saturating_mul(1 << self.sparse).min(self.round_rows_max);
@@ -240,12 +241,12 @@ impl PageOp {
         Some(Round { tokens: row_range.tokens(), range: self.rest.clone(), rows_max })
     }
 
-    /// Takes the rows of a round in the order of the read, tombstones too, and the key behind
-    /// which the next round begins, none at the end of the range.
+    /// Accepts the rows of a round in read order, including tombstones. `resume_after` is the key
+    /// after which the next round starts, or `None` at the end of the range.
     ///
     /// # Errors
-    /// [`PlanError::Damaged`] for a key that is none, [`PlanError::ResultTooLong`], and what a function
-    /// refuses.
+    /// Returns [`PlanError::Damaged`] for a corrupt key, [`PlanError::ResultTooLong`], or the error
+    /// of a failed function call.
     pub fn on_rows(
         &mut self,
         rows: Vec<(Bytes, RowCopy)>,
@@ -290,8 +291,9 @@ impl PageOp {
         self.skip_partition()
     }
 
-    /// Whether the next round has as much time as the last one: an aggregate reads to the end, and an answer
-    /// without pages continues while it grows. A page has one time for all of its rounds.
+    /// Whether the next round gets a fresh deadline. An aggregate must read to the end, and an
+    /// unpaged read continues while it makes progress. An ordinary page has one deadline for all
+    /// its rounds.
     pub fn earns_time(&self) -> bool {
         let is_whole = self.whole_bytes_max.is_some();
         self.totals.is_some()
@@ -299,27 +301,28 @@ impl PageOp {
             || self.groups.as_ref().is_some_and(|groups| groups.carried().is_none())
     }
 
-    /// Whether the page looks for rows or makes groups, so that it should be answered with what it has, be
-    /// that nothing, when half of its time has passed.
+    /// Whether the read filters or groups rows. Such a page should be returned, even if empty, once
+    /// half of its timeout has elapsed.
     pub fn is_searching(&self) -> bool {
         self.totals.is_none() && (self.groups.is_some() || self.answer.is_filtered())
     }
 
-    /// How many rows were read of which nothing lives.
+    /// Returns the number of deleted or expired rows read.
     pub fn deleted(&self) -> usize {
         self.deleted
     }
 
-    /// How many bytes of cells there are.
+    /// Returns the size of the page's cells in bytes.
     pub fn bytes(&self) -> usize {
         self.cells.bytes()
     }
 
-    /// The time is up. Whether what there is will do as a page; otherwise the read has failed.
+    /// Handles an expired deadline. Returns whether the rows so far form a valid page. If not, the
+    /// read has timed out.
     pub fn on_late(&mut self) -> bool {
         let is_page = self.totals.is_none() && self.whole_bytes_max.is_none();
         let is_carried = self.groups.as_ref().is_none_or(|groups| groups.carried().is_some());
-        // Before a static row that waits there may be no place to go on from.
+        // While a static row is pending, there may be no position to resume from.
         let has_moved =
             self.last.is_some() && (self.shown > 0 || (self.has_moved && self.is_searching()));
         if self.state == State::Reading && is_page && is_carried && has_moved {
@@ -328,12 +331,12 @@ impl PageOp {
         self.state != State::Reading
     }
 
-    /// The page, with what the client needs for the next one.
+    /// Returns the page and its paging state.
     pub fn finish(self) -> Page {
         let place = self.last.as_ref().filter(|_| self.state == State::Full);
         let carried = self.groups.as_ref().and_then(Groups::carried).unwrap_or_default();
         let paging_state = place.map(|place| self.paging.seal(place, self.left, &carried));
-        // Where no rows are left the last group is complete.
+        // If no rows remain, the last group is complete.
         let open = self.groups.and_then(|groups| groups.open);
         let last_group = open.filter(|_| paging_state.is_none());
         let warnings = self.guard.finish(self.deleted);
@@ -341,7 +344,7 @@ impl PageOp {
         Page { answer, cells, totals, last_group, paging_state, warnings }
     }
 
-    /// Takes the next row.
+    /// Processes the next stored row.
     fn take(&mut self, key: &Bytes, row: &RowCopy) -> Result<Found, PlanError> {
         if RowKey::is_of_static_row(key) {
             return self.take_static(key, row);
@@ -356,7 +359,7 @@ impl PageOp {
             return self.take_grouped(key, row);
         }
         if let Some(totals) = &mut self.totals {
-            // An aggregate asks for all rows in any case.
+            // An aggregate reads all rows anyway, so deleted rows need not enlarge its rounds.
             self.deleted += usize::from(self.answer.living(row) == 0);
             self.answer.add(totals, key, row)?;
             return Ok(Found::Shown);
@@ -380,7 +383,7 @@ impl PageOp {
         Ok(Found::Shown)
     }
 
-    /// Shows the newest versions of a row if they fit; the page then ends behind `key`.
+    /// Appends the newest versions of a row if they fit, and moves the resume position after `key`.
     fn show(
         &mut self,
         key: &Bytes,
@@ -411,8 +414,8 @@ impl PageOp {
         Ok(())
     }
 
-    /// The next page begins behind this row at the earliest, but never between a static row that is still
-    /// to be shown and the rows that decide whether it is.
+    /// Moves the resume position after this row. It never falls between a pending static row and
+    /// the rows that decide whether that is returned.
     fn pause_behind(&mut self, key: &Bytes) {
         if self.statics.is_waiting() {
             return;
@@ -423,7 +426,7 @@ impl PageOp {
         self.last = Some(self.place_behind(key));
     }
 
-    /// Refuses a whole result that is too long.
+    /// Rejects an unpaged result that exceeds its byte limit.
     fn check_bytes(&self) -> Result<(), PlanError> {
         match self.whole_bytes_max.filter(|max| self.cells.bytes() > *max) {
             Some(max) => Err(PlanError::ResultTooLong { max }),
@@ -437,7 +440,7 @@ impl PageOp {
         Place { row_range: self.range_number(), behind: Some(row_range.tail(key)), taken }
     }
 
-    /// Which range is being read.
+    /// Returns the index of the current range.
     fn range_number(&self) -> usize {
         self.ranges_max - self.row_ranges.len()
     }
@@ -460,7 +463,7 @@ impl PageOp {
             return Ok(());
         }
         self.row_ranges.pop_front();
-        // The next range may be of the same partition.
+        // The next range may be in the same CQL partition.
         let taken = match (&self.of_partition, self.row_ranges.front()) {
             (Some(limit), Some(RowRange::Partition { partition, .. })) => {
                 limit.taken_of(partition.as_bytes())
@@ -480,7 +483,7 @@ impl PageOp {
         self.begin_static();
     }
 
-    /// Leaves a partition that has given all it may.
+    /// Skips the rest of a CQL partition that has reached its limit.
     fn skip_partition(&mut self) -> Result<(), PlanError> {
         let Some(limit) = self.of_partition.as_ref().filter(|limit| limit.is_over()) else {
             return Ok(());
@@ -503,7 +506,7 @@ impl PageOp {
         Ok(())
     }
 
-    /// Begins where the page before ended.
+    /// Resumes where the previous page ended.
     fn resume(&mut self, resumed: Resumed) -> Result<(), PlanError> {
         let Resumed { left, place, .. } = resumed;
         self.left = left;
@@ -540,12 +543,12 @@ impl PartitionLimit {
         Self { limit, taken: 0, partition: None, is_of_groups, has_refused, guess }
     }
 
-    /// Whether the partition has given all it may.
+    /// Whether the partition has reached its limit.
     fn is_over(&self) -> bool {
         self.left() == 0 && (!self.is_of_groups || self.has_refused)
     }
 
-    /// Counts another group of the partition, unless it is one too many.
+    /// Counts another group of the partition. Returns `false` if it exceeds the limit.
     fn admits_group(&mut self) -> bool {
         self.has_refused = self.left() == 0;
         self.taken += usize::from(!self.has_refused);
@@ -556,7 +559,7 @@ impl PartitionLimit {
         self.limit.saturating_sub(self.taken)
     }
 
-    /// Counts again where a row is of another partition than the one before it.
+    /// Resets the count if the row starts a new partition.
     fn enter(&mut self, key: &Bytes) -> Result<(), PlanError> {
         let is_same = |partition: &PartitionPrefix| key.starts_with(partition.as_bytes());
         if !self.partition.as_ref().is_some_and(is_same) {
@@ -567,14 +570,14 @@ impl PartitionLimit {
         Ok(())
     }
 
-    /// How many result rows the partition of a key has given.
+    /// Returns the number of result rows taken from the partition of `key`.
     fn taken_of(&self, key: &[u8]) -> usize {
         let is_same = |partition: &PartitionPrefix| key.starts_with(partition.as_bytes());
         if self.partition.as_ref().is_some_and(is_same) { self.taken } else { 0 }
     }
 
-    /// Continues behind a key whose partition has given this many; between partitions the key may
-    /// be that of no row.
+    /// Restores the count for the partition of `key`. Between partitions, `key` may not be a valid
+    /// row key.
     fn resume(&mut self, key: &Bytes, taken: usize) {
         if let Ok(key) = RowKey::read(key.clone()) {
             self.partition = Some(key.partition());
@@ -582,7 +585,7 @@ impl PartitionLimit {
         }
     }
 
-    /// What a round of this many rows, of which this many were shown, teaches.
+    /// Adjusts the round size after a round that read `rows` live rows and returned `shown`.
     fn learn(&mut self, rows: usize, shown: usize, rows_max: usize) {
         self.guess = if shown.saturating_mul(2) < rows {
             shown.saturating_mul(2).max(self.limit.saturating_add(1)).min(self.guess)
@@ -614,7 +617,7 @@ pub struct Page {
     answer: ResultFormat,
     cells: wire::Cells,
     totals: Option<Totals>,
-    /// The group behind those that the cells are of.
+    /// The final group, which follows the groups in `cells`.
     last_group: Option<Group>,
     paging_state: Option<Bytes>,
     warnings: Vec<String>,
@@ -626,20 +629,20 @@ impl Page {
         self.answer.columns()
     }
 
-    /// Where the next page begins; none after the last one.
+    /// The paging state for the next page, or `None` on the last page.
     pub fn paging_state(&self) -> Option<&[u8]> {
         self.paging_state.as_deref()
     }
 
-    /// What the client is warned of.
+    /// Warnings for the client.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Appends the page's rows to a result of [`Self::columns`].
+    /// Appends the page's rows to a result with [`Self::columns`].
     ///
     /// # Errors
-    /// What an aggregate refuses.
+    /// Fails if an aggregate cannot be computed, for example on overflow.
     pub fn write(&self, out: &mut wire::RowsWriter<'_>) -> Result<(), PlanError> {
         if let Some(totals) = &self.totals {
             return totals.write(out);

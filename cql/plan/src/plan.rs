@@ -1,4 +1,4 @@
-//! What is to be done for a statement: what to read, write and change, and how it is shown.
+//! The plan types, which describe what the server executes and how it formats the result.
 
 use std::sync::Arc;
 
@@ -12,28 +12,28 @@ use super::page::PageOp;
 use super::rows::LocalRows;
 use super::system::{ConflictsOp, NodeQuery, SystemAnswer};
 
-/// What to do for one execution of a statement.
+/// The plan for one execution of a statement.
 #[derive(Debug, Clone)]
 pub enum Plan {
-    /// Nothing at all; it is done.
+    /// Do nothing.
     Nothing,
-    /// The session's keyspace is this one from now on.
+    /// Set the session's keyspace.
     Use(String),
-    /// Ask the register for a change of the schema.
+    /// Propose a schema change to the metadata register.
     Schema(Box<SchemaPlan>),
-    /// Take all rows of a table away.
+    /// Remove all rows of a table.
     Truncate(Box<TruncatePlan>),
     /// Write rows.
     Write(Box<WritePlan>),
     /// Read one row.
     ReadRow(Box<ReadRowPlan>),
-    /// Read one page of some ranges of partitions.
+    /// Read one page of a set of row ranges.
     ReadPartition(Box<ReadPartitionPlan>),
-    /// Answer with these rows; nobody has to be asked.
+    /// Return these locally computed rows.
     Rows(LocalRows),
-    /// Answer with what this node does and keeps.
+    /// Query this node's runtime state.
     Node(Box<NodeQuery>),
-    /// Look through this node's own copies for rows with siblings.
+    /// Scan this node's local data for rows with siblings.
     Conflicts(Box<ConflictsOp>),
 }
 
@@ -47,21 +47,20 @@ impl From<SystemAnswer> for Plan {
     }
 }
 
-/// A change of the schema.
+/// A schema change.
 ///
-/// Whether what it creates exists already, or what it drops does not, is for the register to say:
-/// this node may be behind.
+/// The metadata register checks whether the object exists, because this node's schema may be stale.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SchemaPlan {
-    /// What to ask the register for.
+    /// The change to propose.
     pub change: MetadataChange,
-    /// What to answer when the register has made a new value of it; without one the answer is void.
+    /// The result to return if the change alters the schema. Otherwise the result is void.
     pub event: wire::SchemaChange,
-    /// What the client is warned of.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
 }
 
-/// The end of all rows of a table; whether there is such a table is for the register to say.
+/// A TRUNCATE. The metadata register checks whether the table exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TruncatePlan {
     /// The keyspace of the table.
@@ -70,39 +69,39 @@ pub struct TruncatePlan {
     pub table: String,
 }
 
-/// What a statement or a batch writes, and the answer.
+/// The writes of a statement or batch, and its RETURNING clause.
 #[derive(Debug, Clone)]
 pub struct WritePlan {
-    /// Says what to read first, and then what to write.
+    /// Yields the reads to run first, and then the writes.
     pub changes: ChangesOp,
-    /// The row that is shown after the write, and how; none without RETURNING.
+    /// The row to return after the write and its format, or `None` without RETURNING.
     pub returning: Option<(RowKey, ResultFormat)>,
 }
 
-/// A read of one row: the parts of a [`RowRead`](schema::RowRead), and the answer.
+/// A single-row read: the fields of a [`RowRead`](schema::RowRead), and the result format.
 #[derive(Debug, Clone)]
 pub struct ReadRowPlan {
     /// The table.
     pub table: Arc<Table>,
-    /// The row.
+    /// The row's key.
     pub key: RowKey,
-    /// How many replicas the client waits for.
+    /// The consistency level.
     pub level: Consistency,
-    /// What the answer must have seen.
+    /// The causal context that the result must cover.
     pub at_least: Option<VersionVector>,
-    /// How the row is shown.
+    /// The result format.
     pub answer: ResultFormat,
 }
 
-/// A read of one page: the parts of [`RangeRead`](schema::RangeRead)s, one for each round.
+/// A read of one page. Each round becomes one [`RangeRead`](schema::RangeRead).
 #[derive(Debug, Clone)]
 pub struct ReadPartitionPlan {
     /// The table.
     pub table: Arc<Table>,
-    /// Whether to read from the last row to the first.
+    /// The read direction.
     pub order: Order,
-    /// How many replicas the client waits for.
+    /// The consistency level.
     pub level: Consistency,
-    /// Says what to read, gathers the rows, and shows them.
+    /// Yields the rounds and assembles the page.
     pub page: PageOp,
 }

@@ -1,7 +1,7 @@
-//! A statement that was checked against a schema, waiting for its values.
+//! Prepared statements: validated against a schema, but not yet bound to values.
 //!
-//! Callers: `front`, once per text and epoch for [`prepare`], once per execution for
-//! [`Prepared::bind`]. Pure.
+//! The server calls [`prepare`] once per statement text and metadata epoch, and [`Prepared::bind`]
+//! once per execution.
 
 use schema::{Snapshot, Table, TableId};
 use sql::Statement;
@@ -24,7 +24,7 @@ use super::select::SelectPlan;
 use super::system::SystemSelect;
 use super::update::UpdatePlan;
 
-/// A statement that was checked against the metadata of one epoch.
+/// A statement that was validated against one metadata epoch.
 #[derive(Debug, Clone)]
 pub struct Prepared {
     epoch: u64,
@@ -38,10 +38,10 @@ pub struct Prepared {
     kind: Kind,
 }
 
-/// What a statement does, with what is known of it before its values are.
+/// The kind of statement, with its value-independent plan.
 #[derive(Debug, Clone)]
 enum Kind {
-    /// Nothing, whatever the request.
+    /// A no-op.
     Nothing,
     Use(String),
     Definition(Definition),
@@ -52,10 +52,10 @@ enum Kind {
     Batch(Box<BatchPlan>),
 }
 
-/// Checks a statement against the schema; `keyspace` is that of the session.
+/// Validates a statement against the schema. `keyspace` is the session's current keyspace.
 ///
 /// # Errors
-/// [`PlanError`] for whatever is wrong with it whatever its values are.
+/// Returns [`PlanError`] for any error that does not depend on the bound values.
 pub fn prepare(
     statement: &Statement,
     keyspace: Option<&str>,
@@ -112,7 +112,7 @@ impl Kind {
                 Self::Batch(Box::new(BatchPlan::new(batch, session, markers)?))
             }
             Statement::Describe(describe) => Self::Describe(DescribePlan::new(describe, session)?),
-            // None of these can exist, and migrations begin with them.
+            // Unsupported objects cannot exist, and migration scripts often start by dropping them.
             Statement::Unsupported { what, .. } if what.ends_with("IF EXISTS") => Self::Nothing,
             Statement::Unsupported { what, .. } => {
                 return Err(PlanError::unsupported_statement(what));
@@ -140,7 +140,7 @@ impl Kind {
         }
     }
 
-    /// The stored tables whose rows the statement is about.
+    /// Returns the user tables that the statement reads or writes.
     fn stored(&self) -> Vec<&Table> {
         match self {
             Self::Nothing
@@ -184,59 +184,59 @@ impl Kind {
 }
 
 impl Prepared {
-    /// The epoch of the metadata that the statement was checked against; under another one it must
-    /// be prepared again.
+    /// The metadata epoch that the statement was validated against. It must be prepared again when
+    /// the epoch changes.
     #[inline]
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// The keyspace and the table whose rows the statement is about, if it is about rows.
+    /// The keyspace and table that the statement reads or writes, if any.
     pub fn table(&self) -> Option<(&str, &str)> {
         self.table.as_ref().map(|(keyspace, table)| (keyspace.as_str(), table.as_str()))
     }
 
-    /// The tables whose rows the statement is about, each with the epoch that it had when the
-    /// statement was planned: rows of another one are not those that it means.
+    /// The tables that the statement reads or writes, each with its table epoch at planning time.
+    /// The statement does not apply to rows of any other table epoch.
     #[inline]
     pub fn table_epochs(&self) -> &[(TableId, u32)] {
         &self.table_epochs
     }
 
-    /// Names and types of the bind markers, in the order of the text.
+    /// The names and types of the bind markers, in statement order.
     pub fn markers(&self) -> &wire::Columns {
         &self.markers
     }
 
-    /// What of them its id covers, see [`prepared_id`](super::prepared_id): their types as CQL writes them. Of a
-    /// user-defined one that is the name, for it may get more fields and other names for them.
+    /// Returns the marker types in CQL syntax, if the [`prepared_id`](super::prepared_id) covers
+    /// them. A UDT is represented by its name, because its fields can be added to or renamed.
     pub fn marker_types(&self) -> Option<String> {
         let kinds = || self.marker_specs.iter().map(|(_, kind)| kind.to_string());
         self.has_typed_id.then(|| kinds().collect::<Vec<_>>().join(";"))
     }
 
-    /// Whether a client that knows one of the two may use it as the other: values are of the same types, and
-    /// rows have the same columns.
+    /// Whether a client can use one statement in place of the other: both have the same markers and
+    /// result columns.
     pub fn is_like(&self, other: &Self) -> bool {
         self.markers == other.markers && self.columns == other.columns
     }
 
-    /// The marker of each column of the partition key, in the key's order; empty unless every one
-    /// of them is bound directly.
+    /// The marker index of each partition key column, in key order. Empty unless every column is
+    /// bound directly to a marker.
     pub fn partition_key(&self) -> &[u16] {
         &self.partition_key
     }
 
-    /// The columns of the result; none for a statement that answers no rows.
+    /// The result columns. Empty if the statement returns no rows.
     #[inline]
     pub fn columns(&self) -> &wire::Columns {
         &self.columns
     }
 
-    /// What to do with these values.
+    /// Binds the values of a request and returns the plan.
     ///
     /// # Errors
-    /// [`PlanError`] for values that do not fit, and for what only the request shows to be wrong.
+    /// Returns [`PlanError`] for invalid values and other errors that depend on the request.
     pub fn bind(
         &self,
         values: &wire::Values,
@@ -255,7 +255,7 @@ impl Prepared {
         }
     }
 
-    /// What it changes, as a statement of a BATCH, with its values.
+    /// Binds the values for use in a BATCH. Fails unless this is an INSERT, UPDATE or DELETE.
     pub(super) fn modification<'a>(
         &'a self,
         values: &'a wire::Values,
@@ -276,10 +276,10 @@ impl Prepared {
     }
 }
 
-/// The id of a prepared statement: the same on every node and after every restart.
+/// Computes the id of a prepared statement, which is the same on every node and across restarts.
 ///
-/// It follows from the text as it was sent, the session's keyspace, which decides what a name
-/// without keyspace means, and, where they count, the types of its markers.
+/// The id is a hash of the exact text, the session's keyspace (which resolves unqualified names)
+/// and, if given, the marker types.
 pub fn prepared_id(keyspace: Option<&str>, text: &str, types: Option<&str>) -> [u8; 16] {
     let of_text = id_of_text(keyspace, text);
     let Some(types) = types else { return of_text };
@@ -294,7 +294,7 @@ pub fn prepared_id(keyspace: Option<&str>, text: &str, types: Option<&str>) -> [
 fn id_of_text(keyspace: Option<&str>, text: &str) -> [u8; 16] {
     let mut hasher = blake3::Hasher::new();
     if let Some(keyspace) = keyspace {
-        // No name is as long as to reach the other form: a length, or all ones for "none".
+        // The length prefix cannot collide with `u64::MAX`, which stands for no keyspace.
         hasher.update(&(keyspace.len() as u64).to_be_bytes());
         hasher.update(keyspace.as_bytes());
     } else {

@@ -1,15 +1,14 @@
-//! What is selected of a row: the list after SELECT or RETURNING, resolved against a table.
+//! Resolves the selection list of SELECT or RETURNING against a table. `answer` evaluates it.
 //!
-//! Every living version of a stored row is a result row. `context()`, `sibling_count()` and
-//! `token()` are the stored row's own, the same in all of its result rows; `writetime()` is the
-//! version's clock, or the cell's in a table of last-write-wins, `writenode()` the node that wrote
-//! the version, and `ttl()` what is left of a column's life. Where one item is an aggregate there is
-//! one result row, and the other items show what they are in the first row.
+//! Each live version of a stored row is a result row. `context()`, `sibling_count()` and `token()`
+//! describe the stored row and are equal in all its result rows. `writetime()` is the write time of
+//! the version, or of the cell in an LWW table. `writenode()` is the node that wrote the version,
+//! and `ttl()` is a column's remaining time to live. If any item is an aggregate, there is one
+//! result row, and the other items take their values from the first row.
 //!
-//! Columns are called as Cassandra calls them: by their alias, their name, or the call as it would
-//! be written (`writetime(v)`, `system.token(k)`, `count`); our own functions are `context()`,
-//! `sibling_count()`, `writetime()` of the whole version, and `writenode()`. Callers: SELECT and
-//! RETURNING; `answer` writes the cells. Pure.
+//! Result columns are named as in Cassandra: by alias, by column name, or by the text of the call
+//! (`writetime(v)`, `system.token(k)`, `count`). Starling adds `context()`, `sibling_count()`,
+//! `writenode()`, and `writetime()` without arguments for a whole version.
 
 mod expression;
 
@@ -25,18 +24,18 @@ use super::error::PlanError;
 use super::functions::Function;
 use super::total::Total;
 
-/// What is selected of the rows of a table.
+/// A resolved selection list.
 #[derive(Debug)]
 pub(super) struct Projection {
     /// The table.
     pub(super) table: Arc<Table>,
     /// The columns of the result.
     pub(super) columns: wire::Columns,
-    /// What each of them shows.
+    /// The source of each result column.
     pub(super) items: Vec<Item>,
-    /// Columns that the table once had.
+    /// The ids of the table's dropped columns.
     pub(super) dropped: Vec<u32>,
-    /// Columns that all rows of a partition share.
+    /// The ids of the table's static columns.
     pub(super) statics: Vec<u32>,
     /// The constants and markers among the items.
     terms: Vec<Expression>,
@@ -45,78 +44,78 @@ pub(super) struct Projection {
 /// One column of a result.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Item {
-    /// What each row has.
+    /// A value computed for each row.
     Each(Shown),
-    /// What all rows have together; without anything shown, how many they are.
+    /// An aggregate of its argument. Without an argument it is `count(*)`.
     Total(Total, Option<Shown>),
-    /// What is made of such, each of which is a [part](Of::Part).
+    /// An expression over aggregates, which it refers to as [parts](Of::Part).
     Made(Shown, Vec<Item>),
 }
 
-/// Something to show, with its type.
+/// A resolved selector and its type.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Shown {
     pub(super) kind: CqlType,
     pub(super) of: Of,
 }
 
-/// What something is shown of.
+/// The source of a selector's value.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Of {
-    /// The part of the partition key at this place.
+    /// The partition key column at this position.
     Partition(usize),
-    /// The part of the clustering key at this place.
+    /// The clustering column at this position.
     Clustering(usize),
     /// The column with this id, which may be static.
     Regular(u32),
-    /// The sealed context of the row.
+    /// The row's sealed causal context.
     Context,
-    /// How many versions live.
+    /// The number of live versions.
     SiblingCount,
-    /// Where the row lies on the ring.
+    /// The row's token.
     Token,
-    /// Where the row with this partition key would lie.
+    /// The token of another partition key.
     OtherToken(Vec<Shown>),
-    /// When the column with this id was written; null where it is.
+    /// The write time of the column with this id, or null if the column is null.
     WriteTime(u32),
-    /// When the version was written.
+    /// The write time of the version.
     VersionTime,
     /// The node that wrote the version.
     WriteNode,
-    /// How many seconds the column with this id has left.
+    /// The remaining TTL of the column with this id, in seconds.
     Ttl(u32),
-    /// When this element of the column with this id was written.
+    /// The write time of one element of the column with this id.
     ElementTime(u32, Inner),
-    /// How many seconds it has left.
+    /// The remaining TTL of one element, in seconds.
     ElementTtl(u32, Inner),
-    /// When each element of the column with this id was written, or each between two keys.
+    /// The write times of all elements of the column with this id, or of a slice of them.
     ElementTimes(u32, Ends),
-    /// How many seconds each of them has left.
+    /// The remaining TTLs of all elements or of a slice of them, in seconds.
     ElementTtls(u32, Ends),
-    /// The constant or marker with this number.
+    /// The constant or marker at this index.
     Term(usize),
-    /// What a function gives for arguments.
+    /// A function call.
     Call(Function, Vec<Shown>),
-    /// A value as one of another type.
+    /// A cast to another type.
     Cast(Box<Shown>, CqlType),
-    /// The element of a collection under the key that is the term with this number.
+    /// The collection element whose key is the term at this index.
     Element(Box<Shown>, usize),
-    /// What all rows together have in this place of an [`Item::Made`].
+    /// The operand at this index of an [`Item::Made`].
     Part(usize),
-    /// The field at this place of a value of a user-defined type.
+    /// The UDT field at this index.
     Field(Box<Shown>, usize),
 }
 
-/// An element of a column that is written by itself.
+/// One element or field of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Inner {
-    /// Of a map or a set the one whose key is the term with this number.
+    /// The map or set element whose key is the term at this index.
     Element(usize),
-    /// The field at this place.
+    /// The field at this index.
     Field(usize),
 }
 
-/// The keys from which and up to which elements are meant, both included: terms by their numbers.
+/// The inclusive bounds of a collection slice, as term indexes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Ends {
     pub(super) from: Option<usize>,
@@ -134,21 +133,21 @@ struct Resolver<'t, 'm> {
     table: &'t Table,
     markers: &'m mut Markers,
     terms: Vec<Expression>,
-    /// The aggregates inside of the item that is being resolved.
+    /// The aggregates nested in the item that is being resolved.
     parts: Vec<Item>,
 }
 
-/// How many columns a result may have: `*` may be named more than once.
+/// The maximum number of result columns. A limit is needed because `*` may be repeated.
 pub(super) const COLUMNS_MAX: usize = 16_384;
 
 impl Projection {
-    /// Resolves a list after RETURNING, which has no bind markers.
+    /// Resolves a RETURNING list, which allows no bind markers.
     pub(super) fn new(table: &Arc<Table>, selections: &[Selection]) -> Result<Self, PlanError> {
-        // A marker that these have taken is missing where the others are counted, and so refused.
+        // A marker here is not recorded in the statement's markers, so `Markers::specs` rejects it.
         Self::resolve(table, selections, &mut Markers::none(), false)
     }
 
-    /// Resolves what a SELECT asks for.
+    /// Resolves the selection list of a SELECT.
     pub(super) fn of(
         select: &Select,
         table: &Arc<Table>,
@@ -157,7 +156,7 @@ impl Projection {
         Self::resolve(table, &select.selections, markers, select.is_json)
     }
 
-    /// Resolves what the rows of a group have in common.
+    /// Resolves the expressions of a GROUP BY.
     pub(super) fn of_group(
         table: &Arc<Table>,
         by: &[Selection],
@@ -210,12 +209,12 @@ impl Projection {
         Ok(Self { table, columns, items, dropped, statics, terms })
     }
 
-    /// Whether the result is one row about all rows.
+    /// Whether any item is an aggregate.
     pub(super) fn is_total(&self) -> bool {
         self.items.iter().any(|item| !matches!(item, Item::Each(_)))
     }
 
-    /// Whether it is nothing but the number of rows, for which no row has to be looked into.
+    /// Whether the only items are `count(*)`, so that no column needs to be decoded.
     pub(super) fn is_count(&self) -> bool {
         self.items.iter().all(|item| matches!(item, Item::Total(_, None)))
     }
@@ -225,12 +224,12 @@ impl Projection {
         self.shown().any(|shown| shown.has(&|of| *of == Of::Context))
     }
 
-    /// Whether some item shows one of these; arguments of functions count too.
+    /// Whether any selector matches `is_it`, including function arguments.
     pub(super) fn shows(&self, is_it: &impl Fn(&Of) -> bool) -> bool {
         self.shown().any(|shown| shown.has(is_it))
     }
 
-    /// The values of the constants and markers in one request.
+    /// Binds the constants and markers for one request.
     pub(super) fn bind(&self, values: &BoundValues<'_>) -> Result<Vec<Option<Vec<u8>>>, PlanError> {
         let bind = |term: &Expression| match term.bind(values)? {
             Bound::Value(value) => Ok(Some(value.into_owned())),
@@ -249,7 +248,7 @@ impl Projection {
 }
 
 impl Item {
-    /// What it is made of, or the item itself.
+    /// Returns the operands of an expression over aggregates, or else the item itself.
     fn parts(&self) -> &[Self] {
         match self {
             Self::Made(_, parts) => parts,
@@ -266,7 +265,7 @@ impl Item {
 }
 
 impl Shown {
-    /// A column of the table; none where it is nothing that each row has.
+    /// Returns the selector for a table column, or `None` if it is not a per-row item.
     pub(super) fn of_column(column: &Column) -> Option<Self> {
         match of_column(column).item {
             Item::Each(shown) => Some(shown),
@@ -296,7 +295,7 @@ impl Named {
     }
 }
 
-/// `*`: keys first, then the others by name.
+/// Expands `*`: key columns first, then the others by name.
 fn all(table: &Table) -> impl Iterator<Item = Named> {
     table.columns.iter().map(of_column)
 }
@@ -311,7 +310,7 @@ fn of_column(column: &Column) -> Named {
 }
 
 impl Resolver<'_, '_> {
-    /// What a selector shows. A constant is of the type that is preferred, if it can be one.
+    /// Resolves a selector. A constant takes the `preferred` type if it is valid for it.
     fn item(
         &mut self,
         selector: &Selector,
@@ -379,7 +378,7 @@ impl Resolver<'_, '_> {
         }
     }
 
-    /// `token(a, b)` of the row's own partition key, or of other values of its types.
+    /// Resolves `token(a, b)`, of the row's own partition key or of other values of the same types.
     fn token(&mut self, arguments: &[Selector]) -> Result<Named, PlanError> {
         let key: Vec<&Column> = self.table.partition_key().collect();
         let named = arguments.iter().map(|argument| match argument {
@@ -417,7 +416,7 @@ impl Resolver<'_, '_> {
         Ok(Named::each(CqlType::Bigint, Of::OtherToken(values), name))
     }
 
-    /// When a part of a column was written, or how long it has left.
+    /// Resolves `writetime()` or `ttl()` of an element, field or slice of a column.
     fn of_part(
         &mut self,
         id: FunctionId,
@@ -450,7 +449,7 @@ impl Resolver<'_, '_> {
         Ok(Named::each(kind, one(column.id.0, inner), name))
     }
 
-    /// The same of the elements from one key to another, which have to be written one by one.
+    /// Resolves `writetime()` or `ttl()` of a slice. The elements must be stored as separate cells.
     fn of_slice(
         &mut self,
         called: &str,
@@ -472,7 +471,7 @@ impl Resolver<'_, '_> {
         Ok(Named::each(list_of(kind), of(column.id.0, ends), name))
     }
 
-    /// A function of one column outside the key.
+    /// Resolves `writetime()` or `ttl()` of a non-key column.
     fn of_regular(
         &self,
         function: &'static str,
@@ -492,7 +491,7 @@ impl Resolver<'_, '_> {
         let name = format!("{called}({})", column.name);
         let is_many = self.table.conflict == Conflict::Lww && is_collection(&column.ty);
         let of_all = |of: fn(u32, Ends) -> Of| of(column.id.0, Ends::default());
-        // Each element has its own.
+        // Each element of a multi-cell column has a separate write time and TTL.
         Ok(match function {
             "ttl" if is_many => Named::each(list_of(kind), of_all(Of::ElementTtls), name),
             _ if is_many && called == "writetime" => {
@@ -503,7 +502,8 @@ impl Resolver<'_, '_> {
     }
 }
 
-/// The type of what names an element of a column, where `called` can be asked of one.
+/// Returns the key type of a map or the element type of a set. `called` names the function in
+/// errors.
 fn key_of<'c>(column: &'c Column, called: &str) -> Result<&'c CqlType, PlanError> {
     match column.ty.thawed() {
         CqlType::Map(key, _) => Ok(key),
@@ -519,7 +519,7 @@ fn list_of(kind: CqlType) -> CqlType {
     CqlType::List(Box::new(kind))
 }
 
-/// The place of a field in the user-defined type of a column.
+/// Returns the index of a field in the column's UDT.
 fn place_of(column: &Column, field: &Name) -> Result<usize, PlanError> {
     let place = match column.ty.thawed() {
         CqlType::User(user) => user.place_of(&field.text),
@@ -532,7 +532,8 @@ fn place_of(column: &Column, field: &Name) -> Result<usize, PlanError> {
     })
 }
 
-/// The part of a column that a function is given, behind the column, if it is one.
+/// Returns the column and the selector, if the only argument is an element, field or slice of a
+/// column.
 fn part_of(arguments: &[Selector]) -> Option<(&Name, &Selector)> {
     let [part] = arguments else { return None };
     let (Selector::Element { of, .. } | Selector::Field { of, .. } | Selector::Slice { of, .. }) =
@@ -554,7 +555,7 @@ fn no_arguments(function: &str, arguments: &[Selector]) -> Result<(), PlanError>
     Err(PlanError::Arguments { function: function.to_owned(), takes })
 }
 
-/// Whether a column of this type has elements that are written one by one.
+/// Whether the type is a non-frozen collection or UDT, whose elements can be written individually.
 pub(super) fn is_collection(kind: &CqlType) -> bool {
     matches!(kind, CqlType::List(_) | CqlType::Set(_) | CqlType::Map(..) | CqlType::User(_))
 }

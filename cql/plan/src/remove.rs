@@ -1,10 +1,10 @@
-//! The rows that a DELETE of partitions, or of ranges of them, removes.
+//! Finds the rows that a partition or range DELETE removes from a siblings table.
 //!
-//! Each row is read and removed with what was read of it for its context, so a write that came in
-//! between stays. Law: either all rows are within the limit, or none is removed. What earlier statements of
-//! the same batch write into the ranges cannot be read yet, and is removed as well.
+//! Each row is read and then deleted with the causal context of that read, so a concurrent write
+//! survives. Rows that earlier statements of the same batch write into the ranges cannot be read
+//! yet, and are deleted as well.
 //!
-//! Callers: `front`, which runs the rounds, then the removals. Pure.
+//! Invariant: if the number of rows exceeds the limit, no row is deleted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -19,28 +19,28 @@ use super::error::{DamagedKey, PlanError};
 use super::key::RowRange;
 use super::page::Round;
 
-/// How many rows one round asks for.
+/// The number of rows that one round requests.
 const ROUND_ROWS: u32 = 1_000;
 
-/// One row to remove, with the context of what was read of it.
+/// The deletion of one row, with the causal context that was read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Removal {
-    /// The row.
+    /// The row's key.
     pub key: RowKey,
-    /// The removal.
+    /// The write that deletes the row.
     pub write: Write,
 }
 
-/// The rows of some ranges that are to be removed. Reads and removes nothing itself.
+/// A state machine that collects the rows to delete from some ranges. It performs no I/O.
 #[derive(Debug, Clone)]
 pub struct RemoveOp {
-    /// What is not read yet of each range.
+    /// The unread part of each range.
     rest: VecDeque<(RangeInclusive<Token>, KeyRange)>,
     rows_max: u32,
     now_us: i64,
     write_time_us: i64,
     limits: SiblingLimits,
-    /// All of the ranges.
+    /// The complete ranges.
     ranges: Vec<KeyRange>,
     removals: Vec<Removal>,
 }
@@ -58,23 +58,25 @@ impl RemoveOp {
         }
     }
 
-    /// What to read next, forwards; none when all rows are known.
+    /// Returns the next forward read to run, or `None` once all rows are known.
     pub fn next_round(&self) -> Option<Round> {
         let (tokens, range) = self.rest.front()?.clone();
         Some(Round { tokens, range, rows_max: ROUND_ROWS.min(self.rows_max.saturating_add(1)) })
     }
 
-    /// Takes the rows of a round, and the key behind which the next round begins, none at the end.
+    /// Accepts the rows of a round. `resume_after` is the key after which the next round starts, or
+    /// `None` at the end of the range.
     ///
     /// # Errors
-    /// [`PlanError::TooManyRows`], and then none is removed; [`PlanError::Damaged`].
+    /// Returns [`PlanError::TooManyRows`], in which case no row is deleted, or
+    /// [`PlanError::Damaged`] for a corrupt key.
     pub fn on_rows(
         &mut self,
         rows: Vec<(Bytes, Siblings)>,
         resume_after: Option<Bytes>,
     ) -> Result<(), PlanError> {
-        // A row that holds nothing but expired versions is removed as well: another clock may see
-        // them still.
+        // A row with only expired versions is deleted too, because a node with a slower clock may
+        // still see them as live.
         for (key, row) in rows.into_iter().filter(|(_, row)| !row.versions().is_empty()) {
             if self.removals.len() >= self.rows_max as usize {
                 return Err(PlanError::TooManyRows { max: self.rows_max });
@@ -91,20 +93,21 @@ impl RemoveOp {
         Ok(())
     }
 
-    /// Removes what the batch has `written` into the ranges before, and takes it out there.
+    /// Deletes the rows in `written` that lie in the ranges, and removes them from `written`. It
+    /// holds the rows that the batch has written so far.
     pub(super) fn take_written(&mut self, written: &mut BTreeMap<Bytes, RowKey>) {
         for range in std::mem::take(&mut self.ranges) {
             let behind = written.range::<Bytes, _>(range.start()..).map(|(key, _)| key);
             let inside: Vec<Bytes> = behind.take_while(|it| range.contains(it)).cloned().collect();
             for key in inside.iter().filter_map(|key| written.remove(key)) {
-                // A later change of a row has seen the earlier ones of its batch.
+                // An empty context suffices: a change supersedes earlier ones of the same batch.
                 let write = self.removal(VersionVector::default());
                 self.removals.push(Removal { key, write });
             }
         }
     }
 
-    /// What to remove.
+    /// Returns the deletions.
     pub fn finish(self) -> Vec<Removal> {
         self.removals
     }

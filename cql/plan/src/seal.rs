@@ -1,73 +1,72 @@
-//! What clients carry around without being able to look inside or to change it: contexts and paging
-//! states.
+//! Seals causal contexts and paging states, which clients hold as opaque, tamper-proof bytes.
 //!
 //! ```text
-//! format u8 | key id u8 | made i64, µs since the Unix epoch | content | MAC 16 bytes
-//!                         big endian                                    keyed blake3
+//! format u8 | key id u8 | created i64, µs since the Unix epoch | content | MAC 16 bytes
+//!                         big-endian                                       keyed BLAKE3
 //! ```
 //!
-//! The MAC covers all that stands before it, and what the content is for: its purpose, and the row
-//! or the statement that it belongs to. So a context of one row is none of another, and a paging
-//! state is no context. Any node of the cluster seals and opens with the [`Secrets`] of the
-//! register; through a rotation the previous one still opens.
+//! The MAC covers all preceding bytes, the purpose, and the row or statement that the content
+//! belongs to. So a context is invalid for any other row, and a paging state is invalid as a
+//! context. Every node seals and opens with the [`Secrets`] in the metadata register. After a key
+//! rotation, the previous key still opens.
 //!
-//! Law: bytes that this cluster did not make, or made for something else, never get further than
-//! [`open`]: a context with a made-up counter would silence all later writes of its row. What is
-//! too old is refused as well: the traces of a deleted row are kept for `gc.age`, and a context
-//! lives for half of it. The same bound holds forwards, since a clock that is wrong by more would
-//! make contexts that outlive those traces.
+//! Invariant: [`Opener::open`] rejects bytes that this cluster did not seal for the same purpose
+//! and subject. A context with a forged counter would suppress all later writes to its row.
 //!
-//! The context of a row that was shown with static columns has that of these beside it (`pair`).
+//! Old values are rejected too. The tombstone of a deleted row is kept for `gc.age`, and a context
+//! is valid for half of that. The same bound applies to creation times in the future, because such
+//! contexts could outlive the tombstones.
 //!
-//! Callers: `using` for contexts that come, `answer` for those that go, `page` for paging states.
-//! Pure.
+//! If a row is returned with static columns, its context is paired with that of the static row
+//! (`pair`).
 
 pub(super) mod pair;
 
 use blake3::Hasher;
 use schema::{Secret, Secrets};
 
-/// The format that this build writes, and the only one so far.
+/// The format version that this build writes. There is no other so far.
 const FORMAT: u8 = 1;
 /// Format, key id and time.
 const HEAD_BYTES: usize = 1 + 1 + 8;
 const MAC_BYTES: usize = 16;
 
-/// What sealed bytes are for. Each has a number of its own under the MAC.
+/// The purpose of a sealed value. The MAC covers its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// What a client has seen of a row; belongs to the row's stored key, table and all.
+    /// A causal context. Its subject is the row's stored key, which includes the table.
     Context = 1,
-    /// Where the next page begins; belongs to the statement and the range of rows that it reads.
+    /// A paging state. Its subject is the statement and the ranges that it reads.
     Paging = 2,
 }
 
-/// Why sealed bytes are not taken.
+/// The reason why a sealed value was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    /// Not made by this cluster, or for something else, or changed since.
+    /// The value was not sealed by this cluster, was sealed for something else, or was modified.
     #[error("malformed, or made for another row, statement or cluster")]
     Forged,
-    /// Older than they may be.
+    /// The value exceeds the maximum age.
     #[error("expired")]
     Expired,
-    /// Made by a clock so far ahead that nobody can say how old they are.
+    /// The creation time is so far in the future that the value's age is unknown.
     #[error("made in the future: check the clocks of the cluster's nodes")]
     FromTheFuture,
 }
 
-/// Who opens, and when.
+/// The keys and the clock that verify sealed values.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Opener<'a> {
     /// The keys.
     pub(super) secrets: &'a Secrets,
     /// The wall clock, in microseconds since the Unix epoch.
     pub(super) now_us: i64,
-    /// How old sealed bytes may be, and how far ahead the clock that made them.
+    /// The maximum age of a sealed value, and the limit on how far in the future its creation time
+    /// may be.
     pub(super) age_max_us: i64,
 }
 
-/// Seals `content`, made at `made_us`, for `subject`.
+/// Seals `content` for `subject`, with the creation time `made_us`.
 pub(super) fn seal(
     secret: &Secret,
     purpose: Purpose,
@@ -85,10 +84,10 @@ pub(super) fn seal(
 }
 
 impl Opener<'_> {
-    /// The content of what was sealed for `subject`.
+    /// Verifies a value that was sealed for `subject` and returns its content.
     ///
     /// # Errors
-    /// [`SealError`]; who made the bytes is checked before when.
+    /// Returns [`SealError`]. The MAC is checked before the age.
     pub(super) fn open<'s>(
         &self,
         purpose: Purpose,
@@ -118,11 +117,11 @@ impl Opener<'_> {
     }
 }
 
-/// The MAC of `covered`, which begins with the head, for `subject`.
+/// Computes the MAC for `subject` over `covered`, which is the header and the content.
 fn mac(secret: &Secret, purpose: Purpose, subject: &[u8], covered: &[u8]) -> [u8; MAC_BYTES] {
     let mut hasher = Hasher::new_keyed(&secret.key);
     hasher.update(&[purpose as u8]);
-    // With its length in front, no end of a subject can pass for the beginning of what follows.
+    // The length prefix keeps the boundary between subject and header unambiguous.
     hasher.update(&(subject.len() as u64).to_be_bytes());
     hasher.update(subject);
     hasher.update(covered);
@@ -131,7 +130,7 @@ fn mac(secret: &Secret, purpose: Purpose, subject: &[u8], covered: &[u8]) -> [u8
     mac
 }
 
-/// Whether both are equal, in a time that does not tell where they differ.
+/// Compares two MACs in constant time.
 fn is_same(one: &[u8; MAC_BYTES], other: &[u8; MAC_BYTES]) -> bool {
     one.iter().zip(other).fold(0, |differences, (one, other)| differences | (one ^ other)) == 0
 }

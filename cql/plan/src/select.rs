@@ -1,6 +1,5 @@
-//! SELECT: one row by its whole primary key, or pages of ranges: of partitions, or of a scan.
-//!
-//! Callers: `prepared`. Pure.
+//! Plans a SELECT: a single-row read by full primary key, or a paged read of partition ranges or a
+//! token range.
 
 use std::sync::Arc;
 
@@ -22,7 +21,7 @@ use super::seal::SealError;
 use super::static_read;
 use super::using::{UsingPlan, Verb};
 
-/// A SELECT from one of the cluster's tables.
+/// A SELECT from a user table.
 #[derive(Debug, Clone)]
 pub(super) struct SelectPlan {
     table: Arc<Table>,
@@ -30,14 +29,14 @@ pub(super) struct SelectPlan {
     filter: FilterPlan,
     using: UsingPlan,
     projection: Arc<Projection>,
-    /// What the rows of one group have in common.
+    /// The GROUP BY expressions.
     groups: Option<Arc<Projection>>,
     order: Order,
     is_distinct: bool,
     limit: Option<Expression>,
     per_partition: Option<Expression>,
     statics: StaticRead,
-    /// What paging states belong to.
+    /// The statement's fingerprint, which paging states are sealed for.
     statement: [u8; 32],
 }
 
@@ -95,7 +94,7 @@ impl SelectPlan {
         &self.projection.columns
     }
 
-    /// The marker of each column of the partition key.
+    /// The marker index of each partition key column.
     pub(super) fn partition_markers(&self) -> Vec<u16> {
         self.key.partition_markers()
     }
@@ -153,8 +152,8 @@ impl SelectPlan {
         Ok(Plan::ReadRow(Box::new(ReadRowPlan { table, key, level, at_least, answer })))
     }
 
-    /// What paging states of this execution belong to: ranges say their values themselves, filters
-    /// and groups do not.
+    /// Returns the subject that this execution's paging states are sealed for. The ranges already
+    /// reflect their bound values. Filters and groups do not, so then the values are hashed in.
     fn subject(&self, values: &BoundValues<'_>) -> [u8; 32] {
         if self.filter.is_empty() && self.groups.is_none() {
             return self.statement;
@@ -168,7 +167,7 @@ impl SelectPlan {
     }
 }
 
-/// Refuses a SELECT DISTINCT of anything but whole partition keys and static columns.
+/// Rejects a SELECT DISTINCT of anything but the full partition key and static columns.
 fn check_distinct(
     table: &Table,
     (key, filter): (&KeyPlan, &FilterPlan),
@@ -190,7 +189,7 @@ fn check_distinct(
     if is_of_partitions { Ok(()) } else { Err(PlanError::DistinctClustering) }
 }
 
-/// Refuses an ORDER BY of more than one partition.
+/// Rejects ORDER BY over more than one CQL partition.
 fn check_order(select: &Select, key: &KeyPlan) -> Result<(), PlanError> {
     if select.order_by.is_empty() {
         return Ok(());
@@ -201,8 +200,9 @@ fn check_order(select: &Select, key: &KeyPlan) -> Result<(), PlanError> {
     if key.has_partitions() { Err(PlanError::OrderByOfPartitions) } else { Ok(()) }
 }
 
-/// Which way ORDER BY walks: the first clustering columns, all as declared or all the other way. Of those
-/// that have one value each, which are the first `fixed`, any may be left out.
+/// Returns the read direction for ORDER BY. It must list a prefix of the clustering columns, all in
+/// declared order or all reversed. Any of the first `fixed` columns, which are restricted by `=`,
+/// may be omitted.
 fn order(table: &Table, order_by: &[OrderBy], fixed: usize) -> Result<Order, PlanError> {
     let mut clustering = (0..).zip(table.clustering_key());
     let mut ways = order_by.iter().map(|item| {
@@ -229,7 +229,7 @@ fn order(table: &Table, order_by: &[OrderBy], fixed: usize) -> Result<Order, Pla
     Ok(first)
 }
 
-/// What a SELECT of a table is, in 32 bytes: equal on every node for the same text.
+/// Hashes the table id and the statement. Equal text gives the same hash on every node.
 fn fingerprint(select: &Select, table: &Table) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&table.id.0.to_be_bytes());

@@ -1,6 +1,4 @@
-//! What a SELECT does with static columns, and which of them it may not ask for.
-//!
-//! Callers: `select`. Pure.
+//! Decides how a SELECT reads static columns, and rejects invalid selections of them.
 
 use schema::Table;
 
@@ -10,10 +8,11 @@ use super::key::{FilterPlan, KeyPlan};
 use super::page::StaticRead;
 use super::project::{Of, Projection};
 
-/// What becomes of the static rows of the partitions that are read.
+/// Decides how the statement handles static rows.
 ///
 /// # Errors
-/// [`StaticError::Selected`] where rows are named and nothing is shown of them.
+/// Returns [`StaticError::Selected`] if clustering columns are restricted but only static columns
+/// are selected.
 pub(super) fn of(
     table: &Table,
     key: &KeyPlan,
@@ -34,7 +33,7 @@ pub(super) fn of(
     }
 }
 
-/// The row that a SELECT DISTINCT reads: the static one of its partition, if it is of one partition alone.
+/// Turns a SELECT DISTINCT of a single CQL partition into a read of its static row.
 pub(super) fn row_of(key: KeyPlan, statics: StaticRead) -> Result<KeyPlan, PlanError> {
     if statics != StaticRead::Distinct {
         return Ok(key);
@@ -43,7 +42,8 @@ pub(super) fn row_of(key: KeyPlan, statics: StaticRead) -> Result<KeyPlan, PlanE
     Ok(if row.is_row() { row } else { key })
 }
 
-/// Whether all rows of a partition show the same of this, or would if its static row had no siblings.
+/// Whether `of` has the same value in all rows of a CQL partition, ignoring siblings of the static
+/// row.
 pub(super) fn is_of_partition(shown: &Projection, of: &Of) -> bool {
     match of {
         Of::Partition(_)
@@ -59,7 +59,7 @@ pub(super) fn is_of_partition(shown: &Projection, of: &Of) -> bool {
     }
 }
 
-/// Whether this is of a stored row as a whole, which in SELECT DISTINCT is the static one.
+/// Whether `of` describes a stored row as a whole. In SELECT DISTINCT, that is the static row.
 fn is_of_stored_row(of: &Of) -> bool {
     matches!(of, Of::Context | Of::SiblingCount | Of::VersionTime | Of::WriteNode)
 }

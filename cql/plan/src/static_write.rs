@@ -1,15 +1,14 @@
-//! What INSERT, UPDATE and DELETE do to static columns.
+//! Plans the writes of INSERT, UPDATE and DELETE to static columns.
 //!
-//! The static columns of a partition are a row of their own. A statement that writes columns of both
-//! kinds is one write of two rows of one partition, atomic on each replica; one that names static columns
-//! alone writes their row alone, and then it is the row that the statement is about.
+//! The static columns of a CQL partition are stored in a separate row. A statement that writes both
+//! static and regular columns writes two rows of one partition, atomically on each replica. A
+//! statement that writes only static columns addresses only the static row.
 //!
-//! In a siblings table the static row is always updated, by an INSERT too: what a statement does not name
-//! belongs to all rows, and is not its to take away. A statement without a context replaces nothing, but
-//! for one that only takes values away: it reads first, as DELETE of a row does. The context of a row
-//! covers static columns only as far as [`ResultFormat`](crate::ResultFormat) says.
-//!
-//! Callers: `insert`, `update`, `delete`. Pure.
+//! In a siblings table, the static row is always written as an update, even by INSERT: the omitted
+//! columns are shared by all rows and must be preserved. A statement without a causal context
+//! supersedes no version. The exception is one that only clears values: it reads first, like a row
+//! DELETE. See [`ResultFormat`](crate::ResultFormat) for when a row's context covers the static
+//! columns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,12 +24,12 @@ use super::error::PlanError;
 use super::key::KeyPlan;
 use super::write::WriteTarget;
 
-/// The columns that a statement writes, apart.
+/// The columns that a statement writes, split into regular and static.
 #[derive(Debug, Clone)]
 pub(super) struct Apart {
-    /// Those of its rows.
+    /// The regular columns.
     pub(super) regular: Vec<Assigned>,
-    /// Those that all rows of a partition share.
+    /// The static columns.
     pub(super) shared: Vec<Assigned>,
 }
 
@@ -40,19 +39,19 @@ impl Apart {
         Self { regular, shared }
     }
 
-    /// Whether no row but the static one is written.
+    /// Whether only the static row is written.
     pub(super) fn is_static(&self) -> bool {
         self.regular.is_empty() && !self.shared.is_empty()
     }
 
-    /// The rows of an UPDATE, or of a DELETE of columns, which begins with `verb`.
+    /// Validates the key of an UPDATE or column DELETE. Error messages call the statement `verb`.
     pub(super) fn key(&self, key: KeyPlan, verb: &'static str) -> Result<KeyPlan, PlanError> {
         let key = if self.is_static() { key.into_static(verb)? } else { key };
         key.require_rows()?;
         Ok(key)
     }
 
-    /// Adds what the statement does to the static rows of its partitions.
+    /// Adds the statement's changes to the static rows of its partitions.
     pub(super) fn change_shared(
         &self,
         target: &WriteTarget,
@@ -130,7 +129,7 @@ fn write_versions(
     Ok(())
 }
 
-/// The static rows of all partitions that the statement writes to, each once.
+/// Returns the distinct static rows of all partitions that the statement writes to.
 fn static_rows(
     target: &WriteTarget,
     values: &BoundValues<'_>,

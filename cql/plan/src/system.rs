@@ -1,12 +1,12 @@
-//! The system tables: what drivers ask about the cluster and its schema.
+//! The system tables, from which drivers learn about the cluster and its schema.
 //!
-//! No row of them is stored. Most tables are a list of columns and a function that makes the rows out
-//! of the metadata that the request holds and of what this node says about itself, so every node
-//! answers alike, and at once, whatever level was asked for. The others show what this node does and
-//! keeps (`node`). Drivers read columns by name; names and
-//! types are those of Cassandra 5.0. The keyspaces list themselves, as Cassandra's do.
+//! Their rows are not stored. Most tables are a column list and a function that builds the rows
+//! from the request's metadata snapshot and the local node's details. So every node answers
+//! immediately and in the same way, at any consistency level. The remaining tables show this node's
+//! runtime state (`node`).
 //!
-//! Callers: `catalog` finds a table, `prepared` reads it. Pure.
+//! Drivers read columns by name, so names and types match Cassandra 5.0. As in Cassandra, the
+//! schema tables also list the system keyspaces.
 
 mod activity;
 mod bound;
@@ -36,14 +36,14 @@ pub use node::NodeQuery;
 pub use table::{NodeTable, Record};
 pub use views::{ExchangesShown, HintsShown};
 
-/// What the node tells of itself, as rows of the tables that show it.
+/// Converts the node's runtime state into system table rows.
 pub mod records {
     pub use crate::system::activity::{disk_usage, requests, settings, slow_queries};
     pub use crate::system::traces::{events, sessions};
     pub use crate::system::views::{hints, nodes, repair, ring};
 }
 
-/// Keyspaces that users can neither make nor change. Not all of them exist.
+/// Keyspaces that users can neither create nor change. Not all of them exist.
 const RESERVED: &[&str] = &[
     "system",
     "system_auth",
@@ -69,19 +69,19 @@ fn tables() -> impl Iterator<Item = &'static SystemTable> {
     TABLES.iter().copied().flatten()
 }
 
-/// Whether a keyspace is the server's own.
+/// Whether the name is that of a reserved system keyspace.
 pub(super) fn is_system(keyspace: &str) -> bool {
     RESERVED.contains(&keyspace)
 }
 
-/// The keyspaces that the server has itself.
+/// Returns the system keyspaces that exist.
 pub(super) fn keyspaces() -> Vec<&'static str> {
     let mut names: Vec<_> = tables().map(|table| table.keyspace).collect();
     names.dedup();
     names
 }
 
-/// Name, purpose and columns of each table of `system_views`, for operators who do not ask by SELECT.
+/// Returns the name, description and columns of each `system_views` table, for access without CQL.
 pub fn views() -> impl Iterator<Item = (&'static str, &'static str, Vec<(&'static str, CqlType)>)> {
     let views = tables().filter(|table| table.keyspace == "system_views");
     views.map(|table| {
@@ -90,12 +90,12 @@ pub fn views() -> impl Iterator<Item = (&'static str, &'static str, Vec<(&'stati
     })
 }
 
-/// The tables of one keyspace, virtual or not, by name.
+/// Returns the tables of a keyspace, including virtual tables, sorted by name.
 pub(super) fn described<'a>(snapshot: &'a Snapshot, keyspace: &str) -> Vec<DescribedTable<'a>> {
     describe::of_keyspace(tables(), snapshot, keyspace)
 }
 
-/// The system table of this name.
+/// Looks up a system table.
 pub(super) fn table(keyspace: &str, name: &str) -> Option<&'static SystemTable> {
     tables().find(|table| table.keyspace == keyspace && table.name == name)
 }

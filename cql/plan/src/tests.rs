@@ -1,4 +1,4 @@
-//! Statements and schemas in, plans and refusals out.
+//! Tests the plans and errors that statements produce.
 
 mod batches;
 mod cases;

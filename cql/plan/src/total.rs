@@ -1,9 +1,8 @@
-//! Aggregates: what all rows of a result have together.
+//! The aggregate functions `count`, `min`, `max`, `sum` and `avg`.
 //!
-//! Null counts for nothing, nor does the empty value in a sum or mean. Of no rows `count`, `sum` and `avg` are zero, as in Cassandra, `min` and
-//! `max` null. A sum is of the type of what it sums; where that cannot hold it the statement fails
-//! (Cassandra's integers wrap around). Callers: `project` names them, `page` and `answer` add rows.
-//! Pure.
+//! Nulls are ignored, and `sum` and `avg` also ignore the empty value. As in Cassandra, `count`,
+//! `sum` and `avg` of no rows are zero, and `min` and `max` are null. A sum has the type of its
+//! argument. On overflow the statement fails, whereas Cassandra's integers wrap around.
 
 use types::key::encode_comparable;
 use types::{BigInt, CqlType, Decimal, NUMBER_BYTES_MAX, Value, ValueError};
@@ -13,45 +12,45 @@ use super::error::PlanError;
 /// An aggregate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Total {
-    /// How many there are.
+    /// The number of values.
     Count,
-    /// The least.
+    /// The minimum.
     Min,
-    /// The greatest.
+    /// The maximum.
     Max,
-    /// All together.
+    /// The sum.
     Sum,
-    /// Their mean.
+    /// The arithmetic mean.
     Avg,
 }
 
-/// An aggregate as far as rows were added.
+/// The running state of an aggregate.
 #[derive(Debug, Clone)]
 pub(super) struct Running {
     total: Total,
     kind: CqlType,
     count: i64,
-    /// The least or the greatest so far, under the bytes that sort as it does.
+    /// The minimum or maximum so far, as its order-preserving encoding and its value.
     best: Option<(Vec<u8>, Vec<u8>)>,
     sum: Sum,
 }
 
-/// A sum, by the numbers that it is of.
+/// A running sum, in a representation that suits the argument type.
 #[derive(Debug, Clone)]
 enum Sum {
-    /// Of at most 64 bits: it takes 2⁶⁴ of them to overflow.
+    /// For integers of at most 64 bits. Overflow would take 2⁶⁴ values.
     Integers(i128),
-    /// With what rounding took from it (Kahan).
+    /// For floats, with the compensation term of Kahan summation.
     Floats { sum: f64, lost: f64 },
-    /// Of any size.
+    /// For `varint` and `decimal`.
     Numbers(Decimal),
 }
 
-/// Numbers whose scales differ by more are not added: the sum would be long.
+/// The maximum difference in scale between two summed decimals, which bounds the sum's length.
 const ZEROS_MAX: u32 = 10_000;
 
 impl Total {
-    /// The aggregate of this name.
+    /// Looks up an aggregate by name.
     pub(super) fn find(name: &str) -> Option<Self> {
         Some(match name {
             "count" => Self::Count,
@@ -73,7 +72,7 @@ impl Total {
         }
     }
 
-    /// Its type over values of this one.
+    /// Returns the result type for an argument of type `of`.
     pub(super) fn kind(self, of: Option<&CqlType>) -> CqlType {
         match (self, of) {
             (Self::Count, _) | (_, None) => CqlType::Bigint,
@@ -81,7 +80,7 @@ impl Total {
         }
     }
 
-    /// The aggregate of no rows of values of this type.
+    /// Returns the initial state for an argument of this type.
     pub(super) fn begin(self, kind: CqlType) -> Running {
         let sum = match kind {
             CqlType::Float | CqlType::Double => Sum::Floats { sum: 0.0, lost: 0.0 },
@@ -114,7 +113,7 @@ impl Running {
         self.count = self.count.saturating_add(i64::try_from(rows).unwrap_or(i64::MAX));
     }
 
-    /// What was added so far: how many values, and the best of them or their sum.
+    /// Returns the partial state: the value count, and the minimum, maximum or sum.
     pub(super) fn state(&self) -> (i64, Option<Vec<u8>>) {
         let value = match self.total {
             Total::Count => None,
@@ -124,7 +123,7 @@ impl Running {
         (self.count, value)
     }
 
-    /// Continues behind what another one had [added](Self::state); none where it is not of this kind.
+    /// Restores a partial [state](Self::state). Returns `None` if it does not match this aggregate.
     pub(super) fn resume(&mut self, count: i64, value: Option<&[u8]>) -> Option<()> {
         match (self.total, value) {
             (Total::Count, _) | (Total::Min | Total::Max, None) => {}
@@ -135,7 +134,7 @@ impl Running {
         Some(())
     }
 
-    /// What it has come to.
+    /// Returns the final value.
     pub(super) fn finish(self) -> Result<Option<Vec<u8>>, PlanError> {
         match self.total {
             Total::Count => Ok(Some(self.count.to_be_bytes().to_vec())),
@@ -189,7 +188,8 @@ impl Running {
 }
 
 impl Sum {
-    /// Integers in 16 bytes; floats in 8, then what was lost; others as scale and digits.
+    /// Encodes an integer sum in 16 bytes, a float sum and its compensation in 8 bytes each, and
+    /// other sums as scale and digits.
     fn encode(&self) -> Vec<u8> {
         match self {
             Self::Integers(sum) => sum.to_be_bytes().to_vec(),
@@ -200,7 +200,7 @@ impl Sum {
         }
     }
 
-    /// The sum of the same numbers that these bytes are.
+    /// Decodes a sum with the same representation as `self`.
     fn decode(&self, bytes: &[u8]) -> Option<Self> {
         Some(match self {
             Self::Integers(_) => Self::Integers(i128::from_be_bytes(bytes.try_into().ok()?)),
@@ -227,7 +227,7 @@ impl Sum {
             (Self::Floats { .. }, Value::Double(number)) => self.add_float(number),
             (Self::Numbers(sum), Value::Varint(number)) => sum.unscaled += number,
             (Self::Numbers(sum), Value::Decimal(number)) => add_decimal(sum, number)?,
-            // A value of another type does not come out of its bytes.
+            // The value was decoded with the aggregate's type, so no other pair occurs.
             _ => {}
         }
         Ok(())
@@ -236,7 +236,7 @@ impl Sum {
     fn add_float(&mut self, number: f64) {
         let Self::Floats { sum, lost } = self else { return };
         let plain = *sum + number;
-        // Of infinities and NaN nothing is lost that could be given back.
+        // Compensation does not apply to infinities and NaN.
         if plain.is_finite() {
             let corrected = number - *lost;
             let next = *sum + corrected;
@@ -247,7 +247,7 @@ impl Sum {
         }
     }
 
-    /// The mean of this many.
+    /// Divides the sum by `count`.
     #[expect(clippy::cast_precision_loss, reason = "a mean of floats is as exact as they are")]
     fn over(self, count: i64, is_decimal: bool) -> Self {
         match self {
@@ -261,7 +261,7 @@ impl Sum {
     }
 }
 
-/// An integer type's value, if the type can hold it.
+/// Converts a number to an integer type. Returns `None` if it does not fit.
 pub(super) fn integer(kind: &CqlType, number: i128) -> Option<Value> {
     Some(match kind {
         CqlType::Tinyint => Value::Tinyint(number.try_into().ok()?),
@@ -271,7 +271,7 @@ pub(super) fn integer(kind: &CqlType, number: i128) -> Option<Value> {
     })
 }
 
-/// Adds a decimal at the finer scale of both.
+/// Adds a decimal. The sum takes the larger of the two scales.
 fn add_decimal(sum: &mut Decimal, number: Decimal) -> Result<(), ValueError> {
     let zeros = sum.scale.abs_diff(number.scale);
     if zeros > ZEROS_MAX {
@@ -288,8 +288,8 @@ fn add_decimal(sum: &mut Decimal, number: Decimal) -> Result<(), ValueError> {
     Ok(())
 }
 
-/// A quotient: of decimals to the nearest at their scale, of two alike to the even one; of integers
-/// without its fraction.
+/// Divides a sum by `count`. Decimals are rounded half to even at their scale. Integers are
+/// truncated.
 fn rounded(sum: &BigInt, count: i64, is_decimal: bool) -> BigInt {
     let count = BigInt::from(count);
     let quotient = sum / &count;

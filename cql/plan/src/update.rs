@@ -1,8 +1,8 @@
-//! UPDATE: of a siblings table a version made of its base and the columns that the statement sets,
-//! of a table of last-write-wins the cells of those columns.
+//! Plans an UPDATE.
 //!
-//! A value that is not set leaves its column alone; where nothing is left to do, nothing is
-//! written. Callers: `prepared`, `batch`. Pure.
+//! In a siblings table it writes a new version from the base version and the assigned columns. In
+//! an LWW table it writes the cells of those columns. An unset value leaves its column unchanged.
+//! If no change remains, nothing is written.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ impl UpdatePlan {
     }
 }
 
-/// Adds what a statement does to some columns of its rows.
+/// Adds a statement's changes to these columns of its rows.
 pub(super) fn change_columns(
     target: &WriteTarget,
     columns: &[Assigned],
@@ -92,7 +92,8 @@ pub(super) fn change_columns(
     if changed.is_empty() {
         return Ok(());
     }
-    // What the base has in columns that were dropped is neither kept nor compared.
+    // Clear dropped columns, so that their values in the base version are neither kept nor
+    // compared.
     for dropped in target.table.dropped() {
         changed.insert(dropped.0, ColumnChange::Clear);
     }

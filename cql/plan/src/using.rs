@@ -1,7 +1,7 @@
-//! The attributes after USING: time to live, timestamp, context, level.
+//! Plans the USING attributes: TTL, timestamp, causal context and consistency level.
 //!
-//! A context is opened for the one row that the statement is about, so that none of another row,
-//! table or cluster gets further. Callers: INSERT, UPDATE, DELETE and SELECT. Pure.
+//! A context is verified against the single row that the statement addresses. Contexts of other
+//! rows, tables or clusters are rejected.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use super::context::BindContext;
 use super::error::{PlanError, StaticError};
 use super::seal::{Opener, Purpose, SealError, pair};
 
-/// Twenty years, in seconds: the longest time to live.
+/// The maximum TTL: twenty years, in seconds.
 pub(super) const TTL_MAX: i32 = 630_720_000;
 const US_PER_SECOND: i64 = 1_000_000;
 
-/// What a statement does.
+/// The kind of statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     /// Reads.
@@ -28,7 +28,7 @@ pub(super) enum Verb {
     Insert,
     /// Writes some columns.
     Update,
-    /// Removes.
+    /// Deletes rows or columns.
     Delete,
 }
 
@@ -47,11 +47,11 @@ impl Verb {
     }
 }
 
-/// The attributes of a statement, before its values are known.
+/// The USING attributes of a statement, before values are bound.
 #[derive(Debug, Clone, Default)]
 pub(super) struct UsingPlan {
     ttl: Option<Expression>,
-    /// That of the table, in seconds; 0: none.
+    /// The table's default TTL in seconds. 0 means no TTL.
     default_ttl: i32,
     timestamp: Option<Expression>,
     context: Option<Expression>,
@@ -59,7 +59,7 @@ pub(super) struct UsingPlan {
 }
 
 impl UsingPlan {
-    /// The attributes of a statement on `table`.
+    /// Plans the attributes of a statement on `table`.
     pub(super) fn new(
         using: &Using,
         table: &Table,
@@ -97,12 +97,12 @@ impl UsingPlan {
         Ok(plan)
     }
 
-    /// Whether there is a context.
+    /// Whether the statement has USING CONTEXT.
     pub(super) fn has_context(&self) -> bool {
         self.context.is_some()
     }
 
-    /// The attributes of a BATCH.
+    /// Plans the attributes of a BATCH.
     pub(super) fn of_batch(using: &Using, markers: &mut Markers) -> Result<Self, PlanError> {
         let mut plan = Self { level: using.consistency(), ..Self::default() };
         for attribute in &using.attributes {
@@ -116,17 +116,17 @@ impl UsingPlan {
         Ok(plan)
     }
 
-    /// Whether there is a timestamp.
+    /// Whether the statement has USING TIMESTAMP.
     pub(super) fn has_timestamp(&self) -> bool {
         self.timestamp.is_some()
     }
 
-    /// Whether there is a level.
+    /// Whether the statement has USING CONSISTENCY.
     pub(super) fn has_level(&self) -> bool {
         self.level.is_some()
     }
 
-    /// The timestamp after USING; none without one, or where it is not set.
+    /// Binds USING TIMESTAMP. Returns `None` if the clause is absent or its value is unset.
     pub(super) fn own_timestamp_us(
         &self,
         values: &BoundValues<'_>,
@@ -134,11 +134,11 @@ impl UsingPlan {
         Ok(self.timestamp.as_ref().map(|it| it.bind_bigint(values)).transpose()?.flatten())
     }
 
-    /// The timestamp of what is written into a table of last-write-wins: the statement's, else the
-    /// client's, else the time of the server's clock.
+    /// Returns the write timestamp for an LWW table: the statement's, or else the client's, or else
+    /// the server's clock.
     ///
     /// # Errors
-    /// [`PlanError::TimestampBounds`] and [`PlanError::Future`].
+    /// Returns [`PlanError::TimestampBounds`] or [`PlanError::Future`] for an invalid timestamp.
     pub(super) fn timestamp_us(
         &self,
         values: &BoundValues<'_>,
@@ -158,8 +158,8 @@ impl UsingPlan {
         Ok(timestamp)
     }
 
-    /// When what the statement writes ends: by its own time to live, of which 0 and null are none, else by the
-    /// table's.
+    /// Returns the expiry of the written data. The statement's TTL overrides the table's default. A
+    /// TTL of 0 or null means no expiry.
     pub(super) fn expiry(
         &self,
         values: &BoundValues<'_>,
@@ -179,12 +179,12 @@ impl UsingPlan {
         }
     }
 
-    /// What the client has seen of the row; none without the clause. Null is the context of one who has seen
-    /// nothing of it.
+    /// Returns the client's causal context for the row, or `None` without USING CONTEXT. Null is
+    /// the empty context.
     ///
     /// # Errors
-    /// Also for a context that is not set: a statement that asks for one must not turn into a statement
-    /// without one.
+    /// Fails if the context is invalid or expired. It also fails if the value is unset, because a
+    /// statement with USING CONTEXT must not silently run without one.
     pub(super) fn context(
         &self,
         values: &BoundValues<'_>,
@@ -208,8 +208,8 @@ impl UsingPlan {
         })
     }
 
-    /// What the client has seen of the static columns that were shown beside its row; none where the
-    /// context says nothing of them.
+    /// Returns the static row's part of the client's causal context, or `None` if it has no such
+    /// part.
     pub(super) fn context_beside(
         &self,
         values: &BoundValues<'_>,
@@ -224,7 +224,7 @@ impl UsingPlan {
         of_static.map(|sealed| open_context(sealed, static_row, request)).transpose()
     }
 
-    /// The level of a read.
+    /// Returns the consistency level of a read.
     pub(super) fn read_level(&self, request: Consistency) -> Result<Consistency, PlanError> {
         match self.level.unwrap_or(request) {
             Consistency::Any => Err(PlanError::ReadAtAny),
@@ -232,13 +232,13 @@ impl UsingPlan {
         }
     }
 
-    /// The level of a write.
+    /// Returns the consistency level of a write.
     pub(super) fn write_level(&self, request: Consistency) -> Result<Consistency, PlanError> {
         not_serial(self.level.unwrap_or(request))
     }
 }
 
-/// What a client has seen of a row.
+/// Verifies and decodes the causal context of a row.
 fn open_context(
     sealed: &[u8],
     row: &RowKey,
@@ -253,7 +253,7 @@ fn open_context(
     seen.map_err(|_| PlanError::BadContext { source: SealError::Forged })
 }
 
-/// Who opens what the client of this request sent.
+/// Returns the verifier for the sealed values of this request.
 pub(super) fn opener<'a>(request: &BindContext<'a>) -> Opener<'a> {
     Opener {
         secrets: &request.snapshot.value.secrets,

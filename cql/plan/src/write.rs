@@ -1,6 +1,4 @@
-//! What INSERT, UPDATE and DELETE have in common: the rows, the attributes, the answer.
-//!
-//! Callers: `insert`, `update` and `delete`. Pure.
+//! The parts that INSERT, UPDATE and DELETE share: target rows, USING attributes and RETURNING.
 
 mod guard;
 
@@ -24,7 +22,7 @@ use super::plan::{Plan, ReadRowPlan};
 use super::project::Projection;
 use super::using::UsingPlan;
 
-/// A write, but for what it does to the columns.
+/// The parts of a write statement other than its column operations.
 #[derive(Debug, Clone)]
 pub(super) struct WriteTarget {
     pub(super) table: Arc<Table>,
@@ -59,22 +57,22 @@ impl WriteTarget {
         Ok(Self { table, key, using, returning })
     }
 
-    /// The columns of the result; none without RETURNING.
+    /// The result columns. Empty without RETURNING.
     pub(super) fn columns(&self) -> wire::Columns {
         self.returning.as_ref().map(|shown| shown.columns.clone()).unwrap_or_default()
     }
 
-    /// Whether there is a RETURNING.
+    /// Whether the statement has a RETURNING clause.
     pub(super) fn returns(&self) -> bool {
         self.returning.is_some()
     }
 
-    /// Whether the table keeps the latest write only.
+    /// Whether the table is an LWW table.
     pub(super) fn is_lww(&self) -> bool {
         self.table.conflict == Conflict::Lww
     }
 
-    /// The stamp of the statement's cells, and when they end.
+    /// Returns the stamp and expiry of the statement's cells.
     pub(super) fn cell_stamp(
         &self,
         values: &BoundValues<'_>,
@@ -86,7 +84,7 @@ impl WriteTarget {
         Ok(CellStamp { stamp, place, expiry: self.using.expiry(values, request.now_us)? })
     }
 
-    /// Adds a change of each of the rows of a siblings table.
+    /// Adds `change` for each target row of a siblings table.
     pub(super) fn change(
         &self,
         change: &Change,
@@ -109,7 +107,7 @@ impl WriteTarget {
         Ok(())
     }
 
-    /// Adds cells of each of the rows of a table of last-write-wins.
+    /// Adds the cells for each target row of an LWW table.
     pub(super) fn cells(
         &self,
         written: Written,
@@ -126,7 +124,8 @@ impl WriteTarget {
         changes.cells(&self.table, last, written, timestamp)
     }
 
-    /// The rows that it names, or the static rows of its partitions.
+    /// Returns the keys of the target rows, which are static rows if only static columns are
+    /// written.
     pub(super) fn rows(
         &self,
         values: &BoundValues<'_>,
@@ -142,7 +141,7 @@ impl WriteTarget {
         Ok(rows)
     }
 
-    /// Looks at what the statement writes into a column.
+    /// Checks a column's edits against the size guardrails.
     pub(super) fn check_edited(
         &self,
         edited: &Edited<'_>,
@@ -153,7 +152,7 @@ impl WriteTarget {
         ValueGuard { guardrails, table: &self.table, warnings }.check(edited)
     }
 
-    /// The plan of a statement that turns out to change nothing: at most it shows the row.
+    /// Plans a statement that changes nothing. With RETURNING, it reads the row instead.
     pub(super) fn bind_nothing(
         &self,
         values: &BoundValues<'_>,
@@ -167,7 +166,7 @@ impl WriteTarget {
         Ok(Plan::ReadRow(Box::new(ReadRowPlan { table, key, level, at_least, answer })))
     }
 
-    /// How the rows are shown that RETURNING asks for.
+    /// Returns the result format of RETURNING, if any.
     pub(super) fn answer(&self, request: &BindContext<'_>) -> Option<ResultFormat> {
         Some(ResultFormat::returning(self.returning.as_ref()?, request))
     }

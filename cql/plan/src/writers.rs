@@ -1,26 +1,25 @@
-//! Which node wrote a version.
+//! Identifies the node that wrote a version, for `writenode()` and `system_views.conflicts`.
 //!
-//! A version lies under the dot of the replica or stand-in that stamped it, whose store is that of a
-//! member. Callers: `answer` for `writenode()`, `system` for the rows with siblings. Pure.
+//! A version's dot holds the store id of the replica or stand-in that stamped it.
 
 use std::borrow::Cow;
 
 use ring::StoreId;
 use schema::Snapshot;
 
-/// The stores of the members, and where the members are.
+/// Maps each member's store id to its internode address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Writers(Vec<(StoreId, String)>);
 
 impl Writers {
-    /// Those of one state of the cluster.
+    /// Builds the map from a metadata snapshot.
     pub(super) fn of(snapshot: &Snapshot) -> Self {
         let members = snapshot.value.members.iter();
         Self(members.map(|member| (member.store, member.internode.to_string())).collect())
     }
 
-    /// Who stamped under a store id: a member's internode address, or the id itself where it is that
-    /// of none now.
+    /// Returns the internode address of the member with this store id, or the id itself if no
+    /// current member has it.
     pub(super) fn name(&self, store: StoreId) -> Cow<'_, str> {
         let is_writer = |it: &&(StoreId, _)| it.0 == store || store.is_of_batches_of(it.0);
         match self.0.iter().find(is_writer) {

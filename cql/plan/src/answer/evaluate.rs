@@ -1,4 +1,4 @@
-//! One result row: what each selection is worth in it.
+//! Evaluates the selections of a statement for one result row.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,20 +19,20 @@ use crate::writers::Writers;
 
 const US_PER_SECOND: i64 = 1_000_000;
 
-/// What all result rows of one execution of a statement share.
+/// State shared by all result rows of one statement execution.
 #[derive(Debug, Clone)]
 pub(super) struct Execution {
     pub(super) projection: Arc<Projection>,
-    /// What has expired by then is not shown.
+    /// The read time. Values that have expired by then are omitted.
     pub(super) now_us: i64,
     /// The values of the constants and markers among the selections.
     pub(super) terms: Vec<Option<Vec<u8>>>,
     pub(super) calls: Calls,
-    /// Who writes versions, where that is shown.
+    /// The node names for `writenode()`. Empty unless it is selected.
     pub(super) writers: Writers,
 }
 
-/// What all result rows of one stored row share.
+/// Values shared by all result rows of one stored row.
 #[derive(Default)]
 pub(super) struct RowCells {
     pub(super) partition: Vec<Vec<u8>>,
@@ -40,24 +40,24 @@ pub(super) struct RowCells {
     pub(super) token: i64,
     pub(super) context: Option<Vec<u8>>,
     pub(super) siblings: i32,
-    /// Whether it is the static row of its partition.
+    /// Whether this is the static row of its CQL partition.
     pub(super) is_static: bool,
-    /// What all rows together have, for what is made of that.
+    /// Finished aggregates, used as the operands of an expression over aggregates.
     pub(super) parts: Vec<Option<Vec<u8>>>,
 }
 
-/// What a result row is made of.
+/// The source of a result row's column values.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum View<'a> {
     /// A version of a row of a siblings table.
     Version(&'a Version),
-    /// A row of a table of last-write-wins.
+    /// A row of an LWW table.
     Cells(&'a cells::Row),
-    /// Nothing lives.
+    /// No live data.
     Nothing,
 }
 
-/// A result row and what it shares with the others of its row.
+/// A result row, with the values that it shares with its siblings.
 pub(super) struct Line<'a> {
     pub(super) execution: &'a Execution,
     pub(super) cells: &'a RowCells,
@@ -67,8 +67,8 @@ pub(super) struct Line<'a> {
 }
 
 impl<'a> View<'a> {
-    /// The result rows of a stored row, newest first; what it still holds of `dropped` columns
-    /// does not keep it alive.
+    /// Returns the result rows of a stored row, newest first. Leftover cells of `dropped` columns
+    /// do not keep a row live.
     pub(super) fn living(
         row: &'a RowCopy,
         dropped: &[u32],
@@ -83,7 +83,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// How many they are.
+    /// Returns the number of items that [`Self::living`] yields.
     pub(super) fn count(row: &RowCopy, dropped: &[u32], now: i64) -> usize {
         match row {
             RowCopy::Siblings(row) => row.living(now).len(),
@@ -103,12 +103,12 @@ impl Line<'_> {
         Ok(())
     }
 
-    /// The value of a selection; none is null.
+    /// Returns the value of a selection, or `None` for null.
     pub(super) fn value(&self, shown: &Shown) -> Result<Option<Vec<u8>>, PlanError> {
         Ok(self.cell(&shown.of)?.map(Cow::into_owned))
     }
 
-    /// The value of what something is shown of.
+    /// Evaluates `of` for this row. Returns `None` for null.
     pub(super) fn cell(&self, of: &Of) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
         let known = |bytes: &'_ Vec<u8>| Cow::Owned(bytes.clone());
         Ok(match of {
@@ -186,13 +186,13 @@ impl Line<'_> {
         self.execution.terms.get(at)?.as_deref()
     }
 
-    /// What has the column.
+    /// Returns the view that holds the column: the static row or the regular row.
     fn view_of(&self, id: u32) -> View<'_> {
         let is_static = self.execution.projection.statics.contains(&id);
         if is_static { self.statics } else { self.version }
     }
 
-    /// The living value of a column.
+    /// Returns the live value of a column.
     fn column(&self, id: u32) -> Option<Cow<'_, [u8]>> {
         let now = self.execution.now_us;
         match self.view_of(id) {
@@ -213,8 +213,8 @@ impl Line<'_> {
         columns.iter().find(is_it).map(|column| &column.ty)
     }
 
-    /// When the column was written: in a version all of them at once; of a collection that is made
-    /// of elements, the last of them.
+    /// Returns the write time of a column. All columns of a version share one write time. For a
+    /// non-frozen collection in an LWW table, it is that of the newest element.
     fn write_time(&self, id: u32) -> Option<i64> {
         let now = self.execution.now_us;
         match self.view_of(id) {
@@ -227,8 +227,8 @@ impl Line<'_> {
         }
     }
 
-    /// A list with something of each living element between two keys, in the order in which they are shown;
-    /// none is null, and so is all where a key is.
+    /// Applies `what` to each live element between two keys and returns the results as a list, in
+    /// element order. The list is null if there is no such element or if a bound is null.
     fn of_elements(
         &self,
         id: u32,
@@ -268,7 +268,7 @@ impl Line<'_> {
             return Ok(None);
         }
         found.sort_unstable();
-        // A collection has at most as many elements as its number says.
+        // A collection's element count is an `i32`, so the length fits.
         let mut list = i32::try_from(found.len()).unwrap_or(i32::MAX).to_be_bytes().to_vec();
         for (_, value) in found {
             let len = value.as_ref().map_or(-1, |value| i32::try_from(value.len()).unwrap_or(-1));
@@ -278,8 +278,8 @@ impl Line<'_> {
         Ok(Some(Cow::Owned(list)))
     }
 
-    /// The element of a map or a set whose elements are stored one by one, without putting the whole together;
-    /// none for other values.
+    /// Looks up an element of a map or set that is stored as one cell per element, without
+    /// assembling the collection. Returns `None` for any other kind of value.
     #[expect(clippy::option_option, reason = "there may be no such element")]
     fn own_element(&self, shown: &Shown, key: &[u8]) -> Option<Option<&[u8]>> {
         let Of::Regular(id) = shown.of else { return None };
@@ -292,8 +292,8 @@ impl Line<'_> {
         }
     }
 
-    /// When a living element was written, and when it ends. One of a column that is a single value is as old as
-    /// that.
+    /// Returns the write time and expiry of a live element. If the column is stored as a single
+    /// value, they are those of the column.
     fn element_of(&self, id: u32, part: Inner) -> Result<Option<(i64, Expiry)>, PlanError> {
         let now = self.execution.now_us;
         let Some(kind) = self.kind(id) else { return Ok(None) };
@@ -321,7 +321,7 @@ impl Line<'_> {
         Ok(written.filter(|_| is_there))
     }
 
-    /// What the version as a whole has.
+    /// Applies `what` to the version, if this is a row of a siblings table.
     fn of_version<T>(&self, what: impl FnOnce(&Version) -> T) -> Option<T> {
         match self.version {
             View::Version(version) => Some(what(version)),
@@ -338,7 +338,7 @@ impl Line<'_> {
         }
     }
 
-    /// The seconds until something ends, rounded up: what still lives has at least one.
+    /// Returns the seconds until `expiry`, rounded up so that a live value has at least 1.
     fn seconds_left(&self, expiry: Expiry) -> Option<i32> {
         let Expiry::At(instant) = expiry else { return None };
         let left_us = instant.saturating_sub(self.execution.now_us);
@@ -347,17 +347,17 @@ impl Line<'_> {
     }
 }
 
-/// A value of a user-defined type put together from its living fields; none is null.
+/// Assembles a UDT value from its live fields. Returns `None` for null.
 fn with_living_fields(kind: &CqlType, row: &cells::Row, id: u32, now: i64) -> Option<Vec<u8>> {
     let field = |(path, cell): (&bytes::Bytes, &cells::Cell)| {
         Some((u16::from_be_bytes(path[..].try_into().ok()?), cell.value.clone()))
     };
     let living = row.elements(id, now).filter_map(field).collect();
-    // A field that is none of its type hides all: such a value cannot be written.
+    // An invalid field makes the whole value null. Writes never store such a field.
     with_fields(kind, None, &living).ok().flatten()
 }
 
-/// A collection put together from its living elements, in the order of its type; none is null.
+/// Assembles a collection from its live elements, in canonical order. Returns `None` for null.
 fn assembled(kind: &CqlType, row: &cells::Row, id: u32, now: i64) -> Option<Vec<u8>> {
     if matches!(kind, CqlType::User(_)) {
         return with_living_fields(kind, row, id, now);
@@ -365,7 +365,7 @@ fn assembled(kind: &CqlType, row: &cells::Row, id: u32, now: i64) -> Option<Vec<
     let mut bytes = vec![0; 4];
     let mut count = 0_i32;
     let mut put = |part: &[u8]| {
-        // Values that came through the protocol are no longer than this.
+        // The protocol limits value lengths to `i32::MAX`.
         let len = i32::try_from(part.len()).unwrap_or(i32::MAX);
         bytes.extend_from_slice(&len.to_be_bytes());
         bytes.extend_from_slice(part);
@@ -386,11 +386,11 @@ fn assembled(kind: &CqlType, row: &cells::Row, id: u32, now: i64) -> Option<Vec<
         return None;
     }
     bytes[..4].copy_from_slice(&count.to_be_bytes());
-    // Elements that are none of the type, as after a change of it, are shown as they are.
+    // Elements that are invalid for the type (e.g. after a type change) are returned unchanged.
     Some(normalise(kind, &bytes).map(Cow::into_owned).unwrap_or(bytes))
 }
 
-/// The field at this place of a value of a user-defined type; none is null.
+/// Returns the field of a UDT value at index `place`, or `None` if it is null.
 fn field<'v>(
     kind: &'v CqlType,
     value: &'v [u8],
@@ -401,8 +401,8 @@ fn field<'v>(
     Ok(field.and_then(|(_, of)| of))
 }
 
-/// The element of a collection under a key: of a map its value, of a set itself, of a list the one
-/// at this place.
+/// Looks up `key` in a collection. Returns the value for a map, the element itself for a set, and
+/// the element at that index for a list.
 fn element(kind: &CqlType, collection: &[u8], key: &[u8]) -> Result<Option<Vec<u8>>, PlanError> {
     let refused = |source| PlanError::Value { name: "an element".to_owned(), source };
     let mut each = elements(kind, collection).map_err(refused)?;

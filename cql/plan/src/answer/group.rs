@@ -1,14 +1,14 @@
-//! GROUP BY: one result row about the rows that have something in common.
+//! GROUP BY: aggregates each group of rows into one result row.
 //!
-//! Rows come in the order of their keys, of which a group is a beginning, so one group is open at a
-//! time. Where a page ends within a group, what was added so far travels in the paging state:
+//! Rows arrive in key order and a group is a key prefix, so only one group is open at a time. If a
+//! page ends inside a group, the partial aggregates are stored in the paging state:
 //!
 //! ```text
-//! 1                                          the version of this form
-//! each value that the rows have in common    length i32, -1: null; then its bytes
+//! 1                            format version
+//! each GROUP BY value          i32 length (-1 for null), then the bytes
 //! each item of the result
-//!   one that shows the first row             the value, in the same form
-//!   an aggregate                             how many values i64; the best, or the sum, as a value
+//!   non-aggregate              the first row's value, encoded the same way
+//!   aggregate                  i64 value count, then the min, max or sum as a value
 //! ```
 
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use super::{ResultFormat, RunningItem, Totals, row_key};
 use crate::error::PlanError;
 use crate::project::{Item, Projection};
 
-/// A group that rows are added to.
+/// An open group and its partial aggregates.
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
-    /// What its rows have in common.
+    /// The values of the GROUP BY expressions.
     by: Vec<Option<Vec<u8>>>,
     totals: Totals,
 }
@@ -32,19 +32,19 @@ pub(crate) struct Group {
 const VERSION: u8 = 1;
 
 impl ResultFormat {
-    /// Shows one row for all that have the same values of `by`.
+    /// Yields one result row for each distinct value of `by`.
     pub(crate) fn grouped(self, by: &Arc<Projection>, terms: Vec<Option<Vec<u8>>>) -> Self {
         let own = self.execution.clone();
         let execution = Execution { projection: Arc::clone(by), terms, ..own };
         Self { by: Some(Box::new(execution)), ..self }
     }
 
-    /// Whether there are groups.
+    /// Whether the statement has a GROUP BY.
     pub(crate) fn is_grouped(&self) -> bool {
         self.by.is_some()
     }
 
-    /// A group that begins with a stored row, without anything in it.
+    /// Creates an empty group for the stored row with this key.
     pub(crate) fn group_of(&self, key: &Bytes) -> Result<Group, PlanError> {
         let key: RowKey = row_key(key)?;
         let cells = self.key_cells(&key)?;
@@ -59,7 +59,7 @@ impl ResultFormat {
         Ok(Group { by, totals: self.totals() })
     }
 
-    /// Adds the first result rows of a stored row, at most this many.
+    /// Adds at most `most` result rows of a stored row to the group.
     pub(crate) fn add_to(
         &self,
         group: &mut Group,
@@ -70,7 +70,7 @@ impl ResultFormat {
         self.add_first(&mut group.totals, key, row, most)
     }
 
-    /// The group that [`Group::encode`] wrote.
+    /// Decodes the output of [`Group::encode`].
     pub(crate) fn read_group(&self, state: &[u8]) -> Option<Group> {
         let (version, mut rest) = state.split_first()?;
         let by = self.by.as_ref()?.projection.items.len();
@@ -83,7 +83,7 @@ impl ResultFormat {
 }
 
 impl Group {
-    /// Whether the rows of both have the same in common.
+    /// Whether both groups have the same GROUP BY values.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.by == other.by
     }
@@ -93,15 +93,15 @@ impl Group {
         !self.totals.has_row
     }
 
-    /// Appends its result row.
+    /// Appends the group's result row.
     ///
     /// # Errors
-    /// [`PlanError::Overflow`].
+    /// Returns [`PlanError::Overflow`] if an aggregate does not fit its type.
     pub(crate) fn write(&self, out: &mut impl wire::CellWriter) -> Result<(), PlanError> {
         self.totals.write(out)
     }
 
-    /// What was added so far.
+    /// Encodes the partial aggregates for the paging state.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut state = vec![VERSION];
         self.by.iter().for_each(|value| put_value(value.as_deref(), &mut state));
@@ -111,7 +111,7 @@ impl Group {
 }
 
 impl RunningItem {
-    /// Appends what was added so far; of what is made of others, that of each of them.
+    /// Appends the partial state. An expression over aggregates appends that of each operand.
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::First(value) => put_value(value.as_deref(), out),
@@ -124,7 +124,7 @@ impl RunningItem {
         }
     }
 
-    /// Goes on from what [`encode`](Self::encode) wrote.
+    /// Restores the state that [`encode`](Self::encode) wrote.
     fn resume(&mut self, rest: &mut &[u8]) -> Option<()> {
         match self {
             Self::First(value) => *value = take_value(rest)?,
@@ -146,7 +146,7 @@ fn put_value(value: Option<&[u8]>, out: &mut Vec<u8>) {
     out.extend_from_slice(value.unwrap_or_default());
 }
 
-/// A value from the front of `input`; none where there is no whole one.
+/// Consumes one value from the front of `input`. Returns `None` if the input is truncated.
 #[expect(clippy::option_option, reason = "null is a value here")]
 fn take_value(input: &mut &[u8]) -> Option<Option<Vec<u8>>> {
     let (len, rest) = input.split_first_chunk()?;

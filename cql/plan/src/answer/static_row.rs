@@ -1,14 +1,13 @@
 //! Static columns in result rows.
 //!
-//! ```text
-//! beside a row            the newest version of the static row, whatever siblings that has
-//! of a partition that has nothing else, and of SELECT DISTINCT
-//!                         the static row itself: each of its living versions is a result row
-//! ```
+//! - A regular row is shown with the newest version of the static row, even if that has siblings.
+//! - For SELECT DISTINCT, or a CQL partition without regular rows, each live version of the static
+//!   row is a result row.
 //!
-//! Law: a context covers of the static row what was shown of it, and no more. That of the static row
-//! itself covers all its siblings. That of another row has the static row's beside it where static columns
-//! are shown and have no siblings; else a write under it leaves those alone.
+//! Invariant: a causal context covers only the versions of the static row that were returned. The
+//! static row's own context covers all its siblings. A regular row's context includes the static
+//! row's context only if static columns are selected and have no siblings. Otherwise a write with
+//! that context does not supersede the static row's versions.
 
 use repair::version::VersionVector;
 use schema::{RowCopy, RowKey};
@@ -20,12 +19,12 @@ use crate::project::{Of, Projection};
 use crate::seal::pair;
 
 impl Projection {
-    /// Whether something of static columns is shown.
+    /// Whether any selection reads a static column.
     pub(crate) fn shows_static(&self) -> bool {
         !self.statics.is_empty() && self.shows(&|of| self.is_of_static(of))
     }
 
-    /// Whether this is of a static column.
+    /// Whether `of` reads a static column.
     pub(crate) fn is_of_static(&self, of: &Of) -> bool {
         match of {
             Of::Regular(id)
@@ -42,8 +41,8 @@ impl Projection {
 }
 
 impl<'a> View<'a> {
-    /// The versions of a static row that are to be seen, newest first: those with a value. No marker keeps
-    /// it alive, nor does what it still holds of `dropped` columns.
+    /// Returns the versions of a static row that have a live value, newest first. Neither a row
+    /// marker nor a leftover value of a `dropped` column keeps a static row live.
     fn living_static(
         row: &'a RowCopy,
         dropped: &'a [u32],
@@ -60,44 +59,45 @@ impl<'a> View<'a> {
 }
 
 impl ResultFormat {
-    /// The static row that is to be read with a row; none where nothing of it is shown or tested.
+    /// Returns the key of the static row to read along with `row`. Returns `None` if no static
+    /// column is selected or filtered on.
     pub fn static_row_of(&self, row: &RowKey) -> Option<RowKey> {
         let is_read = self.tests_static || self.execution.projection.shows_static();
         (is_read && !row.is_static()).then(|| row.partition().static_row())
     }
 
-    /// What the static row must have seen.
+    /// The causal context that the static row must cover.
     pub fn static_seen(&self) -> Option<&VersionVector> {
         self.static_at_least.as_ref()
     }
 
-    /// The static row must have seen this to be shown.
+    /// Requires the static row to cover the causal context `seen`.
     pub(crate) fn static_at_least(self, seen: Option<VersionVector>) -> Self {
         Self { static_at_least: seen, ..self }
     }
 
-    /// Whether the filter is about static columns too.
+    /// Sets whether the filter reads static columns.
     pub(crate) fn testing_static(self, tests_static: bool) -> Self {
         Self { tests_static, ..self }
     }
 
-    /// Shows this static row beside the rows that come; none where there is none.
+    /// Sets the static row to show with the following rows.
     pub fn set_static_row(&mut self, row: Option<RowCopy>) {
         self.static_row = row;
     }
 
-    /// The static row that is shown beside rows.
+    /// Returns the current static row, or an empty row if there is none.
     pub(crate) fn static_row(&self) -> RowCopy {
         let conflict = self.execution.projection.table.conflict;
         self.static_row.clone().unwrap_or_else(|| RowCopy::new(conflict))
     }
 
-    /// How many result rows a static row is by itself.
+    /// Returns the number of result rows that a static row yields by itself.
     pub(crate) fn living_static(&self, row: &RowCopy) -> usize {
         self.static_versions(row).count()
     }
 
-    /// Appends the result row of a partition whose static row has nothing to show.
+    /// Appends the result row of a CQL partition whose static row has no live data.
     pub(crate) fn write_absent_static(
         &self,
         out: &mut impl wire::CellWriter,
@@ -108,7 +108,7 @@ impl ResultFormat {
         self.write_line(out, &self.line(&cells, View::Nothing))
     }
 
-    /// The result rows of a stored row.
+    /// Returns the live versions of a stored row, newest first.
     pub(super) fn versions<'a>(
         &'a self,
         is_static: bool,
@@ -124,19 +124,20 @@ impl ResultFormat {
         View::living_static(row, &self.execution.projection.dropped, self.execution.now_us)
     }
 
-    /// A result row of a stored row.
+    /// Builds the result row for one version.
     pub(super) fn line<'a>(&'a self, cells: &'a RowCells, version: View<'a>) -> Line<'a> {
         let statics = if cells.is_static { version } else { self.newest_static() };
         Line { execution: &self.execution, cells, version, statics }
     }
 
-    /// What is shown of the static row beside others.
+    /// Returns the version of the static row that is shown with regular rows.
     fn newest_static(&self) -> View<'_> {
         let row = self.static_row.as_ref();
         row.and_then(|row| self.static_versions(row).next()).unwrap_or(View::Nothing)
     }
 
-    /// The context of a row, with that of the static row beside it where all of that is shown.
+    /// Appends the static row's context to a row's context, if static columns are selected and have
+    /// no siblings.
     pub(super) fn with_static(&self, own: Vec<u8>, key: &RowKey) -> Vec<u8> {
         let row = self.static_row();
         let is_shown = self.execution.projection.shows_static() && !key.is_static();

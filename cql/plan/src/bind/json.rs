@@ -1,7 +1,7 @@
-//! The text of an INSERT JSON, and what it has for each column.
+//! Extracts column values from the document of an INSERT JSON.
 //!
-//! Names are as in a statement: without quotes of their own they mean lower case. Of a name that comes
-//! twice the later value counts. The text is read once in a request, whatever asks for it.
+//! Names follow CQL's rule: they are lowercased unless they contain their own double quotes. If a
+//! name occurs twice, the later value wins. The document is parsed once per request.
 
 use std::rc::Rc;
 
@@ -12,22 +12,22 @@ use super::{Bound, BoundValues, Expression};
 use crate::error::{JsonError, PlanError};
 use crate::functions::{Json, column};
 
-/// The text of an INSERT JSON.
+/// The document of an INSERT JSON.
 #[derive(Debug)]
 pub(crate) struct JsonRow {
-    /// Tells it from those of the other statements of a batch.
+    /// Distinguishes this document from those of other statements in a batch.
     pub(super) number: u16,
     pub(super) text: Expression,
-    /// The columns that there are.
+    /// The names of the table's columns.
     pub(super) columns: Vec<String>,
     pub(super) missing: Missing,
 }
 
-/// What was read of a text: names of columns and their values.
+/// A parsed document: column names and their values.
 pub(super) type ReadRow = Vec<(String, Json)>;
 
 impl JsonRow {
-    /// What the text has for a column.
+    /// Returns the document's value for a column.
     pub(super) fn column<'a>(
         &self,
         name: &str,

@@ -1,8 +1,7 @@
-//! Terms that have a type of their own: calls, casts, arithmetic, and collections where nothing wants
-//! one.
+//! Type inference for calls, casts, arithmetic, and collection literals without an expected type.
 //!
-//! A constant among them takes the type that its place prefers, if it can be read as one, else that of
-//! its form. Each term is looked at once, however deep it is nested.
+//! A constant takes the preferred type of its position if it is valid for that type. Otherwise its
+//! type follows from its syntax. Each term is visited once, however deeply it is nested.
 
 use sql::{Literal, Operator, Qualified, Term, TermKind, TypeName};
 use types::CqlType;
@@ -12,7 +11,7 @@ use crate::error::PlanError;
 use crate::functions::{Function, Given, beside, is_castable, kind_of};
 
 impl Markers {
-    /// A term as a value of the type that it has by itself.
+    /// Plans a term and infers its type.
     fn own(
         &mut self,
         term: &Term,
@@ -65,7 +64,7 @@ impl Markers {
         Ok(Expression { name: name.to_owned(), kind, slot })
     }
 
-    /// Terms of one type, which is that of the first.
+    /// Plans terms that must all have the type of the first.
     fn alike<'t>(
         &mut self,
         mut terms: impl Iterator<Item = &'t Term>,
@@ -81,7 +80,7 @@ impl Markers {
         Ok((kind, each))
     }
 
-    /// The call of a function, and the type of what it gives.
+    /// Plans a function call and returns its result type.
     pub(super) fn call(
         &mut self,
         function: &Qualified,
@@ -123,7 +122,7 @@ impl Markers {
         Ok((function.gives(), self.numbered(function, arguments)?))
     }
 
-    /// `CAST(term AS to)`, and the type that it gives.
+    /// Plans `CAST(term AS to)` and returns its result type.
     pub(super) fn cast(
         &mut self,
         term: &Term,
@@ -141,7 +140,7 @@ impl Markers {
         Ok((to.clone(), self.numbered(Function::Cast(from, to.clone()), vec![argument])?))
     }
 
-    /// Arithmetic, and the type of its result.
+    /// Plans an arithmetic operation and returns its result type.
     pub(super) fn operation(
         &mut self,
         term: &Term,
@@ -164,7 +163,7 @@ impl Markers {
         Ok((function.gives(), self.numbered(function, arguments)?))
     }
 
-    /// Both sides of an operator. A marker takes the type of the other side, if nothing else says one.
+    /// Plans both operands. Without a preferred type, a marker takes the type of the other operand.
     fn sides(
         &mut self,
         (left, right): (&Term, &Term),
@@ -184,7 +183,8 @@ impl Markers {
     }
 }
 
-/// The type of a constant: the one that is preferred, if it can be one.
+/// Returns the type of a constant: `preferred` if the constant is valid for it, otherwise its
+/// default type.
 pub(crate) fn constant_kind(
     literal: &Literal,
     preferred: Option<&CqlType>,
@@ -195,7 +195,7 @@ pub(crate) fn constant_kind(
     }
 }
 
-/// Why an operator does not go between two values.
+/// Builds the error for an operator that does not support these operand types.
 pub(crate) fn operands(
     operator: Operator,
     left: (&impl ToString, &CqlType),

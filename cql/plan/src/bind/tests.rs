@@ -3,7 +3,7 @@ use types::Value;
 use super::*;
 use crate::fixture::{Fixture, NOW_US, Sent, values};
 
-/// A term for column `c` of a type, with the names and types of its markers.
+/// Plans a term for a column `c` of type `kind`. Also returns the names and types of its markers.
 fn expression(text: &str, kind: &str) -> Result<(Expression, Vec<(String, CqlType)>), PlanError> {
     let statement = sql::parse(&format!("INSERT INTO t (c) VALUES ({text})")).unwrap();
     let sql::Statement::Insert(insert) = &statement else { panic!("{text}") };
@@ -12,7 +12,7 @@ fn expression(text: &str, kind: &str) -> Result<(Expression, Vec<(String, CqlTyp
     Ok((expression, markers.specs()?))
 }
 
-/// What a term is worth: its value as CQL writes it.
+/// Evaluates a term and formats its value as a CQL literal.
 fn worth(text: &str, kind: &str, sent: &[Sent<'_>]) -> Result<Option<String>, PlanError> {
     let (expression, specs) = expression(text, kind)?;
     let sent = values(sent);
@@ -67,7 +67,7 @@ fn a_collection_without_elements_is_null_unless_it_is_frozen() {
         let sent = worth("?", &frozen, &[Sent::Bytes(&[0; 4])]).unwrap();
         assert_eq!(sent.as_deref(), Some(text));
     }
-    // A list of values to choose from may be empty without being null.
+    // An empty IN list is not null.
     let (list, specs) = expression("?", "list<int>").unwrap();
     let sent = values(&[Sent::Bytes(&[0; 4])]);
     let bound = BoundValues::new(&sent, &specs).unwrap();
@@ -95,7 +95,7 @@ fn what_comes_with_the_request_is_put_into_order() {
     assert!(matches!(error, PlanError::Value { .. }), "{error}");
 }
 
-/// What a term is worth in a request of the fixture.
+/// Evaluates a term, with function calls enabled, in a request of the fixture.
 fn called(text: &str, kind: &str, sent: &[Sent<'_>]) -> Result<Option<Vec<u8>>, PlanError> {
     let (expression, specs) = expression(text, kind)?;
     let (sent, fixture) = (values(sent), Fixture::new());
@@ -105,7 +105,7 @@ fn called(text: &str, kind: &str, sent: &[Sent<'_>]) -> Result<Option<Vec<u8>>, 
         _ => None,
     };
     let first = worth(expression.bind(&bound)?);
-    // A call is worth the same wherever in a request it is asked for.
+    // A call has the same value each time that it is evaluated within a request.
     assert_eq!(worth(expression.bind(&bound)?), first);
     Ok(first)
 }

@@ -1,17 +1,16 @@
-//! Of the statements of one batch the later ones win, also where an earlier one removes their rows.
+//! Makes the later statements of a batch win, even over an earlier delete of the same rows.
 //!
-//! A removal in a table of last-write-wins covers all of its timestamp, which a batch has only one of. So one
-//! whose rows a later statement writes again counts one microsecond less; and what the batch wrote
-//! before it, which it would spare then, is not written at all.
+//! In an LWW table, a tombstone covers writes with an equal timestamp, and a batch has one
+//! timestamp. So if a later statement rewrites deleted rows, the tombstone's timestamp is lowered
+//! by one microsecond. The batch's earlier writes to those rows would then survive, so they are
+//! dropped.
 //!
 //! ```text
-//! INSERT a @5, DELETE partition @5, INSERT b @5   ->   removal @4, b @5
+//! INSERT a @5, DELETE partition @5, INSERT b @5   ->   tombstone @4, b @5
 //! ```
 //!
-//! A removal of a range of a siblings table reads its rows first, and so finds none that the batch writes before:
-//! those are added to it.
-//!
-//! Pure.
+//! In a siblings table, a range delete reads its rows before anything is written. That read misses
+//! rows written earlier in the same batch, so these are added to the delete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,21 +20,21 @@ use schema::RowKey;
 
 use super::Item;
 
-/// What the statements behind the one that is looked at do, under each timestamp.
+/// The effects of the statements after the current one, keyed by timestamp.
 #[derive(Default)]
 struct Later {
     /// The rows that they write.
     written: BTreeSet<(i64, Bytes)>,
-    /// The rows that one of them removes and a later one writes.
+    /// The rows that are deleted and then written again.
     replaced: BTreeSet<(i64, Bytes)>,
-    /// The same of ranges, by partition.
+    /// The ranges that are deleted and then written to, by CQL partition.
     replaced_ranges: BTreeMap<(i64, Bytes), Ranges>,
 }
 
 impl Later {
     fn replaces(&self, timestamp: i64, key: &RowKey) -> bool {
         if key.is_static() {
-            // No range of rows holds it.
+            // Range tombstones never cover the static row.
             return self.replaced.contains(&(timestamp, key.as_bytes().clone()));
         }
         let partition = (timestamp, key.partition().as_bytes().clone());
@@ -50,7 +49,7 @@ impl Later {
     }
 }
 
-/// Has removals of ranges of siblings tables take what was written there before them.
+/// Extends each range delete in a siblings table to the rows that earlier statements write.
 fn remove_written(items: &mut [Item]) {
     if !items.iter().any(|item| matches!(item, Item::Removal { .. })) {
         return;
@@ -67,7 +66,7 @@ fn remove_written(items: &mut [Item]) {
     }
 }
 
-/// Brings the removals of a batch into an order with what it writes.
+/// Adjusts a batch's deletes and writes so that they take effect in statement order.
 pub(super) fn settle(items: &mut Vec<Item>) {
     remove_written(items);
     let removes = |item: &Item| match item {

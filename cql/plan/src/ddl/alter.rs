@@ -1,7 +1,7 @@
-//! ALTER TABLE.
+//! Plans ALTER TABLE.
 //!
-//! Whether its columns exist is for the register to say. What would change the meaning of stored
-//! rows is refused by name: their types, their conflict mode. Callers: `ddl`. Pure.
+//! The metadata register checks whether the columns exist. Changes that would reinterpret stored
+//! rows (column types, conflict mode) are rejected here with a specific error.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ pub(super) fn alter(
     Ok(updated(schema, change))
 }
 
-/// What is asked for, of a table with these options.
+/// Validates an alteration of a table whose current options are `before`.
 fn alteration(
     asked: &Asked,
     before: &BTreeMap<String, String>,
@@ -50,7 +50,8 @@ fn alteration(
             let columns = columns.iter().map(column).collect::<Result<_, _>>()?;
             Alteration::Add { columns, if_not_exists: *if_not_exists }
         }
-        // Snapshots of a schema say when a column was dropped. Here nothing of it comes back, whenever it was written.
+        // Schema dumps include the drop timestamp. It is ignored, because dropped data never
+        // reappears, whatever its write time.
         Asked::Drop { columns, if_exists, timestamp: _ } => {
             let columns = columns.iter().map(|column| column.text.clone()).collect();
             Alteration::Drop { columns, if_exists: *if_exists }

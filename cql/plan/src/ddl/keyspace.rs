@@ -1,6 +1,4 @@
-//! CREATE, ALTER and DROP KEYSPACE.
-//!
-//! Callers: `ddl`. Pure.
+//! Plans CREATE, ALTER and DROP KEYSPACE.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +12,15 @@ use crate::error::DefinitionError;
 use crate::error::PlanError;
 use crate::plan::SchemaPlan;
 
-/// What Cassandra writes before the names of its strategies, which may be left out.
+/// The optional Java package prefix of Cassandra's replication strategies.
 const STRATEGY_PACKAGE: &str = "org.apache.cassandra.locator.";
 const SIMPLE: &str = "SimpleStrategy";
 const NETWORK_TOPOLOGY: &str = "NetworkTopologyStrategy";
 const FACTOR: &str = "replication_factor";
-/// As in Cassandra, where a statement names none.
+/// The default replication factor, as in Cassandra.
 const DEFAULT_FACTOR: u8 = 1;
 
-/// The options of a keyspace, as far as a statement names them.
+/// The keyspace options that a statement specifies.
 #[derive(Debug, Default)]
 struct Options {
     strategy: Option<Strategy>,
@@ -51,7 +49,7 @@ pub(super) fn create(
     Ok(created(schema, MetadataChange::CreateKeyspace { keyspace, if_not_exists }))
 }
 
-/// None where IF EXISTS finds no such keyspace.
+/// Returns `None` if the statement has IF EXISTS and the keyspace does not exist.
 pub(super) fn alter(
     alter: &AlterKeyspace,
     session: PrepareContext<'_>,
@@ -92,7 +90,8 @@ impl Options {
     }
 }
 
-/// What a client is warned of that asks for more copies than there are nodes: levels go by that number.
+/// Returns a warning if the replication factor exceeds the number of nodes. Consistency levels are
+/// computed from the replication factor, not from the node count.
 pub(super) fn too_few_nodes(change: &MetadataChange, value: &ClusterMetadata) -> Option<String> {
     let (name, strategy) = match change {
         MetadataChange::CreateKeyspace { keyspace, .. } => (&keyspace.name, &keyspace.strategy),
@@ -119,7 +118,7 @@ pub(super) fn too_few_nodes(change: &MetadataChange, value: &ClusterMetadata) ->
     }
 }
 
-/// The strategy that a replication map means.
+/// Parses a replication map.
 fn strategy(
     options: Vec<(String, String)>,
     snapshot: &Snapshot,
@@ -146,7 +145,7 @@ fn simple(mut options: BTreeMap<String, String>) -> Result<Strategy, DefinitionE
     Ok(Strategy::Simple { replication_factor })
 }
 
-/// `replication_factor` is for every data center that the statement does not name.
+/// `replication_factor` applies to every data center that the statement does not list.
 fn network_topology(
     mut options: BTreeMap<String, String>,
     snapshot: &Snapshot,

@@ -1,8 +1,8 @@
-//! The types that columns may have.
+//! Resolves and validates column types.
 //!
-//! Inside a collection other collections must be frozen, and inside `frozen<…>` they are, whether it
-//! is written or not. A tuple or a vector always is, a user-defined type where it says so or stands
-//! inside of another type. Callers: `table`, `alter`, `user_type`. Pure.
+//! A collection nested in another collection must be frozen. Everything inside `frozen<…>` is
+//! implicitly frozen. Tuples and vectors are always frozen. A UDT is frozen if it is declared so or
+//! is nested in a frozen type.
 
 use std::collections::BTreeMap;
 
@@ -12,33 +12,33 @@ use types::{CqlType, TypeError, UserType};
 use crate::error::DefinitionError;
 use crate::error::PlanError;
 
-/// Types of Cassandra's that no value can have here yet.
+/// Cassandra types that are not supported yet.
 const TYPES_TO_COME: &[&str] = &["counter", "empty"];
 
-/// The user-defined types that a definition may name.
+/// The UDTs that a definition may use.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Kinds<'a> {
-    /// The keyspace of what is defined, whose types these are.
+    /// The keyspace of the definition and of these types.
     pub(super) keyspace: &'a str,
-    /// By name; none where the keyspace does not exist.
+    /// The types by name, or `None` if the keyspace does not exist.
     pub(super) types: Option<&'a BTreeMap<String, UserType>>,
 }
 
 impl Kinds<'_> {
-    /// The type of a column, with all the `frozen` that it has without saying so.
+    /// Resolves a column type and makes every implicit `frozen` explicit.
     pub(super) fn column_type(&self, kind: &TypeName) -> Result<CqlType, PlanError> {
         let resolved = match kind {
             TypeName::Known(kind) => resolved(kind, false)?,
             TypeName::Other { text, .. } => resolved(&self.named(text)?, false)?,
         };
-        // What was added may have made it too deep.
+        // The added `frozen` levels may exceed the nesting limit.
         match CqlType::parse_with(&resolved.to_string(), &|_, name| self.find(name)) {
             Ok(_) => Ok(resolved),
             Err(_) => Err(DefinitionError::UnknownType { kind: resolved.to_string() }.into()),
         }
     }
 
-    /// A type that the parser does not know by itself.
+    /// Resolves a type that the parser cannot resolve without the schema.
     fn named(&self, text: &str) -> Result<CqlType, PlanError> {
         let foreign = std::cell::Cell::new(None);
         let user_type = |keyspace: Option<&str>, name: &str| {
@@ -75,7 +75,7 @@ impl Kinds<'_> {
     }
 }
 
-/// Checks that a column of the type can be a part of the key.
+/// Checks that the type is allowed in a primary key.
 pub(super) fn check_key(column: &str, kind: &CqlType) -> Result<(), DefinitionError> {
     let is_whole = !kind.is_unfrozen_collection() && !matches!(kind, CqlType::User(_));
     if !is_whole || !kind.is_ordered() {
@@ -113,11 +113,11 @@ fn resolved(kind: &CqlType, is_frozen: bool) -> Result<CqlType, DefinitionError>
             let of = Box::new(resolved(of, true)?);
             return Ok(CqlType::Vector(of, *len));
         }
-        // Its fields were resolved when it was made.
+        // The fields were resolved when the UDT was created.
         CqlType::User(_) => kind.clone(),
         CqlType::Frozen(inner) => {
             return match resolved(inner, true)? {
-                // A vector is frozen without the word.
+                // A vector is implicitly frozen.
                 whole @ (CqlType::Frozen(_) | CqlType::Vector(..)) => Ok(whole),
                 kind => Err(DefinitionError::NotFreezable { kind }),
             };

@@ -1,6 +1,6 @@
-//! The options of a table: what means something here, and what is checked as Cassandra does and kept.
+//! Parses table options.
 //!
-//! Callers: `table` and `alter`. Pure.
+//! Cassandra options that have no effect in Starling are validated as in Cassandra and stored.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ use crate::error::{DefinitionError, PlanError};
 use crate::kept::{self, plain};
 use crate::using::TTL_MAX;
 
-/// The options that a statement names.
+/// The table options that a statement specifies.
 #[derive(Debug, Default)]
 pub(super) struct Options {
     pub(super) comment: Option<String>,
     pub(super) conflict: Option<Conflict>,
     pub(super) sloppy_quorum: Option<bool>,
     pub(super) speculative_retry: Option<SpeculativeRetry>,
-    /// In seconds; 0: none.
+    /// In seconds. 0 means no TTL.
     pub(super) default_ttl: Option<u32>,
-    /// What has nothing to act on here, as CQL writes the values.
+    /// Options that are stored but have no effect, with their values as CQL literals.
     pub(super) kept: BTreeMap<String, String>,
 }
 
@@ -44,7 +44,7 @@ impl Options {
         Ok(options)
     }
 
-    /// The change of a table that has others.
+    /// Converts the options into an ALTER TABLE change.
     pub(super) fn alteration(self) -> Alteration {
         Alteration::Options(TableOptions {
             comment: self.comment,
@@ -55,7 +55,7 @@ impl Options {
         })
     }
 
-    /// Refuses options that do not go with each other, or with those that the table has.
+    /// Rejects options that conflict with each other or with the table's current options.
     pub(super) fn check_together(
         &self,
         before: &BTreeMap<String, String>,
@@ -83,7 +83,7 @@ fn default_ttl(property: &Property) -> Result<u32, DefinitionError> {
     u32::try_from(given).map_err(|_| at_least(property, 0, given))
 }
 
-/// The value of an option that has nothing to act on here, checked and as CQL writes it.
+/// Validates an option that has no effect and returns its value as a CQL literal.
 fn kept_value(property: &Property) -> Result<String, DefinitionError> {
     Ok(match property.name.text.as_str() {
         "additional_write_policy" => quoted(write_policy(property)?),
@@ -125,7 +125,7 @@ fn chance(property: &Property) -> Result<String, DefinitionError> {
     Err(out_of(property, bounds.to_owned(), &format!("{given:?}")))
 }
 
-/// Cassandra's filters know no smaller chance than this.
+/// The lower bound of Cassandra's Bloom filter false-positive chance.
 const BLOOM_FILTER_CHANCE_MIN: f64 = 6.71e-5;
 
 fn bloom_filter_chance(property: &Property) -> Result<String, DefinitionError> {
@@ -137,7 +137,7 @@ fn bloom_filter_chance(property: &Property) -> Result<String, DefinitionError> {
     Err(out_of(property, bounds.to_owned(), &format!("{given:?}")))
 }
 
-/// As `speculative_retry`, and of two such policies the earlier or the later.
+/// Accepts a `speculative_retry` policy, or the `MIN` or `MAX` of two policies.
 fn write_policy(property: &Property) -> Result<String, DefinitionError> {
     let given = property::text(property)?;
     let hybrid = || {
@@ -163,7 +163,7 @@ fn id(property: &Property) -> Result<String, DefinitionError> {
     Ok(id.to_string())
 }
 
-/// A map from texts to blobs, or to texts.
+/// Accepts a map from strings to blobs or strings.
 fn extensions(property: &Property) -> Result<String, DefinitionError> {
     let is_value =
         |literal: &Literal| matches!(literal, Literal::Blob(_)) || plain(literal).is_some();

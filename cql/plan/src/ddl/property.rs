@@ -1,7 +1,6 @@
-//! The options after WITH: their names, and the kinds of their values.
+//! Parses the values of the options in a WITH clause.
 //!
-//! A constant of any kind passes for its text, as in Cassandra: `5` and `'5'` say the same. Callers:
-//! `keyspace`, `options`, `storage`. Pure.
+//! As in Cassandra, any constant is treated as its text: `5` and `'5'` are equivalent.
 
 use std::str::FromStr;
 
@@ -12,7 +11,7 @@ use crate::error::DefinitionError;
 use crate::error::PlanError;
 use crate::kept::plain;
 
-/// An option that is a map of texts, as `replication` is.
+/// Parses a map of strings, such as `replication`.
 pub(super) fn map(property: &Property) -> Result<Vec<(String, String)>, DefinitionError> {
     let wrong = || wrong(property, "a map");
     let PropertyValue::Map(pairs) = &property.value else { return Err(wrong()) };
@@ -20,7 +19,7 @@ pub(super) fn map(property: &Property) -> Result<Vec<(String, String)>, Definiti
     pairs.iter().map(|both| pair(both).ok_or_else(wrong)).collect()
 }
 
-/// An option that is a text.
+/// Parses a string option.
 pub(super) fn text(property: &Property) -> Result<String, DefinitionError> {
     match &property.value {
         PropertyValue::Literal(literal) => plain(literal),
@@ -29,7 +28,7 @@ pub(super) fn text(property: &Property) -> Result<String, DefinitionError> {
     .ok_or_else(|| wrong(property, "a string"))
 }
 
-/// An option that is true or false.
+/// Parses a boolean option.
 pub(super) fn boolean(property: &Property) -> Result<bool, DefinitionError> {
     let word = match &property.value {
         PropertyValue::Word(name) => name.text.clone(),
@@ -42,12 +41,12 @@ pub(super) fn boolean(property: &Property) -> Result<bool, DefinitionError> {
     }
 }
 
-/// An option that is a whole number.
+/// Parses an integer option.
 pub(super) fn integer(property: &Property) -> Result<i32, DefinitionError> {
     number(property, "integer")
 }
 
-/// An option that is a number.
+/// Parses a floating-point option.
 pub(super) fn double(property: &Property) -> Result<f64, DefinitionError> {
     number(property, "double")
 }
@@ -61,7 +60,7 @@ fn number<N: FromStr>(property: &Property, kind: &'static str) -> Result<N, Defi
     })
 }
 
-/// The conflict mode of a table, or of a keyspace's tables.
+/// Parses the conflict mode of a table or keyspace.
 pub(super) fn conflict(property: &Property) -> Result<Conflict, PlanError> {
     let given = text(property)?;
     match given.to_ascii_lowercase().as_str() {
@@ -71,14 +70,15 @@ pub(super) fn conflict(property: &Property) -> Result<Conflict, PlanError> {
     }
 }
 
-/// When reads ask one replica more. Of `MIN()` and `MAX()` the percentile counts.
+/// Parses a speculative retry policy. For `MIN()` and `MAX()`, only the percentile is used.
 pub(super) fn speculative_retry(property: &Property) -> Result<SpeculativeRetry, PlanError> {
     let given = text(property)?;
     let policy = given.parse().ok().or_else(|| hybrid_policy(&given).map(|(_, [first, _])| first));
     policy.ok_or_else(|| DefinitionError::SpeculativeRetry { given }.into())
 }
 
-/// `MIN(99p,50ms)` or `MAX(…)`: that word, the percentile and the time, which may come in any order.
+/// Parses `MIN(99p,50ms)` or `MAX(…)`, with the arguments in either order. Returns the function
+/// name, the percentile and the time.
 pub(super) fn hybrid_policy(text: &str) -> Option<(String, [SpeculativeRetry; 2])> {
     use SpeculativeRetry::{After, Percentile};
     let (which, both) = text.trim().strip_suffix(')')?.split_once('(')?;
@@ -92,7 +92,7 @@ pub(super) fn hybrid_policy(text: &str) -> Option<(String, [SpeculativeRetry; 2]
     matches!(which.as_str(), "MIN" | "MAX").then_some((which, both))
 }
 
-/// An option that nothing has.
+/// Builds the error for an unknown option.
 pub(super) fn unknown(property: &Property) -> DefinitionError {
     DefinitionError::UnknownProperty { property: property.name.text.clone() }
 }

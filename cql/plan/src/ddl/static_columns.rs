@@ -1,6 +1,4 @@
-//! Which columns of a definition are static, and where that may be. The words are Cassandra's.
-//!
-//! Callers: `table`, `alter`. Pure.
+//! Validates the static columns of a table definition. The error messages are Cassandra's.
 
 use std::sync::Arc;
 
@@ -13,13 +11,13 @@ use crate::error::StaticError;
 /// A column of a new table.
 type Defined = (String, ColumnKind, CqlType);
 
-/// What a column is that is added to a table.
+/// Returns the kind of a column that ALTER TABLE adds.
 pub(super) fn kind_of(column: &ColumnDefinition) -> ColumnKind {
     if column.is_static { ColumnKind::Static } else { ColumnKind::Regular }
 }
 
-/// Refuses static columns for a table whose partitions have one row each. Whether there is such a table is
-/// for the register to say.
+/// Rejects new static columns in a table without clustering columns. The metadata register checks
+/// whether the table exists.
 pub(super) fn check_added(
     alter: &AlterTable,
     table: Option<&Arc<Table>>,
@@ -30,7 +28,7 @@ pub(super) fn check_added(
     if is_wrong { Err(StaticError::NoClustering) } else { Ok(()) }
 }
 
-/// The columns of a new table with those that are static between the key and the rest.
+/// Marks the static columns of a new table and moves them between the key and the regular columns.
 pub(super) fn placed(
     create: &CreateTable,
     mut columns: Vec<Defined>,
@@ -48,7 +46,7 @@ pub(super) fn placed(
             *kind = ColumnKind::Static;
         }
     }
-    // The sort is stable: what is alike stays in order.
+    // The sort is stable, so columns of the same kind keep their order.
     columns.sort_by_key(|(_, kind, _)| match kind {
         ColumnKind::Partition(_) => 0,
         ColumnKind::Clustering(..) => 1,

@@ -1,8 +1,8 @@
-//! How Cassandra is to store a table: compaction, compression and caching, which are maps.
+//! Validates Cassandra's `compaction`, `compression` and `caching` table options.
 //!
-//! Names and values are checked as there and given back as it would show them, with the whole names of classes
-//! and its defaults. What former releases of Cassandra have called otherwise gets its new name. Callers:
-//! `options`. Pure.
+//! Names and values are checked as in Cassandra. They are normalized to the form that Cassandra
+//! shows, with fully qualified class names and defaults. Legacy option names are replaced by their
+//! current names.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::kept::{COMPACTION_PACKAGE, COMPRESSION_PACKAGE};
 
 type Settings = BTreeMap<String, String>;
 
-/// What a setting may be.
+/// The type of a sub-option's value.
 #[derive(Debug, Clone, Copy)]
 enum Setting {
     Whole,
@@ -36,7 +36,7 @@ const OF_ALL: Known = &[
     ("unchecked_tombstone_compaction", Setting::Truth),
 ];
 
-/// Settings of all strategies but the unified one.
+/// Settings of all strategies except `UnifiedCompactionStrategy`.
 const OF_TIERS: Known = &[
     ("bucket_high", Setting::Number),
     ("bucket_low", Setting::Number),
@@ -59,7 +59,7 @@ const OF_WINDOWS: Known = &[
     ("unsafe_aggressive_sstable_expiration", Setting::Truth),
 ];
 
-/// Of a strategy that Cassandra 5 has no more, and old schema files name.
+/// Settings of `DateTieredCompactionStrategy`. Cassandra 5 removed it, but old schema files use it.
 const OF_DATES: Known = &[
     ("base_time_seconds", Setting::Whole),
     ("expired_sstable_check_frequency_seconds", Setting::Whole),
@@ -109,11 +109,11 @@ const COMPRESSORS: &[(&str, &[Known])] = &[
     ("ZstdCompressor", &[OF_CHUNKS, OF_ZSTD]),
 ];
 
-/// What former releases of Cassandra have called these.
+/// Legacy sub-option names and their current names.
 const FORMER_NAMES: &[(&str, &str)] =
     &[("chunk_length_kb", "chunk_length_in_kb"), ("sstable_compression", "class")];
 
-/// `caching`: which keys and how many rows of each partition.
+/// Validates `caching`: the `keys` and `rows_per_partition` sub-options.
 pub(super) fn caching(property: &Property) -> Result<String, DefinitionError> {
     let mut given = settings(property)?;
     let mut caching = Settings::new();
@@ -134,7 +134,7 @@ pub(super) fn caching(property: &Property) -> Result<String, DefinitionError> {
     Ok(written(caching))
 }
 
-/// `compaction`: a strategy and its settings.
+/// Validates `compaction`: a strategy class and its settings.
 pub(super) fn compaction(property: &Property) -> Result<String, DefinitionError> {
     let mut given = settings(property)?;
     let missing = || DefinitionError::ClassMissing { property: property.name.text.clone() };
@@ -151,7 +151,7 @@ pub(super) fn compaction(property: &Property) -> Result<String, DefinitionError>
     Ok(written(given))
 }
 
-/// Adds the thresholds that are not given; the upper one must not be below the lower one.
+/// Fills in default thresholds and checks that the maximum is not below the minimum.
 fn check_thresholds(property: &Property, given: &mut Settings) -> Result<(), DefinitionError> {
     let mut threshold = |name: &str, default: u32| {
         let text = given.entry(name.to_owned()).or_insert_with(|| default.to_string());
@@ -169,7 +169,8 @@ fn check_thresholds(property: &Property, given: &mut Settings) -> Result<(), Def
     Ok(())
 }
 
-/// `compression`: a compressor and its settings; none where the map is empty or says so.
+/// Validates `compression`: a compressor class and its settings. An empty map or `'enabled': false`
+/// disables compression.
 pub(super) fn compression(property: &Property) -> Result<String, DefinitionError> {
     let mut given = settings(property)?;
     for (former, name) in FORMER_NAMES {
@@ -180,7 +181,7 @@ pub(super) fn compression(property: &Property) -> Result<String, DefinitionError
     let class = given.remove("class");
     let is_enabled = match given.remove("enabled").as_deref() {
         Some(claim) => claim.eq_ignore_ascii_case("true"),
-        // Former releases had a class without a name for it.
+        // Older Cassandra releases disable compression with an empty class name.
         None => class.as_ref().map_or(!given.is_empty(), |class| !class.is_empty()),
     };
     let class = class.filter(|class| !class.is_empty());
@@ -213,7 +214,7 @@ fn settings(property: &Property) -> Result<Settings, DefinitionError> {
     Ok(property::map(property)?.into_iter().collect())
 }
 
-/// The name of a class with its package.
+/// Returns the fully qualified class name.
 fn whole_name(package: &str, class: &str) -> String {
     if class.contains('.') { class.to_owned() } else { format!("{package}{class}") }
 }
@@ -227,7 +228,7 @@ fn find(
     classes.iter().find(|(known, _)| *known == name).copied()
 }
 
-/// Checks that a class has these settings, and that their values are of the right kind.
+/// Checks that the class supports these settings and that their values have the right types.
 fn check(
     property: &Property,
     class: &str,
@@ -274,7 +275,7 @@ fn wrong(property: &Property, name: &str, given: &str, expected: &'static str) -
     }
 }
 
-/// The map as CQL writes it.
+/// Formats the settings as a CQL map literal.
 fn written(settings: Settings) -> String {
     let pair = |(name, value)| (Literal::Text(name), Literal::Text(value));
     PropertyValue::Map(settings.into_iter().map(pair).collect()).to_string()

@@ -1,6 +1,4 @@
-//! CREATE, DROP and TRUNCATE TABLE.
-//!
-//! Callers: `ddl`. Pure.
+//! Plans CREATE, DROP and TRUNCATE TABLE.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +39,7 @@ pub(super) fn create(
         default_ttl: options.default_ttl.unwrap_or(0),
         options: options.kept,
     };
-    // The default is known when the statement is executed; see `Definition::bind`.
+    // A placeholder. `Definition::bind` sets the configured default at execution time.
     let default_conflict = Conflict::Siblings;
     let if_not_exists = create.if_not_exists;
     Ok(created(schema, MetadataChange::CreateTable { spec, default_conflict, if_not_exists }))
@@ -62,7 +60,7 @@ pub(super) fn truncate(
     Ok(TruncatePlan { keyspace, table: table.name.text.clone() })
 }
 
-/// Partition key, clustering key, then the rest by name.
+/// Returns the columns in order: partition key, clustering key, then the rest by name.
 fn columns(
     create: &CreateTable,
     table: &str,
@@ -90,7 +88,7 @@ fn columns(
     Ok(columns)
 }
 
-/// The declared columns, no two of one name.
+/// Returns the declared columns, and rejects duplicate names.
 fn declared(
     create: &CreateTable,
     table: &str,
@@ -110,7 +108,7 @@ fn declared(
     Ok(declared)
 }
 
-/// Name and type of a column that is to be made.
+/// Validates the name and type of a new column.
 pub(super) fn declared_column(
     column: &ColumnDefinition,
     kinds: Kinds<'_>,
@@ -126,7 +124,7 @@ pub(super) fn at_most_columns_max(columns: usize) -> Result<(), DefinitionError>
     Ok(())
 }
 
-/// The columns of the key in order, each with its part in it.
+/// Returns the primary key columns in order, each with its kind.
 fn key_columns<'a>(
     key: &'a PrimaryKey,
     orders: &[(Name, Order)],
@@ -142,8 +140,8 @@ fn key_columns<'a>(
     Ok(partition.chain(clustering).collect())
 }
 
-/// Checks that the clustering columns are ordered as they stand in the key; those that are left out at the end
-/// ascend.
+/// Checks that CLUSTERING ORDER lists the columns in key order. Trailing columns may be omitted and
+/// default to ascending.
 fn check_orders(key: &PrimaryKey, orders: &[(Name, Order)]) -> Result<(), DefinitionError> {
     let is_clustering = |name: &str| key.clustering.iter().any(|column| column.text == name);
     let others = orders.iter().map(|(name, _)| name.text.as_str());
@@ -171,7 +169,7 @@ fn check_orders(key: &PrimaryKey, orders: &[(Name, Order)]) -> Result<(), Defini
     Ok(())
 }
 
-/// A column of the key with its type; `before` are those in front of it.
+/// Resolves a primary key column and its type. `before` holds the preceding key columns.
 fn key_column(
     name: &str,
     kind: ColumnKind,

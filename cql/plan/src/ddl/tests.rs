@@ -1,4 +1,4 @@
-//! Definitions in, changes or refusals out.
+//! Tests the metadata changes and errors that DDL statements produce.
 
 use std::collections::BTreeMap;
 
@@ -169,7 +169,7 @@ fn replication_is_read_as_cassandra_reads_it() {
     }
 }
 
-/// Code and phrase for each definition that is refused.
+/// Invalid definitions, with the error code and a fragment of the message.
 const CASES: &[(&str, ErrorCode, &str)] = &[
     ("CREATE TABLE x (a int, b int)", ErrorCode::Invalid, "No PRIMARY KEY specified for table 'x'"),
     (

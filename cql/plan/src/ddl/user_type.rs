@@ -1,6 +1,6 @@
-//! CREATE, ALTER and DROP TYPE.
+//! Plans CREATE, ALTER and DROP TYPE.
 //!
-//! Whether a type exists, and what uses it, is for the register to say. Callers: `ddl`. Pure.
+//! The metadata register checks whether the type exists and whether it is in use.
 
 use schema::{MetadataChange, TypeAlteration};
 use sql::{AlterType, CreateType, DropType, Qualified, TypeAlteration as Asked};
@@ -72,7 +72,7 @@ fn names(name: &Qualified, session: PrepareContext<'_>) -> Result<(String, Strin
     Ok((own_keyspace(session.keyspace_of(name)?)?, name.name.text.clone()))
 }
 
-/// What clients are told of: the type that the change is about.
+/// Returns the target of the schema change event that clients receive.
 fn schema_of(change: &MetadataChange) -> wire::Schema {
     let (keyspace, name) = match change {
         MetadataChange::CreateType { user, .. } => (&user.keyspace, &user.name),

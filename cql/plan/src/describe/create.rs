@@ -1,4 +1,4 @@
-//! The statements that would make a keyspace or a table again.
+//! Generates the CREATE statements for keyspaces, tables and types.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use types::{CqlType, UserType};
 use crate::kept;
 use crate::system::DescribedTable;
 
-/// CREATE KEYSPACE; of the server's own within a comment.
+/// Formats CREATE KEYSPACE. For a system keyspace, the statement is wrapped in a comment.
 pub(super) fn keyspace_text(name: &str, keyspace: Option<&Keyspace>) -> String {
     let Some(keyspace) = keyspace else {
         let create = format!(
@@ -45,14 +45,15 @@ fn replication(strategy: &Strategy) -> String {
     }
 }
 
-/// CREATE TABLE with every option that means something; of the server's own within a comment.
+/// Formats CREATE TABLE with its options. For a system table, the statement is wrapped in a
+/// comment.
 pub(super) fn table_text(table: &DescribedTable<'_>) -> String {
     let name = format!("{}.{}", Name::new(table.keyspace), Name::new(table.name));
     let create = format!("CREATE TABLE {name} (\n{}\n) WITH {};", columns(table), options(table));
     if table.handling.is_none() { within_comment("Table", &name, &create) } else { create }
 }
 
-/// CREATE TYPE.
+/// Formats CREATE TYPE.
 pub(super) fn type_text(user: &UserType) -> String {
     let field = |(name, kind): (&str, &CqlType)| format!("    {} {kind}", Name::new(name));
     let fields: Vec<_> = user.fields().map(field).collect();
@@ -60,7 +61,7 @@ pub(super) fn type_text(user: &UserType) -> String {
     format!("CREATE TYPE {keyspace}.{name} (\n{}\n);", fields.join(",\n"))
 }
 
-/// The columns and the primary key, one a line.
+/// Formats the columns and the primary key, one per line.
 fn columns(table: &DescribedTable<'_>) -> String {
     let key = |kind| {
         let columns = table.columns.iter().filter(move |column| column.kind == kind);
@@ -97,7 +98,7 @@ fn options(table: &DescribedTable<'_>) -> String {
     for column in clustering {
         let between = if orders.is_empty() { "" } else { ", " };
         let order = column.order.to_ascii_uppercase();
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(orders, "{between}{} {order}", Name::new(column.name));
     }
     if !orders.is_empty() {

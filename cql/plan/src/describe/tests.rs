@@ -1,4 +1,4 @@
-//! What DESCRIBE shows, and that it makes the same again.
+//! Tests the output of DESCRIBE, and that it recreates the same schema.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -21,7 +21,7 @@ fn rows_in(fixture: &Fixture, keyspace: Option<&str>, text: &str) -> Vec<String>
     ask_in(fixture, keyspace, text).unwrap_or_else(|error| panic!("{text}: {error}")).texts()
 }
 
-/// The CREATE statement of the only thing that is described.
+/// Returns the CREATE statement of the only described object.
 fn create_of(fixture: &Fixture, text: &str) -> String {
     let shown = ask_in(fixture, None, text).unwrap_or_else(|error| panic!("{text}: {error}"));
     assert_eq!(shown.names(), ["keyspace_name", "type", "name", "create_statement"]);
@@ -139,7 +139,7 @@ fn a_whole_schema_is_a_script_that_makes_it_again() {
     assert_eq!(rows_in(&fixture, None, "DESCRIBE SCHEMA").len(), 1 + 5 + 1 + 1);
 }
 
-/// A keyspace without the numbers that the register has given.
+/// Returns a keyspace without the ids that the metadata register assigned.
 fn nameless(keyspace: &Keyspace) -> Keyspace {
     let mut keyspace = keyspace.clone();
     keyspace.tables.values_mut().for_each(|table| *table = numberless(table));
@@ -166,7 +166,7 @@ fn the_servers_own_tables_are_shown_within_a_comment() {
     }
 }
 
-/// A CREATE TABLE of any columns and options.
+/// Generates a CREATE TABLE with arbitrary columns and options.
 fn table() -> impl Strategy<Value = String> {
     let name = prop_oneof![
         Just("select".to_owned()),

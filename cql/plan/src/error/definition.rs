@@ -1,61 +1,61 @@
-//! What is wrong with a keyspace or a table that is to be made.
+//! Errors in keyspace, table and type definitions.
 
 use types::CqlType;
 
-/// What a table is called in messages about its name.
+/// The `kind` that name errors use for tables.
 pub(crate) const TABLE: &str = "Table";
 
-/// Why a definition is refused.
+/// The reason why a definition was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DefinitionError {
-    /// A name that keyspaces and tables cannot have.
+    /// An invalid keyspace, table or type name.
     #[error(
         "{kind} name must not be empty and must contain alphanumeric or underscore characters \
          only (got \"{name}\")"
     )]
     Name {
-        /// What is to be made.
+        /// The kind of object.
         kind: &'static str,
-        /// The name, or its beginning.
+        /// The name, truncated if it is long.
         name: String,
     },
-    /// A name that is too long for a keyspace or a table.
+    /// A keyspace, table or type name that is too long.
     #[error(
         "{kind} name must not be more than {max} characters long (got {len} characters for \
          \"{name}\")"
     )]
     NameTooLong {
-        /// What is to be made.
+        /// The kind of object.
         kind: &'static str,
-        /// The name, or its beginning.
+        /// The name, truncated if it is long.
         name: String,
-        /// How long it is.
+        /// The name's length.
         len: usize,
-        /// How long it may be.
+        /// The maximum length.
         max: usize,
     },
-    /// A name that columns cannot have.
+    /// An empty or too long column name.
     #[error("Column name must not be empty or more than {max} bytes long")]
     ColumnName {
-        /// How long it may be.
+        /// The maximum length.
         max: usize,
     },
-    /// An option that nothing has.
+    /// An unknown option.
     #[error("Unknown property '{property}'")]
     UnknownProperty {
         /// Its name.
         property: String,
     },
-    /// An option with a value of another kind.
+    /// An option value of the wrong type.
     #[error("Invalid value for property '{property}'. It should be {expected}.")]
     PropertyValue {
         /// The option.
         property: String,
-        /// What it should be.
+        /// The expected type.
         expected: &'static str,
     },
-    /// An option that is neither true nor false.
+    /// An invalid boolean option.
     #[error(
         "Invalid boolean value {given} for '{property}'. Positive values can be '1', 'true' or \
          'yes'. Negative values can be '0', 'false' or 'no'."
@@ -63,27 +63,27 @@ pub enum DefinitionError {
     Boolean {
         /// The option.
         property: String,
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// An option that is no number, or a larger one than there are.
+    /// A numeric option that cannot be parsed or overflows.
     #[error("Invalid {kind} value {given} for '{property}'")]
     Number {
-        /// Which kind of number it should be.
+        /// The expected numeric type.
         kind: &'static str,
         /// The option.
         property: String,
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// A number that an option cannot be.
+    /// A numeric option that is out of range.
     #[error("{property} must be {bounds} (got {given})")]
     Bounds {
         /// The option.
         property: String,
-        /// What it can be.
+        /// The allowed range.
         bounds: String,
-        /// What was given.
+        /// The value given.
         given: String,
     },
     /// Compaction or compression without a class.
@@ -92,57 +92,57 @@ pub enum DefinitionError {
         /// The option.
         property: String,
     },
-    /// A compaction strategy that there is not.
+    /// An unknown compaction strategy.
     #[error("Unable to find compaction strategy class '{class}'")]
     UnknownCompaction {
         /// The class given.
         class: String,
     },
-    /// A compressor that there is not.
+    /// An unknown compressor.
     #[error("Could not create Compression for type {class}")]
     UnknownCompressor {
         /// The class given.
         class: String,
     },
-    /// Settings that a compaction strategy, a compressor or a cache does not have.
+    /// Unknown sub-options of a compaction strategy, a compressor or `caching`.
     #[error("Properties specified [{names}] are not understood by {class}")]
     UnknownSettings {
         /// Their names.
         names: String,
-        /// What has them not.
+        /// The class or option that does not support them.
         class: String,
     },
-    /// A setting with a value that it cannot have.
+    /// A sub-option with an invalid value.
     #[error("Invalid value '{given}' for {property} sub-option '{name}': {expected}")]
     Setting {
         /// The option.
         property: String,
-        /// The setting in it.
+        /// The sub-option.
         name: String,
-        /// What was given.
+        /// The value given.
         given: String,
-        /// What it can be.
+        /// A description of the allowed values.
         expected: &'static str,
     },
-    /// A policy of writes that there is not.
+    /// An invalid `additional_write_policy`.
     #[error("Invalid value {given} for option 'additional_write_policy'")]
     WritePolicy {
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// A read repair that there is not.
+    /// An invalid `read_repair` mode.
     #[error("read_repair must be 'BLOCKING' or 'NONE', not '{given}'")]
     ReadRepair {
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// An id of a table that is none.
+    /// An invalid table id.
     #[error("Invalid table id {given}")]
     TableId {
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// Another id for a table that is there.
+    /// An attempt to change the id of a table.
     #[error("Cannot alter table id.")]
     TableIdFixed,
     /// COMPACT STORAGE.
@@ -154,7 +154,7 @@ pub enum DefinitionError {
     /// DROP COMPACT STORAGE.
     #[error("DROP COMPACT STORAGE has nothing to do: no table has COMPACT STORAGE")]
     NoCompactStorage,
-    /// Another type for a column.
+    /// An attempt to change the type of a column.
     #[error(
         "Altering column types is no longer supported: ADD a column of the other type, copy the \
          values, then DROP this one"
@@ -166,22 +166,22 @@ pub enum DefinitionError {
     /// Replication without a strategy.
     #[error("Missing replication strategy class")]
     StrategyMissing,
-    /// A strategy that there is not.
+    /// An unknown replication strategy.
     #[error("Unable to find replication strategy class '{class}'")]
     UnknownStrategy {
         /// The class given.
         class: String,
     },
-    /// A number of replicas that is none.
+    /// An invalid replication factor.
     #[error("Replication factor must be a number from 0 to 255; found {given}")]
     Factor {
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// No replica at all.
+    /// A total replication factor of zero.
     #[error("Replication factor must be positive: a row needs a replica")]
     NoReplicas,
-    /// An option that the strategy does not have.
+    /// An option that the replication strategy does not support.
     #[error("Unrecognized strategy option {{{option}}} passed to {strategy}")]
     StrategyOption {
         /// The option.
@@ -189,37 +189,37 @@ pub enum DefinitionError {
         /// The strategy.
         strategy: &'static str,
     },
-    /// A conflict mode that there is not.
+    /// An unknown conflict mode.
     #[error("conflict must be 'siblings' or 'lww', not '{given}'")]
     Conflict {
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// A speculative retry that there is not.
+    /// An invalid speculative retry policy.
     #[error(
         "speculative_retry must be a percentile like '99p', a time like '50ms', 'ALWAYS' or \
          'NEVER', not '{given}'"
     )]
     SpeculativeRetry {
-        /// What was given.
+        /// The value given.
         given: String,
     },
-    /// Another conflict mode for rows that are there.
+    /// An attempt to change the conflict mode of a table.
     #[error("conflict is fixed when a table is created: it cannot be altered")]
     ConflictFixed,
-    /// A table without a key.
+    /// A table without a primary key.
     #[error("No PRIMARY KEY specified for table '{table}' (exactly one required)")]
     KeyMissing {
         /// The table.
         table: String,
     },
-    /// A table with several keys.
+    /// A table with several primary keys.
     #[error("Multiple PRIMARY KEY specified for table '{table}' (exactly one required)")]
     SeveralKeys {
         /// The table.
         table: String,
     },
-    /// A key of a column that there is not.
+    /// The primary key names an undeclared column.
     #[error("Unknown column '{column}' referenced in PRIMARY KEY for table '{table}'")]
     UnknownKeyColumn {
         /// The column.
@@ -227,7 +227,7 @@ pub enum DefinitionError {
         /// The table.
         table: String,
     },
-    /// One column twice in the key.
+    /// The primary key names a column twice.
     #[error("Duplicate column '{column}' in PRIMARY KEY clause for table '{table}'")]
     KeyColumnTwice {
         /// The column.
@@ -235,7 +235,7 @@ pub enum DefinitionError {
         /// The table.
         table: String,
     },
-    /// One column twice.
+    /// A column is declared twice.
     #[error("Duplicate column '{column}' declaration for table '{table}'")]
     ColumnTwice {
         /// The column.
@@ -243,13 +243,13 @@ pub enum DefinitionError {
         /// The table.
         table: String,
     },
-    /// More columns than a table can have.
+    /// A table with too many columns.
     #[error("A table has at most {max} columns")]
     TooManyColumns {
-        /// How many it can have.
+        /// The limit.
         max: usize,
     },
-    /// A type that keys cannot have.
+    /// A type that is not allowed in a primary key.
     #[error("{}", key_type(kind, column))]
     KeyType {
         /// The column.
@@ -257,54 +257,54 @@ pub enum DefinitionError {
         /// Its type.
         kind: CqlType,
     },
-    /// A collection within another that is not frozen.
+    /// A non-frozen collection inside another collection.
     #[error("Non-frozen collections are not allowed inside collections: {kind}")]
     Unfrozen {
         /// The outer type.
         kind: CqlType,
     },
-    /// A set or map of values without an order.
+    /// Set elements or map keys of a type that has no ordering.
     #[error("Durations are not allowed inside sets or as keys of maps: {kind}")]
     UnorderedElement {
         /// The type of the set or map.
         kind: CqlType,
     },
-    /// A type that is one value anyway.
+    /// `frozen<>` on a type that cannot be frozen.
     #[error("frozen<> is only allowed on collections and tuples (got {kind})")]
     NotFreezable {
         /// The type.
         kind: CqlType,
     },
-    /// A type that there is not.
+    /// An unknown type.
     #[error("Unknown type {kind}")]
     UnknownType {
         /// The type as it was given.
         kind: String,
     },
-    /// A user-defined type within a collection that is not frozen.
+    /// A non-frozen UDT inside a collection.
     #[error("Non-frozen UDTs are not allowed inside collections: {kind}")]
     UnfrozenType {
         /// The outer type.
         kind: CqlType,
     },
-    /// A user-defined type of another keyspace.
+    /// A reference to a UDT in another keyspace.
     #[error(
         "Statement on keyspace {keyspace} cannot refer to a user type in keyspace {of}; user types \
          can only be used in the keyspace they are defined in"
     )]
     ForeignType {
-        /// The keyspace of what is defined.
+        /// The keyspace of the definition.
         keyspace: String,
-        /// That of the type.
+        /// The keyspace of the UDT.
         of: String,
     },
-    /// A user-defined type that is called like one of the language.
+    /// A UDT with the name of a native type.
     #[error("{name} is a native type: give the new one another name")]
     NativeType {
         /// The name.
         name: String,
     },
-    /// A user-defined type with two fields of one name.
+    /// A UDT with a duplicate field name.
     #[error("Duplicate field name '{field}' in type '{kind}'")]
     FieldTwice {
         /// The field.
@@ -312,19 +312,19 @@ pub enum DefinitionError {
         /// The type.
         kind: String,
     },
-    /// A user-defined type of too many fields.
+    /// A UDT with too many fields.
     #[error("A user-defined type has at most {max} fields")]
     TooManyFields {
-        /// How many it can have.
+        /// The limit.
         max: usize,
     },
-    /// A field keeps its type.
+    /// An attempt to change the type of a field.
     #[error("Altering field types is no longer supported")]
     FieldRetyped,
-    /// A type that cannot be built.
+    /// An otherwise invalid type.
     #[error(transparent)]
     Type(#[from] types::TypeError),
-    /// An order of columns that are not in the clustering key.
+    /// CLUSTERING ORDER names non-clustering columns.
     #[error(
         "Only clustering key columns can be defined in CLUSTERING ORDER directive: [{columns}] are \
          not clustering columns"
@@ -333,19 +333,19 @@ pub enum DefinitionError {
         /// The columns.
         columns: String,
     },
-    /// An order that names a column twice.
+    /// CLUSTERING ORDER names a column twice.
     #[error("Duplicate column '{column}' in CLUSTERING ORDER BY clause")]
     OrderTwice {
         /// The column.
         column: String,
     },
-    /// An order that leaves out a column before another.
+    /// CLUSTERING ORDER skips a column.
     #[error("Missing CLUSTERING ORDER for column {column}")]
     OrderMissing {
-        /// The column that is left out.
+        /// The skipped column.
         column: String,
     },
-    /// An order that names the columns otherwise than the key.
+    /// CLUSTERING ORDER lists the columns in a different order than the key.
     #[error(
         "The order of columns in the CLUSTERING ORDER directive must match that of the clustering \
          columns ({first} must appear before {second})"
@@ -353,12 +353,12 @@ pub enum DefinitionError {
     OrderOfColumns {
         /// The column that comes first in the key.
         first: String,
-        /// The one that was named before it.
+        /// The column that was listed before it.
         second: String,
     },
 }
 
-/// Why a type cannot be in a primary key, in Cassandra's words.
+/// Formats Cassandra's message for a type that is not allowed in a primary key.
 fn key_type(kind: &CqlType, column: &str) -> String {
     if let CqlType::User(user) = kind {
         let name = format!("{}.{}", user.keyspace, user.name);
@@ -375,7 +375,7 @@ fn key_type(kind: &CqlType, column: &str) -> String {
 }
 
 impl DefinitionError {
-    /// What drivers look at.
+    /// Returns the protocol error kind, which drivers act on.
     pub(crate) fn kind(&self) -> wire::ErrorKind {
         match self {
             Self::UnknownProperty { .. }

@@ -1,12 +1,12 @@
-//! Why something is not described.
+//! Errors of DESCRIBE.
 
 use sql::DescribeKind;
 
-/// What DESCRIBE does not find. The words are Cassandra's.
+/// The object of a DESCRIBE was not found. The messages are Cassandra's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DescribeError {
-    /// A name without its keyspace, in a session that has none.
+    /// An unqualified name in a session without a current keyspace.
     #[error("No keyspace specified and no current keyspace")]
     NoKeyspace,
     /// There is no such keyspace.
@@ -15,7 +15,7 @@ pub enum DescribeError {
         /// The name given.
         name: String,
     },
-    /// A keyspace has nothing of the name.
+    /// The keyspace has no object with this name.
     #[error("'{name}' not found in keyspace '{keyspace}'")]
     NotFound {
         /// The name given.
@@ -23,20 +23,20 @@ pub enum DescribeError {
         /// The keyspace.
         keyspace: String,
     },
-    /// A keyspace has nothing of the kind and the name.
+    /// The keyspace has no table or view with this name.
     #[error("{kind} '{name}' not found in keyspace '{keyspace}'")]
     Missing {
-        /// What was asked for.
+        /// The kind of object.
         kind: &'static str,
         /// The name given.
         name: String,
         /// The keyspace.
         keyspace: String,
     },
-    /// The same of what users define.
+    /// The keyspace has no index, type, function or aggregate with this name.
     #[error("{kind} '{name}' not found in '{keyspace}'")]
     Undefined {
-        /// What was asked for.
+        /// The kind of object.
         kind: &'static str,
         /// The name given.
         name: String,

@@ -1,17 +1,17 @@
-//! Why rows cannot be filtered as a WHERE asks.
+//! Errors in the filtering relations of a WHERE clause.
 
-/// Why a filter is refused.
+/// The reason why a filter was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FilterError {
-    /// A SELECT that has to look at rows which it does not show, and does not say that it may.
+    /// The SELECT requires filtering but lacks ALLOW FILTERING.
     #[error(
         "Cannot execute this query as it might involve data filtering and thus may have \
          unpredictable performance. If you want to execute this query despite the performance \
          unpredictability, use ALLOW FILTERING"
     )]
     Needed,
-    /// A relation that no column takes.
+    /// A relation that is not supported on any column.
     #[error("Unsupported restriction: {relation}")]
     Restriction {
         /// The relation.
@@ -31,7 +31,7 @@ pub enum FilterError {
         /// The relation.
         relation: String,
     },
-    /// A comparison of a whole collection that is not frozen.
+    /// A comparison of a whole non-frozen collection.
     #[error(
         "Collection column '{column}' ({kind}) cannot be restricted by a '{operator}' relation"
     )]
@@ -43,7 +43,7 @@ pub enum FilterError {
         /// The operator.
         operator: String,
     },
-    /// A comparison of a whole value of a user-defined type that is not frozen.
+    /// A comparison of a whole non-frozen UDT.
     #[error("Non-frozen UDT column '{column}' ({kind}) cannot be restricted by any relation")]
     UserType {
         /// The column.
@@ -51,46 +51,46 @@ pub enum FilterError {
         /// Its type.
         kind: types::CqlType,
     },
-    /// A comparison of values that have no order.
+    /// A range comparison on a type that has no ordering.
     #[error("Slice restrictions are not supported on duration columns")]
     NoOrder,
-    /// CONTAINS on something that contains nothing.
+    /// CONTAINS on a column that is not a collection.
     #[error("Cannot use CONTAINS on non-collection column {column}")]
     NoElements {
         /// The column.
         column: String,
     },
-    /// CONTAINS KEY on something without keys.
+    /// CONTAINS KEY on a column that is not a map.
     #[error("Cannot use CONTAINS KEY on non-map column {column}")]
     NoKeys {
         /// The column.
         column: String,
     },
-    /// An element of a list.
+    /// A relation on a list element.
     #[error("Indexes on list entries ({column}[index] = value) are not supported.")]
     ListEntry {
         /// The column.
         column: String,
     },
-    /// An element of something without keys.
+    /// An element relation on a column that is not a map.
     #[error("Column {column} cannot be used as a map")]
     NoMap {
         /// The column.
         column: String,
     },
-    /// An element of a frozen map.
+    /// A relation on an entry of a frozen map.
     #[error("Map-entry equality predicates on frozen map column {column} are not supported")]
     FrozenMap {
         /// The column.
         column: String,
     },
-    /// An element of a map that is not tested with `=`.
+    /// A relation on a map entry with an operator other than `=`.
     #[error("Only EQ relations are supported on map entries")]
     MapEntry,
-    /// More relations than anybody writes.
+    /// Too many filtering relations.
     #[error("a SELECT filters by at most {max} relations")]
     TooMany {
-        /// How many there may be.
+        /// The limit.
         max: usize,
     },
 }

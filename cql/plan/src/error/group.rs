@@ -1,37 +1,37 @@
-//! Why rows cannot be grouped as a GROUP BY asks.
+//! Errors in a GROUP BY clause.
 
-/// Why a GROUP BY is refused.
+/// The reason why a GROUP BY was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// A column outside of the key.
+    /// A column outside the primary key.
     #[error("Group by is currently only supported on the columns of the PRIMARY KEY, got {column}")]
     Other {
         /// The column.
         column: String,
     },
-    /// Columns that are no beginning of the key.
+    /// Columns that are not a prefix of the primary key.
     #[error(
         "Group by currently only support groups of columns following their declared order in the \
          PRIMARY KEY"
     )]
     Order,
-    /// Some columns of the partition key.
+    /// Only part of the partition key.
     #[error("Group by is not supported on only a part of the partition key")]
     PartOfPartition,
-    /// Groups within partitions, of which DISTINCT shows one row.
+    /// Clustering columns in a SELECT DISTINCT, which returns one row per partition.
     #[error("Grouping on clustering columns is not allowed for SELECT DISTINCT queries")]
     Distinct,
-    /// A column behind a function.
+    /// A function that is not the last element.
     #[error("Functions are only supported on the last element of the GROUP BY clause")]
     BehindFunction,
-    /// A function of no column, or of several.
+    /// A function that does not refer to exactly one column.
     #[error("GROUP BY functions must have one clustering column name as parameter, got: {columns}")]
     FunctionColumns {
         /// The columns.
         columns: String,
     },
-    /// A function of another column.
+    /// A function of a non-clustering column.
     #[error("Group by functions are only supported on clustering columns, got {column}")]
     FunctionOfOther {
         /// The column.
@@ -43,10 +43,10 @@ pub enum GroupError {
         /// The function.
         function: String,
     },
-    /// Something that is neither a column nor a function.
+    /// An element that is neither a column nor a function.
     #[error("GROUP BY takes columns and functions of them, got {given}")]
     Neither {
-        /// What was given.
+        /// The element.
         given: String,
     },
 }

@@ -1,50 +1,50 @@
-//! Why arithmetic gives no value, and why JSON is none of a type.
+//! Errors of arithmetic and of JSON decoding.
 
 use types::{CqlType, Duration, LiteralError, ValueError};
 
-/// Why an operation on two values gives none.
+/// The reason why an arithmetic operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArithmeticError {
-    /// Integers and decimals have no quotient of zero.
+    /// An integer or decimal was divided by zero.
     #[error("division by zero")]
     DivisionByZero,
-    /// The result is more than its type can hold.
+    /// The result overflows its type.
     #[error("the result is out of the range of {kind}")]
     OutOfRange {
         /// The type.
         kind: CqlType,
     },
-    /// A date moves by whole days.
+    /// A duration that is not a whole number of days was applied to a date.
     #[error("a date takes whole days, not {duration}")]
     PartOfDay {
         /// The duration given.
         duration: Duration,
     },
-    /// An operand is none of its type.
+    /// An operand is invalid for its type.
     #[error(transparent)]
     Value(#[from] ValueError),
 }
 
-/// Why a text of JSON is no value of a type.
+/// The reason why JSON could not be decoded as a CQL value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
-    /// The text is no JSON.
+    /// The text is not valid JSON.
     #[error("expected {expected} at character {at}")]
     Malformed {
-        /// What should stand there.
+        /// The expected token.
         expected: &'static str,
-        /// Where, counted from 1.
+        /// The one-based character position.
         at: usize,
     },
-    /// It is one of another type.
+    /// The JSON value has the wrong type.
     #[error("expected {}, found {found}", kind.with_article())]
     WrongKind {
-        /// The type wanted.
+        /// The expected type.
         kind: CqlType,
-        /// What stands there.
+        /// The kind of JSON value found.
         found: &'static str,
     },
-    /// A text or a number that the type cannot read.
+    /// A string or number that is invalid for the type.
     #[error(transparent)]
     Literal(#[from] LiteralError),
     /// Null inside a collection.
@@ -53,13 +53,13 @@ pub enum JsonError {
         /// The type of the collection.
         kind: CqlType,
     },
-    /// INSERT JSON takes an object with a value for each column.
+    /// The document of an INSERT JSON is not an object.
     #[error("expected an object, found {found}")]
     NoObject {
-        /// What stands there.
+        /// The kind of JSON value found.
         found: &'static str,
     },
-    /// INSERT JSON of something that the table has not.
+    /// The document of an INSERT JSON names an unknown column.
     #[error("JSON values map contains unrecognized column: {column}")]
     UnknownColumn {
         /// The name given.

@@ -1,10 +1,10 @@
-//! Refusals of what statements do with static columns, in Cassandra's words.
+//! Errors in the use of static columns. Messages copy Cassandra's where it has an equivalent.
 
-/// What is wrong with a use of static columns.
+/// An invalid use of static columns.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StaticError {
-    /// A write of static columns alone that names rows.
+    /// A write to only static columns restricts clustering columns.
     #[error(
         "Invalid restrictions on clustering columns since the {verb} statement modifies only static \
          columns"
@@ -13,22 +13,22 @@ pub enum StaticError {
         /// The statement's first word.
         verb: &'static str,
     },
-    /// A SELECT of static columns alone that names rows.
+    /// A SELECT of only static columns restricts clustering columns.
     #[error("Cannot restrict clustering columns when selecting only static columns")]
     Selected,
-    /// A static column in a table whose partitions have one row each.
+    /// A static column in a table without clustering columns.
     #[error(
         "Static columns are only useful (and thus allowed) if the table has at least one clustering \
          column"
     )]
     NoClustering,
-    /// A static column as a part of the key.
+    /// A static column in the primary key.
     #[error("Static column '{column}' cannot be part of the PRIMARY KEY")]
     Key {
         /// The column.
         column: String,
     },
-    /// A context that does not name the static columns, in a write of nothing else.
+    /// A write to only static columns has a causal context that does not cover the static row.
     #[error(
         "context not accepted: it is not of the static columns of this partition, or they had \
          siblings that it does not show: take that of SELECT DISTINCT …, context()"

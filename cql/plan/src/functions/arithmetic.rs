@@ -1,13 +1,13 @@
-//! `+ - * / %` between two values, and the sign before one.
+//! The binary operators `+ - * / %` and negation.
 //!
 //! ```text
 //! tinyint + int -> int       bigint + float -> double     varint + float -> decimal
 //! timestamp + 1mo, date - 1d     'a' + 'b'
 //! ```
 //!
-//! The type of a result is Cassandra's: as wide as the wider of both, and one of floats or decimals if
-//! one of them is. What that type cannot hold is an error, where Cassandra's integers wrap around.
-//! Callers: [`Function`](super::Function). Pure.
+//! Result types follow Cassandra: the result is as wide as the wider operand, and is a
+//! floating-point or decimal type if either operand is. Overflow is an error, whereas Cassandra's
+//! integers wrap around.
 
 use sql::Operator;
 use types::{BigInt, CqlType, Decimal, Duration, NUMBER_BYTES_MAX, Value, ValueError};
@@ -17,14 +17,14 @@ use super::instant::MS_PER_DAY;
 use crate::error::{ArithmeticError, PlanError};
 use crate::total::integer;
 
-/// Powers of ten with more digits than this are not written out.
+/// The largest power of ten that is expanded into digits.
 const ZEROS_MAX: i64 = 10_000;
-/// How many digits a quotient of decimals has at least, behind the point and altogether.
+/// The minimum precision and scale of a decimal quotient.
 const QUOTIENT_DIGITS_MIN: i64 = 32;
-/// How many digits it may have behind the point.
+/// The maximum scale of a decimal quotient.
 const QUOTIENT_SCALE_MAX: i64 = 1_000;
 
-/// The type of the result; none where the operator does not take such values.
+/// Returns the result type, or `None` if the operator does not support these types.
 pub(crate) fn result(operator: Operator, left: &CqlType, right: &CqlType) -> Option<CqlType> {
     let is_sum = matches!(operator, Operator::Add | Operator::Subtract);
     match (left.thawed(), right.thawed()) {
@@ -42,7 +42,7 @@ pub(crate) fn result(operator: Operator, left: &CqlType, right: &CqlType) -> Opt
     }
 }
 
-/// The type of the numbers that both can be made: as wide as the wider one.
+/// Returns the common numeric type of two operands.
 fn wider(left: &CqlType, right: &CqlType) -> CqlType {
     let width = |kind: &CqlType| match kind {
         CqlType::Tinyint => 1,
@@ -65,8 +65,7 @@ fn wider(left: &CqlType, right: &CqlType) -> CqlType {
     }
 }
 
-/// What the right side of an operator is likely to be, for constants and markers that may be several
-/// things, when nothing else says it.
+/// Returns the default type of a constant or marker on the right of an operand of type `left`.
 pub(crate) fn beside(left: &CqlType) -> CqlType {
     match left.thawed() {
         CqlType::Timestamp | CqlType::Date => CqlType::Duration,
@@ -74,10 +73,10 @@ pub(crate) fn beside(left: &CqlType) -> CqlType {
     }
 }
 
-/// The value of an operation on values of these types.
+/// Evaluates a binary operator.
 ///
 /// # Errors
-/// [`PlanError::Arithmetic`].
+/// Returns [`PlanError::Arithmetic`] if the operation fails.
 pub(super) fn arithmetic(
     operator: Operator,
     kinds: [&CqlType; 2],
@@ -108,12 +107,12 @@ pub(super) fn arithmetic(
     worth().map_err(|source| PlanError::Arithmetic { operator, arguments: arguments(), source })
 }
 
-/// A number with the other sign.
+/// Negates a number.
 pub(super) fn negated(kind: &CqlType, number: &[u8]) -> Result<Vec<u8>, PlanError> {
     let worth = || -> Result<Vec<u8>, ArithmeticError> {
         let zero = Value::decode(kind, number)?;
         let value = match zero {
-            // Not a difference to zero, which would lose the sign of a zero.
+            // Subtracting from zero instead would not produce -0.0.
             Value::Float(number) => Value::Float(-number),
             Value::Double(number) => Value::Double(-number),
             Value::Decimal(number) => {
@@ -145,7 +144,7 @@ fn moved(
     moved.ok_or_else(|| out_of_range(kind))
 }
 
-/// An integer of at most 64 bits, with room for the product of two.
+/// Widens a fixed-size integer to `i128`, which can hold the product of two.
 fn small(value: &Value) -> Option<i128> {
     Some(match value {
         Value::Tinyint(number) => (*number).into(),
@@ -229,7 +228,7 @@ fn wholes(operator: Operator, left: &BigInt, right: &BigInt) -> Result<BigInt, A
     })
 }
 
-/// A number as a decimal. As in Cassandra an integer of a fixed size has a digit behind the point.
+/// Converts a number to a decimal. As in Cassandra, a fixed-size integer gets a scale of 1.
 fn decimal(value: Value) -> Result<Decimal, ArithmeticError> {
     let kind = CqlType::Decimal;
     if let Some(number) = small(&value) {
@@ -259,7 +258,7 @@ fn decimals(operator: Operator, left: Decimal, right: Decimal) -> Result<Decimal
     }
 }
 
-/// A quotient rounded half up, without zeros at its end.
+/// Divides two decimals, rounds half up and strips trailing zeros.
 fn quotient(left: &Decimal, right: &Decimal) -> Result<Decimal, ArithmeticError> {
     if right.unscaled == BigInt::default() {
         return Err(ArithmeticError::DivisionByZero);
@@ -267,7 +266,7 @@ fn quotient(left: &Decimal, right: &Decimal) -> Result<Decimal, ArithmeticError>
     let (scales, digits) = ((i64::from(left.scale), i64::from(right.scale)), |number: &Decimal| {
         i64::try_from(number.unscaled.magnitude().to_string().len()).unwrap_or(i64::MAX)
     });
-    // How many digits the quotient has in front of the point, give or take one.
+    // The number of integer digits in the quotient, give or take one.
     let in_front = (digits(left) - scales.0) - (digits(right) - scales.1);
     let scale = (QUOTIENT_DIGITS_MIN - in_front)
         .max(scales.0)
@@ -284,7 +283,7 @@ fn quotient(left: &Decimal, right: &Decimal) -> Result<Decimal, ArithmeticError>
     without_zeros(unscaled, scale).ok_or_else(|| out_of_range(&CqlType::Decimal))
 }
 
-/// A quotient to the nearest whole number; a half goes away from zero.
+/// Divides and rounds to the nearest integer, with ties away from zero.
 pub(super) fn rounded(dividend: &BigInt, divisor: &BigInt) -> BigInt {
     let (quotient, rest) = (dividend / divisor, dividend % divisor);
     if (rest * 2_u8).magnitude() < divisor.magnitude() {
@@ -294,7 +293,7 @@ pub(super) fn rounded(dividend: &BigInt, divisor: &BigInt) -> BigInt {
     if (*dividend < zero) == (*divisor < zero) { quotient + 1 } else { quotient - 1 }
 }
 
-/// The decimal with these digits, without zeros at their end; none where its scale is no scale.
+/// Builds a decimal without trailing zeros. Returns `None` if the scale overflows.
 pub(super) fn without_zeros(unscaled: BigInt, scale: i64) -> Option<Decimal> {
     let digits = unscaled.magnitude().to_string();
     if digits == "0" {

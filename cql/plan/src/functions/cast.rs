@@ -1,7 +1,7 @@
-//! `CAST(a AS type)`: numbers into each other, times into each other, what has a text into text.
+//! `CAST(a AS type)`: conversions between numeric types, between time types, and to text.
 //!
-//! As in Cassandra, which casts as Java does: an integer keeps its lowest bits, a number with a
-//! point loses its fraction and, if it is a float, stops at the ends of the type.
+//! Casts follow Cassandra, which uses Java's rules. Narrowing an integer keeps its low bits.
+//! Casting a fractional number to an integer truncates it, and floats saturate.
 
 use types::{BigInt, CqlType, Decimal, NUMBER_BYTES_MAX, Value, ValueError};
 
@@ -9,7 +9,7 @@ use super::instant::{day_of_ms, instant_ms};
 use super::text::text;
 use crate::error::PlanError;
 
-/// A power of ten with more digits than this is not written out.
+/// The largest power of ten that is expanded into digits.
 const ZEROS_MAX: u32 = 10_000;
 
 /// A number of any type.
@@ -46,7 +46,7 @@ pub(crate) fn is_castable(from: &CqlType, to: &CqlType) -> bool {
     }
 }
 
-/// The value as one of another type, to which it [can be cast](is_castable).
+/// Casts a value. The caller must have checked [`is_castable`].
 pub(crate) fn cast(from: &CqlType, to: &CqlType, value: &[u8]) -> Result<Vec<u8>, PlanError> {
     if from == to {
         return Ok(value.to_vec());
@@ -95,7 +95,7 @@ impl Number {
         })
     }
 
-    /// The lowest bits of the integer part.
+    /// Returns the low bits of the integer part.
     #[expect(clippy::cast_possible_truncation, reason = "floats stop at the ends of the type")]
     fn bits(self, to: &CqlType) -> Result<i64, ValueError> {
         match self {
@@ -128,7 +128,7 @@ impl Number {
         }
     }
 
-    /// The float that is nearest: of any number in decimal digits the parser of floats finds it.
+    /// Returns the nearest `f64`. Parsing the decimal digits gives correct rounding.
     pub(super) fn float(self) -> f64 {
         match self {
             Self::Integer(number) => number.to_string().parse().unwrap_or(f64::NAN),
@@ -141,11 +141,11 @@ impl Number {
     }
 }
 
-/// A decimal without its fraction.
+/// Returns the integer part of a decimal.
 fn truncated(number: Decimal, to: &CqlType) -> Result<BigInt, ValueError> {
     let Decimal { unscaled, scale } = number;
     let zeros = scale.unsigned_abs();
-    // Of fewer digits than stand behind the point none is left.
+    // The scale exceeds the number of digits, so the integer part is zero.
     if scale > 0 && u64::from(zeros) > unscaled.bits() {
         return Ok(BigInt::default());
     }
@@ -164,7 +164,7 @@ fn lowest_bits(number: &BigInt) -> i64 {
     bytes.first_chunk().copied().map_or(0, i64::from_le_bytes)
 }
 
-/// Infinity and NaN are numbers of the float types only.
+/// Builds the error for infinity or NaN, which only floating-point types can hold.
 fn no_number(to: &CqlType) -> ValueError {
     ValueError::Mismatch { kind: to.clone(), value: "infinity or NaN" }
 }

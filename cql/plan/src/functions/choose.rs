@@ -1,8 +1,7 @@
-//! Which function a call means: by its name and by the types of its arguments.
+//! Overload resolution: picks a function by its name and argument types.
 //!
-//! Constants and markers have no type of their own. They take the one that the function wants, so
-//! that `to_date('2020-01-01')` and `to_date(at)` are the same function. Callers: `bind`, `project`.
-//! Pure.
+//! Constants and markers are untyped and take the type of the parameter. So `to_date('2020-01-01')`
+//! and `to_date(at)` resolve to the same function.
 
 use sql::{FunctionId, Gives, Literal, Parameter};
 use types::CqlType;
@@ -10,23 +9,23 @@ use types::CqlType;
 use super::Function;
 use crate::error::PlanError;
 
-/// What is known of an argument before its function is.
+/// What is known about an argument before overload resolution.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Given<'a> {
-    /// It is of this type.
+    /// An expression of this type.
     Typed(&'a CqlType),
-    /// It is a constant.
+    /// An untyped constant.
     Constant(&'a Literal),
-    /// It comes with the request.
+    /// An untyped bind marker.
     Marker,
 }
 
 impl Function {
-    /// The function of this name for these arguments; none where no function has the name.
+    /// Resolves the function for these arguments. Returns `None` if the name is unknown.
     ///
     /// # Errors
-    /// [`PlanError::Arguments`] where it takes others, [`PlanError::Untyped`] where a type has to be
-    /// written before one of them.
+    /// Returns [`PlanError::Arguments`] if no overload matches, or [`PlanError::Untyped`] if an
+    /// argument needs a type hint.
     pub(crate) fn choose(
         name: &str,
         given: &[Given<'_>],
@@ -53,7 +52,7 @@ impl Function {
     }
 }
 
-/// The types that the arguments are to have; none where one of them does not fit.
+/// Returns the type of each argument, or `None` if one does not match its parameter.
 fn kinds(takes: &[Parameter], given: &[Given<'_>]) -> Option<Vec<CqlType>> {
     let vector = given.iter().find_map(|given| match given {
         Given::Typed(kind) if matches!(kind.thawed(), CqlType::Vector(..)) => Some(*kind),
@@ -62,7 +61,7 @@ fn kinds(takes: &[Parameter], given: &[Given<'_>]) -> Option<Vec<CqlType>> {
     let mut kinds: Vec<CqlType> = Vec::with_capacity(given.len());
     for (parameter, given) in takes.iter().zip(given) {
         kinds.push(match (parameter, given) {
-            // Vectors that are compared are of one type.
+            // Both vectors of a similarity function have the same type.
             (Parameter::Vector, Given::Marker) => vector?.clone(),
             _ => kind(parameter, *given, kinds.first())?,
         });
@@ -82,7 +81,7 @@ fn kind(parameter: &Parameter, given: Given<'_>, first: Option<&CqlType>) -> Opt
         (Parameter::Same, Given::Typed(given)) => {
             first.filter(|first| first.thawed() == given.thawed()).cloned()
         }
-        // Whether a constant is one of the type is told where it is read.
+        // A constant is checked against the type later, when it is encoded.
         (Parameter::Same, _) => first.cloned(),
         (Parameter::Text, Given::Marker) => Some(CqlType::Text),
         (_, Given::Marker) => None,
@@ -93,7 +92,7 @@ fn kind(parameter: &Parameter, given: Given<'_>, first: Option<&CqlType>) -> Opt
     }
 }
 
-/// Whether a value of one type can stand where one of another is wanted, as it is.
+/// Whether a value of type `given` can be used as `wanted` without conversion.
 pub(crate) fn is_as_good(given: &CqlType, wanted: &CqlType) -> bool {
     given.thawed() == wanted.thawed()
         || matches!(
@@ -128,7 +127,7 @@ fn gives(gives: &Gives, first: Option<&CqlType>, wanted: Option<&CqlType>) -> Op
     }
 }
 
-/// `<type>asblob` and `blobas<type>`, also with underscores.
+/// Resolves `<type>asblob` and `blobas<type>`, with or without underscores.
 fn of_blob(name: &str, given: &[Given<'_>]) -> Result<Option<Function>, PlanError> {
     let scalar = |name: &str| {
         let kind = name.parse::<CqlType>().ok().filter(|_| !name.contains('<'));
@@ -149,7 +148,7 @@ fn of_blob(name: &str, given: &[Given<'_>]) -> Result<Option<Function>, PlanErro
     }
 }
 
-/// The type of a constant that nothing else gives one.
+/// Returns the default type of a constant.
 pub(crate) fn kind_of(literal: &Literal) -> Result<CqlType, PlanError> {
     Ok(match literal {
         Literal::Null => return Err(PlanError::Untyped { term: "null".to_owned() }),

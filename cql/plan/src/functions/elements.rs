@@ -1,6 +1,4 @@
-//! What is made of a collection: its keys, its values, and aggregates over its elements.
-//!
-//! Pure.
+//! Collection functions: keys, values, slices, constructors, and aggregates over elements.
 
 use std::borrow::Cow;
 
@@ -19,7 +17,7 @@ pub(crate) enum OfElements {
     Keys,
     /// `map_values()`, a list.
     Values,
-    /// `collection_count()` and its kin.
+    /// `collection_count()` and the other collection aggregates.
     Total(Total),
 }
 
@@ -67,8 +65,8 @@ impl OfElements {
     }
 }
 
-/// The elements of a collection from one key to another, both included: of a map those of these keys,
-/// of a list those at these places.
+/// Returns the elements between two inclusive bounds. The bounds are keys for a map, elements for a
+/// set and indexes for a list.
 pub(super) fn slice(
     kind: &CqlType,
     collection: &[u8],
@@ -106,7 +104,7 @@ pub(super) fn slice(
     Ok(out)
 }
 
-/// A collection or tuple of these values; a map of keys and values in turn.
+/// Builds a collection or tuple. For a map, `values` alternates keys and values.
 pub(super) fn made(kind: &CqlType, values: &[Option<Vec<u8>>]) -> Result<Vec<u8>, PlanError> {
     if let CqlType::Vector(of, _) = kind.thawed() {
         return vector(kind, of, values);
@@ -127,7 +125,7 @@ pub(super) fn made(kind: &CqlType, values: &[Option<Vec<u8>>]) -> Result<Vec<u8>
     normalise(kind, &out).map(Cow::into_owned).map_err(refused)
 }
 
-/// Vectors have bytes of their own kind.
+/// Builds a vector, which is serialized differently from collections.
 fn vector(kind: &CqlType, of: &CqlType, values: &[Option<Vec<u8>>]) -> Result<Vec<u8>, PlanError> {
     let null = || PlanError::Null { name: format!("an element of {kind}") };
     let refused = |source| PlanError::Value { name: kind.to_string(), source };
@@ -142,7 +140,7 @@ fn put(part: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(part);
 }
 
-/// Values that came through the protocol are no longer than this.
+/// Encodes a length. The protocol limits lengths to `i32::MAX`.
 fn length(len: usize) -> [u8; 4] {
     i32::try_from(len).unwrap_or(i32::MAX).to_be_bytes()
 }
@@ -154,7 +152,7 @@ mod tests {
     use super::*;
     use crate::functions::Function;
 
-    /// The bytes of a collection as CQL writes it.
+    /// Serializes a CQL collection literal.
     fn collection(kind: &CqlType, text: &str) -> Vec<u8> {
         let statement = sql::parse(&format!("SELECT a FROM t WHERE k = {text}")).unwrap();
         let sql::Statement::Select(select) = statement else { panic!("{text}") };

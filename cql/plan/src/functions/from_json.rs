@@ -1,19 +1,17 @@
-//! JSON as values of CQL's types.
+//! Decodes JSON into CQL values, for `from_json()` and INSERT JSON.
 //!
-//! Numbers are kept as they are written until their type is known, so that a `varint` or `decimal`
-//! loses no digit; that is why the text is read here and not by a library, whose numbers are floats.
-//! Numbers and booleans may stand in quotes, and so may collections, as keys of maps must.
-//!
-//! Callers: `from_json()`, INSERT JSON. Pure.
+//! Numbers stay strings until their CQL type is known, so that a `varint` or `decimal` loses no
+//! digits. That is why this module has its own parser: libraries parse numbers as floats. Numbers,
+//! booleans and collections may also be given as strings, which JSON requires for map keys.
 
 use types::{CqlType, Value};
 
 use crate::error::JsonError;
 
-/// How deep lists and objects may be nested.
+/// The maximum nesting depth of arrays and objects.
 const DEPTH_MAX: usize = 64;
 
-/// JSON whose numbers are texts still.
+/// A JSON value with unparsed numbers.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Json {
     Null,
@@ -21,12 +19,12 @@ pub(crate) enum Json {
     Number(String),
     Text(String),
     List(Vec<Json>),
-    /// In the order of the text, with names that come twice.
+    /// The members in document order, including duplicate names.
     Object(Vec<(String, Json)>),
 }
 
 impl Json {
-    /// What a text stands for.
+    /// Parses a JSON document.
     pub(crate) fn parse(text: &str) -> Result<Self, JsonError> {
         let mut reader = Reader { text, at: 0, depth: 0 };
         let json = reader.value()?;
@@ -34,7 +32,7 @@ impl Json {
         if reader.rest().is_empty() { Ok(json) } else { Err(reader.expected("the end")) }
     }
 
-    /// The value that this is of a type; `None` for null.
+    /// Converts the JSON to a value of type `kind`. Returns `None` for null.
     pub(crate) fn value(&self, kind: &CqlType) -> Result<Option<Value>, JsonError> {
         let each = |of: &CqlType, items: &[Self]| {
             items.iter().map(|item| item.element(kind, of)).collect::<Result<Vec<_>, _>>()
@@ -53,7 +51,7 @@ impl Json {
             (Self::Object(pairs), CqlType::User(user)) => {
                 let fields = pairs.iter().map(|(name, item)| {
                     let name = column(name);
-                    // Of a field that there is not the value is not looked at: the type refuses it.
+                    // An unknown field's value is not decoded. Encoding the UDT rejects the field.
                     let of = user.place_of(&name).map(|place| &user.kinds[place]);
                     Ok((name, of.map(|of| item.value(of)).transpose()?.flatten()))
                 });
@@ -87,12 +85,12 @@ impl Json {
         }))
     }
 
-    /// The value as an element of type `of` of a collection of type `kind`.
+    /// Converts the JSON to a non-null element of type `of` in a collection of type `kind`.
     fn element(&self, kind: &CqlType, of: &CqlType) -> Result<Value, JsonError> {
         self.value(of)?.ok_or_else(|| JsonError::NullElement { kind: kind.clone() })
     }
 
-    /// What errors call it.
+    /// Describes the kind of JSON value, for error messages.
     pub(crate) fn form(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -105,16 +103,17 @@ impl Json {
     }
 }
 
-/// What a name of JSON means: as in a statement, lower case unless it has quotes of its own.
+/// Converts a JSON member name to a CQL name. It is lowercased unless it contains its own double
+/// quotes.
 pub(crate) fn column(name: &str) -> String {
     let quoted = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
     quoted.map_or_else(|| name.to_lowercase(), str::to_owned)
 }
 
-/// A place in a text.
+/// A recursive-descent JSON parser.
 struct Reader<'a> {
     text: &'a str,
-    /// In bytes, between two characters.
+    /// The byte offset, always on a character boundary.
     at: usize,
     depth: usize,
 }
@@ -132,7 +131,7 @@ impl<'a> Reader<'a> {
         self.at = self.text.len() - self.rest().trim_start_matches([' ', '\t', '\n', '\r']).len();
     }
 
-    /// Steps over a sign, and the space before it, if it comes next.
+    /// Skips whitespace, then consumes `sign` if it is the next character.
     fn takes(&mut self, sign: char) -> bool {
         self.skip_space();
         let is_here = self.rest().starts_with(sign);
@@ -197,7 +196,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A text after its opening quote.
+    /// Parses a string whose opening quote has been consumed.
     fn quoted(&mut self) -> Result<String, JsonError> {
         let mut text = String::new();
         loop {
@@ -212,7 +211,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The character that stands behind a backslash.
+    /// Parses the escape sequence after a backslash.
     fn escaped(&mut self) -> Result<char, JsonError> {
         let sign = self.rest().chars().next().unwrap_or_default();
         let char = match sign {
@@ -232,7 +231,7 @@ impl<'a> Reader<'a> {
         Ok(char)
     }
 
-    /// The character of four digits, or of twice four for those that need two units of UTF-16.
+    /// Parses the four hex digits of a `\u` escape, or a UTF-16 surrogate pair.
     fn code_point(&mut self) -> Result<char, JsonError> {
         let first = self.unit()?;
         let is_half = (0xD800..0xDC00).contains(&first) && self.rest().starts_with("\\u");
@@ -255,7 +254,7 @@ impl<'a> Reader<'a> {
         Ok(unit)
     }
 
-    /// A number, `true`, `false` or `null`.
+    /// Parses a number, `true`, `false` or `null`.
     fn word(&mut self) -> Result<Json, JsonError> {
         let is_of_word = |it: char| it.is_ascii_alphanumeric() || matches!(it, '+' | '-' | '.');
         let rest = self.rest();
@@ -272,7 +271,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Whether a word begins as numbers do and has nothing in it but what they have.
+/// Whether a word starts like a number and contains only characters that numbers may contain.
 fn is_number(word: &str) -> bool {
     let digits = word.strip_prefix('-').unwrap_or(word);
     digits.starts_with(|first: char| first.is_ascii_digit())

@@ -1,17 +1,17 @@
-//! Instants: timestamps, dates, and the times of ids of version 1.
+//! Conversions between timestamps, dates and timeuuids (version 1 UUIDs).
 
 use types::{CqlType, Duration, Value};
 
 use crate::error::PlanError;
 
-/// From the epoch of an id's clock, in the year 1582, to that of Unix, in its ticks of 100 ns.
+/// The offset from the UUID epoch (year 1582) to the Unix epoch, in 100 ns ticks.
 pub(super) const UUID_EPOCH: i64 = 0x01B2_1DD2_1381_4000;
 pub(super) const TICKS_PER_MS: i64 = 10_000;
 pub(super) const TICKS_PER_US: i64 = 10;
 pub(super) const US_PER_MS: i64 = 1_000;
 pub(super) const MS_PER_DAY: i64 = 86_400_000;
 
-/// The milliseconds since the Unix epoch of a timestamp, a timeuuid or the beginning of a date.
+/// Converts a timestamp, a timeuuid or the start of a date to milliseconds since the Unix epoch.
 pub(super) fn instant_ms(kind: &CqlType, value: &[u8]) -> i64 {
     match kind {
         CqlType::Timeuuid => {
@@ -28,7 +28,7 @@ pub(super) fn instant_ms(kind: &CqlType, value: &[u8]) -> i64 {
     }
 }
 
-/// The day of an instant, or the last day that there is on that side.
+/// Returns the day of an instant, clamped to the range of `date`.
 pub(super) fn day_of_ms(ms: i64) -> i32 {
     let day = ms.div_euclid(MS_PER_DAY).clamp(i32::MIN.into(), i32::MAX.into());
     i32::try_from(day).expect("it was clamped to these bounds")
@@ -42,15 +42,15 @@ pub(super) fn ticks_of_ms(ms: i64) -> i64 {
     ms.wrapping_mul(TICKS_PER_MS).wrapping_add(UUID_EPOCH)
 }
 
-/// The id of version 1 of this time, in microseconds since the Unix epoch; of equal times those with
-/// greater numbers come later.
+/// Builds a timeuuid for `us` microseconds since the Unix epoch. `number` orders timeuuids with
+/// equal times.
 pub(crate) fn timeuuid_at(us: i64, number: u64) -> [u8; 16] {
     let mut node = number.to_be_bytes();
     node[0] = 0x80; // The variant of RFC 4122.
     timeuuid_of(us.wrapping_mul(TICKS_PER_US).wrapping_add(UUID_EPOCH), node)
 }
 
-/// The id of version 1 with this time and this clock sequence and node.
+/// Builds a timeuuid from its time and its clock sequence and node bytes.
 pub(super) fn timeuuid_of(ticks: i64, node: [u8; 8]) -> [u8; 16] {
     let [h0, h1, m0, m1, l0, l1, l2, l3] = ticks.to_be_bytes();
     let mut id = [0; 16];
@@ -63,7 +63,8 @@ pub(super) fn number(value: &[u8]) -> i64 {
     value.try_into().map_or(0, i64::from_be_bytes)
 }
 
-/// The beginning of the span that a time lies in, by its length and by where one of them begins.
+/// `floor(time, duration[, start])`: rounds a time down to a multiple of the duration after
+/// `start`.
 pub(super) fn floor(
     kind: &CqlType,
     arguments: &[Option<Vec<u8>>],
@@ -93,7 +94,7 @@ pub(super) fn floor(
     Ok(Some(if is_date { date(floor) } else { floor.to_be_bytes().to_vec() }))
 }
 
-/// The same of a time of day.
+/// Like [`floor`], but for a time of day.
 fn floor_of_day(nanos: i64, span: Duration) -> Result<Vec<u8>, String> {
     if span.months() != 0 || span.days() != 0 {
         return Err(format!("less than a day for a time, not {span}"));

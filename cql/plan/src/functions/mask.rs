@@ -1,11 +1,9 @@
-//! Masks: what is shown instead of a value that not everybody may see.
+//! Data masking functions, which replace sensitive values in results.
 //!
 //! ```text
 //! mask_inner('secret', 1, 2)   s***et      mask_default('secret')   ****
 //! mask_outer('secret', 1, 2)   *ecr**      mask_default(42)         0
 //! ```
-//!
-//! Pure.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -16,14 +14,14 @@ use uuid::Uuid;
 
 use crate::error::PlanError;
 
-/// What stands for any text.
+/// The default mask for a string.
 const TEXT: &str = "****";
-/// What stands for a character.
+/// The default mask for a character.
 const PADDING: char = '*';
-/// The first id of version 1.
+/// The default mask for a timeuuid: the earliest version 1 UUID.
 const TIMEUUID: Uuid = Uuid::from_u128(0x1000_8000_0000_0000_0000);
 
-/// The value that stands for all of a type.
+/// Returns the default mask for a type.
 pub(super) fn default(kind: &CqlType) -> Result<Vec<u8>, ValueError> {
     value(kind).encode(kind)
 }
@@ -61,7 +59,7 @@ fn value(kind: &CqlType) -> Value {
     }
 }
 
-/// A text of which so many characters at its beginning and end are hidden, or only those shown.
+/// Implements `mask_inner` and `mask_outer`, which hide the middle or the ends of a string.
 pub(super) fn part(
     function: &str,
     text: &str,

@@ -1,7 +1,6 @@
-//! Functions of one number: `abs`, `exp`, `log`, `log10`, `round`. Each gives a number of the type that it
-//! takes, cast as Java casts.
+//! The math functions `abs`, `exp`, `log`, `log10` and `round`.
 //!
-//! Pure.
+//! Each returns the type of its argument, cast by Java's rules.
 
 use sql::FunctionId;
 use types::{BigInt, CqlType, Decimal, Value, ValueError};
@@ -61,7 +60,8 @@ impl Math {
                     Self::Exp => double.exp(),
                     Self::Log => double.ln(),
                     Self::Log10 => double.log10(),
-                    // Java rounds a half up, also below zero. To add one half first would change great numbers.
+                    // Java rounds ties toward positive infinity. Adding 0.5 first would change
+                    // large numbers.
                     Self::Round => {
                         let below = double.floor();
                         if double - below >= 0.5 { below + 1.0 } else { below }
@@ -74,7 +74,7 @@ impl Math {
         value.encode(kind).map_err(refused)
     }
 
-    /// A power or logarithm of a number of any size.
+    /// Computes the exponential or a logarithm of an arbitrary-precision number.
     fn precise(self, number: &Decimal, kind: &CqlType) -> Result<Decimal, PlanError> {
         if self != Self::Exp && number.unscaled <= BigInt::default() {
             let (function, takes) = ("log".to_owned(), format!("one {kind} above zero"));
@@ -98,7 +98,7 @@ fn absolute(number: BigInt) -> BigInt {
     if number < BigInt::default() { -number } else { number }
 }
 
-/// The nearest whole number; a half goes away from zero.
+/// Rounds to the nearest integer, with ties away from zero.
 fn rounded(number: Decimal) -> Decimal {
     let Decimal { unscaled, scale } = number;
     let digits = scale.unsigned_abs();

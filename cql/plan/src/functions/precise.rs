@@ -1,27 +1,25 @@
-//! Powers of e and logarithms of decimals, to as many digits as Cassandra gives.
+//! Exponentials and logarithms of decimals, with the same precision as Cassandra.
 //!
-//! A number is computed as an integer with [`PLACES`] digits behind its point.
+//! The computation uses fixed-point integers with [`PLACES`] fractional digits.
 //!
 //! ```text
 //! exp(x) = 10^k · e^r      where x = k · ln 10 + r
 //! ln(m · 10^k) = ln m + k · ln 10
 //! ```
-//!
-//! Callers: `math`. Pure.
 
 use types::{BigInt, CqlType, Decimal, ValueError};
 
 use super::arithmetic::{power_of_ten, rounded, without_zeros};
 use crate::error::ArithmeticError;
 
-/// How many digits a result has.
+/// The number of significant digits in a result.
 const DIGITS: i64 = 32;
-/// How many digits are computed behind the point.
+/// The number of fractional digits in intermediate values.
 const PLACES: i64 = 80;
 /// The natural logarithm of 10, to [`PLACES`] digits.
 const LN_10: &str =
     "230258509299404568401799145468436420760110148862877297603332790096757260967735248";
-/// How often an argument is halved before its power is taken: fewer terms are left.
+/// How many times the argument is halved, so that the Taylor series needs fewer terms.
 const HALVINGS: u32 = 8;
 
 /// e to the power of a number.
@@ -33,21 +31,21 @@ pub(super) fn exp(number: &Decimal) -> Result<Decimal, ArithmeticError> {
     significant(power, PLACES - tens)
 }
 
-/// The natural logarithm of a number above zero.
+/// The natural logarithm of a positive number.
 pub(super) fn ln(number: &Decimal) -> Result<Decimal, ArithmeticError> {
     let one = power_of_ten(i64::from(number.scale).max(0))?;
     let behind_one = Decimal {
         unscaled: &number.unscaled * power_of_ten((-i64::from(number.scale)).max(0))? - &one,
         scale: number.scale.max(0),
     };
-    // So near to 1 the logarithm is what the number has more.
+    // This close to 1, ln(x) equals x - 1 within the result's precision.
     if fixed(&behind_one)?.magnitude() < power_of_ten(PLACES / 2)?.magnitude() {
         return significant(behind_one.unscaled, behind_one.scale.into());
     }
     significant(ln_fixed(number)?, PLACES)
 }
 
-/// The logarithm of a number above zero to the base 10.
+/// The base-10 logarithm of a positive number.
 pub(super) fn log10(number: &Decimal) -> Result<Decimal, ArithmeticError> {
     let quotient = rounded(&(ln_fixed(number)? * power_of_ten(PLACES)?), &ln_10());
     significant(quotient, PLACES)
@@ -61,20 +59,20 @@ fn ln_10() -> BigInt {
     LN_10.parse().expect("digits are a number")
 }
 
-/// A number with [`PLACES`] digits behind its point.
+/// Converts a decimal to fixed point with [`PLACES`] fractional digits.
 fn fixed(number: &Decimal) -> Result<BigInt, ArithmeticError> {
     let zeros = PLACES - i64::from(number.scale);
     if zeros >= 0 {
         return Ok(&number.unscaled * power_of_ten(zeros)?);
     }
-    // Of fewer digits than are cut off none is left.
+    // More digits are cut off than the number has, so the result is zero.
     if zeros.unsigned_abs() > number.unscaled.bits() {
         return Ok(BigInt::default());
     }
     Ok(rounded(&number.unscaled, &power_of_ten(-zeros)?))
 }
 
-/// The power of a small number.
+/// The exponential of a small fixed-point number, by Taylor series.
 fn exp_fixed(x: &BigInt) -> Result<BigInt, ArithmeticError> {
     let one = power_of_ten(PLACES)?;
     let x = x / (1_u32 << HALVINGS);
@@ -90,7 +88,7 @@ fn exp_fixed(x: &BigInt) -> Result<BigInt, ArithmeticError> {
     Ok(sum)
 }
 
-/// The natural logarithm by Halley's method, which triples the digits that are right in each step.
+/// The natural logarithm by Halley's method, which triples the number of correct digits per step.
 fn ln_fixed(number: &Decimal) -> Result<BigInt, ArithmeticError> {
     const STEPS: usize = 4;
     let digits = number.unscaled.magnitude().to_string();
@@ -109,7 +107,7 @@ fn ln_fixed(number: &Decimal) -> Result<BigInt, ArithmeticError> {
     Ok(ln + (count - i64::from(number.scale)) * ln_10())
 }
 
-/// A decimal of at most [`DIGITS`] digits.
+/// Rounds to at most [`DIGITS`] significant digits.
 fn significant(unscaled: BigInt, scale: i64) -> Result<Decimal, ArithmeticError> {
     let count = i64::try_from(unscaled.magnitude().to_string().len()).unwrap_or(i64::MAX);
     let surplus = count - DIGITS;

@@ -1,4 +1,4 @@
-//! Values as texts, spelled as Cassandra's `CAST(… AS text)` spells them, which is how Java does.
+//! Formats values as Cassandra's `CAST(… AS text)` does, which follows Java.
 //!
 //! ```text
 //! double     12345678.0   1.2345678E7
@@ -6,14 +6,12 @@
 //! inet       ::1          0:0:0:0:0:0:0:1
 //! date       after 9999   +12000-01-01
 //! ```
-//!
-//! Pure.
 
 use std::net::IpAddr;
 
 use types::Value;
 
-/// A value as a text.
+/// Formats a value as text.
 pub(super) fn text(value: &Value) -> String {
     let plain = value.plain().to_string();
     match value {
@@ -28,7 +26,7 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
-/// Java writes powers of ten for what is below a thousandth, and from ten millions on.
+/// Java uses scientific notation for magnitudes below 10^-3 and from 10^7 up.
 fn float(plain: &str, number: f64, scientific: impl Fn() -> String) -> String {
     if number == 0.0 || !number.is_finite() || (1e-3..1e7).contains(&number.abs()) {
         return plain.to_owned();

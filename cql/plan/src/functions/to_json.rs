@@ -1,11 +1,11 @@
-//! Values as JSON, spelled as Cassandra spells them.
+//! Formats values as JSON the way Cassandra does, for `to_json()` and SELECT JSON.
 //!
 //! ```text
 //! {"k": 1, "\"Cased\"": 2, "at": "2020-01-02 03:04:05.678Z", "d": 1.0E20, "m": {"1": "y"}}
 //! ```
 //!
-//! Numbers keep all their digits; NaN and the infinities, which JSON has not, are null. Callers:
-//! `to_json()`, SELECT JSON. Pure.
+//! Numbers keep all their digits. JSON cannot represent NaN and the infinities, so they become
+//! null.
 
 use std::fmt::Write as _;
 
@@ -13,19 +13,19 @@ use types::Value;
 
 use super::text::text;
 
-/// A value as JSON.
+/// Formats a value as JSON.
 pub(super) fn json(value: &Value) -> String {
     let mut out = String::new();
     put(value, &mut out);
     out
 }
 
-/// A row as an object: the names of its columns, and their values as JSON.
+/// Formats a row as a JSON object. `values` are already JSON.
 pub(super) fn row(names: &[String], values: &[String]) -> String {
     let mut out = String::from("{");
     for (place, (name, value)) in names.iter().zip(values).enumerate() {
         out.push_str(if place > 0 { ", " } else { "" });
-        // Names that need quotes in a statement have them here too.
+        // Case-sensitive names keep their CQL double quotes.
         if name.chars().any(char::is_uppercase) {
             quote(&format!("\"{name}\""), &mut out);
         } else {

@@ -1,4 +1,4 @@
-//! How near two vectors are to each other: from 0 to 1, as Cassandra has it.
+//! Vector similarity functions, scaled to the range 0 to 1 as in Cassandra.
 //!
 //! ```text
 //! cosine       (1 + a·b / |a||b|) / 2
@@ -6,7 +6,7 @@
 //! euclidean    1 / (1 + |a - b|²)
 //! ```
 //!
-//! Lists of numbers are taken as well, since that is what vectors are written as. Pure.
+//! Lists of numbers are also accepted, because vector literals use list syntax.
 
 use sql::FunctionId;
 use types::{CqlType, Value};

@@ -1,9 +1,9 @@
-//! What is warned of, and what is refused.
+//! Tests the warnings and rejections of guardrails.
 
 use crate::fixture::{Fixture, changes_of};
 use crate::{Guardrail, Guardrails, Plan, PlanError};
 
-/// A cluster where one guardrail warns above 2 and refuses above 4.
+/// A cluster in which one guardrail warns above 2 and rejects above 4.
 fn guarded(of: fn(&mut Guardrails) -> &mut Guardrail) -> Fixture {
     let mut fixture = Fixture::new();
     let guardrail = of(&mut fixture.limits.guardrails);

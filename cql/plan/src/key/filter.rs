@@ -1,12 +1,11 @@
-//! A WHERE in two parts: what of it names keys, and what is left to be tested on each row.
+//! Splits a WHERE clause into key restrictions and per-row filters.
 //!
 //! ```text
-//! k = 1 AND c > 2 AND d = 3 AND v = 'x'     keys: k = 1 AND c > 2; tests: d = 3 AND v = 'x'
-//! c = 2 AND v = 'x'                         keys: all; tests: both
+//! k = 1 AND c > 2 AND d = 3 AND v = 'x'     keys: k = 1 AND c > 2; filter: d = 3 AND v = 'x'
+//! c = 2 AND v = 'x'                         keys: all; filter: both relations
 //! ```
 //!
-//! Without ALLOW FILTERING a SELECT has no tests, and is refused in Cassandra's words where it
-//! would need some. Callers: `select`. Pure.
+//! A SELECT that needs a filter but lacks ALLOW FILTERING is rejected with Cassandra's message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,13 +23,13 @@ use crate::filter::{Filter, Passes, RowTest, comparable};
 use crate::key::KeyPlan;
 use crate::project::{Of, Projection, Shown};
 
-/// The tests of a WHERE that keys do not answer, before their values are known.
+/// The relations that are not key restrictions, before values are bound.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FilterPlan {
     tests: Vec<TestPlan>,
 }
 
-/// A test of one column, or of several that compare as a tuple does.
+/// A predicate on one column, or on several columns compared as a tuple.
 #[derive(Debug, Clone)]
 struct TestPlan {
     of: Vec<Shown>,
@@ -41,48 +40,48 @@ struct TestPlan {
 enum Wanted {
     /// One of these values.
     Choice(Choice),
-    /// What is greater.
+    /// A lower bound.
     Lower(Limit),
-    /// What is less.
+    /// An upper bound.
     Upper(Limit),
     /// A collection with this element, or a map with this value.
     Element(Expression),
     /// A map with this key.
     Key(Expression),
-    /// A map that has the second under the first.
+    /// A map with this key and value.
     Entry(Expression, Expression),
 }
 
-/// A relation with the columns that it is about; none for `token()`. A field of a user-defined type
-/// is like a column of its own.
+/// A relation and the columns that it restricts. A `token()` relation has no columns. A UDT field
+/// is treated as a separate column.
 struct Restricted<'r> {
     relation: &'r Relation,
     columns: Vec<Column>,
-    /// What rows have there.
+    /// The selectors that read those columns from a row.
     of: Vec<Shown>,
     way: Way,
 }
 
-/// What relations on one column may stand side by side.
+/// The kind of a relation, which determines the other relations allowed on the same column.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Way {
-    /// `=` and IN: no other may.
+    /// `=` or IN, which excludes all other relations.
     Choice,
-    /// One bound of each side may.
+    /// A lower bound, which can be combined with one upper bound.
     Lower,
     Upper,
-    /// CONTAINS and elements: any number of them may.
+    /// CONTAINS or a map entry. Any number of these can be combined.
     Part,
 }
 
-/// How many tests a statement may have: each row is put to all of them.
+/// The maximum number of predicates per statement. Each is evaluated on every row.
 const TESTS_MAX: usize = 1_000;
 
 impl KeyPlan {
-    /// The rows that a SELECT reads, and the tests that they have to pass to be shown.
+    /// Plans the key restrictions and the filter of a SELECT.
     ///
     /// # Errors
-    /// [`FilterError::Needed`] for tests without ALLOW FILTERING.
+    /// Returns [`FilterError::Needed`] if a filter is required without ALLOW FILTERING.
     pub(crate) fn of_select(
         table: &Arc<Table>,
         select: &Select,
@@ -94,7 +93,7 @@ impl KeyPlan {
             check_contradictions(&restricted)?;
             keys_among(table, &restricted)
         } else {
-            // What key columns cannot have is refused where the key is read.
+            // `of_relations` rejects invalid restrictions on key columns.
             restricted.iter().map(Restricted::is_of_key).collect()
         };
         let part = |wanted: bool| {
@@ -128,7 +127,7 @@ impl<'r> Restricted<'r> {
         Ok(Self { relation, way: Way::of(relation)?, columns, of })
     }
 
-    /// Whether it compares nothing but columns of the key.
+    /// Whether the relation compares only primary key columns.
     fn is_of_key(&self) -> bool {
         let is_key = |column: &Column| {
             matches!(column.kind, ColumnKind::Partition(_) | ColumnKind::Clustering(..))
@@ -136,7 +135,7 @@ impl<'r> Restricted<'r> {
         self.way != Way::Part && self.columns.iter().all(is_key)
     }
 
-    /// The place in the clustering key of the first column; none of other columns.
+    /// Returns the first column's position in the clustering key, if it is a clustering column.
     fn clustering(&self) -> Option<usize> {
         match self.columns.first()?.kind {
             ColumnKind::Clustering(at, _) => Some(at.into()),
@@ -146,7 +145,7 @@ impl<'r> Restricted<'r> {
 }
 
 impl Way {
-    /// How a relation restricts its columns.
+    /// Classifies a relation.
     fn of(relation: &Relation) -> Result<Self, PlanError> {
         let text = || relation.to_string();
         Ok(match &relation.test {
@@ -164,7 +163,7 @@ impl Way {
     }
 }
 
-/// Refuses relations on one column that do not go together.
+/// Rejects conflicting relations on the same column.
 fn check_contradictions(restricted: &[Restricted<'_>]) -> Result<(), PlanError> {
     let mut ways: BTreeMap<&str, BTreeSet<Way>> = BTreeMap::new();
     for Restricted { columns, way, .. } in restricted {
@@ -185,8 +184,9 @@ fn check_contradictions(restricted: &[Restricted<'_>]) -> Result<(), PlanError> 
     Ok(())
 }
 
-/// Which relations name keys: those of a whole partition key, then as many clustering columns as
-/// choices and one slice take, and always those of `token()`.
+/// Marks the relations that can serve as key restrictions. `token()` relations always can. If `=`
+/// and IN cover the full partition key, so can these, a clustering prefix of `=` and IN, and one
+/// slice.
 fn keys_among(table: &Table, restricted: &[Restricted<'_>]) -> Vec<bool> {
     let chooses_partition = |it: &Restricted<'_>| {
         let is_partition = |column: &Column| matches!(column.kind, ColumnKind::Partition(_));
@@ -237,24 +237,24 @@ impl FilterPlan {
         Ok(Self { tests })
     }
 
-    /// Whether every row passes.
+    /// Whether there are no predicates.
     pub(crate) fn is_empty(&self) -> bool {
         self.tests.is_empty()
     }
 
-    /// Whether all rows of a partition pass, or none.
+    /// Whether the filter gives the same result for all rows of a CQL partition.
     pub(crate) fn is_of_partitions(&self, shown: &Projection) -> bool {
         let mut tested = self.tests.iter().flat_map(|test| &test.of);
         tested.all(|it| matches!(it.of, Of::Partition(_)) || shown.is_of_static(&it.of))
     }
 
-    /// Whether static columns are tested.
+    /// Whether the filter reads static columns.
     pub(crate) fn tests_static(&self, shown: &Projection) -> bool {
         let mut tested = self.tests.iter().flat_map(|test| &test.of);
         tested.any(|it| shown.is_of_static(&it.of))
     }
 
-    /// The tests with the values of a request; none where every row passes.
+    /// Binds the request's values. Returns `None` if there are no predicates.
     pub(crate) fn bind(&self, values: &BoundValues<'_>) -> Result<Option<Filter>, PlanError> {
         let tests = self.tests.iter().map(|test| test.bind(values));
         let tests = tests.collect::<Result<Vec<_>, _>>()?;
@@ -329,7 +329,7 @@ impl TestPlan {
         self.joined(&limit.values.bind(limit.width, values)?)
     }
 
-    /// The values of all columns, as they compare.
+    /// Concatenates the order-preserving encodings of the column values.
     fn joined(&self, values: &[impl AsRef<[u8]>]) -> Result<Vec<u8>, PlanError> {
         let mut joined = Vec::new();
         for (shown, value) in self.of.iter().zip(values) {
@@ -339,7 +339,7 @@ impl TestPlan {
     }
 }
 
-/// Refuses what a comparison or an IN cannot say of a column.
+/// Rejects a comparison or IN that the column's type does not support.
 fn check_comparison(column: &Column, test: &Test) -> Result<(), PlanError> {
     let operator = match test {
         Test::Compare(comparison, _) => comparison.to_string(),
@@ -360,7 +360,7 @@ fn check_comparison(column: &Column, test: &Test) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// A field of a user-defined type, as a column outside the key.
+/// Represents a UDT field as a regular column.
 fn field_of(column: &Column, field: &Name) -> Result<(Column, Shown), PlanError> {
     let place = match column.ty.thawed() {
         CqlType::User(user) => user.place_of(&field.text).map(|at| (at, user.kinds[at].clone())),
@@ -376,7 +376,7 @@ fn field_of(column: &Column, field: &Name) -> Result<(Column, Shown), PlanError>
     Ok((own, Shown { kind: ty, of }))
 }
 
-/// The types of keys and values of a map whose entries can be tested.
+/// Returns the key and value types of a map column that supports entry predicates.
 fn entry_of(column: &Column) -> Result<(&CqlType, &CqlType), FilterError> {
     let name = || column.name.clone();
     match (&column.ty, column.ty.thawed()) {
@@ -387,7 +387,7 @@ fn entry_of(column: &Column) -> Result<(&CqlType, &CqlType), FilterError> {
     }
 }
 
-/// The type of what a collection contains.
+/// Returns the element type of a list or set, or the value type of a map.
 fn element_of(column: &Column) -> Result<&CqlType, FilterError> {
     match column.ty.thawed() {
         CqlType::List(of) | CqlType::Set(of) | CqlType::Map(_, of) => Ok(of),

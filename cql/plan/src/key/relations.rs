@@ -1,6 +1,6 @@
-//! The relations of a WHERE as choices and slices of the key, or why they are none.
+//! Converts the relations of a WHERE clause into key restrictions.
 //!
-//! The words of the refusals are Cassandra's. What needs ALLOW FILTERING is for `filter` to tell.
+//! The error messages are Cassandra's. The `filter` module decides what needs ALLOW FILTERING.
 
 use std::sync::Arc;
 
@@ -14,23 +14,23 @@ use crate::column;
 use crate::error::{FilterError, PlanError};
 use crate::key::KeyPlan;
 
-/// What is known of the key while the relations are read.
+/// Accumulates key restrictions while the relations are parsed.
 pub(super) struct Reader<'t, 'm> {
     table: &'t Table,
     is_read: bool,
     markers: &'m mut Markers,
-    /// By column of the partition key.
+    /// Indexed by partition key column.
     partition: Vec<Option<Choice>>,
     tokens: TokenSlice,
-    /// In the order of the text.
+    /// In statement order.
     clustering: Vec<Restriction>,
 }
 
-/// What one relation says of some clustering columns.
+/// One relation's restriction on consecutive clustering columns.
 struct Restriction {
-    /// The first of them.
+    /// The position of the first column.
     first: usize,
-    /// How many they are.
+    /// The number of columns.
     width: usize,
     kind: Kind,
 }
@@ -42,7 +42,7 @@ pub(super) enum Kind {
 }
 
 impl KeyPlan {
-    /// The rows that the relations of a WHERE name.
+    /// Plans the key from the relations of a WHERE clause.
     pub(crate) fn of_relations<'r>(
         table: &Arc<Table>,
         relations: impl IntoIterator<Item = &'r Relation>,
@@ -135,7 +135,7 @@ impl<'t, 'm> Reader<'t, 'm> {
         Ok(())
     }
 
-    /// What a comparison or an IN says of some columns.
+    /// Converts a comparison or IN on these columns into a restriction.
     pub(super) fn kind(
         &mut self,
         columns: &[Column],
@@ -165,13 +165,13 @@ impl<'t, 'm> Reader<'t, 'm> {
         })
     }
 
-    /// `(a, b) …`: clustering columns that follow one another.
+    /// Parses `(a, b) …`, which must name consecutive clustering columns.
     fn of_tuple(&mut self, names: &[Name], relation: &Relation) -> Result<(), PlanError> {
         let (first, columns) = columns_of_tuple(self.table, names)?;
         self.of_clustering(first, &columns, relation)
     }
 
-    /// `token(a, b) …`: the whole partition key in its order.
+    /// Parses `token(a, b) …`, which must name the full partition key in order.
     fn of_token(&mut self, names: &[Name], relation: &Relation) -> Result<(), PlanError> {
         if !self.is_read {
             return Err(PlanError::TokenInWrite);
@@ -209,7 +209,7 @@ impl<'t, 'm> Reader<'t, 'm> {
         Ok(())
     }
 
-    /// What a token is compared with: a number, or `token(…)` of values.
+    /// Parses the right side of a token relation: a number, or `token(…)` of values.
     fn token(&mut self, term: &Term) -> Result<TokenTerm, PlanError> {
         let arguments = match &term.kind {
             TermKind::Call { function, arguments }
@@ -236,7 +236,8 @@ impl<'t, 'm> Reader<'t, 'm> {
         self.markers.expression(term, &column.name, &column.ty)
     }
 
-    /// A value for each of some columns: of one the term itself, of `(a)` and `(a, b)` the parts of a tuple.
+    /// Parses one value per column: the term itself for `a`, or the fields of a tuple for `(a)` and
+    /// `(a, b)`.
     fn values(
         &mut self,
         columns: &[Column],
@@ -247,7 +248,7 @@ impl<'t, 'm> Reader<'t, 'm> {
         let holds_tuple =
             matches!(columns, [column] if matches!(column.ty.thawed(), CqlType::Tuple(_)));
         let terms = match &term.kind {
-            // `(1)` may be a value of one column, or the list of one value for it.
+            // For a tuple-typed column, `(1)` may be the value itself or a list of one value.
             TermKind::Tuple(terms)
                 if holds_tuple
                     && !matches!(&terms[..], [Term { kind: TermKind::Tuple(_), .. }]) =>
@@ -292,7 +293,7 @@ impl<'t, 'm> Reader<'t, 'm> {
         }
     }
 
-    /// The choices of the partition key; none for a scan.
+    /// Returns the partition key restrictions, or `None` for a scan.
     fn finish_partition(&mut self) -> Result<Option<Vec<Choice>>, PlanError> {
         let lacking: Vec<_> = self
             .table
@@ -315,7 +316,7 @@ impl<'t, 'm> Reader<'t, 'm> {
     }
 }
 
-/// The clustering columns of `(a, b)`, and the place of the first.
+/// Resolves `(a, b)` to clustering columns, and returns the position of the first.
 pub(super) fn columns_of_tuple(
     table: &Table,
     names: &[Name],
@@ -338,8 +339,8 @@ pub(super) fn columns_of_tuple(
 }
 
 impl Restriction {
-    /// Whether two relations on the same columns do not go together: all but the two ends of one
-    /// slice.
+    /// Whether two relations conflict. Relations on the same columns conflict unless they are the
+    /// two bounds of one slice.
     fn contradicts(&self, other: &Self) -> bool {
         let is_slice = matches!(
             (&self.kind, &other.kind),
@@ -351,7 +352,7 @@ impl Restriction {
     }
 }
 
-/// Choices, then one slice, then nothing.
+/// Checks that the restrictions are a prefix of `=` and IN followed by at most one slice.
 fn clustering_of(
     table: &Table,
     mut restrictions: Vec<Restriction>,
@@ -392,7 +393,7 @@ fn not_key(column: &Column, is_read: bool) -> PlanError {
     PlanError::NotKey { column: column.name.clone() }
 }
 
-/// Refuses all but comparisons and IN.
+/// Rejects everything except comparisons and IN.
 fn refuse_other_tests(test: &Test) -> Result<(), PlanError> {
     match test {
         Test::Compare(..) | Test::In(_) => Ok(()),
@@ -421,7 +422,7 @@ fn tuple_of(columns: &[Column]) -> CqlType {
     CqlType::Tuple(columns.iter().map(|column| column.ty.clone()).collect())
 }
 
-/// The columns as Cassandra has them in the name of a marker, by which clients may bind it.
+/// Joins column names as Cassandra does in marker names, because clients may bind by name.
 fn marked(columns: &[Column]) -> String {
     columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(",")
 }

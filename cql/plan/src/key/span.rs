@@ -1,13 +1,14 @@
-//! Ranges of encoded clustering keys: every combination of what is chosen, each with its slice.
+//! Computes ranges of encoded clustering keys: the slice applied to each combination of `=` and IN
+//! values.
 //!
-//! A slice compares values, and the columns of a tuple one after the other, whichever way each of
-//! them is stored. So a bound of a tuple falls into one range for each of its columns:
+//! A slice compares values, and compares tuples column by column, regardless of each column's
+//! storage order. A tuple bound therefore splits into one range per column:
 //!
 //! ```text
 //! (c, d) > (1, 2)     c > 1,  and  c = 1 with d > 2
 //! ```
 //!
-//! Where all columns sort one way the pieces lie side by side and become one range again.
+//! If all columns have the same order, the pieces are adjacent and merge into one range.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -24,10 +25,10 @@ use crate::column::order_of;
 use crate::error::PlanError;
 use crate::key::KeyPlan;
 
-/// The encoded combinations of one statement take no more memory than this.
+/// The memory limit for the encoded combinations of one statement.
 const COMBINATIONS_BYTES_MAX: usize = 16 << 20;
 
-/// Which side of a value is wanted.
+/// The side of a bound on which the matching values lie.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Side {
     Above,
@@ -35,7 +36,7 @@ enum Side {
 }
 
 impl KeyPlan {
-    /// The ranges of clustering keys, in order and without a row in two of them.
+    /// Binds the clustering key ranges, which are sorted and disjoint.
     pub(super) fn bind_spans(
         &self,
         values: &BoundValues<'_>,
@@ -58,7 +59,7 @@ impl KeyPlan {
         Ok(spans)
     }
 
-    /// The encodings of every combination of what is chosen, in clustering order.
+    /// Encodes every combination of `=` and IN values, in clustering order.
     pub(super) fn bind_chosen(
         &self,
         values: &BoundValues<'_>,
@@ -88,7 +89,7 @@ impl KeyPlan {
         Ok(prefixes)
     }
 
-    /// Each choice with the clustering columns that it is of.
+    /// Pairs each `=` or IN restriction with its clustering columns.
     pub(super) fn columns_of_choices(
         &self,
     ) -> impl Iterator<Item = (Vec<&Column>, &super::Choice)> {
@@ -111,20 +112,20 @@ impl KeyPlan {
     }
 }
 
-/// A bound with the values of its columns.
+/// A slice bound with the values of its columns.
 struct BoundLimit<'t> {
     values: Vec<(&'t Column, Vec<u8>)>,
     is_inclusive: bool,
 }
 
 impl BoundLimit<'_> {
-    /// What lies on one side of the bound, behind `prefix`: in order, and nothing side by side.
+    /// Returns the keys under `prefix` on one side of the bound, as sorted, non-adjacent ranges.
     fn pieces(&self, prefix: &[u8], side: Side) -> Result<Vec<KeyRange>, PlanError> {
         let mut pieces = Vec::with_capacity(self.values.len());
         let mut outer = prefix.to_vec();
         for (at, (column, value)) in self.values.iter().enumerate() {
             if column.ty.is_empty_value(value) {
-                // No row has it, and all lie above it.
+                // No row has the empty value, and it sorts below all others.
                 pieces.extend((side == Side::Above).then(|| KeyRange::prefix(outer)));
                 break;
             }
@@ -141,15 +142,15 @@ impl BoundLimit<'_> {
     }
 }
 
-/// The keys that begin with `outer` and lie behind those that begin with `encoded`, or in front of
-/// them; also those themselves where they are included.
+/// Returns the keys with prefix `outer` that sort after (`is_behind`) or before the keys with
+/// prefix `encoded`. If `is_inclusive`, the latter are included.
 fn beside(outer: Vec<u8>, encoded: &[u8], is_behind: bool, is_inclusive: bool) -> KeyRange {
     let outer = KeyRange::prefix(outer);
     let own = KeyRange::prefix(Bytes::copy_from_slice(encoded));
     match (is_behind, is_inclusive, own.end()) {
         (true, true, _) => between(own.start().clone(), outer.end()),
         (true, false, Some(end)) => between(end.clone(), outer.end()),
-        // Nothing lies behind the last key of all.
+        // No key sorts after the greatest possible key.
         (true, false, None) => KeyRange::between(Bytes::new(), Bytes::new()),
         (false, true, end) => between(outer.start().clone(), end),
         (false, false, _) => between(outer.start().clone(), Some(own.start())),
@@ -163,7 +164,7 @@ fn between(start: Bytes, end: Option<&Bytes>) -> KeyRange {
     }
 }
 
-/// Sorted ranges of which none overlap, with those that lie side by side made one.
+/// Merges adjacent ranges in a sorted, disjoint list.
 fn joined(ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     let mut joined: Vec<KeyRange> = Vec::with_capacity(ranges.len());
     for range in ranges {
@@ -177,7 +178,7 @@ fn joined(ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     joined
 }
 
-/// What is in both of two lists of ranges that are each in order.
+/// Intersects two sorted lists of ranges.
 fn common(these: &[KeyRange], those: &[KeyRange]) -> Vec<KeyRange> {
     let overlap = |this: &KeyRange, that: &KeyRange| {
         let start = this.start().max(that.start()).clone();

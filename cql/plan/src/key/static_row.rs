@@ -1,15 +1,15 @@
-//! Which static rows a statement is about: of each partition there is at most one, for the columns that
-//! all of its rows share.
+//! Determines which static rows a statement addresses. Each CQL partition has at most one static
+//! row, which holds its static columns.
 //!
 //! ```text
-//! UPDATE t SET s = 1 WHERE k = 1              the static row alone
+//! UPDATE t SET s = 1 WHERE k = 1              only the static row
 //! UPDATE t SET s = 1, v = 2 WHERE k = 1 …     a row, and the static row of its partition
 //! DELETE FROM t WHERE k = 1                   all rows and the static row
-//! DELETE FROM t WHERE k = 1 AND c > 0         rows
+//! DELETE FROM t WHERE k = 1 AND c > 0         only regular rows
 //! ```
 //!
-//! Law: whether a range has the static row follows from the text of the statement. A slice may hold every
-//! clustering key there can be and is still none of the whole partition.
+//! Invariant: the statement's text alone determines whether a range includes the static row. A
+//! slice excludes it even if the slice covers every possible clustering key.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::error::{PlanError, StaticError};
 use crate::key::KeyPlan;
 
 impl KeyPlan {
-    /// The static row of the partition that an INSERT names.
+    /// Plans the key of an INSERT that writes only the static row.
     pub(crate) fn of_static_row(
         table: &Arc<Table>,
         value_of: impl Fn(&Column) -> Option<Expression>,
@@ -38,10 +38,11 @@ impl KeyPlan {
         })
     }
 
-    /// The static rows of the partitions, in the place of rows.
+    /// Makes the plan address the static rows of its partitions instead of regular rows.
     ///
     /// # Errors
-    /// [`StaticError::Restricted`] where the statement, which begins with `verb`, names rows too.
+    /// Returns [`StaticError::Restricted`] for `verb` if the statement restricts clustering
+    /// columns.
     pub(crate) fn into_static(self, verb: &'static str) -> Result<Self, PlanError> {
         if self.has_clustering() {
             return Err(StaticError::Restricted { verb }.into());
@@ -49,12 +50,12 @@ impl KeyPlan {
         Ok(Self { is_static: true, ..self })
     }
 
-    /// Whether it is static rows that are meant, and no others.
+    /// Whether the plan addresses only static rows.
     pub(crate) fn is_static(&self) -> bool {
         self.is_static
     }
 
-    /// Whether ranges of partitions have their static rows: those of whole partitions.
+    /// Whether the ranges include static rows, which is so if they cover whole partitions.
     pub(super) fn takes_static_rows(&self) -> bool {
         has_static(&self.table) && !self.has_clustering()
     }

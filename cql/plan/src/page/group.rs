@@ -1,8 +1,9 @@
-//! Pages of groups: GROUP BY.
+//! Paging for GROUP BY.
 //!
-//! A group is written when the first row of the next one comes, or no more rows do. LIMIT counts
-//! groups, and PER PARTITION LIMIT those of one partition. Where the time of a page is up within a
-//! group, the group goes into the paging state as it is, and the next page continues it.
+//! A group is written when the first row of the next group arrives, or when the rows end. LIMIT
+//! counts groups, and PER PARTITION LIMIT counts the groups of one CQL partition. If a page's
+//! deadline expires inside a group, the partial group is stored in the paging state and the next
+//! page continues it.
 
 use bytes::Bytes;
 use schema::RowCopy;
@@ -11,20 +12,20 @@ use super::{Found, PAGE_BYTES_MAX, PageOp, State};
 use crate::answer::Group;
 use crate::error::PlanError;
 
-/// The groups of a page.
+/// The GROUP BY state of a page.
 #[derive(Debug, Clone)]
 pub(super) struct Groups {
-    /// The group of the last row that was shown.
+    /// The group that rows are currently added to.
     pub(super) open: Option<Group>,
     /// Whether only the first result row of each partition counts.
     pub(super) is_distinct: bool,
 }
 
-/// A group of more bytes is not carried from page to page: it is read to its end first.
+/// A larger group is not stored in the paging state. It is read to its end instead.
 const CARRIED_BYTES_MAX: usize = 1 << 20;
 
 impl Groups {
-    /// The open group as it travels; none where it is too long for that.
+    /// Encodes the open group for the paging state. Returns `None` if it is too large.
     pub(super) fn carried(&self) -> Option<Vec<u8>> {
         let state = self.open.as_ref().map(Group::encode).unwrap_or_default();
         (state.len() <= CARRIED_BYTES_MAX).then_some(state)
@@ -32,7 +33,7 @@ impl Groups {
 }
 
 impl PageOp {
-    /// Takes the next row into its group.
+    /// Adds the next stored row to its group.
     pub(super) fn take_grouped(&mut self, key: &Bytes, row: &RowCopy) -> Result<Found, PlanError> {
         if self.answer.count(key, row)? == 0 {
             self.pause_behind(key);
@@ -57,7 +58,7 @@ impl PageOp {
         Ok(Found::Shown)
     }
 
-    /// Opens the next group; whether it still belongs to the page.
+    /// Opens the next group. Returns whether it belongs to this page.
     fn begin_group(&mut self, key: &Bytes, group: Group) -> Result<bool, PlanError> {
         self.close_group()?;
         if self.left == Some(0) {
@@ -82,7 +83,7 @@ impl PageOp {
         Ok(true)
     }
 
-    /// Writes the open group, whose last row was read.
+    /// Writes the open group, which is complete.
     fn close_group(&mut self) -> Result<(), PlanError> {
         let Some(group) = self.groups.as_mut().and_then(|groups| groups.open.take()) else {
             return Ok(());

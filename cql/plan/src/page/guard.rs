@@ -1,6 +1,5 @@
-//! How much a page reads: of one partition, and of rows of which nothing lives.
-//!
-//! Callers: `page`. Pure.
+//! Read guardrails: the rows and bytes that a page reads from one CQL partition, and the deleted
+//! rows that it reads.
 
 use std::sync::Arc;
 
@@ -12,14 +11,14 @@ use crate::error::PlanError;
 use crate::guard::{Guardrail, Warnings};
 use crate::key::RowRange;
 
-/// What a page is looked at for.
+/// Tracks the read guardrails of one page.
 #[derive(Debug, Clone)]
 pub(super) struct PageGuard {
     table: Arc<Table>,
     partition_rows: Guardrail,
     partition_bytes: Guardrail,
     deleted_rows: Guardrail,
-    /// The partition that is being read, if the statement names it, and what was read of it.
+    /// The current CQL partition, whose rows and bytes are counted. Scans are not counted.
     partition: Option<PartitionPrefix>,
     rows: usize,
     bytes: usize,
@@ -27,7 +26,7 @@ pub(super) struct PageGuard {
 }
 
 impl PageGuard {
-    /// Of a request for so many ranges of rows.
+    /// Creates the guard for a request that selects `ranges` row ranges.
     pub(super) fn new(
         table: &Arc<Table>,
         ranges: usize,
@@ -35,7 +34,7 @@ impl PageGuard {
     ) -> Result<Self, PlanError> {
         let guardrails = &request.limits.guardrails;
         let mut warnings = Warnings::default();
-        // Later pages of a statement say nothing new of it.
+        // Check the IN relations only on the first page, to avoid repeating the warning.
         if request.paging_state.is_none() {
             guardrails.check_selected(ranges, &mut warnings)?;
         }
@@ -51,7 +50,7 @@ impl PageGuard {
         })
     }
 
-    /// Takes a look at the rows of a round.
+    /// Counts the rows of a round and checks the partition limits.
     pub(super) fn meet(
         &mut self,
         row_range: Option<&RowRange>,
@@ -71,12 +70,12 @@ impl PageGuard {
         self.partition_bytes.refuse(self.bytes, || self.read(self.bytes, "bytes"))
     }
 
-    /// Refuses to read on where too little of what was read lives.
+    /// Fails if the page has read too many deleted rows.
     pub(super) fn check_deleted(&self, deleted: usize) -> Result<(), PlanError> {
         self.deleted_rows.refuse(deleted, || self.deleted(deleted))
     }
 
-    /// All that the client is warned of.
+    /// Returns all warnings for the client.
     pub(super) fn finish(mut self, deleted: usize) -> Vec<String> {
         self.leave_partition();
         let mut warnings = std::mem::take(&mut self.warnings);

@@ -1,19 +1,20 @@
-//! Paging states: where a page ended, and what LIMIT still allows.
+//! Encodes paging states: the position where a page ended, and the remaining LIMIT.
 //!
 //! ```text
-//! rows left of LIMIT u32, 0: no LIMIT
-//! rows given by the partition u32         only with PER PARTITION LIMIT and DISTINCT
-//! range u32                             only where the statement has several
-//! length u32 and an open group            only with GROUP BY; 0: none is open
-//! 0, at its beginning | 1 and the end of the last row's key
-//! big endian
+//! u32 remaining LIMIT             0: no LIMIT
+//! u32 rows taken from partition   only with PER PARTITION LIMIT or DISTINCT
+//! u32 range index                 only if the statement has several ranges
+//! u32 length, then open group     only with GROUP BY; 0: no open group
+//! u8 0 (start of the range), or u8 1 and the tail of the last row's key
+//! all integers are big-endian
 //! ```
 //!
-//! sealed for the statement with its values: for what it says and for the rows that it names. So a
-//! state is good on any node and after a restart, and for nothing but the next page of the same
-//! statement. Of the last row's key it holds what the statement does not say: the clustering
-//! columns, in a scan the token and the partition key too; never the table's epoch, so that a
-//! TRUNCATE between two pages ends the result and is no error.
+//! The state is sealed for the statement and the ranges that its values select. It is therefore
+//! valid on any node and after a restart, but only for the same statement.
+//!
+//! The key tail holds only what the statement does not determine: the clustering columns, and for a
+//! scan also the token and partition key. It omits the table epoch, so a TRUNCATE between two pages
+//! ends the result instead of causing an error.
 
 use bytes::Bytes;
 use schema::Secret;
@@ -24,27 +25,27 @@ use crate::key::RowRange;
 use crate::seal::{Purpose, SealError, seal};
 use crate::using;
 
-/// Where a page ended.
+/// The position where a page ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
-    /// The range that is to be read on, counted in the order of the read.
+    /// The index of the range to resume, in read order.
     pub(super) row_range: usize,
-    /// The end of the key of its last row that was read; none before the first one.
+    /// The key tail of the last row read from that range, or `None` at the start of the range.
     pub(super) behind: Option<Bytes>,
-    /// How many result rows the partition of that key has given.
+    /// The number of result rows taken from that row's CQL partition.
     pub(super) taken: usize,
 }
 
-/// What a paging state says.
+/// A decoded paging state.
 pub(super) struct Resumed {
-    /// How many result rows LIMIT still allows; none without LIMIT.
+    /// The number of result rows that LIMIT still allows, or `None` without LIMIT.
     pub(super) left: Option<usize>,
     pub(super) place: Place,
-    /// The group that the page ended within.
+    /// The encoded group that was open when the page ended.
     pub(super) group: Option<Bytes>,
 }
 
-/// How the paging states of one execution are sealed.
+/// Seals and opens the paging states of one execution.
 #[derive(Debug, Clone)]
 pub(super) struct PagingSeal {
     secret: Secret,
@@ -76,7 +77,8 @@ impl PagingSeal {
         Self { has_groups, ..self }
     }
 
-    /// The state of a page that ended here; `group` is the open one, empty without one.
+    /// Seals the paging state for `place`. `group` is the encoded open group, or empty if there is
+    /// none.
     pub(super) fn seal(&self, place: &Place, left: Option<usize>, group: &[u8]) -> Bytes {
         let number = |number: usize| u32::try_from(number).unwrap_or(u32::MAX).to_be_bytes();
         let mut content = number(left.unwrap_or(0)).to_vec();
@@ -95,10 +97,10 @@ impl PagingSeal {
         seal(&self.secret, Purpose::Paging, &self.subject, self.made_us, &content).into()
     }
 
-    /// What a state says that came with a request.
+    /// Verifies and decodes the paging state of a request.
     ///
     /// # Errors
-    /// [`PlanError::BadPagingState`] for one of another statement, an expired or a forged one.
+    /// Returns [`PlanError::BadPagingState`] if it is expired, forged, or from another statement.
     pub(super) fn open(
         &self,
         sealed: &[u8],
@@ -131,13 +133,13 @@ impl PagingSeal {
     }
 }
 
-/// What a paging state belongs to: a statement and the rows that it names.
+/// Hashes the statement and its ranges into the subject that a paging state is sealed for.
 fn subject(statement: &[u8; 32], row_ranges: &[RowRange]) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(statement);
     for row_range in row_ranges {
         for part in row_range.parts() {
-            // With its length in front, no part can pass for the end of the one before it.
+            // The length prefix keeps the boundaries between parts unambiguous.
             hasher.update(&(part.len() as u64).to_be_bytes());
             hasher.update(&part);
         }

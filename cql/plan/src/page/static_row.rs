@@ -1,16 +1,14 @@
-//! Static rows among the rows of a page.
+//! Handles static rows during paging.
 //!
-//! The static row of a partition is shown beside each of its rows, so it has to be there before them:
+//! The static row of a CQL partition is shown with each of its rows, so it must be read first:
 //!
-//! ```text
-//! whole partitions, a scan      it is the first row of its partition anyway
-//! slices, backwards, the rest   a round of its own before the rows: `unread`
-//!   of a partition on the next page
-//! ```
+//! - For a scan or a forward read of a whole partition, it is the partition's first row anyway.
+//! - For a slice, a reverse read, or a page that starts inside a partition, a separate round reads
+//!   it (`unread`).
 //!
-//! Where a statement is about whole partitions, the static row is a result row itself if the partition has
-//! no other. That is known when the partition has passed by; until then it waits, and a page that ends
-//! meanwhile ends in front of it.
+//! If a statement reads whole partitions, the static row is itself a result row when the partition
+//! has no live regular rows. That is known only at the end of the partition, so until then the
+//! static row is pending (`waiting`). A page that ends meanwhile ends before the static row.
 
 use bytes::Bytes;
 use ring::Token;
@@ -20,30 +18,30 @@ use super::{Found, PageOp, Round, State, row_key};
 use crate::error::PlanError;
 use crate::key::RowRange;
 
-/// What a statement does with static rows.
+/// How a statement handles static rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StaticRead {
-    /// Nothing: it shows none, or the table has none.
+    /// Ignores them, because the statement or the table has no static columns.
     Ignore,
-    /// Shows them beside other rows.
+    /// Shows them with regular rows.
     Beside,
-    /// Does that, and shows those of partitions that have nothing else by themselves.
+    /// Like `Beside`, but also returns the static row of a partition without regular rows.
     OrAlone,
-    /// Shows them and nothing else: SELECT DISTINCT.
+    /// Returns only static rows, for SELECT DISTINCT.
     Distinct,
 }
 
-/// The static row of the partition that is being read. The row itself is with the answer.
+/// The static row state of the current CQL partition. The `ResultFormat` holds the row itself.
 #[derive(Debug, Clone)]
 pub(super) struct StaticRows {
     read: StaticRead,
-    /// The partition whose static row is known; none before the first one.
+    /// The partition whose static row is known, or `None` before the first one.
     partition: Option<PartitionPrefix>,
     /// The partition whose static row is to be read next.
     unread: Option<(Token, PartitionPrefix)>,
-    /// The last key that has passed by while the static row waits; none while it does not.
+    /// The last key read while the static row is pending, or `None` if it is not pending.
     waiting: Option<Bytes>,
-    /// The partition that the page before has shown something of.
+    /// The partition in which the previous page ended.
     resumed: Option<PartitionPrefix>,
 }
 
@@ -56,12 +54,13 @@ impl StaticRows {
         self.read == StaticRead::Distinct
     }
 
-    /// Whether it is not known yet if the static row is to be shown by itself.
+    /// Whether it is still undecided if the static row is a result row by itself.
     pub(super) fn is_waiting(&self) -> bool {
         self.waiting.is_some()
     }
 
-    /// A row of the partition passes by, of which so many versions live.
+    /// Records a regular row with `living` live versions. A live row cancels the pending static
+    /// row.
     pub(super) fn pass(&mut self, key: &Bytes, living: usize) {
         if self.waiting.is_some() {
             self.waiting = (living == 0).then(|| key.clone());
@@ -82,13 +81,13 @@ impl StaticRows {
 }
 
 impl PageOp {
-    /// The round that reads a static row, if one has to be read by itself.
+    /// Returns the separate round that reads a static row, if one is needed.
     pub(super) fn static_round(&self) -> Option<Round> {
         let (token, partition) = self.statics.unread.as_ref()?;
         Some(Round { tokens: *token..=*token, range: partition.static_range(), rows_max: 1 })
     }
 
-    /// Takes the answer to [`Self::static_round`]; whether it was one.
+    /// Accepts the result of [`Self::static_round`]. Returns `false` if no such round was pending.
     pub(super) fn takes_static_rows(
         &mut self,
         rows: &[(Bytes, RowCopy)],
@@ -102,7 +101,7 @@ impl PageOp {
         Ok(true)
     }
 
-    /// Sees to it that the static rows of a range that begins are read before its rows.
+    /// At the start of a range, arranges for its static row to be read before its regular rows.
     pub(super) fn begin_static(&mut self) {
         self.statics.unread = None;
         if self.statics.read == StaticRead::Ignore {
@@ -124,7 +123,7 @@ impl PageOp {
         }
     }
 
-    /// Sees to it that the static row is known of the partition in whose middle a page begins.
+    /// Arranges to read the static row again when a page starts inside a partition.
     pub(super) fn resume_static(&mut self, behind: &Bytes) {
         let Ok(key) = RowKey::read(behind.clone()) else { return };
         let partition = key.partition();
@@ -136,7 +135,8 @@ impl PageOp {
         self.statics.resumed = Some(partition);
     }
 
-    /// Leaves the partition before where a row is of another one; whether the page has room for more.
+    /// Finishes the previous partition if `key` starts a new one. Returns whether the page has room
+    /// for more rows.
     pub(super) fn has_entered(&mut self, key: &Bytes) -> Result<bool, PlanError> {
         if self.statics.read == StaticRead::Ignore || self.statics.is_of(key) {
             return Ok(true);
@@ -153,9 +153,9 @@ impl PageOp {
         self.answer.set_static_row(None);
     }
 
-    /// Takes a static row.
+    /// Processes a static row.
     pub(super) fn take_static(&mut self, key: &Bytes, row: &RowCopy) -> Result<Found, PlanError> {
-        // A table whose static columns were dropped has such rows still.
+        // Static rows remain after a table's static columns are dropped.
         if self.statics.read == StaticRead::Ignore {
             return Ok(Found::Deleted);
         }
@@ -178,7 +178,7 @@ impl PageOp {
         })
     }
 
-    /// Shows the static row that waits, for its partition has nothing else to show.
+    /// Emits the pending static row, because its partition has no other result rows.
     pub(super) fn show_waiting(&mut self) -> Result<(), PlanError> {
         let Some(behind) = self.statics.waiting.take() else { return Ok(()) };
         let Some(partition) = &self.statics.partition else { return Ok(()) };
@@ -192,7 +192,7 @@ impl PageOp {
         let mut versions = self.answer.count(key.as_bytes(), &row)?;
         if let Some(limit) = &mut self.of_partition {
             limit.enter(&behind)?;
-            // All that SELECT DISTINCT shows of a partition are versions of one row.
+            // For SELECT DISTINCT, all siblings of the static row count as one row.
             let left = if self.statics.is_distinct() { versions } else { limit.left() };
             versions = versions.min(left);
         }

@@ -1,8 +1,9 @@
-//! What is selected and is more than a column: calls, casts, arithmetic, collections, literals.
+//! Resolves selectors other than plain columns: calls, casts, arithmetic, collections and literals.
 //!
-//! Columns have types, constants take them: `t + 1` of a `tinyint` is an `int`, `{k, 5}` a set of
-//! what `k` is. Where an aggregate stands inside of something else, as in `max(v) - min(v)`, that is
-//! made of the aggregates when these are known; what else of a row is in it is that of the first row.
+//! Types are inferred from columns and constants: `t + 1` is an `int` if `t` is a `tinyint`, and
+//! `{k, 5}` is a set of the type of `k`. An expression that contains aggregates, such as
+//! `max(v) - min(v)`, is evaluated once the aggregates are known. Any per-row values in it come
+//! from the first row.
 
 use sql::{Literal, Name, Selector, Term, TermKind, TypeName};
 use types::CqlType;
@@ -13,14 +14,14 @@ use crate::error::PlanError;
 use crate::functions::{Function, Given, beside, is_as_good, is_castable};
 use crate::total::Total;
 
-/// Something to show, and its name.
+/// A resolved selector and its name.
 type Called = (Shown, String);
 
-/// Selectors of one type, which comes first, and their names.
+/// A common type, the selectors of that type, and their names.
 type Alike = (CqlType, Vec<Shown>, Vec<String>);
 
 impl Resolver<'_, '_> {
-    /// Something that each row has, or a part that all have together, with its name.
+    /// Resolves a nested selector. An aggregate is replaced by a reference to a part.
     pub(super) fn each(
         &mut self,
         selector: &Selector,
@@ -41,7 +42,7 @@ impl Resolver<'_, '_> {
         }
     }
 
-    /// An item with the aggregates that were found inside of it.
+    /// Combines a top-level item with the aggregates nested in it.
     pub(super) fn whole(&mut self, item: Item) -> Item {
         match (item, std::mem::take(&mut self.parts)) {
             (Item::Each(mut shown), mut parts) if !parts.is_empty() => {
@@ -52,7 +53,7 @@ impl Resolver<'_, '_> {
         }
     }
 
-    /// SELECT JSON: all items in one.
+    /// Combines all items into the single column of SELECT JSON.
     pub(super) fn json(&mut self, named: Vec<Named>) -> Named {
         let mut names = Vec::with_capacity(named.len());
         let mut values = Vec::with_capacity(named.len());
@@ -66,7 +67,7 @@ impl Resolver<'_, '_> {
         Named { item: self.whole(item), name: "[json]".to_owned() }
     }
 
-    /// A function of values, or an aggregate; none where no function has the name.
+    /// Resolves a scalar function or an aggregate. Returns `None` if the name is unknown.
     pub(super) fn of_values(
         &mut self,
         function: &str,
@@ -181,7 +182,7 @@ impl Resolver<'_, '_> {
         Ok(Named::each(kind, Of::Term(at), name_of(term)))
     }
 
-    /// What is made of other selectors.
+    /// Resolves a selector that is composed of other selectors.
     pub(super) fn expression(
         &mut self,
         selector: &Selector,
@@ -236,7 +237,7 @@ impl Resolver<'_, '_> {
                 (called(Function::Made(kind), each), format!("{{{}}}", names.join(", ")))
             }
             (Selector::Map(pairs), _) => self.map(pairs, wanted)?,
-            // Names for keys are columns where a map is wanted.
+            // If a map is expected, the field names are columns that supply its keys.
             (Selector::Fields(fields), Some(CqlType::Map(..))) => {
                 let column = |name: &Name| Selector::Column(name.clone());
                 let pairs: Vec<_> =
@@ -266,7 +267,8 @@ impl Resolver<'_, '_> {
         Ok(Named::each(wanted.clone(), shown.of, format!("({kind}){name}")))
     }
 
-    /// Both sides of an operator. A marker takes the type of the other side, if nothing else says one.
+    /// Resolves both operands. Without a preferred type, a marker takes the type of the other
+    /// operand.
     fn sides(
         &mut self,
         (left, right): (&Selector, &Selector),
@@ -315,7 +317,7 @@ impl Resolver<'_, '_> {
         Ok((called(Function::Made(kind), each), format!("{{{}}}", names.join(", "))))
     }
 
-    /// Selectors of one type: the one that is wanted, or that of the first.
+    /// Resolves selectors that must all have the type `wanted`, or else the type of the first.
     fn alike<'s>(
         &mut self,
         of: impl Iterator<Item = &'s Selector>,
@@ -336,7 +338,7 @@ impl Resolver<'_, '_> {
         Ok((wanted.ok_or_else(untyped)?, each, names))
     }
 
-    /// Takes a term in and gives its number.
+    /// Registers a term and returns its index.
     pub(super) fn bound(
         &mut self,
         term: &Term,
@@ -348,7 +350,7 @@ impl Resolver<'_, '_> {
     }
 }
 
-/// What is known of an argument before its function is.
+/// Describes an argument for overload resolution.
 fn given<'a>((argument, built): (&'a Selector, &'a Option<Called>)) -> Given<'a> {
     match (built, bare(argument)) {
         (Some((shown, _)), _) => Given::Typed(&shown.kind),
@@ -359,7 +361,7 @@ fn given<'a>((argument, built): (&'a Selector, &'a Option<Called>)) -> Given<'a>
     }
 }
 
-/// What a marker is called that says which part of a collection is selected.
+/// Returns the name of a marker that selects part of a collection.
 fn marked(kind: &CqlType, name: &str) -> String {
     match kind.thawed() {
         CqlType::Set(_) => format!("value({name})"),
@@ -367,12 +369,12 @@ fn marked(kind: &CqlType, name: &str) -> String {
     }
 }
 
-/// What a function gives for arguments.
+/// Builds the selector for a function call.
 fn called(function: Function, arguments: Vec<Shown>) -> Shown {
     Shown { kind: function.gives(), of: Of::Call(function, arguments) }
 }
 
-/// Makes parts of what something shows of a row, for there is none when aggregates are known.
+/// Moves per-row values into `parts`, because no row is available when the aggregates are finished.
 fn lift(shown: &mut Shown, parts: &mut Vec<Item>) {
     match &mut shown.of {
         Of::Call(_, of) | Of::OtherToken(of) => of.iter_mut().for_each(|of| lift(of, parts)),
@@ -385,7 +387,7 @@ fn lift(shown: &mut Shown, parts: &mut Vec<Item>) {
     }
 }
 
-/// A selector without the brackets around it.
+/// Strips enclosing parentheses from a selector.
 fn bare(selector: &Selector) -> &Selector {
     match selector {
         Selector::Tuple(of) if of.len() == 1 => bare(&of[0]),
@@ -393,7 +395,7 @@ fn bare(selector: &Selector) -> &Selector {
     }
 }
 
-/// What a constant or a marker is called.
+/// Returns the column name for a constant or marker.
 fn name_of(term: &Term) -> String {
     match &term.kind {
         TermKind::Literal(Literal::Null) => "NULL".to_owned(),
@@ -401,7 +403,7 @@ fn name_of(term: &Term) -> String {
     }
 }
 
-/// The types of a collection's keys and of what stands under them.
+/// Returns the key type and the value type for an element selection on a collection.
 fn elements_of(kind: &CqlType, name: &str) -> Result<(CqlType, CqlType), PlanError> {
     Ok(match kind.thawed() {
         CqlType::Map(key, value) => (CqlType::clone(key), CqlType::clone(value)),

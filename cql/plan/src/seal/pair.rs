@@ -1,24 +1,24 @@
-//! The context of a row and that of the static row that was shown beside it, in one value.
+//! Combines the causal contexts of a row and its static row into one value.
 //!
 //! ```text
-//! format 2 u8 | length of the first u32 | of the row | of the static row
-//!               big endian                each sealed for its own row
+//! format 2 u8 | length of the first u32 | row context | static row context
+//!               big-endian                each is sealed for its own row
 //! ```
 //!
-//! Either may be taken out and used alone: each says only what was shown of its own row. Pure.
+//! Either context can safely be extracted and used alone, because each covers only its own row.
 
-/// What stands in front of two; a context alone begins with the format of what is sealed, which is 1.
+/// The format byte of a pair. A single sealed context starts with 1.
 const FORMAT: u8 = 2;
 
-/// Both as one value.
+/// Combines both contexts into one value.
 pub(crate) fn joined(row: &[u8], static_row: &[u8]) -> Vec<u8> {
-    // A context is a vector of some actors, and far shorter than this.
+    // A context is a small version vector, far below this limit.
     let len = u32::try_from(row.len()).unwrap_or(u32::MAX);
     [&[FORMAT][..], &len.to_be_bytes(), row, static_row].concat()
 }
 
-/// The context of the row and, where it has one beside it, that of the static row. What is malformed is
-/// left for the seals to refuse.
+/// Splits a value into the row's context and, if present, the static row's. Malformed input is
+/// returned whole, so that the MAC check rejects it.
 pub(crate) fn split(value: &[u8]) -> (&[u8], Option<&[u8]>) {
     let parts = || {
         let (len, rest) = value.strip_prefix(&[FORMAT])?.split_first_chunk::<4>()?;

@@ -1,5 +1,5 @@
-//! The keyspace `system_views`, as far as it shows what this node has to do: requests, slow ones, the
-//! disk, and the settings it runs with. Names are Cassandra's where it has such a table.
+//! The `system_views` tables about this node's activity: requests, slow queries, disk usage and
+//! settings. Names match Cassandra's where it has such a table.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -58,54 +58,54 @@ pub(super) const TABLES: &[SystemTable] = &[
     },
 ];
 
-/// Requests of one kind, at one level, that ended alike.
+/// Statistics for the requests with one operation, consistency level and outcome.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestsShown {
-    /// What was asked for.
+    /// The kind of request.
     pub operation: &'static str,
-    /// How many replicas the clients waited for.
+    /// The consistency level.
     pub level: Consistency,
-    /// How they ended.
+    /// The outcome.
     pub outcome: &'static str,
-    /// How many there were since the start.
+    /// The number of requests since the node started.
     pub total: u64,
-    /// How many came in a second, over the last minute.
+    /// Requests per second over the last minute.
     pub per_second: f64,
-    /// What half of them took at most, over the last minute; none where there were none.
+    /// The median latency over the last minute, or `None` if there were no requests.
     pub p50: Option<Duration>,
-    /// What 99 of 100 took at most.
+    /// The p99 latency over the last minute.
     pub p99: Option<Duration>,
 }
 
-/// A request that took long.
+/// An entry in the slow query log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlowQuery {
-    /// Rises with each slow request since the node's start.
+    /// A sequence number, counted since the node started.
     pub number: u64,
-    /// Where the client sits.
+    /// The client's address.
     pub client: IpAddr,
-    /// How long it took.
+    /// The request's duration.
     pub took: Duration,
-    /// How many replicas the client waited for.
+    /// The consistency level.
     pub level: Consistency,
-    /// Microseconds since the Unix epoch.
+    /// The start time, in microseconds since the Unix epoch.
     pub started_us: i64,
-    /// The begin of its text.
+    /// The statement text, possibly truncated.
     pub statement: String,
 }
 
-/// What a table takes of the disk.
+/// The disk usage of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableSize {
     /// The keyspace.
     pub keyspace: String,
     /// The table.
     pub table: String,
-    /// About how much.
+    /// The approximate size in bytes.
     pub bytes: u64,
 }
 
-/// A row for each kind, level and outcome that there was.
+/// A row for each combination of operation, consistency level and outcome that has occurred.
 pub fn requests(shown: &[RequestsShown]) -> Vec<Record> {
     let record = |shown: &RequestsShown| {
         let mut record = vec![
@@ -122,7 +122,7 @@ pub fn requests(shown: &[RequestsShown]) -> Vec<Record> {
     shown.iter().map(record).collect()
 }
 
-/// A row for each slow request that is remembered.
+/// A row for each entry in the slow query log.
 pub fn slow_queries(slow: &[SlowQuery]) -> Vec<Record> {
     let record = |slow: &SlowQuery| {
         vec![
@@ -161,7 +161,7 @@ fn milliseconds(took: Duration) -> Value {
     Value::Double(round(took.as_secs_f64() * 1e3))
 }
 
-/// To two digits behind the point: more would only look exact.
+/// Rounds to two decimal places. More would suggest false precision.
 fn round(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }

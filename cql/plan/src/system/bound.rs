@@ -1,6 +1,4 @@
-//! A SELECT from a system table with its values: which rows pass, and what is shown of them.
-//!
-//! Callers: `select` makes it, `node` and `conflicts` keep it until they have the rows. Pure.
+//! Evaluates a bound SELECT on the rows of a system table: filters, groups and projects them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,25 +13,25 @@ use crate::answer::ResultFormat;
 use crate::error::PlanError;
 use crate::rows::LocalRows;
 
-/// A SELECT from a system table with its values.
+/// A SELECT from a system table, with its values bound.
 #[derive(Debug, Clone)]
 pub(super) struct BoundSelect {
     pub(super) table: &'static SystemTable,
     pub(super) columns: wire::Columns,
     pub(super) shown: BoundShown,
-    /// Which values each tested column may have.
+    /// The allowed values of each restricted column.
     pub(super) filters: Vec<(usize, BTreeSet<Vec<u8>>)>,
-    /// The columns that the rows of a group have in common; none where there are no groups.
+    /// The grouping columns. Empty if rows are not grouped.
     pub(super) group_by: Vec<usize>,
-    /// How many rows LIMIT allows.
+    /// The value of LIMIT.
     pub(super) limit: usize,
 }
 
 impl BoundSelect {
-    /// The rows that pass the tests, as they are shown.
+    /// Filters and projects the records.
     ///
     /// # Errors
-    /// What a function refuses.
+    /// Returns the error of a failed function call.
     pub(super) fn rows(&self, records: Vec<Record>) -> Result<LocalRows, PlanError> {
         let rows = cells(self.table, records).filter(|cells| self.passes(cells));
         let rows = if self.group_by.is_empty() {
@@ -46,7 +44,7 @@ impl BoundSelect {
         Ok(LocalRows { columns: self.columns.clone(), rows, paging_state: None })
     }
 
-    /// The rows of each group, in the order in which the groups first come.
+    /// Groups the rows. Groups are ordered by first appearance.
     fn groups(&self, rows: impl Iterator<Item = Cells>) -> Vec<Vec<Cells>> {
         let (mut groups, mut places) = (Vec::<Vec<Cells>>::new(), BTreeMap::new());
         for cells in rows {
@@ -76,7 +74,7 @@ impl BoundSelect {
         })
     }
 
-    /// Whether it needs all rows at once.
+    /// Whether the query needs all rows at once, because it aggregates or groups.
     pub(super) fn is_total(&self) -> bool {
         match &self.shown {
             _ if !self.group_by.is_empty() => true,
@@ -86,13 +84,13 @@ impl BoundSelect {
         }
     }
 
-    /// The values that a column may have; none where it is not tested.
+    /// Returns the allowed values of a column, or `None` if it is unrestricted.
     pub(super) fn allowed(&self, column: &str) -> Option<&BTreeSet<Vec<u8>>> {
         let is_of = |(at, _): &&(usize, _)| self.table.columns[*at].name == column;
         self.filters.iter().find(is_of).map(|(_, allowed)| allowed)
     }
 
-    /// Whether a row passes the tests.
+    /// Whether a record passes the filters.
     pub(super) fn matches(&self, record: &Record) -> bool {
         cells(self.table, vec![record.clone()]).all(|cells| self.passes(&cells))
     }
@@ -105,25 +103,25 @@ impl BoundSelect {
     }
 }
 
-/// What is shown of the rows.
+/// The bound projection.
 #[derive(Debug, Clone)]
 pub(super) enum BoundShown {
     /// These columns of the table.
     Columns(Vec<usize>),
-    /// How many there are.
+    /// The row count.
     Count,
-    /// What functions make of them.
+    /// Functions, casts or aggregates.
     Computed(Arc<Table>, Box<ResultFormat>),
 }
 
-/// The rows as bytes, a cell for each column of the table.
+/// Serializes the records, with one cell per table column.
 fn cells(table: &'static SystemTable, records: Vec<Record>) -> impl Iterator<Item = Cells> {
     let kinds: Vec<_> = table.columns.iter().map(|column| (column.name, column.kind())).collect();
     records.into_iter().map(move |record| {
         let cell = |(name, kind): &(&str, CqlType)| {
             let (_, value) = record.iter().find(|(column, _)| column == name)?;
             let bytes = value.encode(kind).expect("the values of a system table are of its types");
-            // A collection that is not frozen has no empty value.
+            // An empty non-frozen collection is null.
             let is_null = matches!(kind, CqlType::Set(_) | CqlType::Map(..)) && bytes == [0; 4];
             (!is_null).then_some(bytes)
         };

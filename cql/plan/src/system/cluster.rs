@@ -1,6 +1,7 @@
-//! The keyspace `system`: this node and the others.
+//! The `system` keyspace: the local node and its peers.
 //!
-//! A member that owns no partition is left out of the peers, as it is left out of the events.
+//! A member that owns no ring partition is omitted from the peer tables, as it is from client
+//! events.
 
 use std::net::SocketAddr;
 
@@ -11,9 +12,10 @@ use uuid::Uuid;
 
 use super::table::{Record, Rows, SystemTable, View, clustering, none, partition, regular, text};
 
-/// The release of Cassandra whose system tables these are like; drivers choose their parsers by it.
+/// The Cassandra release whose system tables these imitate. Drivers use it to choose their schema
+/// parser.
 pub const RELEASE_VERSION: &str = "5.0.0";
-/// The version of the language.
+/// The CQL version.
 pub const CQL_VERSION: &str = "3.4.7";
 
 const PARTITIONER: &str = "org.apache.cassandra.dht.Murmur3Partitioner";
@@ -158,7 +160,7 @@ fn peers_v2(view: &View<'_>) -> Vec<Record> {
     others(view).map(|peer| [common(view, peer), addresses(peer)].concat()).collect()
 }
 
-/// What both tables of peers say.
+/// Returns the columns that `peers` and `peers_v2` share.
 fn common(view: &View<'_>, peer: &Member) -> Record {
     vec![
         ("peer", Value::Inet(peer.internode.ip())),
@@ -175,8 +177,8 @@ fn others<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Member> {
     view.snapshot.value.peers_of(view.local.host)
 }
 
-/// The version that a peer told last: drivers wait until all nodes show one. Of a peer that has told
-/// none yet this node's is as good a guess as any.
+/// Returns the schema version that a peer last reported. Drivers use it to wait for schema
+/// agreement. If the peer has not reported one yet, this node's version is assumed.
 fn schema_version(view: &View<'_>, peer: HostId) -> Uuid {
     view.peer_metadata.get(&peer).map_or(view.snapshot.schema_version, |known| known.schema_version)
 }

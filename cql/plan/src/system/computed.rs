@@ -1,7 +1,6 @@
-//! Selections from a system table that are more than its columns: functions, casts, aggregates.
+//! Evaluates functions, casts and aggregates on system tables.
 //!
-//! They are resolved and evaluated as for any stored table, of which each record is made a row for that.
-//! Callers: `select`. Pure.
+//! Each record is converted to a stored row, so that the code for user tables can be reused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use super::table::{Cells, Part, SystemColumn, SystemTable};
 use crate::answer::ResultFormat;
 use crate::error::{DamagedKey, PlanError};
 
-/// The table as one of last-write-wins; the number of a column is its place.
+/// Represents a system table as an LWW table. A column's id is its index.
 pub(super) fn as_stored(system: &SystemTable) -> Arc<Table> {
     let (mut partition, mut clustering) = (0, 0);
     let place = |place: &mut u16| std::mem::replace(place, *place + 1);
@@ -33,7 +32,7 @@ pub(super) fn as_stored(system: &SystemTable) -> Arc<Table> {
             Part::Clustering => ColumnKind::Clustering(place(&mut clustering), Order::Ascending),
             Part::Regular => ColumnKind::Regular,
         },
-        // A collection has one cell here, as frozen ones have.
+        // Freeze collections, because each is stored as a single cell here.
         ty: match column.kind() {
             kind @ (CqlType::Set(_) | CqlType::Map(..) | CqlType::List(_)) => {
                 CqlType::Frozen(Box::new(kind))
@@ -66,7 +65,7 @@ pub(super) fn as_stored(system: &SystemTable) -> Arc<Table> {
     })
 }
 
-/// What an answer shows of some rows, each with its cells in the order of the system table.
+/// Applies `answer` to rows whose cells are in the system table's column order.
 pub(super) fn rows(
     answer: &ResultFormat,
     table: &Table,
@@ -115,7 +114,7 @@ fn as_row(table: &Table, cells: &Cells) -> Result<(RowKey, RowCopy), PlanError> 
     Ok((key, RowCopy::Cells(row)))
 }
 
-/// The cells of all rows, one after the other.
+/// The cells of all result rows, in row-major order.
 #[derive(Default)]
 struct Shown(Vec<Option<Bytes>>);
 

@@ -1,14 +1,15 @@
-//! `system_views.conflicts`: rows with siblings, found by looking through this node's own copies.
+//! `system_views.conflicts`: finds rows with siblings by scanning this node's local data.
 //!
 //! ```text
-//! tables in the order of their numbers -> rounds of rows -> those with several living versions
-//!                                            \ after this many rows: a page, empty or not
+//! tables in id order -> rounds of rows -> rows with several live versions
+//!                           \ after PAGE_ROUNDS rounds: a page, possibly empty
 //! ```
 //!
-//! Law: one page looks at a bounded number of rows, and its paging state says where the next one
-//! goes on; so a client that pages sees every conflict, and none makes a node look through all that
-//! it has at once. Pages are of one node: another one has other rows, and refuses to continue.
-//! Callers: `select` makes it, `front` reads for it. Pure.
+//! Invariant: each page scans a bounded number of rows, and its paging state records where the next
+//! page resumes. So a client that pages sees every conflict, and no request scans the whole store.
+//!
+//! A paging state is valid only on the node that issued it, because other nodes hold different
+//! rows.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -31,32 +32,32 @@ use crate::seal::{Purpose, SealError, seal};
 use crate::using;
 use crate::writers::Writers;
 
-/// How many rows one round reads.
+/// The number of rows per round.
 const ROUND_ROWS: u32 = 1_000;
-/// How many rounds one page has.
+/// The maximum number of rounds per page.
 const PAGE_ROUNDS: u32 = 20;
-/// What the paging states of this table belong to.
+/// The subject that this table's paging states are sealed for.
 const SUBJECT: &[u8] = b"system_views.conflicts";
 
-/// What is to be read next of this node's own copies.
+/// The next local read to execute.
 #[derive(Debug, Clone)]
 pub struct ConflictsRound {
     /// The keys to read.
     pub range: KeyRange,
-    /// How many rows at most.
+    /// The maximum number of rows to return.
     pub rows_max: u32,
 }
 
-/// A page that is being looked for. Reads nothing itself.
+/// A state machine that assembles one page of conflicts. It performs no I/O.
 #[derive(Debug, Clone)]
 pub struct ConflictsOp {
     select: BoundSelect,
-    /// What is not looked through, the first of them from `rest` on.
+    /// The tables still to scan. `rest` is the unread part of the first.
     tables: VecDeque<Arc<Table>>,
     rest: KeyRange,
     rounds: u32,
     page_rows: usize,
-    /// How many rows earlier pages have left of LIMIT.
+    /// The remaining LIMIT after earlier pages.
     left: usize,
     found: Vec<Record>,
     writers: Writers,
@@ -99,7 +100,7 @@ impl ConflictsOp {
         Ok(op)
     }
 
-    /// What to read next; none when the page is complete.
+    /// Returns the next read to run, or `None` if the page is complete.
     pub fn next_round(&self) -> Option<ConflictsRound> {
         if self.tables.is_empty() || self.rounds >= PAGE_ROUNDS || self.is_full() {
             return None;
@@ -107,10 +108,11 @@ impl ConflictsOp {
         Some(ConflictsRound { range: self.rest.clone(), rows_max: ROUND_ROWS })
     }
 
-    /// Takes the rows of a round, in the order of their keys, and whether there may be more.
+    /// Accepts the rows of a round in key order. `has_more` says whether the table may have further
+    /// rows.
     ///
     /// # Errors
-    /// [`PlanError::Damaged`] for a key that is none.
+    /// Returns [`PlanError::Damaged`] for a corrupt key.
     pub fn on_rows(&mut self, rows: &[(Bytes, RowCopy)], has_more: bool) -> Result<(), PlanError> {
         self.rounds += 1;
         for (key, row) in rows {
@@ -130,10 +132,10 @@ impl ConflictsOp {
         Ok(())
     }
 
-    /// The page, with what the client needs for the next one.
+    /// Returns the page and its paging state.
     ///
     /// # Errors
-    /// What a function of the statement refuses.
+    /// Returns the error of a failed function call.
     pub fn finish(self) -> Result<LocalRows, PlanError> {
         let left = self.left.saturating_sub(self.found.len());
         let next = self.tables.front().filter(|_| left > 0);
@@ -188,7 +190,7 @@ impl ConflictsOp {
         }
     }
 
-    /// Continues where the page before has ended; none where its state says nothing of the kind.
+    /// Resumes where the previous page ended. Returns `None` if the paging state is malformed.
     fn resume(&mut self, content: &[u8]) -> Option<()> {
         let (left, content) = content.split_first_chunk()?;
         let (id, start) = content.split_first_chunk()?;
@@ -206,7 +208,7 @@ impl ConflictsOp {
     }
 }
 
-/// The siblings tables that the statement does not rule out, by number.
+/// Returns the siblings tables that the WHERE clause allows, sorted by id.
 fn tables(select: &BoundSelect, request: &BindContext<'_>) -> VecDeque<Arc<Table>> {
     let is_wanted = |column: &str, name: &str| {
         select.allowed(column).is_none_or(|allowed| allowed.contains(name.as_bytes()))
@@ -222,7 +224,8 @@ fn tables(select: &BoundSelect, request: &BindContext<'_>) -> VecDeque<Arc<Table
     tables.into()
 }
 
-/// The primary key as the relations of a WHERE; none where the stored key does not fit the table.
+/// Formats the primary key as WHERE relations. Returns `None` if the stored key does not match the
+/// table.
 fn shown(table: &Table, key: &RowKey) -> Option<String> {
     let relation = |name: &str, kind: &CqlType, bytes: &[u8]| {
         Some(format!("{} = {}", Name::new(name), Value::decode(kind, bytes).ok()?))

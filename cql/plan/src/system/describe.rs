@@ -1,4 +1,4 @@
-//! Tables as the schema tables show them: the cluster's and the server's own alike.
+//! A common description of user tables and system tables, for the schema tables and DESCRIBE.
 
 use std::collections::BTreeMap;
 
@@ -9,42 +9,42 @@ use uuid::Uuid;
 use super::table::{Part, SystemTable, View};
 use crate::kept;
 
-/// A table as it is shown.
+/// The description of a table.
 pub(crate) struct Described<'a> {
     pub(crate) keyspace: &'a str,
     pub(crate) name: &'a str,
     pub(super) id: Uuid,
     pub(crate) comment: &'a str,
     pub(crate) speculative_retry: SpeculativeRetry,
-    /// In seconds; 0: none.
+    /// In seconds. 0 means no TTL.
     pub(crate) default_ttl: u32,
-    /// The options that are kept; none of the server's own.
+    /// The stored Cassandra options, or `None` for a system table.
     pub(crate) options: Option<&'a BTreeMap<String, String>>,
-    /// How its writes are handled; none for the server's own.
+    /// The Starling-specific write options, or `None` for a system table.
     pub(crate) handling: Option<Handling>,
     pub(crate) columns: Vec<DescribedColumn<'a>>,
 }
 
-/// What becomes of the writes of a table.
+/// The conflict mode and sloppy quorum setting of a table.
 pub(crate) struct Handling {
     pub(crate) conflict: Conflict,
     pub(crate) sloppy_quorum: bool,
 }
 
-/// A column as it is shown.
+/// The description of a column.
 pub(crate) struct DescribedColumn<'a> {
     pub(crate) name: &'a str,
-    /// `partition_key`, `clustering` or `regular`.
+    /// `partition_key`, `clustering`, `static` or `regular`.
     pub(crate) kind: &'static str,
-    /// Its place in its part of the key; -1 outside.
+    /// The position within the partition key or clustering key, or -1 for other columns.
     pub(super) position: i32,
     /// `asc`, `desc` or `none`.
     pub(crate) order: &'static str,
-    /// Its type as CQL writes it.
+    /// The type in CQL syntax.
     pub(crate) ty: String,
 }
 
-/// The tables of all keyspaces that are not virtual, by keyspace and name.
+/// Returns the tables of all non-virtual keyspaces, sorted by keyspace and name.
 pub(super) fn stored<'a>(view: &View<'a>) -> Vec<Described<'a>> {
     let mut described: Vec<_> =
         view.own_tables().filter(|table| !table.is_virtual()).map(of_system).collect();
@@ -55,12 +55,12 @@ pub(super) fn stored<'a>(view: &View<'a>) -> Vec<Described<'a>> {
     described
 }
 
-/// The tables of the virtual keyspaces, by keyspace and name.
+/// Returns the tables of the virtual keyspaces.
 pub(super) fn virtuals(view: &View<'_>) -> Vec<Described<'static>> {
     view.own_tables().filter(|table| table.is_virtual()).map(of_system).collect()
 }
 
-/// The tables of one keyspace, those of the server among them, by name.
+/// Returns the tables of one user or system keyspace, sorted by name.
 pub(super) fn of_keyspace<'a>(
     own: impl Iterator<Item = &'static SystemTable>,
     snapshot: &'a Snapshot,
@@ -133,7 +133,7 @@ fn of_system(table: &'static SystemTable) -> Described<'static> {
     }
 }
 
-/// A UUID that follows from these bytes.
+/// Derives a deterministic UUID from these bytes.
 fn uuid_of(parts: &[&[u8]]) -> Uuid {
     let mut hasher = blake3::Hasher::new();
     for part in parts {

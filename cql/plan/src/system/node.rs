@@ -1,10 +1,9 @@
-//! Tables that show what this node does and keeps: traces, hints, requests, rows with siblings.
+//! Queries on the system tables that show this node's runtime state, such as traces, hints and
+//! requests.
 //!
 //! ```text
-//! SELECT --bind--> NodeQuery --(front asks the node, and makes records of it)--> answer --> rows
+//! SELECT --bind--> NodeQuery --(front collects records from the node)--> answer --> rows
 //! ```
-//!
-//! Callers: `front`. Pure.
 
 use uuid::Uuid;
 
@@ -13,7 +12,7 @@ use super::table::{NodeTable, Record};
 use crate::error::PlanError;
 use crate::rows::LocalRows;
 
-/// A SELECT that the node has to be asked for.
+/// A SELECT whose rows come from the node's runtime state.
 #[derive(Debug, Clone)]
 pub struct NodeQuery {
     table: NodeTable,
@@ -25,21 +24,21 @@ impl NodeQuery {
         Self { table, select }
     }
 
-    /// What it is about.
+    /// The table that is queried.
     pub fn table(&self) -> NodeTable {
         self.table
     }
 
-    /// The traces that it names; none where it wants all.
+    /// Returns the trace session ids that the query selects, or `None` if it selects all.
     pub fn sessions(&self) -> Option<Vec<Uuid>> {
         let named = self.select.allowed("session_id")?.iter();
         Some(named.filter_map(|bytes| Uuid::from_slice(bytes).ok()).collect())
     }
 
-    /// The answer, from the [records](super::records) of the table.
+    /// Computes the result from the table's [records](super::records).
     ///
     /// # Errors
-    /// What a function of the statement refuses.
+    /// Returns the error of a failed function call.
     pub fn answer(&self, records: Vec<Record>) -> Result<LocalRows, PlanError> {
         self.select.rows(records)
     }

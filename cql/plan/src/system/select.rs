@@ -1,7 +1,8 @@
-//! SELECT from a system table.
+//! Plans a SELECT from a system table.
 //!
-//! Any column may be tested with `=` and IN, for a system table is small and built for each
-//! request. The answer is whole: only of rows with siblings there are pages. The level is of no account.
+//! Any column may be restricted with `=` or IN, because system tables are small and are built for
+//! each request. Results are unpaged, except for `system_views.conflicts`. The consistency level is
+//! ignored.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,41 +38,41 @@ pub(crate) struct SystemSelect {
     limit: Option<Expression>,
 }
 
-/// What is shown of the rows.
+/// The projection.
 #[derive(Debug, Clone)]
 enum Shown {
     /// These columns of the table.
     Columns(Vec<usize>),
-    /// How many there are.
+    /// The row count.
     Count,
-    /// What functions make of them.
+    /// Functions, casts or aggregates.
     Computed(Arc<Projection>),
 }
 
-/// Where the answer comes from.
+/// The source of a system query's result.
 #[derive(Debug)]
 pub(crate) enum SystemAnswer {
-    /// These are the rows.
+    /// Rows that are already computed.
     Rows(LocalRows),
-    /// From what this node does and keeps.
+    /// This node's runtime state.
     Node(Box<NodeQuery>),
-    /// From this node's own copies.
+    /// A scan of this node's local data.
     Conflicts(Box<ConflictsOp>),
 }
 
-/// A test of one column.
+/// A restriction on one column.
 #[derive(Debug, Clone)]
 struct Filter {
     column: usize,
     allowed: Allowed,
 }
 
-/// The values that pass a test.
+/// The values that a restriction allows.
 #[derive(Debug, Clone)]
 enum Allowed {
-    /// These.
+    /// `= a` or `IN (a, b, …)`.
     Each(Vec<Expression>),
-    /// Those of a list that comes with the request.
+    /// `IN ?`, bound to a list.
     List(Expression),
 }
 
@@ -152,7 +153,7 @@ impl SystemSelect {
     }
 }
 
-/// The columns that the rows of a group have in common; none without GROUP BY and DISTINCT.
+/// Returns the grouping columns. The result is empty without GROUP BY or DISTINCT.
 fn group_by(
     table: &SystemTable,
     select: &Select,
@@ -215,7 +216,7 @@ impl Allowed {
     }
 }
 
-/// What a list of selections shows, and how the columns of the result are called.
+/// Resolves the selection list into a projection and its result columns.
 fn shown(
     table: &'static SystemTable,
     select: &Select,
@@ -263,7 +264,7 @@ fn shown(
     Ok((Shown::Columns(shown), result_columns(table, &named)))
 }
 
-/// `*`: keys first, then the others by name.
+/// Expands `*`: key columns first, then the others by name.
 fn all(table: &SystemTable) -> Vec<usize> {
     let mut all: Vec<usize> = (0..table.columns.len()).collect();
     all.sort_by_key(|at| {

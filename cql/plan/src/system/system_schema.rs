@@ -1,8 +1,8 @@
-//! The keyspace `system_schema`: keyspaces, tables and columns.
+//! The `system_schema` keyspace: keyspaces, tables, types and columns.
 //!
-//! Options that tune Cassandra's storage are shown as they are kept, else with Cassandra's defaults. Views,
-//! functions, aggregates, indexes and triggers do not exist yet, so their tables are empty; drivers
-//! read them all the same.
+//! Cassandra's storage options show their stored values, or else Cassandra's defaults. Views,
+//! functions, aggregates, indexes and triggers are not supported yet. Their tables are empty, but
+//! exist because drivers query them.
 
 use ring::Strategy;
 use types::Value;
@@ -15,7 +15,7 @@ use crate::kept;
 
 const LOCATOR: &str = "org.apache.cassandra.locator.";
 
-/// The options that tables and views share, behind the columns of their keys.
+/// Appends the option columns that `tables` and `views` share.
 macro_rules! with_options {
     ($($column:expr),* $(,)?) => {
         &[
@@ -219,7 +219,8 @@ fn user_types(view: &View<'_>) -> Vec<Record> {
     types.map(record).collect()
 }
 
-/// A strategy as drivers read it: every key but the class is a data center.
+/// Formats a replication map. For `NetworkTopologyStrategy`, drivers treat every key except `class`
+/// as a data center.
 fn replication(strategy: &Strategy) -> Value {
     match strategy {
         Strategy::Simple { replication_factor } => text_map([
@@ -246,7 +247,7 @@ fn table_row(table: &Described<'_>) -> Record {
         ("table_name", text(table.name)),
         ("comment", text(table.comment)),
         ("default_time_to_live", Value::Int(default_ttl)),
-        // Without it a table passes for one of COMPACT STORAGE, and drivers drop its columns.
+        // Without this flag, drivers assume COMPACT STORAGE and omit columns.
         ("flags", Value::Set(vec![text("compound")])),
         ("id", Value::Uuid(table.id)),
         ("speculative_retry", text(table.speculative_retry.to_string())),
@@ -263,7 +264,7 @@ fn columns(view: &View<'_>) -> Vec<Record> {
     column_rows(&tables)
 }
 
-/// The columns of some tables.
+/// Returns a row for each column of these tables.
 pub(super) fn column_rows(tables: &[Described<'_>]) -> Vec<Record> {
     let rows = |table: &Described<'_>| {
         let mut columns: Vec<_> = table.columns.iter().collect();

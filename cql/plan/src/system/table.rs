@@ -1,4 +1,4 @@
-//! What a system table is: its columns, and where its rows come from.
+//! The definition of a system table: its columns and the source of its rows.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use types::{CqlType, Value};
 
 use crate::context::{LocalNode, TypeNames};
 
-/// A table that this node answers by itself.
+/// A table that this node serves locally.
 #[derive(Debug)]
 pub(crate) struct SystemTable {
     pub(crate) keyspace: &'static str,
@@ -21,9 +21,9 @@ pub(crate) struct SystemTable {
 /// Where the rows of a system table come from.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Rows {
-    /// What the metadata say.
+    /// A function of the cluster metadata.
     Of(fn(&View<'_>) -> Vec<Record>),
-    /// What this node does and keeps.
+    /// This node's runtime state.
     Node(NodeTable),
 }
 
@@ -32,11 +32,11 @@ pub(super) enum Rows {
 pub(super) struct SystemColumn {
     pub(super) name: &'static str,
     pub(super) part: Part,
-    /// The type as CQL writes it.
+    /// The type in CQL syntax.
     pub(super) ty: &'static str,
 }
 
-/// A column's part in the primary key.
+/// A column's role in the primary key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     Partition,
@@ -44,7 +44,7 @@ pub(super) enum Part {
     Regular,
 }
 
-/// What the rows are made of.
+/// The inputs from which system table rows are built.
 pub(super) struct View<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) type_names: TypeNames,
@@ -55,7 +55,7 @@ pub(super) struct View<'a> {
 }
 
 impl View<'_> {
-    /// A type for the client that asks.
+    /// Formats a type name as the requesting client expects it.
     pub(super) fn type_name(&self, kind: &str) -> String {
         match self.type_names {
             TypeNames::Quoted => kind.to_owned(),
@@ -69,13 +69,13 @@ impl View<'_> {
     }
 }
 
-/// The cells of a row that are not null, by column.
+/// The non-null cells of a row, by column name.
 pub type Record = Vec<(&'static str, Value)>;
 
 /// One row with a cell for each column of its table.
 pub(super) type Cells = Vec<Option<Vec<u8>>>;
 
-/// A table whose rows the node itself has to be asked for.
+/// A system table whose rows come from the node's runtime state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeTable {
     /// `system_traces.sessions`.
@@ -109,7 +109,7 @@ impl SystemColumn {
 }
 
 impl SystemTable {
-    /// Whether its keyspace is listed among the virtual ones.
+    /// Whether the table is in a virtual keyspace.
     pub(super) fn is_virtual(&self) -> bool {
         matches!(self.keyspace, "system_views" | "system_virtual_schema")
     }
@@ -131,12 +131,12 @@ pub(super) fn text(text: impl Into<String>) -> Value {
     Value::Text(text.into())
 }
 
-/// A map from texts to texts.
+/// Builds a `map<text, text>` value.
 pub(super) fn text_map<'a>(pairs: impl IntoIterator<Item = (&'a str, String)>) -> Value {
     Value::Map(pairs.into_iter().map(|(key, value)| (text(key), text(value))).collect())
 }
 
-/// The rows of a table that has none.
+/// The row source of an empty table.
 pub(super) fn none(_: &View<'_>) -> Vec<Record> {
     Vec::new()
 }

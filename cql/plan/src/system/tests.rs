@@ -1,4 +1,4 @@
-//! What drivers ask, as they ask it, and what they are told.
+//! Tests the system tables with the queries that drivers send.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ fn ask(fixture: &Fixture, text: &str) -> Result<Shown, PlanError> {
 
 fn ask_with(fixture: &Fixture, text: &str, sent: &[Sent<'_>]) -> Result<Shown, PlanError> {
     match fixture.plan_with(text, sent)? {
-        // A node that keeps no traces and has met nobody.
+        // Simulates a node without traces or other runtime state.
         Plan::Node(query) => {
             let rows = query.answer(Vec::new()).unwrap();
             Ok(shown(&rows.columns, |out| rows.write(out)))
@@ -40,7 +40,7 @@ fn texts(fixture: &Fixture, text: &str) -> Vec<String> {
     ask(fixture, text).unwrap_or_else(|error| panic!("{text}: {error}")).texts()
 }
 
-/// The statements of the drivers, letter by letter, that must find what they look for.
+/// Verbatim driver queries, which must all succeed.
 const LITERAL: &[&str] = &[
     // cassandra-driver and cqlsh.
     "SELECT * FROM system.peers_v2",
@@ -89,7 +89,7 @@ const LITERAL: &[&str] = &[
     "SELECT keyspace_name, replication, durable_writes FROM system_schema.keyspaces",
     "select keyspace_name, replication from system_schema.keyspaces",
     "SELECT cluster_name, release_version FROM system.local",
-    // Our own shell.
+    // The Starling shell.
     "SELECT keyspace_name, table_name, conflict FROM system_views.tables",
 ];
 
@@ -121,7 +121,7 @@ fn every_table_has_types_that_are_and_rows_that_fit() {
         regular.sort_unstable();
         names.append(&mut regular);
         assert_eq!(all.names(), names, "the key, then the others by name");
-        all.texts(); // Every cell is a value of its column's type.
+        all.texts(); // Checks that every cell is valid for its column's type.
         let Fixture { snapshot, local, peer_metadata, .. } = &fixture;
         let Rows::Of(records) = table.rows else { continue };
         let records = records(&View {
@@ -364,7 +364,7 @@ fn a_list_may_come_with_the_request() {
     assert!(matches!(ask_with(&fixture, text, &[broken]), Err(PlanError::Value { .. })));
 }
 
-/// What a node that has been asked answers.
+/// Returns the result of a node query over these records.
 fn answered(fixture: &Fixture, text: &str, records: &[Record]) -> Vec<String> {
     match fixture.plan(text) {
         Ok(Plan::Node(query)) => {

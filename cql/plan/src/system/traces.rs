@@ -1,4 +1,4 @@
-//! The keyspace `system_traces`: how requests were carried out whose clients asked for that.
+//! The `system_traces` keyspace: sessions and events of traced requests.
 
 use schema::traced::{Event, Kept};
 use types::Value;
@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::table::{NodeTable, Record, Rows, SystemTable, clustering, partition, regular, text};
 use crate::functions::timeuuid_at;
 
-/// What every request of a client is, as Cassandra calls it.
+/// The `command` that Cassandra reports for every client request.
 const COMMAND: &str = "QUERY";
 
 pub(super) const TABLES: &[SystemTable] = &[
@@ -70,7 +70,7 @@ fn session(kept: &Kept) -> Record {
     record
 }
 
-/// A row for each step of the traced requests; ids rise with the time on the coordinator's clock.
+/// A row for each event of the traced requests. Event ids are ordered by the coordinator's clock.
 pub fn events(kept: &[Kept]) -> Vec<Record> {
     let of_one = |kept: &Kept| {
         let numbered = (0_u64..).zip(&kept.events);

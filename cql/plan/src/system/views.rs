@@ -1,8 +1,8 @@
-//! The keyspace `system_views`, as far as it shows what nodes do: the ring, its members, hints,
-//! exchanges between replicas, rows with siblings.
+//! The `system_views` tables about the cluster: ring, nodes, hints, anti-entropy repair, and rows
+//! with siblings.
 //!
-//! All but the ring and its members are this node's own view: of the hints that it keeps, of the
-//! exchanges that it has begun, of its own copies.
+//! Except for `ring` and `nodes`, they show only local state: the hints that this node stores, the
+//! repairs that it started, and its local data.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -107,26 +107,26 @@ pub(super) const TABLES: &[SystemTable] = &[
     },
 ];
 
-/// The hints that this node keeps for one other.
+/// The hints that this node stores for one target node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HintsShown {
-    /// Who has missed the rows.
+    /// The target node.
     pub host: HostId,
-    /// Where other nodes reach it; none where it is no member any more.
+    /// Its internode address, or `None` if it is no longer a member.
     pub address: Option<SocketAddr>,
-    /// Whether it answers.
+    /// Whether it is live.
     pub is_up: bool,
-    /// How many rows it has missed.
+    /// The number of pending hints.
     pub pending: u64,
-    /// How many were delivered in the current delivery.
+    /// The number of hints delivered in the current handoff.
     pub delivered: u64,
-    /// Whether it did not take the last ones.
+    /// Whether the last delivery attempt failed.
     pub is_stuck: bool,
-    /// How long the rest will take at the pace so far, in seconds.
+    /// The estimated time to deliver the remaining hints at the current rate, in seconds.
     pub seconds_left: Option<f64>,
 }
 
-/// The exchanges of one table with one peer.
+/// The anti-entropy status of one table with one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExchangesShown {
     /// The keyspace.
@@ -135,21 +135,22 @@ pub struct ExchangesShown {
     pub table: String,
     /// The peer.
     pub host: Uuid,
-    /// Where other nodes reach it; none where it is no member any more.
+    /// Its internode address, or `None` if it is no longer a member.
     pub address: Option<SocketAddr>,
-    /// How many partitions both hold.
+    /// The number of ring partitions that both nodes replicate.
     pub partitions: usize,
-    /// How many of them were exchanged completely since the start.
+    /// How many of those were fully repaired since this node started.
     pub complete: usize,
-    /// How long ago the one was that waits longest; none before all were.
+    /// The time since the least recently repaired of those was repaired, or `None` until all have
+    /// been.
     pub oldest_seconds: Option<u64>,
-    /// Rows that were found to differ, since the start.
+    /// The number of differing rows found since this node started.
     pub differences: u64,
-    /// Why the last exchange was not complete; none where it was.
+    /// The reason why the last repair was incomplete, or `None` if it succeeded.
     pub failure: Option<String>,
 }
 
-/// A row for each partition, in the order of the tokens.
+/// A row for each ring partition, in token order.
 pub fn ring(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Vec<Record> {
     let partitions = snapshot.ring.partitions();
     let record = |(partition, token, owner): (PartitionId, Token, HostId)| {
@@ -172,7 +173,8 @@ pub fn ring(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Vec<Record> {
     snapshot.ring.tokens().map(record).collect()
 }
 
-/// The addresses of nodes that copy a partition, because they are to hold it; none where nobody does.
+/// Returns the addresses of the nodes that a ring partition is moving to, or `None` if it is not
+/// moving.
 fn moves_to(snapshot: &Snapshot, partition: PartitionId) -> Option<Value> {
     let mut nodes = BTreeSet::new();
     for placement in snapshot.keyspaces.values().map(|keyspace| &keyspace.placement) {
@@ -209,7 +211,7 @@ pub fn nodes(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Vec<Record> {
     snapshot.value.members.iter().map(record).collect()
 }
 
-/// A row for each node that has missed rows.
+/// A row for each node with pending hints.
 pub fn hints(hints: &[HintsShown]) -> Vec<Record> {
     let record = |hints: &HintsShown| {
         let mut record = vec![

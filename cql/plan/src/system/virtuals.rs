@@ -1,6 +1,7 @@
-//! The keyspaces that drivers take for virtual: `system_virtual_schema`, which lists them, and
-//! `system_views`, with what Starling knows of its tables beyond Cassandra; what it knows of its nodes
-//! is in `views`.
+//! The keyspaces that drivers treat as virtual.
+//!
+//! `system_virtual_schema` lists them. `system_views.tables` shows the table options that only
+//! Starling has. The other `system_views` tables are in `views` and `activity`.
 
 use types::Value;
 

@@ -1,4 +1,4 @@
-//! BATCH: which statements go together, and in which order they win.
+//! Tests how a BATCH groups its statements, and which statement wins.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ fn batch(statements: &[&str]) -> String {
     format!("BEGIN UNLOGGED BATCH {}; APPLY BATCH", statements.join("; "))
 }
 
-/// The changes of each partition: the names of their tables.
+/// Returns the table name of each change, grouped by CQL partition.
 fn tables(plan: Result<Plan, PlanError>) -> Vec<Vec<String>> {
     let name = |change: &RowChange| change.table.name.clone();
     let writes = changes_of(plan).writes;
@@ -115,7 +115,7 @@ fn a_batch_s_timestamp_is_that_of_all_its_statements() {
     assert_eq!(row.cell(column, 0).unwrap().stamp.timestamp, 6);
 }
 
-/// A BATCH request of these statements, each with its values.
+/// Plans a BATCH request from these statements and their values.
 fn request(
     fixture: &Fixture,
     kind: wire::BatchKind,
@@ -208,7 +208,8 @@ fn a_large_batch_over_partitions_is_warned_of() {
     assert!(warnings[0].starts_with("Unlogged batch covering 11 partitions"), "{warnings:?}");
 }
 
-/// The rows of `app.lines` that a batch leaves, as their `v`, where there was one with `v = 'old'` before.
+/// Returns the `v` of the rows of `app.lines` after a batch, starting from one row with
+/// `v = 'old'`.
 fn left(statements: &[&str]) -> Vec<String> {
     let fixture = Fixture::new().make_lww("lines");
     let v = fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;

@@ -1,8 +1,8 @@
-//! Statements that are refused without values.
+//! Statements that are rejected without any bound values.
 
 use wire::ErrorCode;
 
-/// Statement, code and phrase.
+/// The statement, the error code and a fragment of the message.
 pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     // Names.
     ("SELECT v FROM nosuch WHERE k = 1", ErrorCode::Invalid, "unconfigured table nosuch"),
@@ -35,7 +35,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "max() outside a list of selections is not supported yet",
     ),
-    // The server's own.
+    // System keyspaces.
     (
         "INSERT INTO system.local (key) VALUES ('x')",
         ErrorCode::Unauthorized,
@@ -305,7 +305,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "Unsupported order by relation",
     ),
-    // Keys by lists, tuples and tokens.
+    // IN, tuple and token restrictions.
     ("SELECT v FROM t WHERE k IN (1, null)", ErrorCode::Invalid, "Invalid null value for k"),
     (
         "SELECT v FROM t WHERE k IN (1) AND k = 1",
@@ -389,7 +389,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "Only EQ and IN relation are supported on the partition key",
     ),
-    // What is shown.
+    // Selections.
     (
         "SELECT DISTINCT v FROM lines",
         ErrorCode::Invalid,
@@ -475,7 +475,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "a bind marker in this place",
     ),
-    // What is not there yet.
+    // Unsupported features.
     ("SELECT v.f FROM t WHERE k = 1", ErrorCode::Invalid, "v of type text has no field f"),
     (
         "INSERT INTO t (k) VALUES (1) IF NOT EXISTS",

@@ -1,4 +1,4 @@
-//! Rows of last-write-wins tables, as clients see them.
+//! Tests the result rows of LWW tables.
 
 use bytes::Bytes;
 use repair::cells::{ListEnd, Row, WriteStamp, list_path};

@@ -1,4 +1,4 @@
-//! When what statements write ends: by their own time to live, or by that of the table.
+//! Tests the expiry of writes under a statement's TTL and a table's default TTL.
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::{Change, ColumnChange, Expiry};
@@ -8,7 +8,7 @@ use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write};
 
 const AFTER_A_MINUTE: Expiry = Expiry::At(NOW_US + 60_000_000);
 
-/// A cluster where rows of `app.fleeting` live for a minute.
+/// A cluster in which `app.fleeting` has a default TTL of one minute.
 fn fixture(conflict: &str) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.define(&format!(
@@ -18,7 +18,7 @@ fn fixture(conflict: &str) -> Fixture {
     fixture
 }
 
-/// When the marker of an INSERT into a siblings table ends, and its only column.
+/// Returns the expiry of the row marker and of the only column of an INSERT into a siblings table.
 fn inserted(text: &str, sent: &[Sent<'_>]) -> [Expiry; 2] {
     let Change::Insert { columns, marker } =
         one_write(fixture("siblings").plan_with(text, sent)).write.change

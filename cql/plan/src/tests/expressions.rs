@@ -1,4 +1,4 @@
-//! Arithmetic, calls and JSON, in what is selected and in what is written.
+//! Tests arithmetic, function calls and JSON, in selections and in written values.
 
 use repair::version::{Expiry, Siblings};
 use schema::RowCopy;

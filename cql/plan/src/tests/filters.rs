@@ -1,4 +1,4 @@
-//! ALLOW FILTERING: which tests rows pass, and how a WHERE is refused without it.
+//! Tests which rows pass a filter, and the errors without ALLOW FILTERING.
 
 use std::num::NonZeroU32;
 
@@ -12,13 +12,13 @@ use crate::bind::{BoundValues, Markers};
 use crate::fixture::{Fixture, Sent, row, shown, version};
 use crate::{BindContext, Plan, PlanError, ReadPartitionPlan};
 
-/// A table whose columns have one letter each, and its rows.
+/// A table with single-letter column names, and its rows.
 struct Stored {
     fixture: Fixture,
     rows: Vec<(Bytes, RowCopy)>,
 }
 
-/// The columns of a version, with literals.
+/// The columns of a version, as names and literals.
 type Columns<'a> = &'a [(&'a str, &'a str)];
 
 const TABLE: &str = "CREATE TABLE app.all (a int, b int, c int, d int, t text, n int, x decimal, \
@@ -26,7 +26,7 @@ const TABLE: &str = "CREATE TABLE app.all (a int, b int, c int, d int, t text, n
     g frozen<map<text, int>>, PRIMARY KEY ((a, b), c, d))";
 
 impl Stored {
-    /// Rows by their keys, each with the versions that it has: columns and literals.
+    /// Builds the table from each row's key and versions.
     fn new(rows: &[([i32; 4], &[Columns<'_>])]) -> Self {
         let mut fixture = Fixture::new();
         fixture.define(TABLE);
@@ -56,7 +56,7 @@ impl Stored {
         Self { fixture, rows }
     }
 
-    /// What `SELECT c, d FROM all WHERE …` answers, sorted.
+    /// Returns the sorted result of `SELECT c, d FROM all WHERE …`.
     fn found(&self, relations: &str) -> Vec<String> {
         self.found_with(relations, &[])
     }
@@ -90,7 +90,7 @@ impl Stored {
     }
 }
 
-/// The bytes of a literal.
+/// Serializes a literal.
 fn value(kind: &CqlType, literal: &str) -> Vec<u8> {
     let text = format!("SELECT x FROM t WHERE x = {literal}");
     let Ok(Statement::Select(select)) = sql::parse(&text) else { panic!("{literal}") };
@@ -139,7 +139,7 @@ fn rows_pass_that_have_what_each_relation_asks() {
         ("f = {1, 2}", &["2 | 1"]),
         ("f CONTAINS 2", &["2 | 1"]),
         ("g CONTAINS KEY 'p'", &["2 | 1"]),
-        // Columns of the key, in any combination.
+        // Key columns in any combination.
         ("a = 1", &["1 | 1", "1 | 3", "2 | 1", "2 | 2"]),
         ("b = 1 AND a > 1", &["3 | 1"]),
         ("b IN (2, 3) AND d > 2", &["1 | 3"]),
@@ -194,7 +194,7 @@ fn fields_of_user_defined_types_are_tested_like_columns() {
     }
 }
 
-/// A filter is put to each version, as if each were a row; what is counted are those that pass.
+/// A filter applies to each version separately, and only the versions that pass are counted.
 #[test]
 fn each_living_version_passes_or_does_not() {
     let stored = Stored::new(&[
@@ -250,7 +250,7 @@ fn refusals_have_cassandras_words() {
     assert!(stored.fixture.plan(&endless).map(drop).unwrap_err().to_string().contains("at most"));
 }
 
-/// A context is of a row that was looked at; one that does not pass says nothing of it.
+/// Selecting `context()` does not return a row that fails the filter.
 #[test]
 fn a_row_that_does_not_pass_is_not_shown_for_its_context() {
     let stored = sample();
@@ -265,8 +265,8 @@ fn a_row_that_does_not_pass_is_not_shown_for_its_context() {
     }
 }
 
-/// A search that finds nothing for half of its time is answered with an empty page, and continues
-/// behind it; one that has read nothing has failed.
+/// A filtered read that finds nothing within half of its timeout returns an empty page and resumes
+/// from there. If it has read nothing at all, it times out.
 #[test]
 fn a_search_pauses_with_an_empty_page() {
     let stored = sample();

@@ -1,4 +1,4 @@
-//! GROUP BY, page by page, against a model that knows nothing of keys, rounds or states.
+//! Tests paged GROUP BY against a model without key encoding, rounds or paging states.
 
 use std::num::NonZeroU32;
 
@@ -8,7 +8,7 @@ use super::walks::{Row, Stored, Which, line, model, which};
 use crate::fixture::{hex, shown, small};
 use crate::{BindContext, Page, Plan, PlanError, ReadPartitionPlan, SealError};
 
-/// How much of the key `(p, c, d)` groups have in common.
+/// The prefix of the key `(p, c, d)` to group by.
 #[derive(Debug, Clone, Copy)]
 enum By {
     Partition,
@@ -103,7 +103,7 @@ fn query() -> impl Strategy<Value = Query> {
     })
 }
 
-/// One page; where it `pauses` its time is up after each round.
+/// Reads one page. If `pauses` is set, the deadline expires after each round.
 fn page(
     stored: &Stored,
     text: &str,
@@ -215,8 +215,8 @@ fn refusals_have_cassandras_words() {
     assert!(fixture.plan("SELECT floor(day, 7d) FROM days GROUP BY a, b, floor(day, 7d)").is_ok());
 }
 
-/// The state of a page that ended within a group has its bytes for ever, and belongs to the values of its
-/// request.
+/// The paging state of a page that ends inside a group has a fixed format, and is valid only for
+/// the request's values.
 #[test]
 fn an_open_group_travels_in_the_paging_state() {
     let stored = Stored::new(&(0..3).map(|c| line(1, c)).collect());
@@ -235,8 +235,8 @@ fn an_open_group_travels_in_the_paging_state() {
     assert_eq!(refusal.map(drop), Err(forged));
 }
 
-/// Head, no LIMIT, the group: `p`, then count, greatest and sum of two rows and what the first has;
-/// the clustering columns of the second row, MAC.
+/// Header, no LIMIT, the group (`p`, then count, max and sum of two rows, and the first row's
+/// value), the clustering columns of the second row, MAC.
 const GOLDEN_STATE: &str = concat!(
     "010100060a24181e4000",
     "00000000",

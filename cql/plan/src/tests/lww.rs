@@ -1,4 +1,4 @@
-//! What statements write into tables of last-write-wins: cells, tombstones, ranges.
+//! Tests the cells, tombstones and range tombstones that statements write to LWW tables.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -9,7 +9,7 @@ use schema::{CopyChange, RowChange, RowCopy};
 use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write};
 use crate::{BindContext, ChangesRead, Plan, PlanError};
 
-/// The stamp of a statement that says nothing of time.
+/// The stamp of a statement without an explicit timestamp.
 const STAMP: WriteStamp = WriteStamp { timestamp: NOW_US + 1, operation: 0x0ABC_0000_0000_1234 };
 
 fn at(timestamp: i64) -> WriteStamp {
@@ -40,7 +40,7 @@ fn id(fixture: &Fixture, table: &str, column: &str) -> u32 {
     fixture.snapshot.table("app", table).unwrap().column(column).unwrap().id.0
 }
 
-/// The key of a row of the same shape in a siblings table.
+/// Returns the key that this INSERT writes in the equivalent siblings table.
 fn key(insert: &str) -> Bytes {
     one_write(Fixture::new().plan(insert)).key.as_bytes().clone()
 }
@@ -226,7 +226,7 @@ fn stored(fixture: &Fixture, list: &[&'static str]) -> Row {
     row
 }
 
-/// The list that a statement leaves of another, after the row was read.
+/// Returns the list that results from applying a statement to the list `before`.
 fn list_after(text: &str, before: &[&'static str]) -> Result<Vec<Bytes>, PlanError> {
     let fixture = fixture();
     let Ok(Plan::Write(plan)) = fixture.plan(text) else { panic!("{text}") };
@@ -266,7 +266,7 @@ fn places_and_values_of_a_list_are_looked_up_first() {
 
 type Comparison = fn(i32, i32) -> bool;
 
-/// A relation on `c` of `lines`, and what it holds of.
+/// Generates a relation on `lines.c`, with the equivalent predicate.
 fn relation() -> impl Strategy<Value = (String, Comparison, i32)> {
     let signs: &[(&str, Comparison)] = &[
         ("=", |value, end| value == end),

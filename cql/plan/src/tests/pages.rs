@@ -1,4 +1,4 @@
-//! Partitions page by page.
+//! Tests paged reads of CQL partitions.
 
 use std::num::NonZeroU32;
 
@@ -13,15 +13,15 @@ use crate::{
     ReadPartitionPlan, SealError,
 };
 
-/// A partition of `app.lines` as a replica holds it.
+/// A partition of `app.lines` as a replica stores it.
 struct Stored {
     fixture: Fixture,
-    /// In the order of the keys.
+    /// In key order.
     rows: Vec<(Bytes, Siblings)>,
 }
 
 impl Stored {
-    /// Rows with c = 0, 1, … and this many versions each, whose `v` is `c.version`.
+    /// Builds rows with c = 0, 1, … and the given number of versions each. `v` is `c.version`.
     fn new(versions: &[usize]) -> Self {
         let fixture = Fixture::new();
         let v = fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
@@ -39,7 +39,7 @@ impl Stored {
         Self { fixture, rows }
     }
 
-    /// What a round answers: at most `round_max` rows, and where the next one begins.
+    /// Simulates a round. Returns at most `round_max` rows and the key to resume after.
     fn answer(
         &self,
         range: &KeyRange,
@@ -56,7 +56,7 @@ impl Stored {
         (rows, resume_after)
     }
 
-    /// One page and how many rounds it took, each of which may be cut short by `round_max`.
+    /// Returns one page and its number of rounds. Each round returns at most `round_max` rows.
     fn page(&self, text: &str, size: u32, state: Option<&[u8]>, round_max: usize) -> (Page, usize) {
         let page_size = NonZeroU32::new(size);
         let request = BindContext { page_size, paging_state: state, ..self.fixture.request() };
@@ -76,7 +76,7 @@ impl Stored {
         (page.finish(), rounds)
     }
 
-    /// The texts of all pages.
+    /// Returns the rows of all pages as text.
     fn pages(&self, text: &str, size: u32, round_max: usize) -> Vec<Vec<String>> {
         let mut pages = Vec::new();
         let mut state: Option<Vec<u8>> = None;
@@ -109,7 +109,7 @@ proptest! {
     ) {
         let stored = Stored::new(&versions);
         let limit_text = limit.map(|limit| format!(" LIMIT {limit}")).unwrap_or_default();
-        // In `lines` c descends, so the order as declared is from the greatest to the least.
+        // `lines.c` is declared DESC, so ASC is the reverse order.
         let by = if is_reverse { "ASC" } else { "DESC" };
         let text = format!("SELECT v FROM lines WHERE p = 1 ORDER BY c {by}{limit_text}");
         let pages = stored.pages(&text, size, round_max);
@@ -195,7 +195,7 @@ fn a_page_of_great_values_ends_early() {
 fn the_first_row_behind_many_deleted_ones_is_found_in_few_rounds() {
     for (deleted, rounds_max) in [(1, 2), (64, 5), (200, 5), (1_000, 6)] {
         let mut versions = vec![0; deleted];
-        // In `lines` c descends.
+        // `lines.c` is declared DESC.
         versions.insert(0, 1);
         let stored = Stored::new(&versions);
         let (page, rounds) =
@@ -284,7 +284,7 @@ fn a_paging_state_has_its_bytes_for_ever() {
     assert_eq!(hex(page.paging_state().unwrap()), GOLDEN_STATE);
 }
 
-/// Head, one row left of LIMIT, the clustering columns of the second row, MAC.
+/// Header, a remaining LIMIT of 1, the clustering columns of the second row, MAC.
 const GOLDEN_STATE: &str = concat!(
     "010100060a24181e4000",
     "00000001",

@@ -1,4 +1,4 @@
-//! SELECT of one row: plans, and how rows are shown.
+//! Tests the plans and results of single-row SELECTs.
 
 use proptest::prelude::*;
 use repair::version::{Expiry, Siblings, Version, VersionVector};
@@ -15,7 +15,7 @@ fn read(fixture: &Fixture, text: &str) -> ReadRowPlan {
     }
 }
 
-/// What a client sees of a stored row.
+/// Returns the result that a client sees for a stored row.
 fn show(fixture: &Fixture, text: &str, stored: &Siblings) -> Shown {
     let plan = read(fixture, text);
     let stored = RowCopy::Siblings(stored.clone());
@@ -57,7 +57,7 @@ fn functions_of_the_row_are_alike_in_all_its_versions() {
     let kinds: Vec<_> = result.columns.iter().map(|(_, kind)| kind.clone()).collect();
     assert_eq!(kinds, [CqlType::Int, CqlType::Bigint, CqlType::Blob]);
     assert_eq!(result.rows[0], result.rows[1]);
-    // The token that Cassandra has for the int 1.
+    // Cassandra's token for the int 1.
     assert!(result.texts()[0].starts_with("2 | -4069959284402364209 | 0x01"));
 }
 
@@ -214,7 +214,8 @@ fn a_key_of_another_form_is_an_error_and_not_a_panic() {
     }
 }
 
-/// A version as a test thinks of it: a text in `v`, and when text and row end; none: never.
+/// The model of a version: the text in `v`, and the expiry of that text and of the row (`None` for
+/// never).
 #[derive(Debug, Clone)]
 struct Told {
     write_time: i64,
@@ -257,7 +258,7 @@ impl Told {
 }
 
 proptest! {
-    /// What is shown of any row, told again without any of its code.
+    /// Compares the result for an arbitrary row with an independent model.
     #[test]
     fn a_row_is_shown_as_its_living_versions(
         told in prop::collection::vec(told(), 0..6), limit in 1..7_usize,
@@ -285,7 +286,7 @@ proptest! {
         prop_assert_eq!(counted.texts(), [count.to_string()]);
     }
 
-    /// Keys of every type come back as they were written.
+    /// Keys of every type round-trip.
     #[test]
     fn keys_are_shown_as_they_were_written(
         p: i32, c: i32, d in ".{0,9}", a in ".{0,9}", b: Vec<u8>,

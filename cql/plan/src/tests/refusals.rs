@@ -1,4 +1,4 @@
-//! What is wrong with a statement has a code and a phrase.
+//! Tests the error codes and messages of rejected statements.
 
 use repair::version::VersionVector;
 use types::Consistency;
@@ -152,7 +152,7 @@ fn key_values_that_are_null_or_not_set_are_refused() {
     }
 }
 
-/// A statement that asks for a context must not become one without.
+/// A statement with USING CONTEXT must not silently run without a context.
 #[test]
 fn a_context_that_is_not_set_is_refused_and_null_has_seen_nothing() {
     let fixture = Fixture::new();

@@ -1,4 +1,4 @@
-//! Which rows the relations of a WHERE name.
+//! Tests which rows a WHERE clause selects.
 
 use proptest::prelude::*;
 use types::Order;
@@ -19,7 +19,7 @@ fn order_by_walks_as_declared_or_the_other_way() {
     fixture.define("CREATE TABLE app.up (p int, c int, d int, PRIMARY KEY (p, c, d))");
     let order = |text: &str| row_range(&fixture, text).order;
     let (forward, reverse) = (schema::Order::Forward, schema::Order::Reverse);
-    // In `lines` c descends and d ascends.
+    // In `lines`, c is descending and d is ascending.
     for (by, wanted) in [
         ("lines WHERE p = 1", forward),
         ("lines WHERE p = 1 ORDER BY c DESC", forward),
@@ -136,7 +136,7 @@ proptest! {
         second in prop::option::of(relation()),
     ) {
         let fixture = table(orders.0, orders.1);
-        // The second column is restricted only behind an equality, as the language has it.
+        // CQL allows a restriction on the second column only after an equality on the first.
         let second = second.filter(|_| matches!(first, Relation::Equal(_)));
         let both = [first.text("c"), second.map(|it| it.text("d")).unwrap_or_default()].concat();
         let text = format!("SELECT * FROM x WHERE p = 1{both}");
@@ -166,7 +166,7 @@ fn rows() -> impl Iterator<Item = (i32, i32, i32)> {
         .flat_map(move |p| values().flat_map(move |c| values().map(move |d| (p, c, d))))
 }
 
-/// A relation of one column or of several that follow one another; columns are numbered from 0.
+/// A relation on one or more consecutive columns. Columns are numbered from 0.
 #[derive(Debug, Clone)]
 enum Test {
     In(Vec<Vec<i32>>),
@@ -190,7 +190,7 @@ impl Test {
         }
     }
 
-    /// The relation on the columns from the `first` on, `width` of them.
+    /// Formats the relation for `width` columns starting at `first`.
     fn text(&self, first: usize, width: usize) -> String {
         let names = |width: usize| format!("({})", COLUMNS[first..first + width].join(", "));
         let tuple = |values: &[i32]| {
@@ -220,7 +220,7 @@ fn values(width: usize) -> impl Strategy<Value = Vec<i32>> {
     prop::collection::vec(-1..3_i32, width)
 }
 
-/// Choices of some first columns, then perhaps bounds of the others.
+/// Generates IN restrictions on a key prefix, optionally followed by bounds on the next columns.
 fn tests() -> impl Strategy<Value = Vec<(usize, usize, Test)>> {
     let choice = |width: usize| prop::collection::vec(values(width), 0..4).prop_map(Test::In);
     let bounds = |most: usize| {
@@ -373,7 +373,7 @@ fn token_bounds_are_those_of_the_ring() {
         ("token(k) = 5", Some((5, 5))),
         ("token(k) > 5 AND token(k) < 6", None),
         ("token(k) > 9223372036854775807", None),
-        // The end of the last range of a ring that is cut into ranges.
+        // This is how drivers write the last range when they split the ring.
         ("token(k) > 5 AND token(k) <= -9223372036854775808", Some((6, max))),
         ("token(k) >= token(1) AND token(k) <= token(1)", {
             Some((-4_069_959_284_402_364_209, -4_069_959_284_402_364_209))

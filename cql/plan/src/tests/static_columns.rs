@@ -1,4 +1,4 @@
-//! Columns that all rows of a partition share.
+//! Tests static columns.
 
 mod walks;
 
@@ -25,7 +25,7 @@ fn id(fixture: &Fixture, column: &str) -> u32 {
     fixture.snapshot.table("app", "shared").unwrap().column(column).unwrap().id.0
 }
 
-/// The keys of all that a statement writes, in one write of one partition.
+/// Returns the keys and changes of a statement, which must be one write to one CQL partition.
 fn written(fixture: &Fixture, text: &str) -> Vec<(RowKey, CopyChange)> {
     let mut writes = changes_of(fixture.plan(text)).writes;
     assert_eq!(writes.len(), 1, "{text}");
@@ -154,7 +154,7 @@ fn refusals_are_cassandras() {
     }
 }
 
-/// What a client sees of a row with a static row beside it.
+/// Returns the result that a client sees for a row and its static row.
 fn show(fixture: &Fixture, text: &str, stored: &RowCopy, beside: &RowCopy) -> Shown {
     let Ok(Plan::ReadRow(mut plan)) = fixture.plan(text) else { panic!("{text}") };
     if let Some(key) = plan.answer.static_row_of(&plan.key) {

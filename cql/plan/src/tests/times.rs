@@ -1,4 +1,4 @@
-//! Requests that say which time it is for what expires, instead of the wall clock.
+//! Tests requests that override the wall clock used for expiry.
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::Expiry;

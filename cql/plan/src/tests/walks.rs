@@ -1,4 +1,4 @@
-//! Any SELECT, page by page, against a model that knows nothing of keys, rounds or states.
+//! Tests arbitrary paged SELECTs against a model without key encoding, rounds or paging states.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -12,7 +12,7 @@ use schema::{KeyRange, Order, RowCopy};
 use crate::fixture::{Fixture, row, shown, small, version};
 use crate::{BindContext, Page, Plan, ReadPartitionPlan};
 
-/// One row of `app.lines (p, c DESC, d ASC)`: its key, and how many versions live.
+/// One row of `app.lines (p, c DESC, d ASC)`: its key and its number of live versions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Row {
     pub(super) p: i32,
@@ -21,20 +21,20 @@ pub(super) struct Row {
     pub(super) versions: usize,
 }
 
-/// Which rows, and in what order.
+/// The rows that a query selects, and their order.
 #[derive(Debug, Clone)]
 pub(super) enum Which {
-    /// All, by token.
+    /// All rows, in token order.
     All,
-    /// Those of the partitions whose tokens lie behind that of this one.
+    /// The partitions whose tokens are greater than that of this key.
     Behind(i32),
-    /// Those of some partitions, by their values.
+    /// Several partitions, in key value order.
     Partitions(Vec<i32>),
-    /// Those of one partition, either way.
+    /// One partition, in either direction.
     Partition(i32, bool),
-    /// Those of some partitions with some values of `c`.
+    /// The rows with these values of `p` and `c`.
     Lines(Vec<i32>, Vec<i32>),
-    /// Those of one partition behind a value of `(c, d)`, either way.
+    /// The rows of one partition above a value of `(c, d)`, in either direction.
     Above(i32, (i32, String), bool),
 }
 
@@ -46,7 +46,7 @@ struct Query {
     limit: Option<u32>,
 }
 
-/// The rows as replicas hold them, and what it costs to read them.
+/// The rows as replicas store them, with helpers that measure the cost of reading them.
 pub(super) struct Stored {
     pub(super) fixture: Fixture,
     pub(super) rows: Vec<(Bytes, RowCopy)>,
@@ -71,7 +71,7 @@ impl Stored {
         Self { fixture, rows }
     }
 
-    /// What a round answers: at most `round_max` rows, and where the next one begins.
+    /// Simulates a round. Returns at most `round_max` rows and the key to resume after.
     pub(super) fn answer(
         &self,
         range: &KeyRange,
@@ -88,7 +88,7 @@ impl Stored {
         (rows, resume_after)
     }
 
-    /// One page, and how many rows were read for it.
+    /// Returns one page and the number of rows read for it.
     fn page(&self, text: &str, size: u32, state: Option<&[u8]>, round_max: usize) -> (Page, usize) {
         let page_size = NonZeroU32::new(size);
         let request = BindContext { page_size, paging_state: state, ..self.fixture.request() };
@@ -112,7 +112,7 @@ impl Stored {
         (page.finish(), read)
     }
 
-    /// The texts of all pages, and how many rows were read for them.
+    /// Returns the rows of all pages as text, and the number of rows read for them.
     pub(super) fn pages(
         &self,
         text: &str,
@@ -170,7 +170,7 @@ impl Which {
         }
     }
 
-    /// The rows in the order of the answer.
+    /// Returns the expected rows in result order.
     pub(super) fn rows(&self, model: &BTreeSet<Row>) -> Vec<Row> {
         let mut rows: Vec<Row> = model.iter().filter(|row| self.has(row)).cloned().collect();
         let is_scan = matches!(self, Self::All | Self::Behind(_));
@@ -317,7 +317,7 @@ proptest! {
     }
 }
 
-/// Of each page one row more is read than is shown, which tells whether there is another page.
+/// Each page reads one extra row to find out whether another page follows.
 #[test]
 fn a_page_costs_its_rows_and_one_more() {
     let line = |c: i32| Row { p: 1, c, d: "a".to_owned(), versions: 1 };
@@ -328,7 +328,7 @@ fn a_page_costs_its_rows_and_one_more() {
     }
 }
 
-/// A partition of which enough was shown is left: its other rows are not read one by one.
+/// Once a partition reaches its limit, its remaining rows are skipped rather than read.
 #[test]
 fn distinct_partitions_are_found_without_reading_all_of_them() {
     let line = |n: i32| Row { p: n / 1_000, c: n % 1_000, d: "a".to_owned(), versions: 1 };

@@ -1,4 +1,4 @@
-//! INSERT, UPDATE and DELETE.
+//! Tests INSERT, UPDATE and DELETE.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ fn write(plan: Result<Plan, PlanError>) -> OneWrite {
     one_write(plan)
 }
 
-/// The columns of an INSERT by name, and its marker.
+/// Returns the columns of an INSERT by name, and the expiry of its row marker.
 fn inserted(plan: &OneWrite) -> (BTreeMap<String, (Vec<u8>, Expiry)>, Expiry) {
     let Change::Insert { columns, marker } = &plan.write.change else { panic!("{plan:?}") };
     let name =
@@ -72,8 +72,8 @@ fn an_insert_takes_values_of_every_type_from_text_and_request_alike() {
 }
 
 proptest! {
-    /// Whatever bytes a client binds: they are a value of the column's type, and then they are
-    /// written in its canonical form, or the statement is refused.
+    /// Arbitrary bound bytes are either valid for the column's type and written in canonical form,
+    /// or rejected.
     #[test]
     fn bytes_are_written_exactly_where_they_are_a_value(
         column in prop::sample::select(&["int", "bigint", "text", "blob", "boolean", "uuid", "timestamp", "tags"][..]),
@@ -98,7 +98,7 @@ proptest! {
     }
 }
 
-/// A set of texts as a client sends it, in any order and with doubles.
+/// Serializes a `set<text>` as a client may send it: unsorted and with duplicates.
 fn set_of(elements: &[String]) -> Vec<u8> {
     let len = |len: usize| i32::try_from(len).unwrap().to_be_bytes().to_vec();
     let element = |text: &String| [len(text.len()), text.clone().into_bytes()].concat();
@@ -268,7 +268,7 @@ fn a_delete_of_a_range_removes_each_row_with_what_was_read_of_it() {
     assert_eq!(op.on_rows(three, None), Err(PlanError::TooManyRows { max: 2 }));
 }
 
-/// The rows that are to be read next.
+/// Returns the next range read.
 fn round(op: &mut ChangesOp) -> Option<Round> {
     match op.next_read()? {
         ChangesRead::Rows { round, .. } => Some(round),
@@ -305,7 +305,8 @@ fn a_context_is_good_for_its_row_its_time_and_its_cluster() {
     assert!(matches!(refusal, PlanError::BadContext { .. }), "{refusal:?}");
 }
 
-/// The context that a SELECT shows for a row with this many writes in its history.
+/// Returns the context that a SELECT returns for a row whose version vector covers `counter`
+/// writes.
 fn sealed_context(fixture: &Fixture, select: &str, counter: u64) -> Vec<u8> {
     let Ok(Plan::ReadRow(plan)) = fixture.plan(select) else { panic!("{select}") };
     let stored = RowCopy::Siblings(row(counter, vec![]));
@@ -333,7 +334,7 @@ fn a_context_has_its_bytes_for_ever() {
     assert_eq!(hex(&context), GOLDEN_CONTEXT);
 }
 
-/// Head, a vector of one actor (store 1, epoch 1) that wrote three times, MAC.
+/// Header, a version vector of one actor (store 1, actor epoch 1) with three writes, MAC.
 const GOLDEN_CONTEXT: &str = concat!(
     "010100060a24181e4000",
     "0100000000000000000000000000000001",

@@ -1,6 +1,4 @@
-//! How much a statement writes into a column.
-//!
-//! Callers: `write`. Pure.
+//! Write guardrails: the size of the values and collections that a statement writes to a column.
 
 use schema::{Column, Table};
 use types::CqlType;
@@ -9,7 +7,7 @@ use crate::assign::{Edit, Edited};
 use crate::error::PlanError;
 use crate::guard::{Guardrails, Warnings};
 
-/// The guardrails of the values of one table.
+/// Checks the values written to one table against the guardrails.
 pub(super) struct ValueGuard<'a> {
     pub(super) guardrails: &'a Guardrails,
     pub(super) table: &'a Table,
@@ -17,7 +15,7 @@ pub(super) struct ValueGuard<'a> {
 }
 
 impl ValueGuard<'_> {
-    /// Looks at what a statement writes into a column.
+    /// Checks the edits of one column.
     pub(super) fn check(&mut self, edited: &Edited<'_>) -> Result<(), PlanError> {
         for edit in &edited.edits {
             match edit {

@@ -1,4 +1,4 @@
-//! Options as schema files have them in, what is kept of them or why they are refused out.
+//! Tests how table options from schema files are stored or rejected.
 
 use proptest::prelude::*;
 use wire::ErrorCode;
@@ -14,7 +14,7 @@ fn read(options: &str) -> Result<Options, PlanError> {
     Options::read(&properties.properties)
 }
 
-/// What is kept of an option.
+/// Returns the stored value of an option.
 fn kept_of(option: &str) -> String {
     let kept = read(option).unwrap_or_else(|error| panic!("{option}: {error}")).kept;
     kept.into_values().next().unwrap_or_else(|| panic!("{option}: nothing is kept"))
@@ -67,7 +67,7 @@ fn options_are_kept_as_cassandra_shows_them() {
     assert_eq!(read("default_time_to_live = 5").unwrap().default_ttl, Some(5));
 }
 
-/// Options that Cassandra refuses, with the code and a part of the words.
+/// Options that Cassandra rejects, with the error code and a fragment of the message.
 const REFUSED: &[(&str, ErrorCode, &str)] = &[
     (
         "gc_grace_seconds = -1",

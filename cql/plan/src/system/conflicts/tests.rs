@@ -1,4 +1,4 @@
-//! Pages of conflicts, read from a map in the place of a store.
+//! Tests the paging of `system_views.conflicts`, with an in-memory map as the store.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -12,7 +12,7 @@ use crate::{BindContext, Plan};
 
 type Store = BTreeMap<Bytes, RowCopy>;
 
-/// The row of this INSERT, with this many living versions.
+/// Stores the row of this INSERT with `versions` live versions.
 fn put(fixture: &Fixture, store: &mut Store, insert: &str, versions: u64) {
     let key = one_write(fixture.plan(insert)).key;
     let versions = (1..=versions).map(|counter| version(counter, &[(9, b"x", Expiry::Never)]));
@@ -31,7 +31,7 @@ fn bound(
     }
 }
 
-/// Reads what the page asks for, a few rows at a time.
+/// Executes the page's rounds, a few rows at a time.
 fn carry_out(mut op: ConflictsOp, store: &Store, rows_max: usize) -> LocalRows {
     while let Some(round) = op.next_round() {
         let within = store.iter().filter(|(key, _)| round.range.contains(key));
@@ -44,7 +44,7 @@ fn carry_out(mut op: ConflictsOp, store: &Store, rows_max: usize) -> LocalRows {
     op.finish().unwrap()
 }
 
-/// All pages of a statement, and how many they were.
+/// Returns the rows of all pages of a statement, and the number of pages.
 fn all_pages(
     fixture: &Fixture,
     store: &Store,

@@ -1,4 +1,4 @@
-//! Any SELECT of rows and static columns, page by page, against a model that knows nothing of static rows.
+//! Tests arbitrary paged SELECTs with static columns against a model without static rows.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::super::walks::Stored;
 use super::{fixture, id};
 use crate::fixture::{row, small, version};
 
-/// A partition: how many versions live of its static row, if it has one, and of each row by its `c`.
+/// A CQL partition: the number of live versions of its static row, if any, and of each row by `c`.
 #[derive(Debug, Clone)]
 struct Partition {
     statics: Option<usize>,
@@ -26,7 +26,7 @@ enum Which {
     All,
     Some,
     One(bool),
-    /// Rows behind this one.
+    /// The rows after this one.
     Above(i32, bool),
 }
 
