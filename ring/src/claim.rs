@@ -1,43 +1,43 @@
-//! Who owns which partition.
+//! The claim algorithm, which assigns an owner to each ring partition.
 //!
-//! [`claim`] is a pure function of the members and of who owns what now. Its laws, each before
-//! the next:
+//! [`claim`] is a pure function of the members and the current owners. Its invariants, in order of
+//! priority:
 //!
-//! 1. **Balance.** The numbers of partitions that nodes own differ by at most one; where weights differ, they are
-//!    in proportion to these, but none is above what the law of owners allows.
-//! 2. **Spread.** Any `spread` partitions in a row, round the ring, have different owners, in
-//!    different racks where there are enough racks.
-//! 3. **Fewest moves**, as far as the search finds them.
+//! 1. **Balance.** The partition counts of any two nodes differ by at most one. With unequal
+//!    weights the counts are proportional to the weights, up to the maximum that the spread allows.
+//! 2. **Spread.** Any `spread` consecutive partitions have distinct owners (the owner constraint).
+//!    If there are enough racks, those owners are in distinct racks (the rack constraint).
+//! 3. **Minimal movement**, as far as the heuristic search achieves it.
 //!
 //! ```text
 //! 4 nodes, 20 partitions, spread 3    a b c d a b c d a b c d a b c d a b c d
 //! e joins: 4 partitions move          e b c d a e c d a b e d a b c e a b c d
 //! ```
 //!
-//! What can be promised depends on the numbers. With N nodes and Q partitions:
+//! The guarantees depend on the number of nodes N and the number of partitions Q:
 //!
-//! - N > spread: the law of owners holds all round the ring, given Q ≥ spread · (spread + 1).
-//!   With fewer partitions `spread` stands for the greatest distance at which ⌈Q/N⌉ partitions of
-//!   one node fit on the ring.
-//! - N ≤ spread: any N in a row have different owners, but where N does not divide Q no order does
-//!   that at the seam (three nodes cannot alternate over 256 partitions); so rows that run over
-//!   the end of the ring, from the last partition to the first, are excused.
-//! - There are *enough racks* when balance can leave each rack at most ⌊Q/spread⌋ partitions. Then
-//!   the law of racks holds all round the ring. With exactly `spread` racks of as many nodes each
-//!   it holds but for the seam, as above. Else (fewer racks than `spread`, or one that holds more
-//!   than its share of the nodes) racks are no law; they are kept apart where it costs nothing. A
-//!   rack is named by its data center and its own name.
+//! - N > spread: the owner constraint holds around the whole ring if Q ≥ spread · (spread + 1).
+//!   With fewer partitions, `spread` is reduced to the greatest distance at which the ⌈Q/N⌉
+//!   partitions of one node fit on the ring.
+//! - N ≤ spread: any N consecutive partitions have distinct owners. If N does not divide Q, no
+//!   order achieves that at the wraparound from the last partition to the first (three nodes cannot
+//!   alternate over 256 partitions), so windows that cross the wraparound are exempt.
+//! - There are *enough racks* if a balanced claim can give each rack at most ⌊Q/spread⌋ partitions.
+//!   The rack constraint then holds around the whole ring. With exactly `spread` racks of equal
+//!   size it holds except at the wraparound. Otherwise (fewer racks than `spread`, or a rack with
+//!   more than its share of the nodes) racks are only kept apart if that costs nothing. A rack is
+//!   identified by its data center and its name.
 //!
-//! Replica lists pass over repeated owners and racks in any case, so what is excused costs
-//! evenness of load, never a replica.
+//! Preference lists always skip repeated owners and racks, so an exemption makes the load less even
+//! but never costs a replica.
 //!
-//! Moves: none when nothing changed. When nodes join or leave a lawful ring and `2 · spread − 1`
-//! or more remain (and racks are no law, or join and leave evenly), at most three times what
-//! balance alone asks for; for a join as a rule exactly that. Below, the law leaves little choice:
-//! with `spread` nodes or racks just one order, into which a change may have to bring almost all.
+//! No partition moves if nothing changed. When nodes join or leave a valid ring, at most three
+//! times as many partitions move as balance alone requires, and a join usually moves exactly the
+//! minimum. This bound needs at least `2 · spread − 1` remaining nodes, and racks that are either
+//! unconstrained or grow and shrink evenly. Smaller rings leave little choice: `spread` nodes or
+//! racks allow only one order, so a change may have to move almost every partition.
 //!
-//! Source: Dynamo §6.2; the laws are those of Riak's claim. Callers: the node that proposes a
-//! change of the members.
+//! Source: Dynamo §6.2. The invariants are those of Riak's claim algorithm.
 
 mod lay_out;
 mod mend;
@@ -49,30 +49,31 @@ use self::lay_out::lay_out;
 use self::mend::mend;
 use crate::{HostId, Node};
 
-/// Why nothing can be claimed.
+/// Why a claim cannot be computed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClaimError {
-    /// Nobody is there to own partitions.
+    /// The list of nodes is empty.
     #[error("a ring needs at least one node")]
     NoNodes,
-    /// Two members have one name.
+    /// Two members have the same host id.
     #[error("node {host} is listed twice")]
     DuplicateNode {
-        /// The name.
+        /// The duplicate host id.
         host: HostId,
     },
 }
 
-/// The owner of each partition when `nodes` are the members, by the laws in the module's head.
+/// Returns the owner of each ring partition when `nodes` are the members. The result is balanced
+/// and spread, and moves few partitions.
 ///
-/// `current` is who owns each partition now: `None`, or a node that is no member any more, where
-/// nobody does. `spread` is at least 1; 0 is taken as 1. The order of `nodes` does not matter.
+/// `current` is the current owner of each partition. `None` or a former member means that the
+/// partition has no owner. A `spread` of 0 is treated as 1. The order of `nodes` does not matter.
 ///
-/// Cost: milliseconds for one node more or less among 100, with 1 024 partitions.
+/// Cost: milliseconds to add or remove one of 100 nodes, with 1 024 partitions.
 ///
 /// # Errors
-/// [`ClaimError`] when `nodes` is empty or names one twice.
+/// [`ClaimError`] if `nodes` is empty or contains a duplicate.
 pub fn claim(
     nodes: &[Node],
     current: &[Option<HostId>],
@@ -81,10 +82,10 @@ pub fn claim(
     claim_by_weight(nodes, |_| 1, current, spread)
 }
 
-/// The same, where nodes own as much beside others as their weights say, which are at least 1.
+/// Like [`claim`], but each node's share is proportional to its weight, which is at least 1.
 ///
 /// # Errors
-/// As [`claim`].
+/// See [`claim`].
 pub fn claim_by_weight(
     nodes: &[Node],
     weight: impl Fn(HostId) -> u16,
@@ -111,13 +112,13 @@ pub fn claim_by_weight(
     Ok(owners.into_iter().map(|owner| members[owner].host).collect())
 }
 
-/// How many partitions get another owner.
+/// Counts the partitions that change owner.
 fn moves(current: &[Option<usize>], owners: &[usize]) -> usize {
     current.iter().zip(owners).filter(|(before, after)| **before != Some(**after)).count()
 }
 
-/// The members in the order in which partitions are dealt to them: racks take turns, a larger one
-/// more often, and within a rack the host id decides.
+/// Sorts the members into the order of round-robin assignment. Racks are interleaved in proportion
+/// to their size, and the nodes of a rack are ordered by host id.
 fn members(nodes: &[Node]) -> Result<Vec<&Node>, ClaimError> {
     let mut members: Vec<&Node> = nodes.iter().collect();
     members.sort_unstable_by_key(|node| node.host);
@@ -131,7 +132,7 @@ fn members(nodes: &[Node]) -> Result<Vec<&Node>, ClaimError> {
     let mut turns = Vec::new();
     for rack in racks.into_values() {
         let size = rack.len() as u64;
-        // Of n nodes the k-th has its turn at (2k + 1) / 2n of the round, in 2³²ths.
+        // The k-th of n nodes is placed at (2k + 1) / 2n of the round, in units of 2⁻³².
         turns.extend((0..).zip(rack).map(|(k, node)| (((2 * k + 1) << 31) / size, node)));
     }
     if turns.is_empty() {
@@ -141,24 +142,24 @@ fn members(nodes: &[Node]) -> Result<Vec<&Node>, ClaimError> {
     Ok(turns.into_iter().map(|(_, node)| node).collect())
 }
 
-/// What a claim must fulfil. From here on nodes are numbers, in the order of [`members`].
+/// The constraints that a claim must satisfy. Nodes are indexes into the result of [`members`].
 struct Law {
     /// How many partitions each node gets.
     quotas: Vec<usize>,
     /// The rack of each node.
     racks: Vec<usize>,
-    /// How far apart racks are kept even where they are no law.
+    /// The preferred distance between partitions of one rack, even without a rack constraint.
     spread: usize,
-    /// That of owners and, where there are enough racks, that of racks.
+    /// The owner constraint and, if there are enough racks, the rack constraint.
     rules: Vec<Rule>,
 }
 
-/// Any `spread` partitions in a row have owners of different kinds.
+/// A spread constraint: any `spread` consecutive partitions have owners of distinct kinds.
 struct Rule {
     /// The kind of each node: the node itself, or its rack.
     kinds: Vec<usize>,
     spread: usize,
-    /// Whether rows that run over the end of the ring count.
+    /// Whether the constraint also applies across the wraparound.
     is_closed: bool,
 }
 
@@ -181,7 +182,7 @@ impl Law {
     }
 }
 
-/// The racks of the members, numbered.
+/// Returns the rack index of each member.
 fn racks_of(members: &[&Node]) -> Vec<usize> {
     let mut numbers = BTreeMap::new();
     members
@@ -193,10 +194,10 @@ fn racks_of(members: &[&Node]) -> Vec<usize> {
         .collect()
 }
 
-/// How many partitions each node gets at least, and what is left of its share then, in parts of a whole one.
+/// Returns each node's share of the partitions as an integer part and a remainder.
 ///
-/// No share is above what one node can own with `spread` different owners in a row; what that takes from heavy
-/// nodes goes to the others.
+/// A share is capped at what one node can own if `spread` consecutive owners are distinct. The
+/// excess of heavy nodes is distributed among the other nodes.
 fn shares(partitions: usize, weights: &[usize], spread: usize) -> Vec<(usize, usize)> {
     let most = if weights.len() > spread { partitions / spread } else { partitions };
     let mut capped = vec![false; weights.len()];
@@ -218,10 +219,10 @@ fn shares(partitions: usize, weights: &[usize], spread: usize) -> Vec<(usize, us
     }
 }
 
-/// How many partitions each node gets: its share, or one more.
+/// Returns each node's quota: its share rounded down or up (largest remainder method).
 ///
-/// One more goes each time to the node whose share is cut the most, of these to the group that has the fewest,
-/// and in it to the node that holds the most now.
+/// Each leftover partition goes to the node with the largest remainder. Ties go to the group with
+/// the fewest partitions, and then to the node that currently owns the most.
 fn quotas(
     partitions: usize,
     shares: Vec<(usize, usize)>,
@@ -243,7 +244,7 @@ fn quotas(
     quotas
 }
 
-/// The sums of what the nodes have, by kind.
+/// Sums the per-node `amounts` by kind.
 fn sums(amounts: &[usize], kinds: &[usize]) -> Vec<usize> {
     let mut sums = vec![0; kinds.iter().max().map_or(0, |last| last + 1)];
     for (amount, &kind) in amounts.iter().zip(kinds) {
@@ -263,7 +264,8 @@ impl Rule {
         Self { kinds, spread: spread.min(widest).max(1), is_closed: true }
     }
 
-    /// The law of racks that get `amounts`, if there are enough of them.
+    /// Returns the rack constraint for racks that get `amounts` partitions, or `None` if there are
+    /// not enough racks.
     fn of_racks(racks: &[usize], amounts: &[usize], spread: usize) -> Option<Self> {
         let sizes = sums(&vec![1; racks.len()], racks);
         let most = amounts.iter().max()?;

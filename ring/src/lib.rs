@@ -1,12 +1,13 @@
-//! Who holds a key: tokens, partitions, replicas, and the register of cluster metadata.
+//! Data placement: tokens, ring partitions, preference lists, and the CASPaxos register that holds
+//! the cluster metadata.
 //!
 //! ```text
 //! key -> token -> partition -> owner, and clockwise from it the replicas
 //!        Token    Partitions   Ring                       Placement
 //! ```
 //!
-//! Everything here is pure: no async, no clock, no randomness, no I/O. A node's answer depends on
-//! the arguments alone, so all nodes that know the same epoch place every key alike.
+//! The crate is pure: no async, no clock, no randomness, no I/O. Results depend only on the
+//! arguments, so all nodes at the same metadata epoch place every key identically.
 
 mod claim;
 mod node;

@@ -1,8 +1,8 @@
-//! Names: of a node, of one life of its data directory, and of the place where it stands.
+//! Identity and location of a node: host id, store id, data center and rack.
 //!
 //! A node keeps its [`HostId`] permanently and is never identified by an address. Its data
-//! directory has a [`StoreId`], which is renewed whenever the directory is new, restored or
-//! damaged: what a store once promised holds for that store id only.
+//! directory has a [`StoreId`], which is regenerated whenever the directory is new, restored or
+//! damaged. A store's promises bind only the store id under which it made them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,7 +10,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
-/// A node's permanent name: drawn once at first start and kept on disk. Never an address.
+/// A node's permanent id. It is generated at first start and kept on disk, and is not an address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct HostId(pub Uuid);
@@ -24,27 +24,27 @@ impl fmt::Display for HostId {
 impl FromStr for HostId {
     type Err = uuid::Error;
 
-    /// Reads a UUID in any of its usual spellings.
+    /// Parses a UUID in any of its usual formats.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         text.parse().map(Self)
     }
 }
 
-/// One life of one data directory: 128 random bits, written as 32 hexadecimal digits.
+/// Identifies one incarnation of a data directory: 128 random bits, shown as 32 hexadecimal digits.
 ///
-/// In formats for people (JSON) it is that text, since their numbers are too short for it.
+/// Human-readable formats (JSON) use the text form, because their numbers cannot hold 128 bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoreId(pub u128);
 
 impl StoreId {
-    /// The name under which a node gives dots to rows of logged batches, during one life of its
-    /// process: half of its store's, and 64 random bits.
+    /// Returns the id under which one run of a node's process mints dots for logged batches: the
+    /// high half of the store id, followed by 64 random bits.
     #[must_use]
     pub fn of_batches(self, drawn: u64) -> Self {
         Self(self.0 >> 64 << 64 | u128::from(drawn))
     }
 
-    /// Whether this is such a name of a node with the store `other`.
+    /// Whether this id comes from [`Self::of_batches`] on the store `other`.
     pub fn is_of_batches_of(self, other: Self) -> bool {
         self.0 >> 64 != 0 && self.0 >> 64 == other.0 >> 64
     }
@@ -62,18 +62,18 @@ impl fmt::Debug for StoreId {
     }
 }
 
-/// A text that is not the name of a store.
+/// The text is not a valid store id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a store id is 32 hexadecimal digits, not {text:?}")]
 pub struct StoreIdError {
-    /// The text as it was given.
+    /// The rejected text.
     pub text: String,
 }
 
 impl FromStr for StoreId {
     type Err = StoreIdError;
 
-    /// Reads exactly 32 hexadecimal digits, of either case.
+    /// Parses exactly 32 hexadecimal digits, in upper or lower case.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_id = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         u128::from_str_radix(text, 16)
@@ -105,14 +105,14 @@ impl<'de> Deserialize<'de> for StoreId {
     }
 }
 
-/// A member of the cluster and where it stands.
+/// A member of the cluster and its location.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Node {
-    /// Its name.
+    /// The node's host id.
     pub host: HostId,
     /// The data center it belongs to; `NetworkTopologyStrategy` counts replicas by this name.
     pub datacenter: String,
-    /// What fails together within the data center. Equal names in two data centers are two racks.
+    /// The failure domain within the data center. Rack names are scoped to their data center.
     pub rack: String,
 }
 

@@ -1,17 +1,17 @@
-//! The ring cut into equal partitions.
+//! Divides the token ring into equal ring partitions.
 //!
-//! A partition is the unit of ownership, transfer and snapshot. Their number is fixed when the
-//! cluster is made, so a token's partition never changes; only owners do.
+//! A ring partition is the unit of ownership, streaming and snapshots. The number of partitions is
+//! fixed when the cluster is created, so a token's partition never changes. Only owners change.
 //!
 //! ```text
 //!  MIN             0            MAX
 //!   |   0   |   1   |   2   |   3   |     4 partitions; each ends at, and includes, the token
-//!           ^       ^       ^       ^     under ^, which drivers see as its owner's
+//!           ^       ^       ^       ^     at ^, which drivers see as a token of its owner
 //! ```
 //!
-//! Partition `i` of `n` holds the tokens whose distance from `MIN` times `n`, divided by 2⁶⁴,
-//! rounds down to `i`: so sizes differ by at most one token, for any `n`, and a look-up is one
-//! multiplication. Source: the fixed equal partitions of Dynamo §6.2 (strategy 3).
+//! A token at distance `d` from `MIN` is in partition `⌊d · n / 2⁶⁴⌋` of `n`. Partition sizes
+//! therefore differ by at most one token for any `n`, and a lookup is one multiplication. Source:
+//! the fixed, equal-sized partitions of Dynamo §6.2 (strategy 3).
 
 use std::fmt;
 use std::num::NonZeroU16;
@@ -19,20 +19,20 @@ use std::ops::RangeInclusive;
 
 use crate::Token;
 
-/// One of the ring's partitions, counted clockwise from 0 at [`Token::MIN`].
+/// A ring partition, numbered clockwise from 0 at [`Token::MIN`].
 ///
-/// It is made by [`Partitions`] and belongs to rings with that many partitions; anything that
-/// arrives from outside as a number comes in through [`Partitions::numbered`].
+/// An id is created by [`Partitions`] and is valid for rings with that many partitions. Use
+/// [`Partitions::numbered`] to validate a number from an external source.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PartitionId(u16);
 
 impl PartitionId {
-    /// Its number, less than the number of partitions.
+    /// The partition's number, which is less than the number of partitions.
     pub const fn number(self) -> u16 {
         self.0
     }
 
-    /// Its number as a place in a table of partitions.
+    /// The partition's number as an array index.
     pub const fn index(self) -> usize {
         self.0 as usize
     }
@@ -44,17 +44,17 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// Into how many partitions the ring is cut: 1 to 65 535.
+/// The number of ring partitions: 1 to 65 535.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Partitions(NonZeroU16);
 
 impl Partitions {
-    /// A ring of that many partitions, if that is allowed.
+    /// Returns `None` if `count` is out of range.
     pub fn new(count: usize) -> Option<Self> {
         u16::try_from(count).ok().and_then(NonZeroU16::new).map(Self)
     }
 
-    /// How many there are.
+    /// The number of partitions.
     pub const fn count(self) -> usize {
         self.0.get() as usize
     }
@@ -64,13 +64,13 @@ impl Partitions {
         (0..self.0.get()).map(PartitionId)
     }
 
-    /// The partition of that number, if there is one.
+    /// Returns the partition with that number, or `None` if it is out of range.
     pub fn numbered(self, number: u16) -> Option<PartitionId> {
         (number < self.0.get()).then_some(PartitionId(number))
     }
 
     /// The partition that holds `token`.
-    #[expect(clippy::cast_possible_truncation, reason = "a quotient below the count, a u16")]
+    #[expect(clippy::cast_possible_truncation, reason = "the quotient is below the u16 count")]
     pub fn partition_of(self, token: Token) -> PartitionId {
         let distance = u128::from(Token::MIN.distance_to(token));
         PartitionId(((distance * u128::from(self.0.get())) >> 64) as u16)
@@ -81,7 +81,7 @@ impl Partitions {
         self.before(u32::from(partition.0) + 1)
     }
 
-    /// The tokens that `partition` holds. No partition runs over the end of the ring.
+    /// The tokens that `partition` holds. No partition wraps around the end of the ring.
     pub fn tokens_of(self, partition: PartitionId) -> RangeInclusive<Token> {
         let first = match partition.0 {
             0 => Token::MIN,
@@ -90,7 +90,7 @@ impl Partitions {
         first..=self.end_of(partition)
     }
 
-    /// The last token before partition `number`, which is 1 to the count.
+    /// The last token before partition `number`, which must be in `1..=count`.
     #[expect(clippy::cast_possible_truncation, reason = "number ≤ count, so it is below 2⁶⁴")]
     fn before(self, number: u32) -> Token {
         let start = (u128::from(number) << 64).div_ceil(u128::from(self.0.get()));

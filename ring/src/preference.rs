@@ -1,18 +1,18 @@
-//! Which nodes hold a row, best first: replicas, and who stands in for dead ones.
+//! Preference lists: the replicas of each ring partition, and the stand-ins (fallback nodes) for
+//! replicas that are down.
 //!
-//! [`ReplicaLists`] are those of all partitions in one ring under one strategy. A [`Placement`] says
-//! which of them a keyspace goes by, so that a request costs one look-up in a table. While a partition
-//! moves, the old list and the new one both count. Like the [`Ring`] they are made from, both never
-//! change.
+//! [`ReplicaLists`] holds the lists of all partitions for one ring and one strategy. A
+//! [`Placement`] records which lists a keyspace uses for each partition, so a request costs one
+//! table lookup. While a partition moves, both its old and its new list are in effect. Both types
+//! are immutable, like the [`Ring`] that they are built from.
 //!
 //! ```text
-//! partition   old list   new list   replicas        a dead: the next live node clockwise of a's data
-//!     0       a  c  b               a  c  b         center that has no part in the row yet stands in
-//!     1       c  b  d    c  b  e    c  b  d  e
+//! partition   old list   new list   replicas     if a is down, its stand-in is the next live
+//!     0       a  c  b               a  c  b      node clockwise in a's data center that is not
+//!     1       c  b  d    c  b  e    c  b  d  e   already a replica or a stand-in
 //! ```
 //!
-//! Source: Dynamo §4.3 (preference lists) and §4.6 (sloppy quorums). Callers: the coordinator,
-//! for every statement; anti-entropy, for the peers of a partition.
+//! Source: Dynamo §4.3 (preference lists) and §4.6 (sloppy quorums).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,11 +27,11 @@ use crate::{HostId, Node, PartitionId, Ring, Strategy, Tally, Token};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaLists {
     strategy: Strategy,
-    /// How many replicas each partition has: the same number for all.
+    /// The number of replicas, which is the same for every partition.
     replicas_each: usize,
-    /// The lists of all partitions, one after the other.
+    /// The lists of all partitions, concatenated.
     replicas: Vec<HostId>,
-    /// For each of `replicas` the place of its data center in `datacenters`.
+    /// For each entry of `replicas`, the index of its data center in `datacenters`.
     located: Vec<u16>,
     datacenters: Vec<String>,
 }
@@ -51,7 +51,7 @@ impl ReplicaLists {
             .collect();
         let place = |node: &&Node| {
             let found = datacenters.binary_search(&node.datacenter.as_str());
-            let found = found.expect("replicas stand in data centers of the ring");
+            let found = found.expect("every replica's data center is in the ring");
             u16::try_from(found).expect("there are no more data centers than partitions")
         };
         Self {
@@ -63,14 +63,14 @@ impl ReplicaLists {
         }
     }
 
-    /// The strategy that these were made by.
+    /// The strategy that the lists were built with.
     pub fn strategy(&self) -> &Strategy {
         &self.strategy
     }
 
-    /// The nodes that hold `partition`, a partition of the ring; best first.
+    /// Returns the replicas of a ring partition, in preference order.
     ///
-    /// Empty when no node stands where the strategy asks for one. Cost: one look-up.
+    /// The list is empty if the strategy's data centers have no nodes. Cost: one lookup.
     pub fn replicas(&self, partition: PartitionId) -> &[HostId] {
         &self.replicas[self.list_of(partition)]
     }
@@ -90,35 +90,35 @@ impl ReplicaLists {
     }
 }
 
-/// By which lists a partition is held, as places among those of a [`Placement`].
+/// The lists in effect for one partition, as indexes into the lists of a [`Placement`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeldBy {
-    /// The lists that count.
+    /// The current lists.
     pub old: u8,
-    /// Those that count as well, while the partition moves.
+    /// The lists that are also in effect while the partition moves.
     pub new: Option<u8>,
 }
 
 /// The replicas of every partition of a keyspace. Immutable; share it behind an `Arc`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
-    /// Oldest first; the last are those that all partitions are to be held by. Never empty.
+    /// Oldest first. The last element is the target for all partitions. Never empty.
     lists: Vec<Arc<ReplicaLists>>,
-    /// By partition; empty where there is one element of `lists`.
+    /// Indexed by partition. Empty if `lists` has only one element.
     held_by: Vec<HeldBy>,
-    /// The replicas of partitions that move: the old list, then who is only in the new one.
+    /// The replicas of each moving partition: the old list, then the nodes only in the new list.
     moving: BTreeMap<PartitionId, Vec<HostId>>,
 }
 
 impl Placement {
-    /// Places every partition of `ring` by `strategy`; nothing moves.
+    /// Places every partition of `ring` by `strategy`. No partition is moving.
     pub fn new(ring: &Ring, strategy: Strategy) -> Self {
         let lists = vec![Arc::new(ReplicaLists::new(ring, strategy))];
         Self { lists, held_by: Vec::new(), moving: BTreeMap::new() }
     }
 
-    /// A placement of partitions that are held by several lists, oldest first; the last are those that all
-    /// are to be held by. `partitions` come with what holds them, each once, in their order.
+    /// Creates a placement for a topology change. `lists` is ordered oldest first, and its last
+    /// element is the target. `partitions` must yield every partition once, in order.
     pub fn of_moving(
         lists: Vec<Arc<ReplicaLists>>,
         partitions: impl Iterator<Item = (PartitionId, HeldBy)>,
@@ -136,46 +136,48 @@ impl Placement {
         placement
     }
 
-    /// The strategy that all partitions are to be held by.
+    /// The strategy of the target lists.
     pub fn strategy(&self) -> &Strategy {
         self.goal_lists().strategy()
     }
 
-    /// All nodes that are to have what is written to `partition`, best first: those of both lists while it
-    /// moves.
+    /// Returns all nodes that must receive writes to `partition`, in preference order. While the
+    /// partition moves, this is the union of both lists.
     ///
-    /// Empty when no node stands where the strategy asks for one. Cost: one look-up.
+    /// The list is empty if the strategy's data centers have no nodes. Cost: one lookup.
     pub fn replicas(&self, partition: PartitionId) -> &[HostId] {
         let moving = || self.moving.get(&partition).map(Vec::as_slice);
         let is_moving = !self.moving.is_empty();
         is_moving.then(moving).flatten().unwrap_or_else(|| self.old(partition))
     }
 
-    /// Those of the list that counts by itself, or did until the partition began to move.
+    /// Returns the current list, or the old list if the partition is moving.
     pub fn old(&self, partition: PartitionId) -> &[HostId] {
         self.lists[usize::from(self.held_by(partition).old)].replicas(partition)
     }
 
-    /// Those that are to hold the partition in the end.
+    /// Returns the target list, which applies once all moves are complete.
     pub fn goal(&self, partition: PartitionId) -> &[HostId] {
         self.goal_lists().replicas(partition)
     }
 
-    /// Those of the list that the partition goes to: the one that counts as well, else that of the end.
+    /// Returns the new list if the partition is moving, and the target list otherwise.
     pub fn next(&self, partition: PartitionId) -> &[HostId] {
         let new = self.held_by(partition).new;
         let lists = new.map_or(self.goal_lists(), |at| &self.lists[usize::from(at)]);
         lists.replicas(partition)
     }
 
-    /// Whether two lists count.
+    /// Whether both an old and a new list are in effect for the partition.
     pub fn is_moving(&self, partition: PartitionId) -> bool {
         self.held_by(partition).new.is_some()
     }
 
-    /// Whether so many of those who are to hold a partition `count` that its old list may go: where copies become
-    /// fewer, over all or in a data center, a majority. What was acknowledged by a majority of the old list
-    /// has to be with a majority of the new one.
+    /// Whether enough replicas of the next list satisfy `counts` for the old list to be retired.
+    ///
+    /// If the number of replicas shrinks, overall or in a data center, a majority is required
+    /// there. A write that a majority of the old list acknowledged must reach a majority of the new
+    /// list.
     pub fn is_covered(&self, partition: PartitionId, counts: impl Fn(HostId) -> bool) -> bool {
         let HeldBy { old, new } = self.held_by(partition);
         let old = &self.lists[usize::from(old)];
@@ -190,15 +192,16 @@ impl Placement {
         is_covered_in(None) && new.located(partition).all(|(_, name)| is_covered_in(Some(name)))
     }
 
-    /// The list that counts or, while the partition moves, both, each with the data centers of its nodes
-    /// and the strategy that it was made by.
+    /// Returns the lists in effect for `partition`: one, or two while it moves. Each provides the
+    /// data centers of its nodes and its strategy.
     pub fn counted(&self, partition: PartitionId) -> impl Iterator<Item = &ReplicaLists> {
         let HeldBy { old, new } = self.held_by(partition);
         [Some(old), new].into_iter().flatten().map(|at| self.lists[usize::from(at)].as_ref())
     }
 
-    /// The tally of an operation on `partition`: while it moves the level has to be met in both lists, each
-    /// by itself. `stand_ins` count where those do for whom they stand in.
+    /// Returns the tally for an operation on `partition`. While the partition moves, the
+    /// consistency level must be met in each list separately. A stand-in counts in the same lists
+    /// as the replica that it substitutes for.
     pub fn tally(
         &self,
         partition: PartitionId,
@@ -214,7 +217,7 @@ impl Placement {
             });
             (lists.strategy(), lists.located(partition).chain(helping))
         });
-        let (strategy, hosts) = lists.next().expect("a partition is held by one list at least");
+        let (strategy, hosts) = lists.next().expect("a partition has at least one replica list");
         let tally = Tally::new(level, strategy, local_datacenter, hosts);
         match lists.next() {
             Some((strategy, hosts)) => tally.and(strategy, local_datacenter, hosts),
@@ -223,7 +226,7 @@ impl Placement {
     }
 
     fn goal_lists(&self) -> &ReplicaLists {
-        self.lists.last().expect("there is one at least")
+        self.lists.last().expect("a placement has at least one set of lists")
     }
 
     fn held_by(&self, partition: PartitionId) -> HeldBy {
@@ -231,21 +234,21 @@ impl Placement {
     }
 }
 
-/// A node that takes a row for a dead replica.
+/// A fallback node that accepts a write for a replica that is down (sloppy quorum).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StandIn {
-    /// The dead replica.
+    /// The replica that is down.
     pub absent: HostId,
-    /// Who takes the row for it.
+    /// The fallback node.
     pub host: HostId,
 }
 
-/// Who stands in for those of `replicas`, the list of `partition`, that are dead.
+/// Chooses a stand-in for each node that is down in `replicas`, the replica list of `partition`.
 ///
-/// For each, in the order of the list: the first live node that a walk clockwise from the
-/// partition meets in its data center and that is neither a replica nor another's stand-in. A
-/// dead replica for whom nobody is left, or whom this ring does not know, gets none. Nodes that
-/// agree on who is alive agree on the stand-ins.
+/// Replicas are handled in list order. Each gets the first live node clockwise from the partition
+/// that is in the same data center and is not already a replica or a stand-in. A replica gets no
+/// stand-in if no such node is left, or if it is not in this ring. Nodes with the same view of
+/// liveness choose the same stand-ins.
 pub fn stand_ins(
     ring: &Ring,
     partition: PartitionId,

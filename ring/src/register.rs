@@ -1,36 +1,44 @@
-//! One value that the whole cluster agrees on, changed by anybody, without a leader.
+//! A leaderless, linearizable register (CASPaxos) that holds the cluster metadata.
 //!
-//! The register holds the cluster's metadata. A [`Proposer`] turns the current value into the next
-//! one, `value -> f(value)` under the next epoch; [`Acceptor`]s hold what was promised and accepted.
-//! The law: there is **one chosen value per version**, and each is derived from all that were
-//! chosen before it. Three things are added to the protocol of the paper:
+//! Any node can propose a change. A [`Proposer`] replaces the current value with `f(value)` at the
+//! next metadata epoch. [`Acceptor`]s store promised ballots and accepted values.
 //!
-//! * *Who votes stands in the value* ([`Acceptors`]): names of stores, never addresses. A store that
-//!   lost its disk has a new name, which no value holds, and so has no vote until it is put in.
-//! * *Formation*: the first value is made only when every configured seed has answered that it
-//!   holds none. *Replacement* of one acceptor is chosen by majorities of old and new. *Reform*
-//!   after the loss of a majority starts a new [`Generation`], which beats the older one.
-//! * *Changes have names* ([`ChangeId`]), which the value remembers: a change that another proposer
-//!   completed is not applied twice.
+//! Invariant: **one value is chosen per version**, and each chosen value derives from all earlier
+//! ones.
+//!
+//! The implementation extends the paper's protocol in three ways:
+//!
+//! * *The value lists its acceptors* ([`Acceptors`]) by store id, never by address. A node that
+//!   lost its disk has a new store id, so it has no vote until a replacement adds it.
+//! * *Membership changes.* *Formation* creates the first value, and only after every configured
+//!   seed has reported that it has none. *Replacement* of one acceptor needs majorities of both the
+//!   old and the new set. *Reform* recovers from the loss of a majority by starting a new
+//!   [`Generation`], which supersedes the older one.
+//! * *Changes have ids* ([`ChangeId`]), which the value records. A change that another proposer
+//!   completed is therefore not applied twice.
 //!
 //! ```text
-//! Proposer                                 every acceptor that the value names
-//!   Prepare(ballot)      ------------->    promises, says what it has accepted
+//! Proposer                                 every acceptor that the value lists
+//!   Prepare(ballot)      ------------->    promises, and returns its last accepted value
 //!   f(newest accepted)   Step::Change
 //!   Accept(ballot, next) ------------->    accepts, unless it promised a higher ballot
 //!   chosen when a majority accepted        Step::Chosen
 //! ```
 //!
-//! What the runtime owes them: an answer other than a refusal leaves after the fsync of
-//! [`Acceptor::state`]; requests go to the store they name, and answers to the proposer whose
-//! [ballot](Proposer::ballot) they carry; every proposal gets a seed of its own; only what
-//! [`Step::Chosen`] and [`Step::Learned`] bring is cached, fsynced and spread, and what reaches the
-//! cache is passed to [`Acceptor::learn`] and [`Proposer::learn`]. It owes them no order, no
-//! delivery, and no exact time.
+//! The runtime must:
+//!
+//! * fsync [`Acceptor::state`] before it sends any response other than a refusal;
+//! * route a request to the store that it names, and a response to the proposer with its
+//!   [ballot](Proposer::ballot);
+//! * give every proposal its own random seed;
+//! * cache, fsync and gossip only values from [`Step::Chosen`] and [`Step::Learned`];
+//! * pass every cached value to [`Acceptor::learn`] and [`Proposer::learn`].
+//!
+//! Messages may be reordered or lost, and timers may be inexact. The module is pure: no I/O, no
+//! clock, no randomness.
 //!
 //! Source: Rystsov, *CASPaxos: Replicated State Machines without logs*, arXiv:1802.07000, §2.2 for
 //! the protocol, §2.3 for joint majorities, appendices A and B for the proof.
-//! Callers: the server's loop of the register. Pure: no I/O, no clock, no randomness.
 
 use std::fmt;
 
@@ -61,7 +69,7 @@ pub use message::{
 pub use proposer::Proposer;
 pub use step::{BadChange, Pace, ProposeError, Step, Terms};
 
-/// A change's permanent name: 128 random bits, drawn once, kept through every retry of that change.
+/// The id of a change: 128 random bits, generated once and reused for every retry of that change.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -74,22 +82,21 @@ impl fmt::Display for ChangeId {
     }
 }
 
-/// What the register needs to know of the value it holds. Cloning must be cheap: share the parts.
+/// A value that the register can hold. Cloning must be cheap, so share large parts.
 pub trait RegisterValue: Clone {
-    /// Why a change was refused by the current value: an answer to the caller that asked for the
-    /// change.
+    /// The error that the proposing caller gets when the current value rejects its change.
     type Reject: Clone;
 
-    /// Who votes on what comes after this value.
+    /// The acceptors that vote on the next value.
     fn acceptors(&self) -> &Acceptors;
 
-    /// How many changes made this value; the first value has 1.
+    /// The metadata epoch, which is 1 for the first value and increases with each change.
     fn epoch(&self) -> u64;
 
-    /// Whether this value already contains the change of that name.
+    /// Whether this value already includes the change with that id.
     fn remembers(&self, change: ChangeId) -> bool;
 
-    /// Which of two chosen values is the newer one.
+    /// The version, which orders chosen values.
     fn version(&self) -> Version {
         Version { generation: self.acceptors().since().generation, epoch: self.epoch() }
     }

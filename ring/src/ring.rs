@@ -1,7 +1,7 @@
-//! The ring: which node owns which partition, at one epoch of the cluster's metadata.
+//! The consistent hashing ring: the owner of each ring partition at one metadata epoch.
 //!
-//! A [`Ring`] never changes. A change of members or owners makes a new one under a higher epoch,
-//! and a reader that holds the old one keeps a consistent picture.
+//! A [`Ring`] is immutable. A change of members or owners creates a new ring with a higher epoch,
+//! so a reader that holds the old ring keeps a consistent view.
 //!
 //! ```text
 //! partitions    0    1    2    3    4    5
@@ -9,13 +9,13 @@
 //! clockwise from partition 3:  a b d c          each owner once
 //! ```
 //!
-//! Each data center has owners of its own, so that nodes of one never push those of another aside. A
-//! token belongs to one node only, so those of the k-th data center, counted from 0, are the ends of
-//! the partitions minus k.
+//! Each data center has its own owners, so the nodes of one never displace those of another. A
+//! token belongs to only one node, so the k-th data center (counted from 0) uses each partition's
+//! end token minus k.
 //!
-//! The walk itself is the `consistent_hash` crate's: its virtual nodes are put at the ends of
-//! their owners' partitions instead of at hashes. Callers: [`Placement`](crate::Placement) and
-//! [`stand_ins`](crate::stand_ins), which walk it; the system tables, which show it to drivers.
+//! The `consistent_hash` crate implements the clockwise walk. Its virtual nodes are placed at the
+//! ends of their owners' partitions instead of at hashed positions. [`Placement`](crate::Placement)
+//! and [`stand_ins`](crate::stand_ins) walk the ring, and the system tables expose it to drivers.
 
 use std::hash::{Hash, Hasher};
 
@@ -23,32 +23,32 @@ use consistent_hash::{Node as Walker, RingHash, StaticHashRing};
 
 use crate::{HostId, Node, PartitionId, Partitions, Token};
 
-/// Why members and owners make no ring.
+/// Why the given members and owners do not form a valid ring.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RingError {
-    /// The ring cannot be cut into that many partitions.
+    /// The number of partitions is out of range.
     #[error("a ring has 1 to 65535 partitions, not {count}")]
     PartitionCount {
         /// How many owners were given.
         count: usize,
     },
-    /// Data centers cut the ring differently.
-    #[error("one data center has {count} partitions and another one {other}")]
+    /// The data centers have different numbers of partitions.
+    #[error("data centers have different partition counts: {count} and {other}")]
     UnequalPartitions {
-        /// How many the first one has.
+        /// The count in the first data center.
         count: usize,
-        /// How many another one has.
+        /// The count in another data center.
         other: usize,
     },
-    /// Two members have one name.
+    /// Two members have the same host id.
     #[error("node {host} is listed twice")]
     DuplicateNode {
-        /// The name.
+        /// The duplicate host id.
         host: HostId,
     },
-    /// A partition belongs to nobody in the cluster.
-    #[error("partition {partition} is owned by {host}, which is no member")]
+    /// A partition's owner is not a member.
+    #[error("partition {partition} is owned by {host}, which is not a member")]
     UnknownOwner {
         /// The partition's number.
         partition: usize,
@@ -62,29 +62,30 @@ pub enum RingError {
 pub struct Ring {
     epoch: u64,
     partitions: Partitions,
-    /// By host id.
+    /// Sorted by host id.
     nodes: Vec<Node>,
-    /// By data center, then by partition. Never empty.
+    /// Indexed by data center, then by partition. Never empty.
     owners: Vec<Vec<HostId>>,
-    /// Its keys, and the values beside them, are places in `nodes`.
+    /// Both its keys and its values are indexes into `nodes`.
     walk: StaticHashRing<'static, u64, usize, EndTokens>,
 }
 
 impl Ring {
-    /// The ring of `nodes` at `epoch`, where `owners[i]` owns partition `i`, whatever its data center.
+    /// Creates the ring of `nodes` at `epoch`. `owners[i]` owns partition `i`, regardless of its
+    /// data center.
     ///
-    /// A node may own nothing: it is a member, but holds no replica and has no tokens.
+    /// A member may own no partitions. It then holds no replicas and has no tokens.
     ///
     /// # Errors
-    /// [`RingError`] when the arguments contradict themselves.
+    /// [`RingError`] if the arguments are inconsistent.
     pub fn new(epoch: u64, nodes: Vec<Node>, owners: Vec<HostId>) -> Result<Self, RingError> {
         Self::of_datacenters(epoch, nodes, vec![owners])
     }
 
-    /// The same, where partition `i` has the owner `owners[k][i]` in the `k`-th data center.
+    /// Like [`Self::new`], but `owners[k][i]` owns partition `i` in the `k`-th data center.
     ///
     /// # Errors
-    /// [`RingError`] when the arguments contradict themselves.
+    /// [`RingError`] if the arguments are inconsistent.
     pub fn of_datacenters(
         epoch: u64,
         mut nodes: Vec<Node>,
@@ -122,17 +123,17 @@ impl Ring {
         self.epoch
     }
 
-    /// Every member, by host id, those that own nothing included.
+    /// All members, sorted by host id, including those that own no partitions.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The member of that name.
+    /// Returns the member with that host id.
     pub fn node(&self, host: HostId) -> Option<&Node> {
         find(&self.nodes, host).map(|node| &self.nodes[node])
     }
 
-    /// How the ring is cut.
+    /// The partitioning of the ring.
     pub fn partitions(&self) -> Partitions {
         self.partitions
     }
@@ -147,7 +148,7 @@ impl Ring {
         self.partitions.end_of(partition)
     }
 
-    /// Every token with its partition and the node that owns it there, by partition and data center.
+    /// Returns every token with its partition and owner, ordered by partition and data center.
     pub fn tokens(&self) -> impl Iterator<Item = (PartitionId, Token, HostId)> {
         self.partitions.iter().flat_map(|partition| {
             let end = self.end_of(partition);
@@ -163,8 +164,7 @@ impl Ring {
         self.tokens().filter(|(_, _, owner)| *owner == host).map(|(_, token, _)| token).collect()
     }
 
-    /// Every node that owns a partition, each once, in the order in which they are met clockwise
-    /// from `partition`, whose owners come first.
+    /// Returns each owner once, in clockwise order, starting with the owners of `partition`.
     pub fn walk_from(&self, partition: PartitionId) -> impl Iterator<Item = &Node> {
         let last_datacenter = self.owners.len() as u64 - 1;
         self.walk
@@ -173,19 +173,20 @@ impl Ring {
     }
 }
 
-/// Where `host` stands among nodes that are sorted by host id.
+/// Returns the index of `host` in `nodes`, which must be sorted by host id.
 fn find(nodes: &[Node], host: HostId) -> Option<usize> {
     nodes.binary_search_by_key(&host, |node| node.host).ok()
 }
 
-/// The token's place in the order of tokens, counted from [`Token::MIN`].
+/// The token's distance from [`Token::MIN`].
 fn position(token: Token) -> u64 {
     Token::MIN.distance_to(token)
 }
 
-/// Puts each virtual node at the end of a partition, and items where they say: hashes nothing.
+/// A [`RingHash`] that does not hash. It places each virtual node at the end of a partition, and
+/// uses an item's value as its position.
 ///
-/// Holds the positions of the ends by node and number of the virtual node.
+/// Holds the end positions, indexed by node and then by virtual node.
 #[derive(Debug)]
 struct EndTokens(Vec<Vec<u64>>);
 
@@ -202,7 +203,7 @@ impl RingHash for EndTokens {
     }
 }
 
-/// Gives back the `u64` that is put in: keys of nodes and positions are nothing else.
+/// An identity hasher for `u64`, which is the type of all node keys and positions.
 #[derive(Default)]
 struct Verbatim(u64);
 

@@ -1,22 +1,20 @@
-//! How a keyspace is replicated: Cassandra's two strategies, which pick replicas from a walk
-//! clockwise round the owners.
+//! Cassandra's two replication strategies, which pick replicas from a clockwise walk of the ring.
 //!
-//! Drivers compute the same lists from the system tables to find a replica, so membership and
-//! order are exactly Cassandra's:
+//! Token-aware drivers compute the same lists from the system tables, so membership and order must
+//! match Cassandra's exactly:
 //!
-//! - `SimpleStrategy`: the first nodes met;
-//! - `NetworkTopologyStrategy`: each data center fills its own share. A node of a rack that has
-//!   given one already is passed over for good, unless the share is larger than the number of
-//!   racks: then the first such nodes met make up the difference.
+//! - `SimpleStrategy` takes the first nodes of the walk.
+//! - `NetworkTopologyStrategy` picks replicas for each data center separately. It skips a node
+//!   whose rack already has a replica. If the replication factor exceeds the number of racks, the
+//!   first such nodes are taken to make up the difference.
 //!
 //! ```text
-//! walk           a/r1 b/r1 x c/r2 d/r1 y e/r2      x, y in another data center
-//! 3 of 2 racks   a    b      c                     one repeat is allowed: 3 − 2
-//! 2 of 2 racks   a           c
+//! walk            a/r1 b/r1 x c/r2 d/r1 y e/r2      x, y in another data center
+//! RF 3, 2 racks   a    b      c                     one repeat is allowed: 3 − 2
+//! RF 2, 2 racks   a           c
 //! ```
 //!
-//! Source: Apache Cassandra, `SimpleStrategy` and `NetworkTopologyStrategy`. Callers:
-//! [`Placement`](crate::Placement) for the lists, [`Tally`](crate::Tally) for the factors.
+//! Source: Apache Cassandra, `SimpleStrategy` and `NetworkTopologyStrategy`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,20 +22,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::Node;
 
-/// A keyspace's replication.
+/// A keyspace's replication strategy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Strategy {
-    /// This many replicas, wherever they stand.
+    /// One replication factor that ignores data centers and racks.
     Simple {
-        /// How many.
+        /// The number of replicas.
         replication_factor: u8,
     },
-    /// This many replicas in each data center of that name; 0 is as good as not named.
+    /// A replication factor per data center. A factor of 0 is the same as omitting the data center.
     NetworkTopology(BTreeMap<String, u8>),
 }
 
 impl Strategy {
-    /// How many replicas a row has over all data centers, where there are enough nodes.
+    /// The total number of replicas of a row in all data centers, if there are enough nodes.
     pub fn replication_factor(&self) -> u32 {
         match self {
             Self::Simple { replication_factor } => u32::from(*replication_factor),
@@ -45,10 +43,11 @@ impl Strategy {
         }
     }
 
-    /// The replicas among the nodes of `walk`, first met first.
+    /// Picks the replicas from `walk`, in walk order.
     ///
-    /// `walk` gives each node of `sites` once. As many replicas as asked for or, in a data center
-    /// with fewer nodes, all of them; so the number is the same wherever the walk begins.
+    /// `walk` must yield each node of `sites` once. If a data center has fewer nodes than its
+    /// replication factor, all of them are picked. The number of replicas therefore does not depend
+    /// on the start of the walk.
     pub(crate) fn choose<'a>(
         &self,
         sites: &Sites<'a>,
@@ -89,7 +88,7 @@ fn choose_by_rack<'a>(
     replicas
 }
 
-/// The nodes and racks of each data center, as far as they own partitions.
+/// The nodes and racks of each data center, counting only nodes that own partitions.
 pub(crate) struct Sites<'a>(BTreeMap<&'a str, Site<'a>>);
 
 #[derive(Default)]
@@ -115,10 +114,10 @@ impl<'a> Sites<'a> {
     }
 }
 
-/// What one data center has still to give on one walk.
+/// The replicas that one data center still has to supply during a walk.
 struct Share<'a> {
     left: usize,
-    /// How many more nodes may come from a rack that has given one.
+    /// How many more nodes may come from a rack that already has a replica.
     repeats_left: usize,
     racks: Vec<&'a str>,
 }
@@ -132,7 +131,7 @@ impl<'a> Share<'a> {
         }
     }
 
-    /// Whether the next node met, which stands in `rack`, becomes a replica.
+    /// Whether the next node of the walk, which is in `rack`, becomes a replica.
     fn takes(&mut self, rack: &'a str) -> bool {
         if self.left == 0 {
             return false;

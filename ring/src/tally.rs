@@ -1,49 +1,51 @@
-//! What a consistency level asks for, and whether it is met.
+//! Counts acknowledgements against a consistency level.
 //!
-//! A level is one or more quotas: this many acknowledgements out of the replicas of one data
-//! center, or out of all. It is met when every quota is. As in Cassandra the numbers come from
-//! the keyspace's replication factors, not from how many nodes there are, so a level that needs
-//! more replicas than the cluster has nodes is never available.
+//! A level consists of one or more quotas, and is met when all of them are met. A quota is a number
+//! of acknowledgements from the replicas of one data center or of all data centers. As in
+//! Cassandra, the numbers derive from the keyspace's replication factors (RF), not from the number
+//! of nodes. A level that needs more replicas than the cluster has nodes is therefore never
+//! available.
 //!
 //! ```text
-//! ANY ONE TWO THREE        1 1 2 3 of all
-//! QUORUM SERIAL            RF/2 + 1 of all                RF over all data centers together
-//! ALL                      RF of all
-//! LOCAL_ONE                1 of the coordinator's data center
-//! LOCAL_QUORUM LOCAL_SERIAL  RF/2 + 1 of it               RF of that data center
-//! EACH_QUORUM              RF/2 + 1 of every data center  RF of each
+//! ANY ONE TWO THREE          1, 1, 2, 3 from any data center
+//! QUORUM SERIAL              RF/2 + 1 from any data center        total RF
+//! ALL                        RF from any data center              total RF
+//! LOCAL_ONE                  1 from the coordinator's data center
+//! LOCAL_QUORUM LOCAL_SERIAL  RF/2 + 1 from that data center       local RF
+//! EACH_QUORUM                RF/2 + 1 from every data center      RF of each data center
 //! ```
 //!
-//! Under `SimpleStrategy`, which knows no data centers, `LOCAL_QUORUM` takes the whole RF (but
-//! counts local replicas) and `EACH_QUORUM` is `QUORUM`. Reads and writes are counted alike; that
-//! ANY is for writes only, and when SERIAL is allowed, is for the planner to check.
+//! `SimpleStrategy` ignores data centers, so `LOCAL_QUORUM` uses the total RF (but counts only
+//! local replicas) and `EACH_QUORUM` equals `QUORUM`. Reads and writes are counted in the same way.
+//! The planner checks that `ANY` is used only for writes, and whether `SERIAL` is allowed.
 //!
-//! While a partition moves a level is met when it is in the old list of replicas and in the new one, each
-//! by itself; a node that is in both counts in both. Then the numbers are those of one list.
+//! While a ring partition moves, the level must be met separately in the old and the new replica
+//! list. A node that is in both lists counts in both. The reported numbers then refer to one list.
 //!
-//! Source: Apache Cassandra, `ConsistencyLevel` and `ReplicaPlans`. Callers: the coordinator.
+//! Source: Apache Cassandra, `ConsistencyLevel` and `ReplicaPlans`.
 
 use smallvec::{SmallVec, smallvec};
 use types::Consistency;
 
 use crate::{HostId, Strategy};
 
-/// Too few replicas are believed alive to reach the level: nobody was asked to do anything.
+/// Too few replicas are considered live to meet the consistency level. No request was sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot achieve consistency level {level}: {required} replicas required, {alive} alive")]
 pub struct Unavailable {
     /// The level of the request.
     pub level: Consistency,
-    /// How many it needs; at `EACH_QUORUM`, in the first data center, by name, that has too few.
+    /// The number of replicas required. At `EACH_QUORUM`, this refers to the first data center, by
+    /// name, that has too few.
     pub required: u32,
-    /// How many of those that could count are alive; at `EACH_QUORUM`, in that data center.
+    /// The number of live replicas that could count. At `EACH_QUORUM`, those in that data center.
     pub alive: u32,
 }
 
-/// Counts who has acknowledged one operation, until its level is met.
+/// Counts the acknowledgements of one operation until its consistency level is met.
 ///
-/// Replicas that cannot help the level (those of other data centers, at a local one) are no part
-/// of it. Cost: up to [`HOSTS_INLINE`] replicas and two data centers need no allocation.
+/// Replicas that cannot contribute, such as remote replicas at a local level, are not tracked.
+/// Cost: no allocation for up to [`HOSTS_INLINE`] replicas and two data centers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tally {
     level: Consistency,
@@ -51,21 +53,21 @@ pub struct Tally {
     voters: SmallVec<[Voter; HOSTS_INLINE]>,
 }
 
-/// As many hosts as are kept without an allocation: three in each of two data centers.
+/// The number of hosts that are stored without allocating: three in each of two data centers.
 pub const HOSTS_INLINE: usize = 6;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Quota {
     needed: u32,
     received: u32,
-    /// Whether it is one of the new list.
+    /// Whether the quota belongs to the new replica list.
     is_new: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Voter {
     host: HostId,
-    /// The places of its quotas in the tally: that of the old list, and that of the new one.
+    /// The indexes of the voter's quotas in the tally: one for the old list and one for the new.
     quotas: [Option<u16>; 2],
     has_acknowledged: bool,
 }
@@ -77,11 +79,11 @@ impl Voter {
 }
 
 impl Tally {
-    /// The tally of one operation at `level`, of which nobody has acknowledged anything yet.
+    /// Creates a tally for one operation at `level`, with no acknowledgements yet.
     ///
-    /// `hosts` are those that may count, with their data centers: the row's replicas, as
-    /// [`ReplicaLists::located`](crate::ReplicaLists::located) gives them, and where stand-ins count,
-    /// these too. `local_datacenter` is the coordinator's.
+    /// `hosts` are the nodes that may count, with their data centers: the replicas from
+    /// [`ReplicaLists::located`](crate::ReplicaLists::located), plus any stand-ins that count.
+    /// `local_datacenter` is the coordinator's data center.
     pub fn new<'a>(
         level: Consistency,
         strategy: &Strategy,
@@ -93,8 +95,8 @@ impl Tally {
         tally
     }
 
-    /// The same tally, which is only met when the level is met among `hosts` too: the new list of a partition
-    /// that moves.
+    /// Requires the level to be met among `hosts` too, which are the new list of a moving
+    /// partition.
     #[must_use]
     pub fn and<'a>(
         mut self,
@@ -127,29 +129,29 @@ impl Tally {
                 self.voters.push(Voter { host, quotas, has_acknowledged: false });
             }
         }
-        // A keyspace without replicas must not make a level that nobody has to acknowledge.
+        // Require at least one acknowledgement, even if the keyspace has no replicas.
         let needed = asked.iter().map(|&(_, needed)| needed.max(1));
         self.quotas.extend(needed.map(|needed| Quota { needed, received: 0, is_new }));
     }
 
-    /// The level that is counted for.
+    /// The consistency level of the operation.
     pub fn level(&self) -> Consistency {
         self.level
     }
 
-    /// How many acknowledgements the level needs, over all data centers; while a partition moves, in the list
-    /// that lacks some.
+    /// The number of acknowledgements that the level needs in all data centers together. While a
+    /// partition moves, this refers to the list that has not met the level.
     pub fn required(&self) -> u32 {
         self.shown().map(|quota| quota.needed).sum()
     }
 
-    /// How many have come that the level needed; less than [`required`](Self::required) until it
-    /// is met. More of one data center than it needs do not make up for another.
+    /// The number of acknowledgements that counted, which is less than [`required`](Self::required)
+    /// until the level is met. A surplus in one data center does not count for another.
     pub fn received(&self) -> u32 {
         self.shown().map(|quota| quota.received).sum()
     }
 
-    /// The quotas of the list whose numbers are told.
+    /// The quotas of the list whose numbers are reported.
     fn shown(&self) -> impl Iterator<Item = &Quota> {
         let lacks = |is_new| self.quotas.iter().any(|it| it.is_new == is_new && !it.is_met());
         let is_new = lacks(true) && !lacks(false);
@@ -161,9 +163,9 @@ impl Tally {
         self.quotas.iter().all(Quota::is_met)
     }
 
-    /// Takes an acknowledgement; whether it brought the level nearer.
+    /// Records an acknowledgement and returns whether it counted towards the level.
     ///
-    /// It does not when the host has acknowledged before, cannot count, or is no longer needed.
+    /// It does not count if the host already acknowledged, is not eligible, or is no longer needed.
     pub fn acknowledge(&mut self, host: HostId) -> bool {
         let Some(voter) = self.voters.iter_mut().find(|voter| voter.host == host) else {
             return false;
@@ -199,8 +201,8 @@ impl Tally {
         }
     }
 
-    /// The first of `preferred` whose acknowledgements would meet the level, and no more: whom a
-    /// read asks. Fewer when `preferred` do not suffice.
+    /// Returns the first hosts of `preferred` that just meet the level, which are the replicas that
+    /// a read contacts. Returns fewer if `preferred` cannot meet the level.
     pub fn fewest(
         &self,
         preferred: impl IntoIterator<Item = HostId>,
@@ -216,7 +218,7 @@ impl Quota {
     }
 }
 
-/// Whose acknowledgements count for a quota.
+/// The replicas that count towards a quota.
 #[derive(Clone, Copy)]
 enum Scope<'a> {
     Everywhere,
@@ -232,7 +234,7 @@ impl Scope<'_> {
     }
 }
 
-/// What `level` asks for: from whom, and how many.
+/// Returns the scope and the size of each quota of `level`.
 fn quotas<'a>(
     level: Consistency,
     strategy: &'a Strategy,
@@ -267,7 +269,7 @@ fn each_quorum(strategy: &Strategy) -> SmallVec<[(Scope<'_>, u32); 2]> {
         .collect()
 }
 
-/// The replication factor that `LOCAL_QUORUM` goes by in the data center `local`.
+/// The replication factor that `LOCAL_QUORUM` uses in the data center `local`.
 fn local_factor(strategy: &Strategy, local: &str) -> u32 {
     match strategy {
         Strategy::Simple { replication_factor } => u32::from(*replication_factor),

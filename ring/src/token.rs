@@ -1,12 +1,12 @@
-//! Where a partition key lies: Cassandra's Murmur3 token.
+//! Cassandra's Murmur3 token, which maps a CQL partition key to a position on the ring.
 //!
-//! Drivers compute the same token and send a statement straight to a replica, so it must agree
-//! with Cassandra's bit for bit. That is `MurmurHash3_x64_128` with seed 0 of the serialized key,
-//! of which the first 64 bits count, with three deviations from the published hash:
+//! Token-aware drivers compute the same token to send a statement directly to a replica, so it must
+//! match Cassandra's bit for bit. The token is the first 64 bits of `MurmurHash3_x64_128` with seed
+//! 0 over the serialized key, with three deviations from the published hash:
 //!
-//! - the bytes of the last, incomplete block of 16 are taken as signed;
-//! - `i64::MIN` becomes `i64::MAX`, so that no key of any length but zero lies at the minimum;
-//! - the empty key lies at `i64::MIN`.
+//! - the bytes of the last, incomplete 16-byte block are treated as signed;
+//! - `i64::MIN` becomes `i64::MAX`, so that only the empty key has the minimum token;
+//! - the empty key has the token `i64::MIN`.
 //!
 //! ```text
 //! PRIMARY KEY (a, c)       the bytes of a
@@ -14,19 +14,19 @@
 //! ```
 //!
 //! Source: Austin Appleby's `MurmurHash3`; Apache Cassandra, `Murmur3Partitioner` and
-//! `CompositeType`. Callers: all code that routes a statement or evaluates `token()`.
+//! `CompositeType`.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A place on the ring: the hash of a partition key. The ring closes from `MAX` to `MIN`.
+/// A position on the ring: the hash of a partition key. The ring wraps from `MAX` to `MIN`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Token(i64);
 
 impl Token {
-    /// The first token; among keys only the empty one lies here.
+    /// The first token. Only the empty key maps to it.
     pub const MIN: Self = Self(i64::MIN);
     /// The last token.
     pub const MAX: Self = Self(i64::MAX);
@@ -67,7 +67,7 @@ impl fmt::Display for Token {
 /// The greatest length of a serialized partition key and of each of its components.
 pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
 
-/// Why bytes are no partition key.
+/// Why a partition key is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
@@ -82,18 +82,19 @@ pub enum KeyError {
     Malformed {
         /// Its length.
         bytes: usize,
-        /// How many columns were looked for.
+        /// The expected number of columns.
         columns: usize,
     },
 }
 
-/// The serialized partition key of a row: what is hashed, and what drivers call the routing key.
+/// Serializes the partition key of a row. The result is the hash input, which drivers call the
+/// routing key.
 ///
-/// One column is its raw bytes. Of several each becomes its length (a big-endian `u16`), its
-/// bytes and a zero byte.
+/// A single-column key is the column's raw bytes. In a composite key, each column is written as its
+/// length (a big-endian `u16`), its bytes and a zero byte.
 ///
 /// # Errors
-/// [`KeyError::TooLong`] when a column or the whole is longer than [`KEY_BYTES_MAX`].
+/// [`KeyError::TooLong`] if a column or the whole key is longer than [`KEY_BYTES_MAX`].
 pub fn partition_key<C: AsRef<[u8]>>(columns: &[C]) -> Result<Vec<u8>, KeyError> {
     if let [column] = columns {
         return checked(column.as_ref().to_vec());
@@ -184,7 +185,7 @@ const fn scramble2(k: u64) -> u64 {
     k.wrapping_mul(C2).rotate_left(33).wrapping_mul(C1)
 }
 
-/// At most 8 bytes, little end first, each widened as a signed number: Cassandra's deviation.
+/// Reads up to 8 little-endian bytes and sign-extends each one, as Cassandra does.
 fn signed_tail(bytes: &[u8]) -> u64 {
     bytes.iter().zip(0..8).fold(0, |k, (&byte, place)| {
         let widened = i64::from(byte.cast_signed()).cast_unsigned();
@@ -247,7 +248,7 @@ mod tests {
         }
     }
 
-    /// Sixteen numbers in a row, the first of them `1 + offset`.
+    /// Sixteen consecutive numbers, starting at `1 + offset`.
     fn from_1_to_16(offset: u8) -> [u8; 16] {
         std::array::from_fn(|place| u8::try_from(place).unwrap() + 1 + offset)
     }

@@ -1,8 +1,8 @@
-//! Lays a claim out again, so that the law holds, and as like the present one as that allows.
+//! Builds a valid claim from scratch, and keeps current owners if the constraints allow it.
 //!
-//! The kinds of the strictest rule (racks where they are law, else nodes) are written one after
-//! the other down the columns of a table, the most frequent first. Its rows, one after the other,
-//! are the ring:
+//! The kinds of the strictest rule (racks if there is a rack constraint, otherwise nodes) fill a
+//! table column by column, the most frequent kind first. Reading the table row by row gives the
+//! ring:
 //!
 //! ```text
 //! row 0   a b c           a has 4 partitions, b 3, c 3, d 1
@@ -11,26 +11,26 @@
 //! row 3   a c
 //! ```
 //!
-//! Why that keeps a kind's partitions a row apart, round the ring. The table has as many rows as
-//! the most frequent kind has partitions. A kind that fills a whole column has one partition in
-//! each row, in the same place. Any other one that runs over from the foot of a column to the head
-//! of the next ends there above the row before the one in which it began, for it has fewer
-//! partitions than there are rows; and from the last row to the first it steps to the right. Rows
-//! are as long as the rule's spread, or longer, exactly when the most frequent kind fits on the
-//! ring at that distance at all.
+//! This keeps the partitions of one kind at least a row length apart, around the whole ring. The
+//! table has as many rows as the most frequent kind has partitions. A kind that fills a whole
+//! column has the same position in each row. Any other kind has fewer partitions than there are
+//! rows. If it wraps from the bottom of one column to the top of the next, it therefore ends at
+//! least two rows above the row in which it started, and it shifts right between the last row and
+//! the first. The rows are at least `spread` long if and only if the most frequent kind fits on the
+//! ring at that distance.
 //!
-//! Where the rule excuses the end of the ring there are as many kinds as the spread, their
-//! frequencies differ by at most one, and all rows but the last are of that length: each kind has
-//! a column to itself.
+//! If the rule exempts the wraparound, there are exactly `spread` kinds and their frequencies
+//! differ by at most one. Every row except the last then has length `spread`, and each kind has its
+//! own column.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{Law, Rule, sums};
 
-/// A claim that fulfils `law`; `current` is who owned what before.
+/// Returns a claim that satisfies `law`. `current` holds the previous owners.
 pub(super) fn lay_out(law: &Law, current: &[Option<usize>]) -> Vec<usize> {
-    let rule = law.rules.last().expect("owners are always a rule");
+    let rule = law.rules.last().expect("the owner constraint always exists");
     let before: Vec<Option<usize>> =
         current.iter().map(|owner| owner.map(|node| rule.kinds[node])).collect();
     let amounts = sums(&law.quotas, &rule.kinds);
@@ -59,8 +59,8 @@ fn down_the_columns(rule: &Rule, amounts: &[usize]) -> Vec<usize> {
     order.into_iter().map(|(_column, partition)| partition).collect()
 }
 
-/// Which partitions, in ring order, each kind gets when `order` is filled with `amounts` of them:
-/// the greatest first, and of equal ones that which finds most in place.
+/// Fills `order` with `amounts` partitions per kind, and returns each kind's partitions in ring
+/// order. The largest amount goes first. Ties go to the kind that keeps the most partitions.
 fn fill(
     order: &[usize],
     mut amounts: Vec<usize>,
@@ -93,8 +93,8 @@ fn nodes_of(law: &Law, rule: &Rule, kind: usize) -> BTreeMap<usize, usize> {
     of_kind.filter(|&(node, _)| rule.kinds[node] == kind).collect()
 }
 
-/// Gives `places`, those of one kind, to its nodes: who is an owner already stays where the quota
-/// allows it, and the others take turns.
+/// Distributes `places`, the partitions of one kind, among the nodes of that kind. A current owner
+/// keeps its partition if its quota allows it. The remaining partitions are assigned in turn.
 fn share_out(
     quotas: &BTreeMap<usize, usize>,
     places: &[usize],
@@ -119,7 +119,8 @@ fn share_out(
             owners[place] = Some(node);
         }
     }
-    // Over the end of the ring two places of a rack may lie close together: not both of one node.
+    // A rack's first and last partitions may be close across the wraparound, so their owners must
+    // differ.
     if let [first, .., last] = places
         && owners[*first] == owners[*last]
         && let Some(other) = places.iter().rfind(|place| owners[**place] != owners[*first])

@@ -1,25 +1,26 @@
-//! Brings a claim into line with the law by moving few partitions.
+//! Local search that makes an existing claim valid by moving few partitions.
 //!
-//! Partitions that break a rule are given up. Free ones go where they may; and from nodes that
-//! have too many, partitions go along shortest chains of nodes to those that have too few:
+//! Partitions that violate a rule are released, and free partitions are assigned to nodes that may
+//! own them. Surplus partitions then move along shortest chains of nodes (augmenting paths), from
+//! nodes above their quota to nodes below it:
 //!
 //! ```text
 //! a has one too many, c one too few, but c may own none of a's:   a gives b one, b gives c one
 //! ```
 //!
-//! Where that gets stuck, a partition is put where it does the least harm and the ones in its way
-//! become free again; those that were driven out before count for more, so that the search does
-//! not run in circles. The moves for that are bounded.
+//! If no such move exists, a partition is assigned at the lowest cost and the conflicting
+//! partitions are evicted. Evicting a partition again costs more each time, so that the search does
+//! not cycle. The number of evictions is bounded.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Law, Rule};
 
-/// `start` brought into line with `law`; `None` when more than `moves_left` partitions would have
-/// to be driven out.
+/// Adjusts `start` until it satisfies `law`. Returns `None` if the search fails, for example
+/// because it needs more than `moves_left` evictions.
 ///
-/// `current` is who owned what before the change.
+/// `current` holds the owners before the change.
 pub(super) fn mend(
     law: &Law,
     current: &[Option<usize>],
@@ -30,7 +31,7 @@ pub(super) fn mend(
     mending.give_up_unlawful(|mending, owner| mending.surplus(owner) > 0);
     mending.give_up_unlawful(|_, _| true);
     loop {
-        // Each turn drives somebody out, or leaves less to do.
+        // The loop terminates: each iteration evicts a partition or reduces the remaining work.
         if let Some(partition) = mending.free.pop_front() {
             mending.settle(partition)?;
         } else if let Some(owner) = mending.fullest() {
@@ -43,22 +44,22 @@ pub(super) fn mend(
     }
 }
 
-/// A claim in the making: some partitions are free, some nodes have too many or too few.
+/// The search state: some partitions are free, and some nodes are above or below their quota.
 struct Mending<'a> {
     law: &'a Law,
     current: &'a [Option<usize>],
     owners: Vec<Option<usize>>,
-    /// The partitions without owner, in the order in which they lost it.
+    /// The partitions without an owner, in the order in which they were released.
     free: VecDeque<usize>,
     /// The partitions of each node.
     holdings: Vec<BTreeSet<usize>>,
-    /// How often each partition was driven out.
+    /// How often each partition was evicted.
     driven_out: Vec<usize>,
     moves_left: usize,
 }
 
-/// How bad it is that a partition goes to a node: what [`Mending::badness`] says, in its order,
-/// and the partition.
+/// The cost of assigning a partition to a node: the criteria of [`Mending::badness`] in order, then
+/// the partition as a tie-breaker.
 type Badness = (u8, usize, Reverse<usize>, usize);
 
 impl<'a> Mending<'a> {
@@ -80,7 +81,7 @@ impl<'a> Mending<'a> {
         Self { law, current, owners, free, holdings, driven_out, moves_left }
     }
 
-    /// The claim, if it is lawful after all: the gifts of one chain were each looked at alone.
+    /// Returns the claim if it is valid. The transfers of a chain were only checked one at a time.
     fn finish(self) -> Option<Vec<usize>> {
         let owners: Vec<usize> = self.owners.iter().copied().collect::<Option<_>>()?;
         let is_lawful = (0..owners.len())
@@ -88,7 +89,7 @@ impl<'a> Mending<'a> {
         is_lawful.then_some(owners)
     }
 
-    /// Frees the partitions that break a rule, of those owners that `may_lose` them.
+    /// Releases the partitions that violate a rule, if `may_lose` holds for their owner.
     fn give_up_unlawful(&mut self, may_lose: impl Fn(&Self, usize) -> bool) {
         for partition in 0..self.owners.len() {
             if let Some(owner) = self.owners[partition]
@@ -100,8 +101,8 @@ impl<'a> Mending<'a> {
         }
     }
 
-    /// Gives a free partition to the node with which the fewest others are in its way; where that
-    /// is nobody, first of all to one that has too few.
+    /// Assigns a free partition to the node with the fewest conflicts. Ties go to a node that is
+    /// below its quota.
     fn settle(&mut self, partition: usize) -> Option<()> {
         let node = (0..self.holdings.len()).min_by_key(|&node| {
             let badness = self.badness(partition, node);
@@ -111,10 +112,10 @@ impl<'a> Mending<'a> {
         self.drive_in(partition, node)
     }
 
-    /// Takes one partition from `owner`, who has too many, along a shortest chain of nodes to one
-    /// that has too few: each gives the next one partition. Whether there is such a chain.
+    /// Moves one surplus partition from `owner` along a shortest chain to a node below its quota.
+    /// Each node passes one partition to the next. Returns `false` if there is no such chain.
     fn pass_on(&mut self, owner: usize) -> bool {
-        // For each node that was reached, who gives it which partition.
+        // For each visited node: its predecessor, and the partition that it would receive.
         let mut gifts: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
         let mut givers = VecDeque::from([owner]);
         while let Some(giver) = givers.pop_front() {
@@ -133,7 +134,7 @@ impl<'a> Mending<'a> {
         false
     }
 
-    /// Carries out the gifts of the chain that leads from `owner` to `end`, the last one first.
+    /// Executes the transfers of the chain from `owner` to `end`, in reverse order.
     fn hand_on(&mut self, owner: usize, end: usize, gifts: &BTreeMap<usize, (usize, usize)>) {
         let mut taker = end;
         while taker != owner {
@@ -143,7 +144,7 @@ impl<'a> Mending<'a> {
         }
     }
 
-    /// For each node that may own a partition of `giver`, the one that it is least bad to give it.
+    /// Returns the cheapest transfer for each node that may own a partition of `giver`.
     fn best_gifts(&self, giver: usize) -> BTreeMap<usize, Badness> {
         let mut gifts = BTreeMap::new();
         for &partition in &self.holdings[giver] {
@@ -158,8 +159,7 @@ impl<'a> Mending<'a> {
         gifts
     }
 
-    /// Gives one partition of `owner`, who has too many, to a node that has too few, although
-    /// others are in the way.
+    /// Moves one surplus partition from `owner` to a node below its quota, despite conflicts.
     fn push_out(&mut self, owner: usize) -> Option<()> {
         let takers = (0..self.holdings.len()).filter(|&node| self.surplus(node) < 0);
         let (_, partition, taker) = takers
@@ -174,7 +174,8 @@ impl<'a> Mending<'a> {
         self.drive_in(partition, taker)
     }
 
-    /// Gives `partition` to `node` and frees whatever is in the way, as far as the moves last.
+    /// Assigns `partition` to `node` and evicts the conflicting partitions. Returns `None` if that
+    /// exceeds the eviction budget.
     fn drive_in(&mut self, partition: usize, node: usize) -> Option<()> {
         let in_the_way: BTreeSet<usize> = self.in_the_way(partition, node).collect();
         self.moves_left = self.moves_left.checked_sub(in_the_way.len())?;
@@ -186,7 +187,7 @@ impl<'a> Mending<'a> {
         Some(())
     }
 
-    /// The partitions with which `partition`, were it `node`'s, would break a rule.
+    /// Returns the partitions that would conflict with `partition` if `node` owned it.
     fn in_the_way(&self, partition: usize, node: usize) -> impl Iterator<Item = usize> {
         self.law.rules.iter().flat_map(move |rule| {
             rule.neighbours(partition, self.owners.len()).filter(move |&neighbour| {
@@ -195,13 +196,14 @@ impl<'a> Mending<'a> {
         })
     }
 
-    /// What it costs to clear the way for `partition` to `node`.
+    /// The cost of the evictions that are needed to assign `partition` to `node`.
     fn harm(&self, partition: usize, node: usize) -> usize {
         self.in_the_way(partition, node).map(|other| 1 + self.driven_out[other]).sum()
     }
 
-    /// Worse is, in this order: to move a partition that has not moved yet; to bring equal racks
-    /// together; to come nearer to another partition of the node than an even round would.
+    /// Ranks an assignment by three criteria, the most important first: whether it moves a
+    /// partition that has not moved yet, how many neighbours are in the same rack, and whether it
+    /// is closer to another partition of `node` than round-robin order would be.
     fn badness(&self, partition: usize, node: usize) -> Badness {
         let before = self.current[partition];
         let moves = if before == Some(node) {
@@ -246,7 +248,7 @@ impl<'a> Mending<'a> {
         }
     }
 
-    /// The node that has most above its quota, if one has.
+    /// Returns the node that is furthest above its quota, if any.
     fn fullest(&self) -> Option<usize> {
         (0..self.holdings.len())
             .filter(|&node| self.surplus(node) > 0)
@@ -260,7 +262,7 @@ impl<'a> Mending<'a> {
 }
 
 impl Rule {
-    /// The partitions that share a row with `partition`.
+    /// Returns the partitions that are less than `spread` away from `partition`.
     fn neighbours(
         &self,
         partition: usize,

@@ -13,7 +13,7 @@ fn node(number: usize, datacenter: usize, rack: usize) -> Node {
     }
 }
 
-/// Nodes `0..count`, dealt to that many racks of one data center.
+/// Nodes `0..count`, distributed round-robin over `racks` racks of one data center.
 fn cluster(count: usize, racks: usize) -> Vec<Node> {
     (0..count).map(|number| node(number, 1, number % racks)).collect()
 }
@@ -36,7 +36,7 @@ fn letters(owners: &[HostId]) -> String {
     owners.iter().map(|host| char::from(b'a' + host.0.as_bytes()[15])).collect()
 }
 
-/// How many rows of `spread` partitions have two owners of one kind.
+/// Counts the windows of `spread` partitions that have two owners of the same kind.
 fn repeats<K: Ord>(
     owners: &[HostId],
     spread: usize,
@@ -55,7 +55,7 @@ fn repeats<K: Ord>(
         .count()
 }
 
-/// The least that the largest rack can have when the nodes' numbers differ by at most one.
+/// The minimum partition count of the largest rack in a balanced claim.
 fn least_largest_rack(partitions: usize, sizes: &[usize]) -> usize {
     let nodes: usize = sizes.iter().sum();
     let (few, many) = (partitions / nodes, partitions.div_ceil(nodes));
@@ -66,7 +66,7 @@ fn least_largest_rack(partitions: usize, sizes: &[usize]) -> usize {
     (0..=partitions).find(|&most| fits(most)).unwrap()
 }
 
-/// Asserts what the module's head promises.
+/// Asserts the invariants in the module documentation.
 fn assert_lawful(nodes: &[Node], owners: &[HostId], spread: usize) {
     let partitions = owners.len();
     let count = nodes.len();
@@ -97,7 +97,7 @@ fn assert_lawful(nodes: &[Node], owners: &[HostId], spread: usize) {
     if least_largest_rack(partitions, &sizes) * spread <= partitions {
         assert_eq!(repeats(owners, spread, true, rack), 0, "racks repeat");
     } else if sizes.len() == spread && sizes.iter().all(|size| *size == sizes[0]) {
-        assert_eq!(repeats(owners, spread, false, rack), 0, "racks repeat before the seam");
+        assert_eq!(repeats(owners, spread, false, rack), 0, "racks repeat before the wraparound");
     }
 }
 
@@ -108,7 +108,7 @@ fn clusters() -> impl Strategy<Value = Vec<Node>> {
         for (datacenter, racks) in datacenters.into_iter().enumerate() {
             for (rack, size) in racks.into_iter().enumerate() {
                 for _ in 0..size {
-                    // Host ids in an order that has nothing to do with the racks.
+                    // Make the order of host ids independent of the racks.
                     nodes.push(node(nodes.len() * 37 % 101, datacenter, rack));
                 }
             }
@@ -120,7 +120,7 @@ fn clusters() -> impl Strategy<Value = Vec<Node>> {
     })
 }
 
-/// Equal racks as operators like them: 2 to 5, over all data centers together.
+/// Up to five racks of equal size in one data center, as in a typical deployment.
 fn even_clusters() -> impl Strategy<Value = Vec<Node>> {
     (1..=5_usize, 1..=4_usize).prop_map(|(racks, each)| cluster(racks * each, racks))
 }
@@ -156,12 +156,12 @@ fn apply(change: &Change, nodes: &mut Vec<Node>) {
 #[test]
 fn small_claims_look_as_the_laws_say() {
     assert_eq!(letters(&fresh(&cluster(3, 1), 12, 3)), "abcabcabcabc");
-    // 3 does not divide 13: the rows over the end of the ring are excused.
+    // 3 does not divide 13, so the windows across the wraparound are exempt.
     assert_eq!(letters(&fresh(&cluster(3, 3), 13, 3)), "abcabcabcabca");
     assert_eq!(letters(&fresh(&cluster(2, 1), 5, 3)), "ababa");
     assert_eq!(letters(&fresh(&cluster(1, 1), 4, 3)), "aaaa");
     assert_eq!(letters(&fresh(&cluster(5, 1), 3, 3)), "abc");
-    // Racks {a, c, e} and {b, d, f} take turns although two racks are too few for a law.
+    // Racks {a, c, e} and {b, d, f} alternate, although two racks are too few for a constraint.
     assert_eq!(letters(&fresh(&cluster(6, 2), 12, 3)), "abcdefabcdef");
 }
 
@@ -190,7 +190,7 @@ fn a_join_moves_only_what_the_new_node_takes() {
             let before = fresh(&cluster(count, 1), 256, spread);
             let after = change(&cluster(count + 1, 1), &before, spread);
             assert_eq!(moved(&before, &after), 256 / (count + 1), "{spread} {count}");
-            // And when it leaves again, only that comes back.
+            // When the node leaves again, only its partitions move.
             let back = change(&cluster(count, 1), &after, spread);
             assert_eq!(moved(&after, &back), 256 / (count + 1), "{spread} {count}");
         }
@@ -250,7 +250,7 @@ fn heavier_nodes_own_more_as_far_as_rows_stay_apart() {
     };
     assert_eq!(owned([100; 4], 3), [64, 64, 64, 64]);
     assert_eq!(owned([100, 100, 200, 200], 2), [43, 43, 85, 85]);
-    // A third of all is the most that one of three different owners in a row can have.
+    // With a spread of 3, a node can own at most a third of the partitions.
     assert_eq!(owned([100, 100, 100, 900], 3), [57, 57, 57, 85]);
 }
 
@@ -279,7 +279,7 @@ proptest! {
         owners in vec(0..80_usize, 1..200),
         spread in 1..=4_usize,
     ) {
-        // Numbers without a node stand for nodes that have left, and for nobody.
+        // Numbers without a node represent former members, or partitions without an owner.
         let current: Vec<_> = owners
             .iter()
             .map(|&number| (number < 70).then(|| node(number, 0, 0).host))
@@ -326,7 +326,7 @@ proptest! {
             apply(step, &mut nodes);
             let after = change(&nodes, &owners, spread);
             if nodes.len() >= 2 * spread - 1 {
-                // What a node has beyond its share, or all that a node has that is gone, must move.
+                // The minimum: a node's surplus, and all partitions of a node that left, must move.
                 let has = |owners: &[HostId], host| owners.iter().filter(|o| **o == host).count();
                 let least: usize = nodes
                     .iter()

@@ -17,7 +17,7 @@ fn hosts(numbers: &[usize]) -> Vec<HostId> {
     numbers.iter().copied().map(host).collect()
 }
 
-/// Node `i` stands at `places[i]`: data center and rack.
+/// Builds a ring in which node `i` has the data center and rack `places[i]`.
 fn ring(places: &[(usize, usize)], owners: &[usize]) -> Ring {
     let nodes = places
         .iter()
@@ -45,7 +45,7 @@ fn replicas(ring: &Ring, strategy: Strategy, partition: u16) -> Vec<HostId> {
     Placement::new(ring, strategy).replicas(partition).to_vec()
 }
 
-/// The replicas of a token as Cassandra walks them, from its sorted list of all nodes' tokens.
+/// Oracle: finds a token's replicas as Cassandra does, by walking the sorted list of all tokens.
 fn cassandra(ring: &Ring, strategy: &Strategy, token: Token) -> Vec<HostId> {
     let mut tokens: Vec<(Token, &Node)> = ring
         .nodes()
@@ -112,7 +112,7 @@ fn cassandra(ring: &Ring, strategy: &Strategy, token: Token) -> Vec<HostId> {
     chosen
 }
 
-/// The lists of three owners, and those with a fourth one.
+/// The replica lists for three owners, and the lists after a fourth owner joins.
 fn two_lists() -> [Arc<ReplicaLists>; 2] {
     let places = [(1, 1); 4];
     let lists = |owners: &[usize]| Arc::new(ReplicaLists::new(&ring(&places, owners), simple(3)));
@@ -230,7 +230,7 @@ fn the_next_live_node_of_the_data_center_stands_in() {
     assert_eq!(found(&[1, 3], &[0, 1, 2]), [(host(1), host(5))]);
     assert_eq!(found(&[0, 1], &[0, 1, 2]), [(host(0), host(3)), (host(1), host(5))]);
     assert_eq!(found(&[2], &[0, 1, 2]), [(host(2), host(4))]);
-    // Nobody is left in the data center.
+    // The data center has no other live node.
     assert_eq!(found(&[2, 4], &[0, 1, 2]), []);
     // A replica that this ring does not know.
     assert_eq!(found(&[9, 1], &[9, 1]), [(host(1), host(0))]);

@@ -1,12 +1,16 @@
-//! The memory of the register: what one store promised and accepted.
+//! The CASPaxos acceptor, which records one store's promised ballot and accepted value.
 //!
-//! The laws, all of one store id: it never accepts below its promise; it answers only requests that
-//! name it; it never helps an older set of acceptors once it knows a newer one; and an answer other
-//! than a refusal leaves only when the [`AcceptorState`] behind it is on disk. A store whose
-//! directory was emptied or restored breaks none of them, for it comes back under another id.
+//! Invariants, per store id:
 //!
-//! Source: arXiv:1802.07000 §2.2, the steps of the acceptor. Callers: the server, one request at a
-//! time. Pure: no I/O, no clock.
+//! * The acceptor never accepts a ballot lower than the one it promised.
+//! * It refuses requests that do not name its store.
+//! * It refuses requests for an older acceptor set once it knows a newer set.
+//! * A response other than a refusal is sent only after its [`AcceptorState`] is on disk.
+//!
+//! Wiping or restoring a data directory violates none of these, because the store gets a new id.
+//!
+//! Source: arXiv:1802.07000 §2.2, the acceptor's steps. The module is pure (no I/O, no clock), and
+//! the server passes it one request at a time.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,22 +21,23 @@ use super::{
 };
 use crate::StoreId;
 
-/// How many lists of seeds a store may have promised to form a cluster with.
+/// The maximum number of store sets with which an acceptor may promise to form a cluster.
 const FORMING_MAX: usize = 16;
 
-/// What an acceptor must find again after a restart.
+/// The durable state of an acceptor, which must survive a restart.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct AcceptorState<V> {
     /// The highest ballot promised.
     pub promised: Option<Ballot>,
     /// The last value accepted. It need not be chosen.
     pub accepted: Option<Vote<V>>,
-    /// The stores with which this one promised to form a cluster, until it accepts a value.
+    /// The store sets with which this store promised to form a cluster. Cleared on the first
+    /// accept.
     pub forming: Vec<Stores>,
 }
 
 impl<V> AcceptorState<V> {
-    /// The same state, of values in another form.
+    /// Converts the accepted value with `form` and keeps the rest of the state.
     pub fn map<W>(self, form: impl FnOnce(V) -> W) -> AcceptorState<W> {
         let Self { promised, accepted, forming } = self;
         let accepted = accepted.map(|Vote { ballot, value }| Vote { ballot, value: form(value) });
@@ -46,17 +51,17 @@ impl<V> Default for AcceptorState<V> {
     }
 }
 
-/// An answer, and what must happen before it leaves.
+/// A response, and whether the state must be persisted before it is sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
 pub struct RegisterReply<V> {
-    /// What to send back.
+    /// The response to send.
     pub answer: RegisterAnswer<V>,
-    /// Whether [`Acceptor::state`] must reach the disk before the answer leaves.
+    /// Whether [`Acceptor::state`] must be on disk before the response is sent.
     pub must_persist: bool,
 }
 
-/// One store's part in the register.
+/// The acceptor role of one store.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Acceptor<V> {
     store: StoreId,
@@ -66,17 +71,17 @@ pub struct Acceptor<V> {
 }
 
 impl<V: RegisterValue> Acceptor<V> {
-    /// The acceptor of `store`, as it was left: `state` from disk, `known` the cached value.
+    /// Restores the acceptor of `store` from its durable `state` and the cached value `known`.
     pub fn new(store: StoreId, seeds: SeedList, state: AcceptorState<V>, known: Option<V>) -> Self {
         Self { store, seeds, state, known }
     }
 
-    /// What must be on disk before an answer leaves.
+    /// The state that must be on disk before a response is sent.
     pub fn state(&self) -> &AcceptorState<V> {
         &self.state
     }
 
-    /// Takes note of a chosen value; older ones than the known one are ignored.
+    /// Records a chosen value, unless the known value is at least as new.
     pub fn learn(&mut self, value: &V) {
         if self.known.as_ref().is_none_or(|known| known.version() < value.version()) {
             self.known = Some(value.clone());
@@ -147,16 +152,16 @@ impl<V: RegisterValue> Acceptor<V> {
         self.objection_to_stale(Some(accept.value.version()))
     }
 
-    /// Who knows of older acceptors only is told of the newer ones.
+    /// Refuses a proposer that knows only an older acceptor set, and sends it the newer value.
     fn objection_to_stale(&self, theirs: Option<Version>) -> Option<Refusal<V>> {
         let has_newer_acceptors = |known: &&V| Some(known.acceptors().since()) > theirs;
         let known = self.known.as_ref().filter(has_newer_acceptors)?;
         Some(Refusal::Behind { value: known.clone() })
     }
 
-    /// A cluster is formed only where none is known, by seeds of one list, and by stores of which
-    /// no majority has been exchanged since the last try: else one may have been formed already by
-    /// stores that are gone.
+    /// Allows formation only if no chosen value is known, the seed lists match, and the stores
+    /// share a majority with every earlier attempt. Without the last check, stores that have since
+    /// been lost might already have formed a cluster.
     fn objection_to_forming(&self, seeds: &SeedList, stores: &Stores) -> Option<Refusal<V>> {
         if let Some(value) = self.known.clone() {
             return Some(Refusal::Behind { value });
@@ -173,7 +178,7 @@ impl<V: RegisterValue> Acceptor<V> {
         Some(Refusal::OtherStores { stores: other.clone() })
     }
 
-    /// A reform starts from the newest value, and only once.
+    /// Allows a reform only if it starts from the newest value and no other reform was accepted.
     fn objection_to_reform(&self, theirs: Version, ballot: Ballot) -> Option<Refusal<V>> {
         if let Some(known) = self.known.as_ref().filter(|known| known.version() > theirs) {
             return Some(Refusal::Behind { value: known.clone() });

@@ -1,14 +1,15 @@
-//! Who votes: sets of stores, as the value itself names them.
+//! Acceptor sets, which are stored in the register's own value.
 //!
 //! ```text
 //! formed            now {1,2,3}
-//! replaced(3 -> 4)  now {1,2,4}   before {1,2,3}   both majorities choose the value that says so
+//! replaced(3 -> 4)  now {1,2,4}   before {1,2,3}   this value needs a majority of both sets
 //! replaced(1 -> 5)  now {2,4,5}   before {1,2,4}
 //! ```
 //!
 //! `before` stays in the value until the next replacement. A proposer that knows a *chosen* value
-//! with these very acceptors asks `now` alone; any other must ask `before` as well, since it cannot
-//! tell whether the replacement was chosen. Source: arXiv:1802.07000 §2.3 (joint majorities).
+//! with exactly these acceptors contacts only `now`. Any other proposer must also contact `before`,
+//! because it cannot tell whether the replacement was chosen. Source: arXiv:1802.07000 §2.3 (joint
+//! majorities).
 
 use std::collections::BTreeSet;
 
@@ -17,22 +18,22 @@ use serde::{Deserialize, Serialize};
 use super::{Generation, Version};
 use crate::StoreId;
 
-/// A set of 1, 3 or 5 stores, sorted: an odd number, so that every majority counts.
+/// A sorted set of 1, 3 or 5 stores. An even size would not tolerate more failures.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Vec<StoreId>", into = "Vec<StoreId>")]
 pub struct Stores(Vec<StoreId>);
 
-/// Stores that cannot be the acceptors of a register.
+/// Why a set of stores is not a valid acceptor set.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoresError {
-    /// Neither 1, 3 nor 5 of them.
+    /// The number of stores is not 1, 3 or 5.
     #[error("a cluster has 1, 3 or 5 seeds, not {count}")]
     Count {
         /// How many were given.
         count: usize,
     },
-    /// One is named twice: two seed addresses lead to one node, for instance.
+    /// A store is listed twice, for example because two seed addresses resolve to one node.
     #[error("store {store} is named twice among the seeds")]
     Duplicate {
         /// The store.
@@ -41,7 +42,7 @@ pub enum StoresError {
 }
 
 impl Stores {
-    /// The set of these stores, in any order.
+    /// Creates a set from stores in any order.
     pub fn new(stores: impl IntoIterator<Item = StoreId>) -> Result<Self, StoresError> {
         let mut stores: Vec<StoreId> = stores.into_iter().collect();
         if !matches!(stores.len(), 1 | 3 | 5) {
@@ -59,18 +60,17 @@ impl Stores {
         &self.0
     }
 
-    /// Whether `store` is one of them.
+    /// Whether the set contains `store`.
     pub fn contains(&self, store: StoreId) -> bool {
         self.0.binary_search(&store).is_ok()
     }
 
-    /// How many of them are a majority.
+    /// The size of a majority of the set.
     pub fn majority(&self) -> usize {
         self.0.len() / 2 + 1
     }
 
-    /// Whether every majority of these stores meets every majority of `others`, as far as stores
-    /// common to both go.
+    /// Whether the stores common to both sets are a majority of each set.
     pub(super) fn share_majority_with(&self, others: &Self) -> bool {
         let common = self.0.iter().filter(|store| others.contains(**store)).count();
         common >= self.majority() && common >= others.majority()
@@ -91,7 +91,7 @@ impl From<Stores> for Vec<StoreId> {
     }
 }
 
-/// The acceptors of one value, and whom they followed.
+/// The acceptors of one value, and the set that they replaced.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Unchecked")]
 pub struct Acceptors {
@@ -110,15 +110,15 @@ impl Acceptors {
         }
     }
 
-    /// The acceptors that a forced reform puts in the place of all former ones.
+    /// The acceptors that a forced reform installs, replacing all earlier ones.
     pub(super) fn reformed(stores: Stores, since: Version) -> Self {
         Self { since, now: stores, before: None }
     }
 
-    /// These acceptors with `new` in the place of `old`, for the value of `epoch`.
+    /// Returns these acceptors with `old` replaced by `new`, for the value at metadata `epoch`.
     ///
     /// # Errors
-    /// `old` is no acceptor, or `new` is one already.
+    /// [`ReplaceError`] if `old` is not an acceptor, or `new` already is one.
     pub fn replaced(&self, old: StoreId, new: StoreId, epoch: u64) -> Result<Self, ReplaceError> {
         if !self.now.contains(old) {
             return Err(ReplaceError::NoAcceptor { store: old });
@@ -127,32 +127,32 @@ impl Acceptors {
             return Err(ReplaceError::AlreadyAcceptor { store: new });
         }
         let kept = self.now.0.iter().copied().filter(|store| *store != old);
-        let now = Stores::new(kept.chain([new])).expect("one distinct store for another");
+        let now = Stores::new(kept.chain([new])).expect("a replacement keeps the set valid");
         let since = Version { generation: self.since.generation, epoch };
         Ok(Self { since, now, before: Some(self.now.clone()) })
     }
 
-    /// The version of the value that installed them.
+    /// The version of the value that installed these acceptors.
     pub fn since(&self) -> Version {
         self.since
     }
 
-    /// Those who vote.
+    /// The current acceptors.
     pub fn now(&self) -> &Stores {
         &self.now
     }
 
-    /// Those who voted before the last replacement; `None` after formation or reform.
+    /// The acceptors before the last replacement. `None` after formation or reform.
     pub fn before(&self) -> Option<&Stores> {
         self.before.as_ref()
     }
 
-    /// Whether `store` may be asked about a value with these acceptors.
+    /// Whether `store` is in the current or the previous set, and so may vote on this value.
     pub fn name(&self, store: StoreId) -> bool {
         self.now.contains(store) || self.before.as_ref().is_some_and(|them| them.contains(store))
     }
 
-    /// Whether they are `base` with one store replaced by the value of `version`.
+    /// Whether this set is `base` with one store replaced by the value at `version`.
     pub(super) fn replace_one_of(&self, base: &Self, version: Version) -> bool {
         self.since == version
             && self.since > base.since
@@ -161,17 +161,17 @@ impl Acceptors {
     }
 }
 
-/// Why one acceptor cannot take the place of another.
+/// Why an acceptor cannot be replaced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplaceError {
-    /// The store to be replaced does not vote.
+    /// The store to replace is not an acceptor.
     #[error("store {store} is not a seed of the cluster")]
     NoAcceptor {
         /// The store.
         store: StoreId,
     },
-    /// The store to be put in votes already.
+    /// The new store is already an acceptor.
     #[error("store {store} is already a seed of the cluster")]
     AlreadyAcceptor {
         /// The store.
@@ -179,15 +179,15 @@ pub enum ReplaceError {
     },
 }
 
-/// Received acceptors that no change makes.
+/// A deserialized acceptor set that no valid change can produce.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{differing} acceptors differ from those before them; a replacement changes one")]
+#[error("{differing} acceptors differ from the previous set: a replacement changes exactly one")]
 pub struct AcceptorsError {
-    /// How many of the present ones were none before.
+    /// The number of current acceptors that are not in the previous set.
     pub differing: usize,
 }
 
-/// [`Acceptors`] as they are read, before they are known to be sound.
+/// Deserialized [`Acceptors`] before validation.
 #[derive(Deserialize)]
 struct Unchecked {
     since: Version,

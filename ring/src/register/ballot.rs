@@ -1,7 +1,7 @@
-//! The orders of the register: of generations, of ballots, and of chosen values.
+//! Generations, ballots and versions: the three total orders of the register.
 //!
-//! The generation leads in both other orders, so that whatever belongs to an older generation is
-//! refused by every store that has heard of a newer one. Callers: all of `register`.
+//! Ballots and versions compare by generation first. A store that has seen a newer generation
+//! therefore refuses everything from an older one.
 
 use std::fmt;
 
@@ -10,25 +10,25 @@ use serde::{Deserialize, Serialize};
 use super::ChangeId;
 use crate::StoreId;
 
-/// Which life of the register: 0 from formation, one more with each forced reform.
+/// An incarnation of the register. It is 0 after formation and increases with each forced reform.
 ///
-/// Two reforms that start from the same generation differ by their change and are ordered by it,
-/// so that nodes that meet the results of both agree which one is the newer.
+/// Two reforms that start from the same generation are ordered by their change ids, so all nodes
+/// that see both results agree on which one is newer.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub struct Generation {
-    /// How many reforms led here, counting those that were outbid.
+    /// The number of reforms so far, including those that were preempted.
     pub number: u64,
-    /// The reform that began this generation; zero in the first.
+    /// The id of the reform that started this generation. Zero in the first generation.
     pub reform: ChangeId,
 }
 
 impl Generation {
-    /// The generation that formation begins.
+    /// The generation that formation starts.
     pub const FIRST: Self = Self { number: 0, reform: ChangeId(0) };
 
-    /// The generation that `reform` begins above this one.
+    /// Returns the generation that `reform` starts after this one.
     pub(super) fn next(self, reform: ChangeId) -> Self {
         Self { number: self.number.saturating_add(1), reform }
     }
@@ -40,19 +40,20 @@ impl fmt::Display for Generation {
     }
 }
 
-/// The number of one attempt at a change (§2.1: a counter, and the proposer as tie-breaker).
+/// The ballot number of one attempt at a change (§2.1: a counter, with the proposer as
+/// tie-breaker).
 ///
-/// A ballot is never used twice. The paper has proposers remember their counter for that; here a
-/// number drawn again for each proposal takes its place, so that proposers keep nothing on disk.
+/// A ballot must never be reused. In the paper, proposers persist their counter to ensure that.
+/// This implementation uses a random nonce per proposal, so proposers need no durable state.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Ballot {
     /// The generation that this attempt belongs to.
     pub generation: Generation,
-    /// Higher than any counter that the proposer has met.
+    /// Higher than any counter that the proposer has seen.
     pub counter: u64,
     /// The store of the proposing node.
     pub proposer: StoreId,
-    /// Random, drawn once for each proposal.
+    /// A random number, generated once per proposal.
     pub nonce: u64,
 }
 
@@ -62,12 +63,12 @@ impl fmt::Display for Ballot {
     }
 }
 
-/// The place of a value among the chosen ones: the greater is the newer.
+/// The position of a value in the sequence of chosen values. A greater version is newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Version {
     /// The generation it was chosen in.
     pub generation: Generation,
-    /// Its epoch. Epochs continue through a reform, which leaves some out.
+    /// The metadata epoch. Epochs keep increasing across a reform, which skips some.
     pub epoch: u64,
 }
 

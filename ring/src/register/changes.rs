@@ -1,8 +1,8 @@
-//! The names of the last changes, for the value to keep.
+//! The ids of recent changes, which the value stores to deduplicate retries.
 //!
-//! A proposer whose outcome is unknown asks again under the same name; the value that still holds
-//! that name answers with the epoch in which the change was made. Bound: [`CHANGES_MAX`] names,
-//! the oldest go first; a repeat later than that many changes is a new change.
+//! A proposer that does not know the outcome of a change retries it with the same id. If the value
+//! still has that id, it gives the metadata epoch at which the change was applied. Only the newest
+//! [`CHANGES_MAX`] ids are kept, so a retry after that many other changes counts as a new change.
 
 use std::collections::VecDeque;
 
@@ -10,35 +10,35 @@ use serde::{Deserialize, Serialize};
 
 use super::ChangeId;
 
-/// How many changes a value remembers.
+/// The number of change ids that a value keeps.
 pub const CHANGES_MAX: usize = 1_000;
 
-/// The last changes of a value and the epoch that each of them made.
+/// The recent changes of a value, each with the metadata epoch that it produced.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Changes(VecDeque<(ChangeId, u64)>);
 
 impl Changes {
-    /// Remembers that `change` made `epoch`, and forgets the oldest if there are too many.
+    /// Records that `change` produced `epoch`, and drops the oldest entry if the list is full.
     pub fn remember(&mut self, change: ChangeId, epoch: u64) {
         self.0.push_back((change, epoch));
         let surplus = self.0.len().saturating_sub(CHANGES_MAX);
         self.0.drain(..surplus);
     }
 
-    /// The epoch that `change` made, if it is remembered.
+    /// Returns the epoch that `change` produced, if it is still recorded.
     ///
-    /// Cost: a walk over the names, newest first.
+    /// Cost: a linear scan, newest first.
     pub fn epoch_of(&self, change: ChangeId) -> Option<u64> {
         self.0.iter().rev().find(|(name, _)| *name == change).map(|(_, epoch)| *epoch)
     }
 
-    /// How many changes are remembered.
+    /// The number of recorded changes.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether none is remembered.
+    /// Whether no change is recorded.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

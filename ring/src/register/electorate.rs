@@ -1,15 +1,15 @@
-//! Whose answers decide: one or more sets of stores, of each of which enough must agree.
+//! Quorums over one or more sets of stores. Enough stores of every set must agree (joint quorum).
 //!
-//! The proof of the paper (appendices A and B) needs only that the stores which answered a prepare
-//! meet the stores which accepted any earlier ballot; how the sets are made is
-//! [`Goal`](super::goal::Goal)'s matter.
+//! The paper's proof (appendices A and B) requires only that the stores that answered a prepare
+//! intersect the stores that accepted any earlier ballot. [`Goal`](super::goal::Goal) chooses the
+//! sets.
 
 use std::collections::BTreeSet;
 
 use super::Stores;
 use crate::StoreId;
 
-/// The sets that must agree, and how many of each.
+/// The sets that must agree, each with its quorum size.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Electorate(Vec<(Stores, usize)>);
 
@@ -30,22 +30,22 @@ impl Electorate {
         self
     }
 
-    /// All stores that have a voice.
+    /// The union of all sets.
     pub(super) fn members(&self) -> BTreeSet<StoreId> {
         self.0.iter().flat_map(|(stores, _)| stores.as_slice()).copied().collect()
     }
 
-    /// A set that gives `store` its voice.
+    /// Returns a set that contains `store`.
     pub(super) fn set_of(&self, store: StoreId) -> Option<&Stores> {
         self.0.iter().map(|(stores, _)| stores).find(|stores| stores.contains(store))
     }
 
-    /// Whether the stores that said yes decide.
+    /// Whether the stores in `said_yes` form a quorum.
     pub(super) fn is_met(&self, said_yes: &BTreeSet<StoreId>) -> bool {
         self.all_have(|store| said_yes.contains(&store))
     }
 
-    /// Whether no further answer can make the electorate agree.
+    /// Whether so many stores refused that a quorum is impossible.
     pub(super) fn is_lost(&self, said_no: &BTreeSet<StoreId>) -> bool {
         !self.all_have(|store| !said_no.contains(&store))
     }

@@ -1,30 +1,30 @@
-//! Flaws that the tests plant, one at a time, to show that their searches would notice them.
-//! Outside tests there is none. Callers: the places that a flaw would break.
+//! Bugs that tests inject one at a time, to show that the model checker detects them. Injection is
+//! compiled out of non-test builds.
 
-/// A law of the register that a test may break.
+/// A protocol violation that a test can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {
     /// A replacement is chosen by a majority of the new acceptors alone.
     NewMajorityAlone,
-    /// A proposer that meets newer acceptors keeps asking only those that it knew.
+    /// A proposer that finds newer acceptors keeps contacting only the old ones.
     NewerAcceptorsIgnored,
     /// An acceptor is replaced although the last replacement may not have been chosen.
     ReplacesUnsettled,
-    /// A majority of the seeds is enough to form.
+    /// A majority of the seeds is enough to form a cluster.
     FormsWithoutAll,
     /// A seed forgets which stores it promised to form a cluster with.
     ForgetsFormation,
-    /// A proposer does not ask whether the value contains its change.
+    /// A proposer does not check whether the value already contains its change.
     AppliesTwice,
     /// A change is refused because of a value that may never be chosen.
     RejectsByUnchosen,
-    /// A read answers what it found without having it chosen.
+    /// A read returns the value that it found without getting it chosen.
     ReadsUnchosen,
-    /// An acceptor accepts below its promise.
+    /// An acceptor accepts a ballot lower than the one it promised.
     BreaksPromise,
 }
 
-/// Whether a test of this thread has planted `flaw`.
+/// Whether a test on this thread has injected `flaw`.
 #[cfg(not(test))]
 pub(super) const fn is_planted(_flaw: Flaw) -> bool {
     false
@@ -47,7 +47,7 @@ mod planted {
         PLANTED.get() == Some(flaw)
     }
 
-    /// Runs `test` with `flaw` planted.
+    /// Runs `test` with `flaw` injected.
     pub(in crate::register) fn plant<T>(flaw: Flaw, test: impl FnOnce() -> T) -> T {
         PLANTED.set(Some(flaw));
         let result = test();

@@ -1,28 +1,29 @@
-//! What a proposal is for: whom it must ask, what it makes of their answers, what it may propose.
+//! The kinds of proposal, and for each kind its quorums and the values that it may propose.
 //!
 //! ```text
-//!            prepare, answered by              accept, chosen by
-//! change     a majority of the known           a majority of the value's acceptors
-//! read       acceptors                         -"-
-//! form       every seed                        -"-
-//! reform     every new acceptor                -"-
+//!            prepare quorum                       accept quorum
+//! change     a majority of the known acceptors    a majority of the value's acceptors
+//! read       a majority of the known acceptors    a majority of the value's acceptors
+//! form       every seed                           a majority of the value's acceptors
+//! reform     every new acceptor                   a majority of the value's acceptors
 //! ```
 //!
-//! **Acceptors that are not known to be chosen.** An accepted value may name acceptors that no
-//! chosen value known to the proposer has. Then a majority of those *and* of those before them must
-//! answer the prepare and accept (§2.3). And acceptors are replaced only when they are known to be
-//! chosen themselves: so the set before any other was once chosen, every quorum of a newer set has
-//! met one of the set before, and a proposer that lags behind cannot miss a newer set: its own
-//! majority has seen it, or has seen the one next to its own, and so on.
+//! **Acceptors that are not known to be chosen.** An accepted value may list an acceptor set that
+//! differs from the set in the proposer's newest chosen value. Both phases then need a majority of
+//! that set *and* of its predecessor (§2.3). In addition, a set is replaced only when it is known
+//! to be chosen. So the predecessor of every set was chosen at some point, and every newer set was
+//! installed with a quorum of its predecessor. A lagging proposer therefore cannot miss a newer
+//! set: its own majority has seen either that set or the next one in the chain that leads to it.
 //!
-//! **Formation.** All seeds must have promised the ballot. A later formation asks at least a
-//! majority of the same stores, and those refuse the earlier ballot from then on, or hold its value
-//! and say so: then that value is completed instead. Two lists of stores that share no majority
-//! cannot both be promised by one store. So two clusters could form only if every store that took
-//! part in the first had been lost.
+//! **Formation.** All seeds must promise the ballot. A later formation contacts at least a majority
+//! of the same stores. Those stores either refuse the earlier ballot from then on, or report its
+//! value, which the later proposer then completes. One store never promises two store sets that
+//! share no majority. Two clusters can therefore form only if every store that took part in the
+//! first formation is lost.
 //!
-//! **Reform.** All new acceptors must have promised a ballot of the new generation; from then on
-//! they refuse the old one. The newest of the cached value and what they had accepted is the base.
+//! **Reform.** All new acceptors must promise a ballot of the new generation, after which they
+//! refuse the old generation. The base value is the newest of the cached value and their accepted
+//! values.
 
 use super::electorate::Electorate;
 use super::flaw::{Flaw, is_planted};
@@ -32,31 +33,31 @@ use super::{
 };
 use crate::StoreId;
 
-/// What a proposal is for.
+/// The kind of a proposal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Goal {
-    /// To learn the value as of now: the identity change.
+    /// Read the current value by proposing the identity change.
     Read,
-    /// To make one change.
+    /// Apply one change.
     Change(ChangeId),
-    /// To make the first value.
+    /// Create the first value.
     Form { seeds: SeedList, stores: Stores },
-    /// To begin a generation by force.
+    /// Force a new generation.
     Reform { generation: Generation, stores: Stores },
 }
 
-/// What a proposer makes of the newest value that enough stores reported.
+/// What a proposer does with the newest value that the prepare quorum reported.
 pub(super) enum Plan<V> {
-    /// Have it chosen as it is.
+    /// Propose the value unchanged.
     Keep(V),
-    /// Have it changed.
+    /// Apply the change to the value.
     Change { base: Option<V>, acceptors: Option<Acceptors> },
-    /// Give up.
+    /// Fail the proposal.
     Fail(ProposeError),
 }
 
 impl Goal {
-    /// The generation to bid in.
+    /// The generation of the next ballot.
     pub(super) fn generation<V: RegisterValue>(&self, known: Option<&V>) -> Generation {
         match self {
             Self::Reform { generation, .. } => *generation,
@@ -64,7 +65,7 @@ impl Goal {
         }
     }
 
-    /// Those who must answer the prepare, given the newest value reported so far.
+    /// Returns the prepare quorum, given the newest value reported so far.
     pub(super) fn readers<V: RegisterValue>(
         &self,
         known: Option<&V>,
@@ -90,7 +91,7 @@ impl Goal {
         }
     }
 
-    /// Those who must accept `value`.
+    /// Returns the accept quorum for `value`.
     pub(super) fn voters<V: RegisterValue>(&self, known: Option<&V>, value: &V) -> Electorate {
         let acceptors = value.acceptors();
         let now = Electorate::majority(acceptors.now());
@@ -101,7 +102,7 @@ impl Goal {
         }
     }
 
-    /// How `store` is asked, as one of `readers`.
+    /// Returns the [`Call`] for the prepare request to `store`, a member of `readers`.
     pub(super) fn call<V: RegisterValue>(
         &self,
         store: StoreId,
@@ -117,13 +118,14 @@ impl Goal {
                 Call::Reform { known, stores: stores.clone() }
             }
             _ => {
-                let stores = readers.set_of(store).expect("only members are asked").clone();
+                let stores =
+                    readers.set_of(store).expect("only quorum members are contacted").clone();
                 Call::Change { known: version, stores }
             }
         }
     }
 
-    /// What to do, now that `found` is the newest value that the readers reported.
+    /// Decides what to propose, given the newest value `found` by the prepare quorum.
     pub(super) fn plan<V: RegisterValue>(&self, known: Option<&V>, found: Option<V>) -> Plan<V> {
         match self {
             Self::Form { stores, .. } => match found {
@@ -152,7 +154,7 @@ impl Goal {
         }
     }
 
-    /// Whether `next` is what a change of `base` may make.
+    /// Checks that `next` is a valid successor of `base`.
     pub(super) fn check<V: RegisterValue>(
         &self,
         base: Option<&V>,
@@ -187,7 +189,7 @@ impl Goal {
         }
     }
 
-    /// Whether `next` may follow `base` at once: acceptors are replaced only when they are known
+    /// Whether `next` may directly follow `base`. An acceptor set is replaced only when it is known
     /// to be chosen.
     pub(super) fn may_follow<V: RegisterValue>(
         &self,
@@ -207,7 +209,7 @@ impl Goal {
 
     /// Whether a chosen value known to the proposer has these acceptors.
     fn is_settled<V: RegisterValue>(&self, known: Option<&V>, acceptors: &Acceptors) -> bool {
-        // What a reform finds of older generations, it is about to replace.
+        // A reform is about to replace any acceptors that it finds from older generations.
         let is_overruled = match self {
             Self::Reform { generation, .. } => acceptors.since().generation < *generation,
             _ => false,
@@ -252,8 +254,9 @@ fn reformed(generation: Generation, stores: &Stores, epoch: u64) -> Acceptors {
     Acceptors::reformed(stores.clone(), Version { generation, epoch })
 }
 
-/// So many epochs are left out by a reform. A value that was lost with its voters may have had one of them, and
-/// nodes that know it compare epochs to tell which of two lists of replicas is the newer one.
+/// The number of metadata epochs that a reform skips. A value that was lost with its acceptors may
+/// have used one of them, and nodes that cached it compare epochs to tell which of two replica
+/// lists is newer.
 pub(super) const EPOCHS_LEFT_OUT: u64 = 1 << 20;
 
 fn epoch_of_reform<V: RegisterValue>(base: Option<&V>) -> u64 {

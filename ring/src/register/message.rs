@@ -1,8 +1,8 @@
-//! What proposers and acceptors say to each other.
+//! The messages between proposers and acceptors.
 //!
-//! Plain data; the code that stores or sends it puts a version byte before it. An answer names the
-//! store that gave it and the ballot it is about, so that it may come late, twice, or to the wrong
-//! proposer and do no harm. Source: arXiv:1802.07000 §2.2, the table of steps.
+//! These are plain data types. The code that stores or sends them adds a version byte. A response
+//! carries its store id and ballot, so it is harmless if it is late, duplicated or delivered to the
+//! wrong proposer. Source: arXiv:1802.07000 §2.2, the table of steps.
 
 use std::sync::Arc;
 
@@ -11,52 +11,52 @@ use serde::{Deserialize, Serialize};
 use super::{Ballot, Generation, Stores, Version};
 use crate::StoreId;
 
-/// What a proposer asks of one acceptor.
+/// A request from a proposer to one acceptor.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum RegisterRequest<V> {
-    /// The first phase: promise a ballot, and say what was accepted.
+    /// Phase 1: promise a ballot and return the last accepted value.
     Prepare(Prepare),
-    /// The second phase: accept a value.
+    /// Phase 2: accept a value.
     Accept(Accept<V>),
 }
 
-/// "Promise to accept nothing below this ballot, and tell what you have accepted."
+/// Asks an acceptor to refuse lower ballots from now on and to return its last accepted value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Prepare {
     /// The ballot to promise.
     pub ballot: Ballot,
-    /// Why this store is asked.
+    /// The purpose of the request.
     pub call: Call,
 }
 
-/// Why a store is asked for a promise. It must be among the stores that are named.
+/// The purpose of a prepare request. The receiving store must be in the request's `stores`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Call {
-    /// To make the first value of all, together with every configured seed.
+    /// Create the first value, together with every configured seed.
     Form {
         /// The seeds as the proposing node's config lists them.
         seeds: SeedList,
         /// The stores that answered at those addresses.
         stores: Stores,
     },
-    /// To change or read the value.
+    /// Change or read the value.
     Change {
-        /// The newest chosen value that the proposer knows; none while it forms a cluster.
+        /// The version of the proposer's newest chosen value. `None` during formation.
         known: Option<Version>,
-        /// The acceptors, by that value or by one accepted since, that this store is one of.
+        /// The acceptor set that contains the receiver, from that value or from one accepted since.
         stores: Stores,
     },
-    /// To begin a new generation with these acceptors, by force.
+    /// Force a new generation with these acceptors.
     Reform {
         /// The newest chosen value that the proposer knows.
         known: Version,
-        /// The acceptors-to-be, all of which must answer.
+        /// The new acceptors, all of which must respond.
         stores: Stores,
     },
 }
 
 impl Call {
-    /// The stores of which the asked one must be one.
+    /// The set that must contain the receiving store.
     pub(super) fn stores(&self) -> &Stores {
         let (Self::Form { stores, .. } | Self::Change { stores, .. } | Self::Reform { stores, .. }) =
             self;
@@ -64,37 +64,37 @@ impl Call {
     }
 }
 
-/// "Accept this value under this ballot."
+/// Asks an acceptor to accept a value at a ballot.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Accept<V> {
-    /// The ballot, promised before by enough stores.
+    /// The ballot, which a quorum has already promised.
     pub ballot: Ballot,
     /// The value, which names the stores that may accept it.
     pub value: V,
 }
 
-/// What an acceptor answers.
+/// An acceptor's response.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct RegisterAnswer<V> {
-    /// The store that answers.
+    /// The responding store.
     pub from: StoreId,
     /// The ballot of the request.
     pub ballot: Ballot,
-    /// The answer itself.
+    /// The acceptor's decision.
     pub verdict: Verdict<V>,
 }
 
-/// Yes or no.
+/// An acceptor's decision on a request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Verdict<V> {
     /// The ballot is promised.
     Promise {
-        /// What this store accepted last.
+        /// The last value that this store accepted.
         accepted: Option<Vote<V>>,
     },
     /// The value is accepted.
     Accepted,
-    /// Neither.
+    /// The request is refused.
     Refused(Refusal<V>),
 }
 
@@ -115,37 +115,37 @@ pub enum Refusal<V> {
         /// That ballot.
         ballot: Ballot,
     },
-    /// It knows a chosen value newer than the proposer may ignore.
+    /// It knows a newer chosen value, which the proposer must learn first.
     Behind {
         /// That value.
         value: V,
     },
-    /// The request does not name it: its directory is new, or the message went astray.
+    /// The request does not name this store: its directory is new, or the message was misrouted.
     NotNamed,
-    /// Its config lists other seeds.
+    /// It is configured with a different seed list.
     OtherSeeds {
-        /// Those it lists.
+        /// Its seed list.
         seeds: SeedList,
     },
-    /// It promised to form a cluster of other stores, most of which are not among these.
+    /// It promised to form a cluster with a store set that shares no majority with this one.
     OtherStores {
-        /// Those it promised.
+        /// The set that it promised.
         stores: Stores,
     },
-    /// It holds a value of another reform.
+    /// It accepted a value from another reform.
     Reformed {
         /// The generation of that value.
         generation: Generation,
     },
 }
 
-/// The most bytes that the address of a seed may have: a DNS name, a colon, a port.
+/// The maximum length of a seed address in bytes: a DNS name, a colon and a port.
 pub const SEED_BYTES_MAX: usize = 259;
 
-/// The addresses of the configured seeds, sorted: 1, 3 or 5, the same on every node.
+/// The sorted addresses of the 1, 3 or 5 configured seeds. The list must be the same on every node.
 ///
-/// Addresses compare by their text. They say where to look for the first acceptors; who votes is
-/// always a matter of store ids.
+/// Addresses are compared as text. They only locate the first acceptors. Voting always uses store
+/// ids.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Vec<String>", into = "Vec<String>")]
 pub struct SeedList(Arc<[String]>);
@@ -154,28 +154,28 @@ pub struct SeedList(Arc<[String]>);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeedListError {
-    /// Neither 1, 3 nor 5 of them.
+    /// The number of seeds is not 1, 3 or 5.
     #[error("a cluster has 1, 3 or 5 seeds, not {count}")]
     Count {
         /// How many were given.
         count: usize,
     },
-    /// One is listed twice.
+    /// A seed is listed twice.
     #[error("seed {seed} is listed twice")]
     Duplicate {
         /// The address.
         seed: String,
     },
-    /// One is too long to be an address.
+    /// A seed address is too long.
     #[error("a seed address has at most {SEED_BYTES_MAX} bytes, not {bytes}")]
     Length {
-        /// How many it has.
+        /// The length of the address.
         bytes: usize,
     },
 }
 
 impl SeedList {
-    /// The list of these addresses, in any order.
+    /// Creates a list from addresses in any order.
     pub fn new(seeds: impl IntoIterator<Item = String>) -> Result<Self, SeedListError> {
         let mut seeds: Vec<String> = seeds.into_iter().collect();
         if !matches!(seeds.len(), 1 | 3 | 5) {
@@ -212,7 +212,7 @@ impl From<SeedList> for Vec<String> {
 }
 
 impl<V> RegisterRequest<V> {
-    /// The ballot that the request is about.
+    /// The request's ballot.
     pub fn ballot(&self) -> Ballot {
         match self {
             Self::Prepare(prepare) => prepare.ballot,

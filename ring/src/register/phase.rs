@@ -1,26 +1,26 @@
-//! Where a proposal stands within one ballot. Callers: [`Proposer`](super::Proposer).
+//! The state of a [`Proposer`](super::Proposer) within one ballot.
 
 use std::collections::BTreeSet;
 
 use super::Vote;
 use crate::StoreId;
 
-/// The part of a ballot that runs.
+/// The current phase of a ballot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Phase<V> {
-    /// Promises are awaited; the newest value that was reported with one.
+    /// Waiting for promises. `found` is the reported vote with the highest ballot.
     Preparing { round: Round, found: Option<Vote<V>> },
-    /// The runtime applies the change to what was found.
+    /// Waiting for the runtime to apply the change to `base`.
     Changing { base: Option<V> },
-    /// Acceptances are awaited.
+    /// Waiting for acceptors to accept `value`.
     Accepting { round: Round, value: V, end: End },
-    /// The ballot is lost; who had not answered by then.
+    /// Backing off after a failed ballot. `silent` lists the stores that had not responded.
     Resting { silent: Vec<StoreId> },
     /// The last step was returned.
     Over,
 }
 
-/// Who was asked, and who said what.
+/// The stores that were contacted in one round, and their responses.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Round {
     pub(super) asked: BTreeSet<StoreId>,
@@ -28,19 +28,19 @@ pub(super) struct Round {
     pub(super) no: BTreeSet<StoreId>,
 }
 
-/// What a value is being chosen for.
+/// Why a value is being proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum End {
-    /// It contains the change.
+    /// The value contains the change.
     Done,
-    /// It refused the change.
+    /// The value rejected the change.
     Rejected,
-    /// Its acceptors must be known to be chosen before one is replaced.
+    /// The value's acceptor set must be known to be chosen before an acceptor is replaced.
     Settled,
 }
 
 impl<V> Phase<V> {
-    /// The round that runs.
+    /// The round in progress, if any.
     pub(super) fn round(&self) -> Option<&Round> {
         match self {
             Self::Preparing { round, .. } | Self::Accepting { round, .. } => Some(round),
@@ -48,7 +48,7 @@ impl<V> Phase<V> {
         }
     }
 
-    /// The number of the present wait: an attempt has at most three.
+    /// Identifies the current timer. An attempt has at most three.
     pub(super) fn ticket(&self, attempt: u32) -> u32 {
         let wait = match self {
             Self::Preparing { .. } | Self::Changing { .. } => 0,
@@ -58,7 +58,7 @@ impl<V> Phase<V> {
         attempt.wrapping_mul(3).wrapping_add(wait)
     }
 
-    /// Those who have not answered in the present round, or in the last one.
+    /// The stores that have not responded in the current round, or in the last one.
     pub(super) fn silent(&self) -> Vec<StoreId> {
         match self {
             Self::Preparing { round, .. } | Self::Accepting { round, .. } => round.silent(),

@@ -1,17 +1,18 @@
-//! One proposal: from a goal to a chosen value, a refusal, or an error.
+//! The CASPaxos proposer: a state machine that drives one proposal to a chosen value, a rejection
+//! or an error.
 //!
 //! ```text
 //! Preparing --enough promises--> Changing --on_changed--> Accepting --enough accepted--> Over
-//!     ^  \________________________ kept as it is ____________^  |
-//!     |________________ Resting <------- outbid, silence -------|
+//!     ^  \________________________ unchanged ________________^  |
+//!     |________________ Resting <------- preempted -------------|
 //! ```
 //!
-//! Whatever a proposal answers, it answers from a chosen value: when the change is contained
-//! already, or refused by the current value, that value is first chosen again under this ballot,
-//! since what one acceptor reported may otherwise be lost again.
+//! Invariant: every result is based on a chosen value. If the current value already contains the
+//! change or rejects it, the proposer first gets that value chosen again at its own ballot. A value
+//! that only one acceptor reported could otherwise still be lost.
 //!
-//! Source: arXiv:1802.07000 §2.2, the steps of the proposer. Callers: the server's loop of the
-//! register. Pure: time comes in as wake-ups, randomness as a seed.
+//! Source: arXiv:1802.07000 §2.2, the proposer's steps. The module is pure: the runtime supplies
+//! time as wake-ups and randomness as a seed.
 
 use std::time::Duration;
 
@@ -25,17 +26,17 @@ use super::{
 };
 use crate::StoreId;
 
-/// One change, read, formation or reform, until it ends.
+/// One change, read, formation or reform in progress.
 ///
-/// Every method returns the steps that the runtime must carry out in their order. After the last
-/// step it returns none.
+/// Each event method returns steps that the runtime must execute in order. After the final step, no
+/// more are returned.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Proposer<V: RegisterValue> {
     goal: Goal,
     terms: Terms,
     /// The newest chosen value, fixed while a ballot runs.
     known: Option<V>,
-    /// A newer one, for the next ballot.
+    /// A newer chosen value, to be used by the next ballot.
     news: Option<V>,
     ballot: Ballot,
     attempt: u32,
@@ -45,33 +46,33 @@ pub struct Proposer<V: RegisterValue> {
 }
 
 impl<V: RegisterValue> Proposer<V> {
-    /// Begins `change`, starting from the newest chosen value that is known here.
+    /// Starts `change` from `known`, this node's newest chosen value.
     pub fn change(known: V, change: ChangeId, terms: Terms) -> (Self, Vec<Step<V>>) {
         Self::begin(Goal::Change(change), Some(known), terms)
     }
 
-    /// Begins a linearizable read: [`Step::Chosen`] brings a value no older than any that was
-    /// chosen before this call (§2.2: the identity change). It makes no epoch.
+    /// Starts a linearizable read (§2.2: the identity change). [`Step::Chosen`] returns a value at
+    /// least as new as any that was chosen before this call. The metadata epoch does not change.
     pub fn read(known: V, terms: Terms) -> (Self, Vec<Step<V>>) {
         Self::begin(Goal::Read, Some(known), terms)
     }
 
-    /// Begins to form a cluster. `stores` are those that answered at the addresses `seeds`, one for
-    /// each. If a cluster turns out to be formed already, its value is [`Step::Chosen`].
+    /// Starts forming a cluster. `stores` has one store for each address in `seeds`: the one that
+    /// responded there. If a cluster already exists, [`Step::Chosen`] returns its value.
     ///
     /// # Panics
-    /// If there is not one store for each seed: fewer could form a cluster of their own.
+    /// If there is not exactly one store per seed, because a subset could form a separate cluster.
     pub fn form(seeds: SeedList, stores: Stores, terms: Terms) -> (Self, Vec<Step<V>>) {
         let (addresses, found) = (seeds.as_slice().len(), stores.as_slice().len());
-        assert_eq!(addresses, found, "one store answers at each seed's address");
+        assert_eq!(addresses, found, "expected exactly one store per seed address");
         Self::begin(Goal::Form { seeds, stores }, None, terms)
     }
 
-    /// Begins a new generation by force, with `stores` as its acceptors, from the newest value
-    /// that is known here or was accepted there. A repeat under the same name is done once.
+    /// Forces a new generation with `stores` as its acceptors. It starts from the newest value that
+    /// this node knows or those stores accepted. A retry with the same `change` id is applied once.
     ///
-    /// Only for a register whose majority is lost permanently: should the lost acceptors come back
-    /// and agree among themselves, what they chose gives way to the new generation.
+    /// Use this only if a majority of the acceptors is permanently lost. If they return and choose
+    /// values among themselves, the new generation supersedes those values.
     pub fn reform(
         known: V,
         stores: Stores,
@@ -109,7 +110,7 @@ impl<V: RegisterValue> Proposer<V> {
         (proposer, steps)
     }
 
-    /// Takes in what an acceptor answered; answers to other ballots change nothing.
+    /// Handles an acceptor's response. Responses to other ballots are ignored.
     pub fn on_answer(&mut self, answer: RegisterAnswer<V>) -> Vec<Step<V>> {
         let RegisterAnswer { from, ballot, verdict } = answer;
         if ballot != self.ballot
@@ -124,7 +125,7 @@ impl<V: RegisterValue> Proposer<V> {
         }
     }
 
-    /// Takes in the result of [`Step::Change`].
+    /// Handles the result of [`Step::Change`].
     pub fn on_changed(&mut self, result: Result<V, V::Reject>) -> Vec<Step<V>> {
         let Phase::Changing { base } = &mut self.phase else {
             return Vec::new();
@@ -136,7 +137,7 @@ impl<V: RegisterValue> Proposer<V> {
         }
     }
 
-    /// Tries again, if `ticket` is that of the newest [`Step::Wake`].
+    /// Retries, if `ticket` belongs to the newest [`Step::Wake`].
     pub fn on_wake(&mut self, ticket: u32) -> Vec<Step<V>> {
         if self.is_over() || ticket != self.phase.ticket(self.attempt) {
             return Vec::new();
@@ -144,8 +145,8 @@ impl<V: RegisterValue> Proposer<V> {
         self.bid()
     }
 
-    /// Takes note of a chosen value that reached this node in another way. The runtime calls it
-    /// whenever its cached value becomes newer.
+    /// Records a chosen value that this node learned elsewhere. The runtime calls this whenever its
+    /// cached value advances.
     pub fn learn(&mut self, value: V) -> Vec<Step<V>> {
         let newest = self.news.as_ref().or(self.known.as_ref());
         if self.is_over() || newest.is_some_and(|newest| newest.version() >= value.version()) {
@@ -171,22 +172,22 @@ impl<V: RegisterValue> Proposer<V> {
         matches!(self.phase, Phase::Over)
     }
 
-    /// Whether no further ballot will be tried.
+    /// Whether the attempts are exhausted.
     pub(super) fn is_spent(&self) -> bool {
         self.attempt >= self.terms.pace.attempts_max
     }
 
-    /// The ballot that runs: answers carry it, so they find their proposer by it.
+    /// The current ballot. Responses carry it, so the runtime can route them to their proposer.
     pub fn ballot(&self) -> Ballot {
         self.ballot
     }
 
-    /// The highest counter met, for the [`Terms`] of this node's next proposal.
+    /// The highest ballot counter seen, for the [`Terms`] of this node's next proposal.
     pub fn counter(&self) -> u64 {
         self.terms.counter
     }
 
-    /// Opens the next ballot with its prepare round.
+    /// Starts the prepare round of the next ballot.
     fn bid(&mut self) -> Vec<Step<V>> {
         if self.is_spent() {
             let (attempts, may_have_applied) = (self.attempt, self.may_have_applied);
@@ -204,7 +205,7 @@ impl<V: RegisterValue> Proposer<V> {
         steps
     }
 
-    /// Sends the prepare to those of `readers` that were not asked yet.
+    /// Sends the prepare request to the `readers` that have not been contacted yet.
     fn ask(&mut self, readers: &Electorate) -> Vec<Step<V>> {
         let Phase::Preparing { round, .. } = &mut self.phase else {
             return Vec::new();
@@ -232,7 +233,7 @@ impl<V: RegisterValue> Proposer<V> {
         self.advance_prepare()
     }
 
-    /// Moves on to the change once enough stores have promised, of all acceptors found by then.
+    /// Proceeds to the change once a quorum of every acceptor set found so far has promised.
     fn advance_prepare(&mut self) -> Vec<Step<V>> {
         let Phase::Preparing { round, found } = &mut self.phase else {
             return Vec::new();
@@ -270,7 +271,7 @@ impl<V: RegisterValue> Proposer<V> {
             self.may_have_applied = true;
             return self.accept(next, End::Done);
         }
-        let base = base.expect("nothing need be settled before a first value");
+        let base = base.expect("only the first value has no base");
         self.accept(base, End::Settled)
     }
 
@@ -285,7 +286,7 @@ impl<V: RegisterValue> Proposer<V> {
         }
     }
 
-    /// Opens the accept round of this ballot.
+    /// Starts the accept round of this ballot.
     fn accept(&mut self, value: V, end: End) -> Vec<Step<V>> {
         let asked = self.goal.voters(self.known.as_ref(), &value).members();
         let accept = Accept { ballot: self.ballot, value: value.clone() };
@@ -347,8 +348,8 @@ impl<V: RegisterValue> Proposer<V> {
         }
     }
 
-    /// Sees to it that the next ballot is above `ballot`, as far as that is this proposal's right:
-    /// a change stays in its generation until it knows the value that began the next.
+    /// Makes the next ballot higher than `ballot`, if this proposal is allowed to. A change stays
+    /// in its generation until it learns the value that started the next one.
     fn outbid_next(&mut self, ballot: Ballot) {
         if ballot.generation == self.ballot.generation {
             self.terms.counter = self.terms.counter.max(ballot.counter);
@@ -359,7 +360,7 @@ impl<V: RegisterValue> Proposer<V> {
         }
     }
 
-    /// Starts again from a newer chosen value, or ends with it.
+    /// Restarts from a newer chosen value, or finishes with it.
     fn on_news(&mut self, value: V) -> Vec<Step<V>> {
         let version = value.version();
         if self.known.as_ref().is_some_and(|known| known.version() >= version) {
@@ -382,7 +383,7 @@ impl<V: RegisterValue> Proposer<V> {
         }
     }
 
-    /// Opens a new ballot from a value that is now known to be chosen.
+    /// Starts a new ballot from a value that is now known to be chosen.
     fn restart_from(&mut self, value: V) -> Vec<Step<V>> {
         let mut steps = vec![Step::Learned { value: value.clone() }];
         if self.news.as_ref().is_none_or(|news| news.version() < value.version()) {
@@ -392,8 +393,8 @@ impl<V: RegisterValue> Proposer<V> {
         steps
     }
 
-    /// Waits an uneven time before the next ballot, so that rivals do not outbid each other for
-    /// ever.
+    /// Backs off exponentially with jitter before the next ballot, so that dueling proposers do not
+    /// livelock.
     fn rest(&mut self) -> Vec<Step<V>> {
         self.phase = Phase::Resting { silent: self.phase.silent() };
         let pace = &self.terms.pace;
@@ -421,7 +422,7 @@ impl<V: RegisterValue> Proposer<V> {
     }
 }
 
-/// Mixes the bits of a number (the finalizer of `SplitMix64`), for waits that need only be uneven.
+/// Mixes the bits of a number (the `SplitMix64` finalizer), for backoff jitter.
 fn scramble(seed: u64) -> u64 {
     let seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let seed = (seed ^ (seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

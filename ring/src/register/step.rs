@@ -1,4 +1,4 @@
-//! What a proposer asks of its runtime, and how it ends.
+//! The steps that a proposer returns to its runtime, its errors and its parameters.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::StoreId;
 pub enum Step<V: RegisterValue> {
     /// Send `request` to the store `to`, which may be the proposer's own. It may be lost.
     Send {
-        /// The store that is asked.
+        /// The destination store.
         to: StoreId,
-        /// What it is asked.
+        /// The request to send.
         request: RegisterRequest<V>,
     },
-    /// Apply the change to `current` and hand the result to
-    /// [`Proposer::on_changed`](super::Proposer::on_changed). It may be asked more than once, of
-    /// different values; only the last result counts.
+    /// Apply the change to `current` and pass the result to
+    /// [`Proposer::on_changed`](super::Proposer::on_changed). This step may occur several times
+    /// with different values. Only the last result is used.
     ///
-    /// The next value has the epoch after `current`'s (1 where there is none), remembers the
-    /// change, and keeps `current`'s acceptors or has one of them
+    /// The next value must have the metadata epoch after that of `current` (1 for the first value)
+    /// and must record the change id. It must keep the acceptors of `current` or have one of them
     /// [replaced](Acceptors::replaced).
     Change {
         /// The value to change; `None` when a cluster is formed.
@@ -29,103 +29,105 @@ pub enum Step<V: RegisterValue> {
         /// The acceptors that the next value must have, when a cluster is formed or reformed.
         acceptors: Option<Acceptors>,
     },
-    /// Call [`Proposer::on_wake`](super::Proposer::on_wake) with `ticket` after this time. Only
-    /// the newest one counts: the runtime may forget the others.
+    /// Call [`Proposer::on_wake`](super::Proposer::on_wake) with `ticket` after a delay. The
+    /// runtime may cancel all earlier timers.
     Wake {
         /// How long to wait.
         after: Duration,
-        /// Which wait it is.
+        /// Identifies the timer.
         ticket: u32,
     },
-    /// On the way a chosen value was met that may be newer than the cached one: cache, fsync and
-    /// spread it. The proposal continues.
+    /// The proposer found a chosen value that may be newer than the cached one. Cache, fsync and
+    /// gossip it. The proposal continues.
     Learned {
         /// The value.
         value: V,
     },
-    /// The end: this value is chosen and contains the change. Cache, fsync and spread it, then
-    /// answer.
+    /// Final step: this value is chosen and contains the change. Cache, fsync and gossip it, then
+    /// respond.
     Chosen {
         /// The value.
         value: V,
     },
-    /// The end: the change was refused, by a value that is chosen.
+    /// Final step: a chosen value rejected the change.
     Rejected {
-        /// Why.
+        /// The reason for the rejection.
         reject: V::Reject,
     },
-    /// The end: nothing was agreed that this proposer knows of.
+    /// Final step: as far as this proposer knows, nothing was chosen.
     Failed {
-        /// Why.
+        /// The cause of the failure.
         error: ProposeError,
     },
 }
 
-/// Why a proposal ended without an answer.
+/// Why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// Too few acceptors answered, or other proposers were always faster.
+    /// Too few acceptors responded, or other proposers preempted every ballot.
     ///
-    /// In formation the silent ones are seeds that did not come up, or stores of a value that was
-    /// accepted and whose other acceptors are lost; if those are lost permanently, as in
+    /// During formation, the unresponsive stores are either seeds that did not start, or lost
+    /// acceptors of a value that was already accepted. If they are permanently lost, see
     /// [`Self::SeedsLost`].
     #[error("the seeds did not agree in {attempts} attempts (not answering: {silent:?})")]
     NoAgreement {
         /// How many ballots were tried.
         attempts: u32,
-        /// The acceptors that did not answer the last of them.
+        /// The acceptors that did not respond to the last ballot.
         silent: Vec<StoreId>,
-        /// Whether an acceptor may hold the change, so that it may yet be chosen.
+        /// Whether an acceptor may have accepted the change, so that it can still be chosen.
         may_have_applied: bool,
     },
     /// The caller gave up.
-    #[error("the change was given up after {attempts} attempts")]
+    #[error("the change was abandoned after {attempts} attempts")]
     GivenUp {
         /// How many ballots were tried.
         attempts: u32,
-        /// Whether an acceptor may hold the change, so that it may yet be chosen.
+        /// Whether an acceptor may have accepted the change, so that it can still be chosen.
         may_have_applied: bool,
     },
     /// The change function broke its contract; nothing was sent.
-    #[error("the change makes no valid next value: {flaw}")]
+    #[error("the change produced an invalid value: {flaw}")]
     BadChange {
-        /// How.
+        /// The violation.
         flaw: BadChange,
     },
-    /// A seed is configured with other seeds: there must be one list.
-    #[error("the seed with store {store} is configured with other seeds: {seeds:?}")]
+    /// A seed is configured with a different seed list. All seeds must use the same list.
+    #[error("the seed with store {store} has a different seed list: {seeds:?}")]
     SeedsDiffer {
         /// The store of that seed.
         store: StoreId,
         /// Its list.
         seeds: SeedList,
     },
-    /// A seed promised before to form a cluster of stores most of which have been lost since. They
-    /// may have formed it, so only the operator can say what is lost: a node that has a value
-    /// cached can be [reformed](super::Proposer::reform) from; if there is none, nothing was ever
-    /// served, and the directories of all seeds may be emptied.
-    #[error("seed {store} agreed before to form a cluster of {stores:?}, most of which are lost")]
+    /// A seed promised earlier to form a cluster with stores of which most have since been lost.
+    /// Those stores may have formed it, so the operator must decide how to recover. If any node has
+    /// a cached value, [reform](super::Proposer::reform) from that node. Otherwise the cluster
+    /// never served a request, and the data directories of all seeds can be wiped.
+    #[error(
+        "seed {store} previously agreed to form a cluster of {stores:?}, most of which are lost"
+    )]
     SeedsLost {
-        /// The store that remembers.
+        /// The store that made the promise.
         store: StoreId,
-        /// The stores it promised.
+        /// The store set that it promised.
         stores: Stores,
     },
-    /// Another reform was faster: adopt its value, or start again from it.
-    #[error("another seed reform was faster: it has begun generation {generation}")]
+    /// Another reform won. Adopt its value, or start a new reform from it.
+    #[error("a concurrent seed reform already started generation {generation}")]
     AlreadyReformed {
         /// Its generation.
         generation: Generation,
     },
-    /// A majority of acceptors hold less than a chosen value: disks went back unnoticed. Only a
-    /// forced reform from the cached value mends it.
+    /// A majority of the acceptors hold only values older than a chosen one, so their disks were
+    /// rolled back undetected. Only a forced reform from the cached value recovers from this.
     #[error("most seeds have lost cluster metadata: run `starling seed reform`")]
     StateLost,
 }
 
 impl ProposeError {
-    /// Whether the change may be chosen yet. If so, ask again under the same name.
+    /// Whether the change can still be chosen. If so, retry with the same change id.
     pub fn may_have_applied(&self) -> bool {
         match self {
             Self::NoAgreement { may_have_applied, .. } | Self::GivenUp { may_have_applied, .. } => {
@@ -141,56 +143,56 @@ impl ProposeError {
 #[non_exhaustive]
 pub enum BadChange {
     /// The epoch is not the next one.
-    #[error("epoch {found} in the place of {expected}")]
+    #[error("expected metadata epoch {expected}, found {found}")]
     Epoch {
         /// The next epoch.
         expected: u64,
-        /// The one found.
+        /// The actual epoch.
         found: u64,
     },
-    /// The value does not remember the change that made it.
-    #[error("change {change} is not remembered")]
+    /// The value does not record the id of the change that produced it.
+    #[error("the value does not record change {change}")]
     Forgotten {
         /// The change.
         change: ChangeId,
     },
-    /// The acceptors are neither those before, nor the given ones, nor a replacement of one.
-    #[error("no change makes these acceptors: {found:?}")]
+    /// The acceptors are not the previous set, the given set, or the result of one replacement.
+    #[error("invalid acceptor set: {found:?}")]
     Acceptors {
-        /// Those found.
+        /// The actual acceptors.
         found: Acceptors,
     },
-    /// There was no value to refuse the change, and none was made.
+    /// The change function returned a rejection instead of creating the first value.
     #[error("the first value was refused")]
     Refused,
 }
 
-/// Who proposes, and how patiently.
+/// The identity and the retry parameters of a proposal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Terms {
     /// The proposing node's store.
     pub proposer: StoreId,
-    /// Random, drawn again for each proposal: it makes ballots unique and waits uneven.
+    /// A fresh random seed for each proposal. It makes ballots unique and adds jitter to backoffs.
     pub seed: u64,
-    /// The highest counter that this node has met, from [`Proposer::counter`] of its last proposal;
-    /// 0 costs one more round and nothing else.
+    /// The highest ballot counter that this node has seen, from [`Proposer::counter`] of its last
+    /// proposal. Passing 0 is safe and costs one extra round.
     ///
     /// [`Proposer::counter`]: super::Proposer::counter
     pub counter: u64,
-    /// How long to wait and how often to try.
+    /// The timeouts and the retry limit.
     pub pace: Pace,
 }
 
-/// How long a proposal waits and how often it tries.
+/// The timeouts, backoff and retry limit of a proposal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Pace {
-    /// How long acceptors have to answer one round.
+    /// The timeout of one round.
     pub round: Duration,
-    /// The longest rest after the first lost ballot; each further one may last twice as long.
+    /// The maximum backoff after the first failed ballot. It doubles with each further failure.
     pub rest_min: Duration,
-    /// The longest rest of all.
+    /// The upper limit of the backoff.
     pub rest_max: Duration,
-    /// How many ballots are tried.
+    /// The maximum number of ballots.
     pub attempts_max: u32,
 }
 

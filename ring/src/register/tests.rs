@@ -1,5 +1,5 @@
-//! Proofs of the register: searches through all schedules of small registers, random schedules of
-//! larger ones, and the single stories behind its rules.
+//! Tests of the register: exhaustive model checking of small registers, random schedules of larger
+//! ones, and scripted scenarios for individual rules.
 
 mod forming;
 mod laws;

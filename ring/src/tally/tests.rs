@@ -97,7 +97,7 @@ fn a_local_level_counts_local_replicas_only() {
     assert!(tally.acknowledge(host(2)));
     assert!(tally.acknowledge(host(0)));
     assert!(tally.is_met());
-    // SimpleStrategy: a majority of all, but local ones.
+    // SimpleStrategy needs a majority of the total RF, but counts only local replicas.
     let mut tally = tally_of(LocalQuorum, &simple(5), "b", &FIVE);
     assert_eq!(tally.required(), 3);
     assert!(tally.acknowledge(host(3)) && tally.acknowledge(host(4)));
@@ -127,7 +127,7 @@ fn too_few_alive_is_told_with_cassandras_numbers() {
     assert_eq!(check(LocalQuorum, "b", &[0, 1, 2, 3]), Some((2, 1)));
     assert_eq!(check(LocalQuorum, "elsewhere", &[0, 1, 2, 3, 4]), Some((1, 0)));
     assert_eq!(check(EachQuorum, "a", &[0, 1, 3, 4]), None);
-    // Of the first data center that has too few, by name.
+    // The numbers are those of the first data center, by name, that has too few replicas.
     assert_eq!(check(EachQuorum, "b", &[0, 1, 2, 4]), Some((2, 1)));
     assert_eq!(check(EachQuorum, "b", &[0, 4]), Some((2, 1)));
     assert_eq!(check(EachQuorum, "b", &[2, 3, 4]), Some((2, 1)));
@@ -171,8 +171,8 @@ fn strategies() -> impl Generator<Value = Strategy> {
     ]
 }
 
-/// Whether acknowledgements by `hosts`, given by data center, satisfy a level: written again from
-/// its definition.
+/// Oracle: whether acknowledgements from `hosts`, given as data center names, satisfy the
+/// definition of a level.
 fn satisfies(level: Consistency, strategy: &Strategy, local: &str, hosts: &[&str]) -> bool {
     let there = |name: &str| hosts.iter().filter(|host| **host == name).count();
     let factor_of = |name: &str| match strategy {
@@ -230,7 +230,7 @@ proptest! {
             prop_assert!(tally.received() <= tally.required());
         }
 
-        // Were exactly those alive, the level would be available exactly if they could meet it.
+        // With exactly these hosts live, the level is available if and only if they meet it.
         let fresh = Tally::new(level, &strategy, local, numbered());
         let is_alive = |node| heard.iter().any(|number| host(*number) == node);
         prop_assert_eq!(fresh.check_alive(is_alive).is_ok(), tally.is_met());
@@ -238,7 +238,7 @@ proptest! {
             prop_assert!(error.alive < error.required);
         }
 
-        // The fewest that meet it are as many as it requires.
+        // `fewest` returns exactly as many hosts as the tally counted.
         let fewest = fresh.fewest(heard.iter().copied().map(host));
         prop_assert_eq!(fewest.len(), usize::try_from(tally.received()).unwrap());
     }

@@ -1,4 +1,4 @@
-//! Three blank seeds become one register, whoever dies in between.
+//! Formation: three blank seeds form a single register, despite crashes and lost disks.
 
 use super::super::flaw::{Flaw, plant};
 use super::super::{
@@ -38,7 +38,7 @@ fn formations_and_lost_disks() -> World {
         .faults(wipes(2))
 }
 
-/// Three blank seeds and two clients that would form a register of them.
+/// Three blank seeds, and two clients that each try to form a register.
 fn blank() -> Story {
     let world = World::blank(1..=3, 3).client(2, [Task::Form(id(1))]);
     Story::of(world.client(2, [Task::Form(id(2))]).faults(wipes(3)))
@@ -83,7 +83,7 @@ fn a_silent_seed_is_named() {
     let mut story = blank();
     story.starts(0).arrives_at(&[1, 2]);
     let attempts = 2;
-    let silent = vec![store(1), store(2), store(3)]; // None of them has heard of the second try.
+    let silent = vec![store(1), store(2), store(3)]; // None received the second attempt.
     let error = ProposeError::NoAgreement { attempts, silent, may_have_applied: false };
     assert_eq!(story.runs_out(0), error);
 
@@ -94,7 +94,7 @@ fn a_silent_seed_is_named() {
     assert_eq!(story.runs_out(0), error);
 }
 
-/// The first proposer dies when one seed has accepted its value.
+/// The first proposer stops after one seed has accepted its value.
 fn half_formed() -> Story {
     let mut story = blank();
     story.starts(0).arrives_at(&[2, 3]).arrives_at(&[1]);
@@ -115,7 +115,7 @@ fn a_value_that_one_seed_accepted_is_completed_though_another_lost_its_disk() {
     story.does(Action::Wipe(2)).starts(1).does(Action::Wake(1)).arrives_at(&[1, 2, 13]);
     let formed = story.chosen().expect("a register").clone();
     assert_eq!(formed, first(id(1), &stores(&[1, 2, 3])));
-    assert!(!formed.acceptors().name(store(13)), "the blank seed is not put in by itself");
+    assert!(!formed.acceptors().name(store(13)), "the blank seed is not added automatically");
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn formation_begins_anew_when_all_that_accepted_is_lost() {
     assert_eq!(story.chosen(), Some(&formed));
     story.repeats_everything();
     assert_eq!(story.chosen(), Some(&formed));
-    assert!(story.is_busy(0), "the first proposer's value is refused without end");
+    assert!(story.is_busy(0), "the first proposer's value is always refused");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn formation_waits_for_the_operator_when_most_seeds_of_a_value_are_lost() {
 fn formation_waits_for_the_operator_when_most_that_promised_are_lost() {
     let mut story = blank();
     story.starts(0).arrives_at(&[3]).arrives_at(&[1, 2]).loses_the_rest();
-    assert!(story.chosen().is_some(), "the third seed promised and heard no more");
+    assert!(story.chosen().is_some(), "the third seed promised and received nothing else");
     story.does(Action::Wipe(0)).does(Action::Wipe(1)).starts(1).arrives_at(&[3]);
     let lost = ProposeError::SeedsLost { store: store(3), stores: stores(&[1, 2, 3]) };
     assert_eq!(story.error(1), lost);

@@ -1,10 +1,10 @@
-//! The laws of the register, as an onlooker checks them who sees every answer given to a client.
+//! The register's invariants, checked by an observer that sees every result returned to a client.
 
 use super::super::goal::EPOCHS_LEFT_OUT;
 use super::super::{ProposeError, RegisterValue};
 use super::value::{Rejected, Task, Value};
 
-/// A law that was broken, in words.
+/// The description of an invariant violation.
 pub(super) type Broken = String;
 
 /// Every value that is known to be chosen, oldest first.
@@ -20,7 +20,8 @@ impl Chosen {
         self.newest().map_or(0, |value| value.epoch)
     }
 
-    /// One value for each version, each grown from all before it, no change twice.
+    /// Records a chosen value. Checks that each version has one value, that each value extends all
+    /// earlier ones, and that no change is applied twice.
     pub(super) fn note(&mut self, value: &Value) -> Result<(), Broken> {
         for (index, change) in value.changes.iter().enumerate() {
             if value.changes[..index].contains(change) {
@@ -47,7 +48,7 @@ impl Chosen {
         Ok(())
     }
 
-    /// An answer contains the change, and whatever was chosen when the client asked.
+    /// Checks that a result contains the change and everything chosen before the request started.
     pub(super) fn check_answer(task: &Task, floor: u64, value: &Value) -> Result<(), Broken> {
         if task.change().is_some_and(|change| !value.remembers(change)) {
             return Err(format!("{task:?} was acknowledged by {value:?}"));
@@ -58,7 +59,7 @@ impl Chosen {
         Ok(())
     }
 
-    /// A refusal comes from something that is chosen.
+    /// Checks that a rejection is based on a chosen value.
     pub(super) fn check_rejection(&self, reject: &Rejected) -> Result<(), Broken> {
         match reject {
             Rejected::Contains(change) if !self.0.iter().any(|value| value.remembers(*change)) => {
@@ -69,7 +70,7 @@ impl Chosen {
     }
 }
 
-/// Some failures are nobody's fault but the register's.
+/// Rejects the errors that only a bug in the register can cause.
 pub(super) fn check_failure(error: &ProposeError) -> Result<(), Broken> {
     match error {
         ProposeError::StateLost | ProposeError::BadChange { .. } => Err(error.to_string()),

@@ -1,4 +1,4 @@
-//! What a proposal does with answers, waits and bad changes.
+//! How a proposer handles responses, timeouts and invalid changes.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn scene(attempts_max: u32) -> Scene {
 }
 
 impl Scene {
-    /// Delivers what the last steps send to `to`.
+    /// Delivers the latest request addressed to `to`, and returns the response.
     fn answer_of(&mut self, to: u128) -> RegisterAnswer<Value> {
         let mut sent = self.steps.iter().filter_map(|step| match step {
             Step::Send { to: name, request } if *name == store(to) => Some(request),
@@ -45,7 +45,7 @@ impl Scene {
         self.acceptors[index].on_request(&request).answer
     }
 
-    /// Continues until the change is asked for.
+    /// Runs the prepare phase until the proposer returns [`Step::Change`].
     fn prepare(&mut self) -> Value {
         for to in [1, 2] {
             let answer = self.answer_of(to);
@@ -128,7 +128,7 @@ fn a_lost_ballot_rests_and_bids_higher() {
         scene.after(|proposer| proposer.on_answer(answer));
     }
     let Some(Step::Wake { after, ticket }) = scene.steps.last().cloned() else {
-        panic!("no rest: {:?}", scene.steps);
+        panic!("no backoff: {:?}", scene.steps);
     };
     assert!(after < Pace::default().rest_min);
     scene.after(|proposer| proposer.on_wake(ticket));
@@ -151,10 +151,10 @@ fn rests_are_uneven_and_bounded() {
     assert_eq!((one.len(), other.len()), (30, 30));
     assert_ne!(one, other);
     assert!(one.iter().all(|rest| *rest <= Pace::default().rest_max));
-    assert!(one.iter().any(|rest| *rest > Duration::from_millis(100)), "later rests are longer");
+    assert!(one.iter().any(|rest| *rest > Duration::from_millis(100)), "later backoffs are longer");
 }
 
-/// Refuses the running ballot; the rest that follows, which is slept through.
+/// Refuses the current ballot, fires the backoff timer, and returns the backoff.
 fn outbid(proposer: &mut Proposer<Value>) -> Option<Duration> {
     let ballot = proposer.ballot();
     let mut steps = Vec::new();
@@ -261,7 +261,7 @@ fn a_value_from_gossip_serves_the_next_ballot() {
     let mut scene = scene(2);
     let newer = Task::Replace(id(9), store(3), store(4)).apply(Some(&held()), None).unwrap();
     assert_eq!(scene.proposer.learn(newer.clone()), []);
-    assert_eq!(scene.proposer.learn(held()), [], "older news are none");
+    assert_eq!(scene.proposer.learn(held()), [], "an older value is ignored");
     let ticket = scene.ticket();
     scene.steps.clear();
     scene.after(|proposer| proposer.on_wake(ticket));

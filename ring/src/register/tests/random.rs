@@ -1,5 +1,5 @@
-//! Random schedules of registers with five seats: everything is late, lost and repeated, disks are
-//! lost and their seats replaced, and in the end the register must still work.
+//! Random schedules for registers with five acceptors. Messages are delayed, lost and duplicated,
+//! and stores are wiped and replaced. The register must still work at the end.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ const SEEDS: u64 = 400;
 const STEPS: u32 = 400;
 const ATTEMPTS_MAX: u32 = 6;
 
-/// A run: the world, and what the schedule has not delivered yet.
+/// One run: the world, and a record of the requests that the schedule has handled.
 struct Run {
     world: World,
     random: Random,
@@ -48,7 +48,7 @@ impl Run {
         Ok(())
     }
 
-    /// Everything sent arrives, everything chosen spreads, until each client is done.
+    /// Delivers every request and gossips every chosen value until all clients are idle.
     fn settle(&mut self) -> Result<(), Broken> {
         for _ in 0..10_000 {
             if self.world.clients.iter().all(|client| client.is_idle()) {
@@ -65,7 +65,7 @@ impl Run {
             };
             self.world.act(action)?;
         }
-        Err("the clients never came to rest".into())
+        Err("the clients never became idle".into())
     }
 
     /// The first client does `task` and must succeed.
@@ -81,7 +81,7 @@ impl Run {
         Err(format!("{task:?} failed: {:?}", self.world.clients[0].last_error))
     }
 
-    /// Puts the stores that live at the seats in the places of those that were lost.
+    /// Replaces each lost acceptor with a store that now runs on one of the seeds.
     fn replace_the_lost(&mut self) -> Result<(), Broken> {
         loop {
             let value = self.must_do(&Task::Read)?;
@@ -113,7 +113,7 @@ impl Run {
         self.world.clients[client].change(|client| client.give(task));
     }
 
-    /// A store that lost its seat, and the one that has it now; or just two of them.
+    /// Picks a random acceptor and a random store that is not an acceptor.
     fn any_replacement(&mut self) -> Option<(StoreId, StoreId)> {
         let voters = self.world.chosen.newest()?.acceptors().now().clone();
         let old = voters.as_slice()[self.random.index(voters.as_slice().len())];
@@ -133,7 +133,7 @@ impl Run {
         Some(sent)
     }
 
-    /// A request that was not delivered yet: it arrives or is lost.
+    /// Picks an undelivered request, and either delivers or drops it.
     fn fresh(&mut self) -> Option<Action> {
         let fresh: Vec<_> =
             self.world.sent.keys().filter(|sent| !self.handled.contains(sent)).copied().collect();
@@ -232,7 +232,7 @@ fn blank() -> World {
     world
 }
 
-/// Runs `story` over many seeds; the first broken law, with its seed.
+/// Runs `story` with many seeds. Returns the first invariant violation, with its seed.
 fn run_seeds(seeds: u64, story: impl Fn(u64) -> Result<(), Broken>) -> Result<(), Broken> {
     (1..=seeds).try_for_each(|seed| story(seed).map_err(|law| format!("SEED={seed}: {law}")))
 }
@@ -246,8 +246,8 @@ fn change_at_random(world: World, seed: u64) -> Result<(), Broken> {
     run.must_do(&Task::Add(last)).map(|_| ())
 }
 
-/// Formation while up to `wipes` seeds lose their disks; then the register must form, and every
-/// lost store be replaced, twice.
+/// Runs formation while up to `wipes` seeds lose their disks. The register must then form, and the
+/// lost stores must be replaced. After one more wipe, replacement must work again.
 fn form_at_random(wipes: u32, seed: u64) -> Result<(), Broken> {
     let faults = Faults { wipes, crashes: 20, ..Faults::default() };
     let mut run = Run::new(blank().faults(faults), seed);
@@ -286,7 +286,7 @@ fn random_schedules_notice_what_is_planted() {
     ] {
         let noticed =
             plant(flaw, || run_seeds(10 * SEEDS, |seed| change_at_random(formed(), seed)));
-        println!("{flaw:?}: {}", noticed.expect_err("the planted flaw was not noticed"));
+        println!("{flaw:?}: {}", noticed.expect_err("the injected bug was not detected"));
     }
 }
 

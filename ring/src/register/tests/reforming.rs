@@ -1,4 +1,4 @@
-//! A majority is lost permanently, and the operator begins a new generation by force.
+//! Reform: a majority is permanently lost, and the operator forces a new generation.
 
 use super::super::goal::EPOCHS_LEFT_OUT;
 use super::super::{
@@ -11,7 +11,7 @@ use super::world::{Action, World};
 
 const STATES_MAX: usize = 100_000;
 
-/// Stores 1 and 2, which chose the first value, are gone; 3 slept, 4 and 5 are new.
+/// Stores 1 and 2 chose the first value and are lost. Store 3 missed it, and 4 and 5 are new.
 fn bereft() -> World {
     let mut world = World::blank(1..=5, 3).holding(&first(id(1), &stores(&[1, 2, 3])), &[1, 2]);
     world.stores.retain(|store, _| store.0 > 2);

@@ -1,4 +1,4 @@
-//! One acceptor takes the place of another while others, who may not know it, continue.
+//! Replacement of an acceptor, concurrent with proposers that may not know about it.
 
 use super::super::flaw::{Flaw, plant};
 use super::super::{Acceptor, AcceptorState, Refusal, RegisterValue, Verdict};
@@ -9,7 +9,7 @@ use super::world::{Action, Faults, World};
 
 const STATES_MAX: usize = 150_000;
 
-/// Three acceptors, of which the third slept, and two newcomers.
+/// Three acceptors, of which the third missed the first value, and two new stores.
 fn register() -> World {
     World::blank(1..=5, 3).holding(&first(id(1), &stores(&[1, 2, 3])), &[1, 2])
 }
@@ -22,7 +22,7 @@ fn replacement_and_change() -> World {
     register().client(1, [replacement()]).client(2, [Task::Add(id(10))])
 }
 
-/// One continues with the new acceptors, which the other has not heard of.
+/// One client continues with the new acceptors, while the other knows only the old ones.
 fn replacement_and_laggard() -> World {
     register().client(1, [replacement(), Task::Add(id(11))]).client(1, [Task::Add(id(10))])
 }
@@ -79,7 +79,7 @@ fn a_dead_acceptor_is_replaced_by_the_others() {
     story.starts(0).arrives_at(&[1, 2]);
     assert_eq!(story.chosen().unwrap().acceptors().now(), &stores(&[1, 2, 4]));
     story.starts(0).arrives_at(&[1, 4]);
-    assert_eq!(story.chosen().unwrap().epoch(), 3, "the newcomer votes");
+    assert_eq!(story.chosen().unwrap().epoch(), 3, "the new acceptor votes");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_proposer_told_of_newer_acceptors_starts_again_with_them() {
     story.starts(0).arrives_at(&[1, 2]).does(Action::Spread(store(3)));
     story.starts(1).arrives_at(&[3]);
     let known = story.world.clients[1].known.as_ref().expect("a cached value");
-    assert_eq!(known.acceptors().now(), &stores(&[1, 2, 4]), "the removed store told of it");
+    assert_eq!(known.acceptors().now(), &stores(&[1, 2, 4]), "learned from the removed store");
     story.arrives_at(&[4]).does(Action::Wake(1)).arrives_at(&[2, 4]);
     assert_eq!(story.chosen().unwrap().changes, [id(1), id(20), id(10)]);
 }

@@ -1,10 +1,10 @@
-//! A search through every schedule of a world, depth first, each state once.
+//! A model checker: a depth-first search of every schedule of a world that visits each state once.
 //!
-//! Schedules that differ in nothing a law could see are searched once:
-//! * a promise that nobody hears, or for a ballot that nobody runs any more, only makes a store
-//!   refuse what it might as well never have been sent;
-//! * a refusal for a higher promise, unheard, is a slow answer: the client wakes up instead;
-//! * acceptances are heard together, as soon as they are enough.
+//! Schedules that no invariant can distinguish are explored only once:
+//! * A promise that is lost, or whose ballot was abandoned, only makes a store refuse later
+//!   requests. That is equivalent to losing those requests.
+//! * A refusal for a higher promise is treated as a slow response: the client times out instead.
+//! * Accept responses are delivered together, as soon as they form a quorum.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use super::shared::hash_of;
 use super::value::Value;
 use super::world::{Action, Hearing, World};
 
-/// A broken law and the way to it.
+/// An invariant violation and the trace that leads to it.
 #[derive(Debug)]
 pub(super) struct Counterexample {
     pub(super) law: Broken,
@@ -35,9 +35,9 @@ impl Frame {
     }
 }
 
-/// The number of states from `start`, if no law is broken in any.
+/// Returns the number of states reachable from `start`, if none violates an invariant.
 ///
-/// Panics if there are more than `states_max`: a search that stops early proves nothing.
+/// Panics if there are more than `states_max`, because an incomplete search proves nothing.
 pub(super) fn search(start: World, states_max: usize) -> Result<usize, Box<Counterexample>> {
     let mut seen = BTreeSet::from([hash_of(&start)]);
     let mut path = vec![Frame::new(start)];
@@ -62,7 +62,7 @@ pub(super) fn search(start: World, states_max: usize) -> Result<usize, Box<Count
     Ok(seen.len())
 }
 
-/// Searches `start`, which must keep every law, and says how many states it has.
+/// Asserts that no schedule from `start` violates an invariant, and prints the number of states.
 pub(super) fn prove(start: World, states_max: usize) {
     match search(start, states_max) {
         Ok(states) => println!("{states} states"),
@@ -70,14 +70,14 @@ pub(super) fn prove(start: World, states_max: usize) {
     }
 }
 
-/// Searches `start`, in which some law must break, and says which.
+/// Asserts that some schedule from `start` violates an invariant, and prints the violation.
 pub(super) fn refute(start: World, states_max: usize) {
-    let found = search(start, states_max).expect_err("the planted flaw was not noticed");
+    let found = search(start, states_max).expect_err("the injected bug was not detected");
     println!("{} ({} steps)", found.law, found.trace.len());
 }
 
-/// Drops what no delivery can make anything of any more: prepares and answers of ballots that
-/// nobody runs, and accepts that their store has accepted or promised to refuse.
+/// Drops the messages that can no longer have an effect: prepares and responses of abandoned
+/// ballots, and accept requests that their store has already accepted or promised to refuse.
 fn forget_the_dead(world: &mut World) {
     let live: BTreeSet<_> = world.clients.iter().filter_map(|client| client.ballot()).collect();
     world.late.retain(|_, answer| live.contains(&answer.ballot));
@@ -156,7 +156,7 @@ fn deliveries(world: &World) -> Vec<Action> {
     actions
 }
 
-/// Whether the answer would mean anything to a client.
+/// Whether the response would have an effect on any client.
 fn is_awaited(world: &World, answer: &RegisterAnswer<Value>) -> bool {
     world.clients.iter().any(|client| match &client.proposer {
         Some(proposer) if proposer.ballot() == answer.ballot => {
@@ -167,7 +167,7 @@ fn is_awaited(world: &World, answer: &RegisterAnswer<Value>) -> bool {
     })
 }
 
-/// Whether the acceptances on their way to a client decide its ballot.
+/// Whether the accept responses in flight to a client decide its ballot.
 fn can_hear_enough(world: &World, number: usize) -> bool {
     let Some(mut proposer) = world.clients[number].proposer.clone() else { return false };
     let mut answers = world.late.values();

@@ -1,4 +1,4 @@
-//! Parts of a world that copies of it share until one of them changes, with their hash.
+//! Copy-on-write parts of a world, each with a cached hash.
 
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
@@ -23,7 +23,7 @@ impl<T: Clone + Hash> Shared<T> {
         result
     }
 
-    /// 64 bits of the part. Two of a million look alike with a chance of one in ten million.
+    /// A 64-bit hash. Among a million parts, a collision has a probability below 10⁻⁷.
     pub(super) fn hash(&self) -> u64 {
         self.hash
     }
@@ -49,7 +49,7 @@ pub(super) fn hash_of(part: &impl Hash) -> u64 {
     mixer.finish()
 }
 
-/// A fast hasher: folds the double-width product of what it has and what it gets.
+/// A fast hasher that mixes each word into its state with a folded 128-bit multiplication.
 struct Mixer(u64);
 
 impl Hasher for Mixer {

@@ -1,4 +1,4 @@
-//! A formed register of three: two clients change it, and everything that can go wrong does.
+//! Steady state: two clients change a register with three acceptors, under every kind of fault.
 
 use super::super::flaw::{Flaw, plant};
 use super::search::{prove, refute};
@@ -7,7 +7,7 @@ use super::world::{Breakage, Faults, World};
 
 const STATES_MAX: usize = 200_000;
 
-/// Three stores, of which the third slept through formation.
+/// Three stores, of which the third missed the first value.
 fn register() -> World {
     World::blank(1..=3, 3).holding(&first(id(1), &stores(&[1, 2, 3])), &[1, 2])
 }

@@ -1,4 +1,4 @@
-//! One schedule, told step by step.
+//! Scripted schedules, written step by step.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ impl Story {
         self.does(Action::Start(client))
     }
 
-    /// What was sent to these stores, and whatever follows from it, arrives, and is answered.
+    /// Delivers all pending and follow-up requests to these stores, and their responses.
     pub(super) fn arrives_at(&mut self, stores: &[u128]) -> &mut Self {
         let stores: Vec<_> = stores.iter().copied().map(StoreId).collect();
         loop {
@@ -36,7 +36,7 @@ impl Story {
         }
     }
 
-    /// What was sent and did not arrive yet is lost, or comes later than all the rest.
+    /// Drops the undelivered requests. [`Self::repeats_everything`] can still deliver them late.
     pub(super) fn loses_the_rest(&mut self) -> &mut Self {
         self.handled.extend(self.world.sent.keys());
         self
@@ -52,11 +52,11 @@ impl Story {
     }
 
     pub(super) fn does(&mut self, action: Action) -> &mut Self {
-        self.world.act(action).expect("a law was broken");
+        self.world.act(action).expect("an invariant was violated");
         self
     }
 
-    /// The client waits in vain until it gives up.
+    /// Fires the client's timeouts until it gives up.
     pub(super) fn runs_out(&mut self, client: usize) -> ProposeError {
         while self.world.clients[client].proposer.is_some() {
             self.does(Action::Wake(client));

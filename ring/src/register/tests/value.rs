@@ -1,4 +1,4 @@
-//! The value that the searches agree on: its whole history, so that laws can be read off it.
+//! The register value for tests. It contains its full history, so that invariants can be checked.
 
 use std::ops::Deref;
 use std::rc::Rc;
@@ -53,11 +53,11 @@ impl RegisterValue for Value {
 pub(super) enum Rejected {
     /// The value contains a change that excludes this one.
     Contains(ChangeId),
-    /// The store to be replaced does not vote, or the other does.
+    /// The store to replace is not an acceptor, or the new store already is one.
     Acceptors,
 }
 
-/// What a client wants.
+/// An operation that a client performs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Task {
     Form(ChangeId),

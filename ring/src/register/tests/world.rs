@@ -1,7 +1,7 @@
-//! A whole register in memory: stores, clients, and everything that was ever sent.
+//! An in-memory model of a register: stores, clients, and every request ever sent.
 //!
-//! Requests never leave the world, so each may be delivered late, often, or never: that is loss,
-//! delay, reordering and duplication at once. Answers reach their client at once, late, or never.
+//! Requests are never removed, so each can be delivered late, repeatedly or never. This models
+//! loss, delay, reordering and duplication. Responses arrive immediately, late or never.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use super::shared::Shared;
 use super::value::{Task, Value, seeds, terms};
 use crate::StoreId;
 
-/// What a test breaks in the world around the register.
+/// A violation of the runtime's obligations that a test can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Breakage {
-    /// Acceptances leave before the state behind them is on disk.
+    /// Accept responses are sent before the acceptor's state is on disk.
     AnswersBeforeSync,
-    /// A store that lost its disk keeps its name.
+    /// A store that lost its disk keeps its store id.
     WipedKeepsName,
     /// A client that restarts uses its old ballots again.
     ReusesBallots,
@@ -28,28 +28,28 @@ pub(super) enum Breakage {
 #[derive(Clone, Hash)]
 pub(super) struct World {
     pub(super) stores: BTreeMap<StoreId, Shared<Disk>>,
-    /// The store that lives at each configured seed.
+    /// The current store of each configured seed.
     pub(super) seats: Vec<StoreId>,
     pub(super) clients: Vec<Shared<Client>>,
-    /// By their hash, which serves as their name.
+    /// All requests, keyed by their hash.
     pub(super) sent: BTreeMap<u64, Shared<(StoreId, RegisterRequest<Value>)>>,
-    /// Answers on their way, by their hash.
+    /// Responses in flight, keyed by their hash.
     pub(super) late: BTreeMap<u64, Shared<RegisterAnswer<Value>>>,
     pub(super) chosen: Shared<Chosen>,
     pub(super) faults: Faults,
     pub(super) breakage: Option<Breakage>,
 }
 
-/// How many faults of each kind may yet happen.
+/// The remaining budget for each kind of fault.
 #[derive(Clone, Copy, Default, Hash)]
 pub(super) struct Faults {
     /// Stores that lose what they have not synced.
     pub(super) restarts: u32,
     /// Seeds that lose their disk.
     pub(super) wipes: u32,
-    /// Clients that forget what they were doing.
+    /// Clients that crash and lose their proposal.
     pub(super) crashes: u32,
-    /// Chosen values that reach a store by gossip: no fault, but as unpredictable.
+    /// Chosen values that reach a store by gossip. This is not a fault, but it is nondeterministic.
     pub(super) spreads: u32,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Disk {
 pub(super) struct Client {
     name: u128,
     attempts_max: u32,
-    /// What is still to do, the next task last.
+    /// The remaining tasks, in reverse order.
     todo: Vec<Task>,
     task: Option<Task>,
     pub(super) proposer: Option<Proposer<Value>>,
@@ -89,7 +89,7 @@ pub(super) enum Action {
     Spread(StoreId),
 }
 
-/// When a client hears the answer to a request.
+/// When a client receives the response to a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Hearing {
     Now,
@@ -98,7 +98,7 @@ pub(super) enum Hearing {
 }
 
 impl World {
-    /// Blank stores with these names, the first `seats` of them configured as seeds.
+    /// Creates blank stores with these ids. The first `seats` of them are configured as seeds.
     pub(super) fn blank(names: impl IntoIterator<Item = u128>, seats: usize) -> Self {
         let names: Vec<_> = names.into_iter().map(StoreId).collect();
         let blank =
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Has `value` chosen already, by those of its acceptors that are listed in `by`.
+    /// Marks `value` as chosen and as accepted by the acceptors in `by`.
     pub(super) fn holding(mut self, value: &Value, by: &[u128]) -> Self {
         let generation = Generation::FIRST;
         let ballot = Ballot { generation, counter: 0, proposer: StoreId(0), nonce: 0 };
@@ -161,7 +161,7 @@ impl World {
         self
     }
 
-    /// Carries out one action.
+    /// Executes one action.
     pub(super) fn act(&mut self, action: Action) -> Result<(), Broken> {
         match action {
             Action::Start(client) => self.start(client),
@@ -225,7 +225,7 @@ impl World {
         let begun = self.clients[number].change(|client| {
             let task = client.todo.pop()?;
             if client.known.is_none() && !matches!(task, Task::Form(_)) {
-                return None; // Nothing to change: its cluster was not formed.
+                return None; // The cluster was not formed, so there is nothing to change.
             }
             client.floor = floor;
             client.lives += 1;
@@ -283,7 +283,7 @@ impl World {
         }
     }
 
-    /// A seed loses its disk: what comes back is another store.
+    /// Wipes a seed's disk. The seed restarts with a new store id.
     fn wipe(&mut self, seat: usize) {
         let old = self.seats[seat];
         self.stores.remove(&old);
@@ -303,7 +303,7 @@ impl World {
         self.carry_out(number, steps.unwrap_or_default())
     }
 
-    /// The runtime: what the server does with steps, without time.
+    /// Executes the steps as the server's runtime would, but without real time.
     fn carry_out(&mut self, number: usize, steps: Vec<Step<Value>>) -> Result<(), Broken> {
         for step in steps {
             match step {
@@ -315,7 +315,7 @@ impl World {
                     self.clients[number].change(|client| client.ticket = ticket);
                 }
                 Step::Change { current, acceptors } => {
-                    let task = self.clients[number].task.clone().expect("a task under way");
+                    let task = self.clients[number].task.clone().expect("a task in progress");
                     let result = task.apply(current.as_ref(), acceptors);
                     self.step(number, |proposer| proposer.on_changed(result))?;
                 }
@@ -323,7 +323,7 @@ impl World {
                 Step::Chosen { value } => {
                     self.note_chosen(number, &value)?;
                     let client = &self.clients[number];
-                    let task = client.task.as_ref().expect("a task under way");
+                    let task = client.task.as_ref().expect("a task in progress");
                     Chosen::check_answer(task, client.floor, &value)?;
                     self.clients[number].change(|client| client.end(None));
                 }
@@ -375,7 +375,7 @@ impl Client {
         self.proposer.as_ref().map(Proposer::ballot)
     }
 
-    /// Whether it has nothing under way and nothing to do.
+    /// Whether the client has no proposal in progress and no remaining tasks.
     pub(super) fn is_idle(&self) -> bool {
         self.proposer.is_none() && self.todo.is_empty()
     }
@@ -384,7 +384,7 @@ impl Client {
         !self.todo.is_empty()
     }
 
-    /// Gives one more task, to be done after all others.
+    /// Appends a task to the client's queue.
     pub(super) fn give(&mut self, task: Task) {
         self.todo.insert(0, task);
     }
@@ -395,7 +395,7 @@ impl Client {
         }
     }
 
-    /// Forgets everything but what is chosen, and does its task again or leaves it.
+    /// Drops all state except the cached value. If `again` is set, the current task is retried.
     fn crash(&mut self, again: bool) {
         self.proposer = None;
         let task = self.task.take();
