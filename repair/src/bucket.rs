@@ -1,21 +1,21 @@
-//! How the tokens of a partition are cut into buckets, the leaves of its tree.
+//! Divides the tokens of a ring partition into buckets, the leaves of its Merkle tree.
 //!
 //! ```text
-//! slices       |   |   |   |   |   |   |   |   |     2¹⁴ equal ones of the ring, whatever its partitions are
+//! slices       |   |   |   |   |   |   |   |   |     2¹⁴ equal parts of the ring
 //! partitions   |         |         |         |
-//! buckets      |   |   | |   |   | | |   |   |       the part of a slice that lies in one partition
+//! buckets      |   |   | |   |   | | |   |   |       intersections of slices and partitions
 //! ```
 //!
-//! Slices do not know of partitions, so that code that notes which of them was written needs no
-//! metadata. A partition of a ring of 256 has 64 buckets; one that is smaller than a slice has one or
-//! two. Pure.
+//! Slices are independent of the partitioning, so the code that tracks writes per slice needs no
+//! metadata. In a ring of 256 partitions, each partition has 64 buckets. A partition that is
+//! smaller than a slice has one or two.
 
 use std::ops::RangeInclusive;
 
 use ring::Token;
 use serde::{Deserialize, Serialize};
 
-/// A slice is told by this many bits of a token's place on the ring.
+/// The number of high bits of a token's ring position that select its slice.
 const SLICE_BITS: u32 = 14;
 
 /// A slice of the ring, counted clockwise from 0 at [`Token::MIN`]; below 2¹⁴.
@@ -23,7 +23,7 @@ const SLICE_BITS: u32 = 14;
 pub struct Slice(u16);
 
 impl Slice {
-    /// How many there are.
+    /// The number of slices.
     pub const COUNT: usize = 1 << SLICE_BITS;
 
     /// The slice that holds `token`.
@@ -31,7 +31,7 @@ impl Slice {
         Self::of_place(Token::MIN.distance_to(token))
     }
 
-    /// The slice that holds the token at this place, counted from [`Token::MIN`].
+    /// Returns the slice of the token at distance `place` from [`Token::MIN`].
     pub fn of_place(place: u64) -> Self {
         Self(u16::try_from(place >> (u64::BITS - SLICE_BITS)).expect("fourteen bits are left"))
     }
@@ -53,16 +53,16 @@ fn token_at(place: u64) -> Token {
     Token::new((place ^ (1 << 63)).cast_signed())
 }
 
-/// A bucket of a table: the part of a slice that lies in one partition.
+/// A bucket of a table: the intersection of a slice and a ring partition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Bucket {
     /// The number of the partition.
     pub partition: u16,
-    /// Which of the partition's buckets, counted from 0 in the order of their tokens.
+    /// The index of the bucket within the partition, from 0 in token order.
     pub index: u16,
 }
 
-/// The slices of which the partition that holds these tokens has a part: one for each bucket.
+/// Returns the slices that overlap a partition's token range, one for each bucket.
 pub fn slices_of(
     partition: &RangeInclusive<Token>,
 ) -> impl ExactSizeIterator<Item = Slice> + use<> {
@@ -70,7 +70,7 @@ pub fn slices_of(
     (first..=last).map(Slice)
 }
 
-/// The tokens of each bucket of the partition that holds these tokens.
+/// Returns the token range of each bucket of a partition.
 pub fn buckets_of(
     partition: &RangeInclusive<Token>,
 ) -> impl ExactSizeIterator<Item = RangeInclusive<Token>> + use<> {

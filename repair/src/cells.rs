@@ -1,24 +1,27 @@
-//! What one copy of a row of a last-write-wins table knows, and how copies join.
+//! Rows of last-write-wins (LWW) tables, and how replicas merge them.
 //!
-//! A [`Row`] holds, per column and per element of a collection, the newest [`Cell`], and what was
-//! deleted since. [`Ranges`] holds which ranges of a partition were deleted, and when. Both
-//! merges are joins: copies may merge in any order, any number of times, and agree byte for byte.
-//! So a state is an operand: what a client writes, what replicas send each other and what lies in
-//! the store have one form, and [`merge_encoded`] joins any of them without a read.
+//! A [`Row`] holds the newest [`Cell`] of each column and collection element, and the row's
+//! tombstones. [`Ranges`] holds the range tombstones of a CQL partition.
+//!
+//! Invariant: both merges are joins (commutative, associative and idempotent), so replicas converge
+//! to identical bytes. Client writes, messages between replicas and stored values all have the same
+//! format, and [`merge_encoded`] can merge any of them as an operand, without a read before the
+//! write.
 //!
 //! ```text
-//! UPDATE t SET a = 1  ─> Row { a: 1 @5 } ┐
-//! DELETE FROM t …     ─> Row { gone @4 } ┼─ merge, in any order ─> Row { gone @4, a: 1 @5 }
-//! UPDATE t SET a = 0  ─> Row { a: 0 @3 } ┘
+//! UPDATE t SET a = 1  ─> Row { a: 1 @5 }    ┐
+//! DELETE FROM t …     ─> Row { deleted @4 } ┼─ merge, any order ─> Row { deleted @4, a: 1 @5 }
+//! UPDATE t SET a = 0  ─> Row { a: 0 @3 }    ┘
 //! ```
 //!
-//! Cells are ordered by [`WriteStamp`]: the timestamp, then the operation, which is drawn once for
-//! each statement; so the cells of one statement win or lose together. Under one stamp null beats
-//! a value, then the greater value counts. A tombstone covers everything up to its timestamp.
-//! Merges never look at a clock: an expired cell stays, and counts as a tombstone for readers.
+//! Cells are ordered by [`WriteStamp`]: first by timestamp, then by an operation id that is random
+//! per statement. The cells of one statement therefore win or lose together. If the stamps are
+//! equal, null beats a value, and then the greater value wins. A tombstone covers everything up to
+//! and including its timestamp. Merges never read a clock: an expired cell is kept, and readers
+//! treat it as a tombstone.
 //!
-//! Source: Cassandra's cells, with the operation between timestamp and value.
-//! Callers: the planner builds rows, the store's merge operator and reads join them. Pure.
+//! Source: Cassandra's cell reconciliation, with the operation id added between timestamp and
+//! value.
 
 mod codec;
 mod merge;

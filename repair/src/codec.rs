@@ -1,34 +1,33 @@
-//! Reading and writing the numbers, lengths and checksums that all stored formats are made of.
+//! Encoding primitives shared by the stored formats: numbers, lengths and checksums.
 //!
-//! Integers are big endian. A number is an unsigned LEB128 of at most ten bytes, in its shortest
-//! form. A sealed value ends with the CRC-32 of all bytes before it, in every format there will
-//! be, so that damage is told from a newer format.
+//! Fixed-width integers are big-endian. A `number` is an unsigned LEB128 of at most ten bytes, in
+//! its shortest form. A sealed value ends with the CRC-32 of all preceding bytes. Every future
+//! format must keep this trailer, so that corruption can be distinguished from a newer format.
 //!
-//! Callers: the codecs of `version` and `cells`. Pure; never panics on bytes, allocates nothing
-//! that bytes merely claim.
+//! Decoding never panics, and never allocates based on an unchecked length.
 
 use bytes::Bytes;
 
-/// What is wrong with bytes whatever they mean.
+/// A decoding error that is independent of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Malformed {
-    /// They end too early.
+    /// The input ends too early.
     Truncated,
-    /// They were changed since they were sealed.
+    /// The checksum does not match.
     Damaged { stored: u32, computed: u32 },
-    /// There are more than the value has.
+    /// The input continues after the end of the value.
     TrailingBytes { len: usize },
     /// A number is not in its shortest form, or too large.
     Number,
 }
 
-/// Appends the checksum of all that stands in `bytes`.
+/// Appends the checksum of `bytes`.
 pub(crate) fn seal(bytes: &mut Vec<u8>) {
     let checksum = crc32fast::hash(bytes);
     bytes.extend_from_slice(&checksum.to_be_bytes());
 }
 
-/// The bytes before the checksum, if it is right.
+/// Verifies the checksum and returns the bytes before it.
 pub(crate) fn unseal(bytes: &[u8]) -> Result<&[u8], Malformed> {
     let (content, stored) = bytes.split_last_chunk().ok_or(Malformed::Truncated)?;
     let stored = u32::from_be_bytes(*stored);
@@ -36,7 +35,7 @@ pub(crate) fn unseal(bytes: &[u8]) -> Result<&[u8], Malformed> {
     if stored == computed { Ok(content) } else { Err(Malformed::Damaged { stored, computed }) }
 }
 
-/// Appends a number, seven bits a byte, the lowest first.
+/// Appends a number as LEB128: seven bits per byte, least significant first.
 pub(crate) fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     loop {
         let low = (number & 0x7f) as u8;
@@ -49,13 +48,13 @@ pub(crate) fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     }
 }
 
-/// Appends a length and as many bytes.
+/// Appends a length-prefixed byte string.
 pub(crate) fn put_bytes(bytes: &mut Vec<u8>, value: &[u8]) {
     put_number(bytes, value.len() as u64);
     bytes.extend_from_slice(value);
 }
 
-/// Reads values one after the other, and nothing past the end.
+/// A bounds-checked cursor over encoded bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -109,7 +108,8 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// A length and as many bytes, shared with `whole`, which the reader reads a part of.
+    /// Reads a length-prefixed byte string without copying. `whole` must contain the reader's
+    /// input.
     pub(crate) fn bytes(&mut self, whole: &Bytes) -> Result<Bytes, Malformed> {
         let length = self.number()?;
         Ok(whole.slice_ref(self.take(length)?))

@@ -1,23 +1,25 @@
-//! The talk by which two replicas find the rows in which they differ, and join them.
+//! The anti-entropy protocol: two replicas compare Merkle trees and merge the rows that differ.
 //!
-//! [`ExchangeOp`] is the side that asks, for some partitions of one epoch of a table and one peer;
-//! the peer answers each [`Question`] from what it holds and remembers nothing. Law: whatever the
-//! peer answers, rows are only ever merged; when the talk ends and nobody wrote meanwhile, both
-//! sides hold the join of what they held. Cost: what is sent grows with the differences, and with
-//! the number of partitions, never with the rows.
+//! [`ExchangeOp`] is the initiator's state machine for one peer and some ring partitions of one
+//! table epoch. The peer is stateless and responds to each [`Question`] from its stored rows.
+//!
+//! Invariant: rows are only ever merged, whatever the peer sends. If there are no concurrent
+//! writes, both sides hold the join of their rows at the end of a two-way exchange.
+//!
+//! Cost: traffic grows with the number of differences and partitions, not with the number of rows.
 //!
 //! ```text
-//! roots of the partitions    -> leaves of those that differ
-//! a moment later, both sides digest again what differs: what was under way has arrived
-//! buckets that still differ  -> digests of their rows, a page at a time
-//!     those that I lack      -> the rows; merged here
-//!     those that it lacks    <- the rows as they are here now, merged there
-//! buckets that got rows      -> their digests once more: a peer that finds a lost entry of its own in
-//!                               a row adds a fresh one, which has to come back
+//! roots of the partitions      -> leaves of the trees that differ
+//! after a delay for writes in flight, both sides rehash the buckets that differ
+//! buckets that still differ    -> row digests, one page at a time
+//!     rows missing locally     -> pulled, and merged locally
+//!     rows missing on the peer <- pushed in their current state, and merged by the peer
+//! buckets with pushed rows     -> compared again: a peer that finds one of its own lost dots in
+//!                                 a row adds a fresh actor epoch, which must be pulled back
 //! ```
 //!
-//! Source: Dynamo §4.7; Riak's comparison in two rounds. Callers: `upkeep/anti_entropy` sends, reads
-//! and merges what the steps ask for. Pure.
+//! Source: Dynamo §4.7, and Riak's two-round comparison. In the server, `upkeep/anti_entropy`
+//! executes the steps.
 
 mod message;
 
@@ -30,82 +32,82 @@ use crate::merkle::{Digest, Tree};
 
 pub use message::{BucketRange, ExchangeReply, Question, Wanted};
 
-/// How many rows' digests one page holds at most.
+/// The maximum number of row digests in one page.
 pub const PAGE_ROWS_MAX: usize = 4_096;
 
-/// How many buckets are looked into together.
+/// The maximum number of buckets whose rows are compared together.
 pub const RANGE_BUCKETS_MAX: usize = 64;
 
-/// How often the same buckets are looked into, where pushing rows has changed them.
+/// The maximum number of passes over the same buckets, if pushed rows keep changing them.
 const PASSES_MAX: u32 = 3;
 
-/// What the exchange does with what it finds.
+/// What the exchange does with the rows that differ.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
-    /// Rows go both ways.
+    /// Pull and push rows.
     Repair,
-    /// Rows only come: this copy may be older than it should be, and spreads nothing.
+    /// Only pull rows. The local replica may have stale rows that must not spread.
     Pull,
-    /// Rows stay where they are; they are only counted.
+    /// Only count the rows, and transfer none.
     Preview,
-    /// Rows only go: this node holds them no more, and hands over what the peer lacks.
+    /// Only push rows. This node no longer owns them and sends the peer those that it lacks.
     Give,
 }
 
-/// What the runtime must do next; each step has its event, named at it.
+/// What the runtime must do next. Each variant names the method that takes its result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Send this to the peer: [`ExchangeOp::on_reply`].
+    /// Send this request to the peer, then call [`ExchangeOp::on_reply`].
     Ask(Question),
-    /// Digest these buckets of this copy again: [`ExchangeOp::on_digests`], in the same order.
+    /// Rehash these local buckets, then call [`ExchangeOp::on_digests`] in the same order.
     Digest {
-        /// Which.
+        /// The buckets to rehash.
         buckets: Vec<Bucket>,
-        /// Whether to wait first until writes that are under way have arrived.
+        /// Whether to wait first for writes in flight to arrive.
         settles: bool,
     },
-    /// Read the keys and digests of the rows of this copy in a range, unreadable ones left out, at
-    /// most [`PAGE_ROWS_MAX`]: [`ExchangeOp::on_rows`].
+    /// Read the keys and digests of up to [`PAGE_ROWS_MAX`] local rows in the range, skipping
+    /// unreadable rows. Then call [`ExchangeOp::on_rows`].
     Read(BucketRange),
-    /// Merge these rows of the peer into this copy: [`ExchangeOp::on_merged`].
+    /// Merge these rows from the peer into the local replica, then call [`ExchangeOp::on_merged`].
     Merge(Vec<(Bytes, Bytes)>),
-    /// Read the rows of this copy under these keys and send the peer those whose digests are not
-    /// among the known ones: [`ExchangeOp::on_pushed`].
+    /// Read the local rows with these keys and send the peer those whose digests are not in
+    /// `known`. Then call [`ExchangeOp::on_pushed`].
     Push {
         /// The keys, ascending.
         keys: Vec<Bytes>,
-        /// What the peer holds already.
+        /// The digests of the rows that the peer already has.
         known: BTreeSet<Digest>,
     },
     /// The exchange is complete.
     End,
 }
 
-/// What an exchange has found and done so far.
+/// The statistics of an exchange so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Found {
-    /// Rows that differ or that one side lacks; each counts once, however often it is looked at.
+    /// Rows that differ or are missing on one side. Each is counted once, not once per pass.
     pub differences: u64,
-    /// Rows that were merged here.
+    /// Rows that were merged locally.
     pub pulled: u64,
     /// Rows that were sent to the peer.
     pub pushed: u64,
 }
 
-/// The peer answers something else than what it was asked.
+/// The peer's response does not match the request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the answer does not match the question")]
+#[error("the peer's response does not match the request")]
 pub struct Unfit;
 
-/// One exchange; see the head of this module.
+/// The initiator's state for one anti-entropy exchange. See the module documentation.
 #[derive(Debug)]
 pub struct ExchangeOp {
     mode: Mode,
-    /// Of the partitions that are compared.
+    /// The local Merkle trees of the partitions being compared.
     trees: BTreeMap<u16, Tree>,
-    /// Buckets that differ and were not looked into yet.
+    /// The differing buckets whose rows have not been compared yet.
     queue: VecDeque<Bucket>,
-    /// What is looked into now.
+    /// The buckets whose rows are being compared.
     current: Vec<Bucket>,
     passes: u32,
     has_pushed: bool,
@@ -118,37 +120,37 @@ pub struct ExchangeOp {
 enum State {
     /// The leaves of partitions whose roots differ.
     Roots,
-    /// Own digests of these buckets, for the first time or after rows were pushed.
+    /// The local digests of these buckets, on the first pass or after rows were pushed.
     Digests { buckets: Vec<Bucket>, is_again: bool },
-    /// The peer's digests of these buckets, to be compared with own ones.
+    /// The peer's digests of these buckets, to compare with the local ones.
     Compared { mine: Vec<(Bucket, Digest)>, is_again: bool },
-    /// A page of own rows.
+    /// A page of local row digests.
     Rows { after: Option<Bytes> },
-    /// The peer's rows of the same page.
+    /// The peer's row digests for the same page.
     Page { after: Option<Bytes>, until: Option<Bytes>, mine: Vec<(Bytes, Digest)> },
-    /// Rows of the peer.
+    /// The rows pulled from the peer.
     Pulled { page: Page, wanted: Wanted, after: Option<Bytes> },
-    /// That they are merged.
+    /// The completion of the local merge.
     Merged { page: Page, wanted: Wanted, rest: Option<Bytes> },
-    /// That the peer has what it lacks.
+    /// The completion of the push.
     Pushed { until: Option<Bytes> },
-    /// Nothing: it has ended.
+    /// Nothing, because the exchange has ended.
     Ended,
 }
 
-/// A page of both sides.
+/// The comparison state of one page.
 #[derive(Debug)]
 struct Page {
     after: Option<Bytes>,
     until: Option<Bytes>,
     theirs: BTreeSet<Digest>,
-    /// The keys that differ, as far as they are known.
+    /// The differing keys found so far.
     keys: BTreeSet<Bytes>,
 }
 
 impl ExchangeOp {
-    /// Compares the partitions whose trees these are; the peer trusts no digest of its own that is
-    /// older than `age_max_ms`.
+    /// Starts comparing the partitions in `trees`. The peer must recompute any of its cached
+    /// digests that are older than `age_max_ms`.
     pub fn compare(mode: Mode, trees: BTreeMap<u16, Tree>, age_max_ms: u64) -> (Self, Step) {
         let roots = trees.iter().map(|(partition, tree)| (*partition, tree.root()));
         let ask = Step::Ask(Question::Roots { age_max_ms, roots: roots.collect() });
@@ -165,15 +167,15 @@ impl ExchangeOp {
         (op, ask)
     }
 
-    /// What it has found and done so far.
+    /// Returns the statistics so far.
     pub fn found(&self) -> Found {
         self.found
     }
 
-    /// The peer has answered.
+    /// Handles the peer's response.
     ///
     /// # Errors
-    /// [`Unfit`]: the exchange has ended.
+    /// [`Unfit`] if the response does not match the request. This ends the exchange.
     pub fn on_reply(&mut self, reply: ExchangeReply) -> Result<Step, Unfit> {
         match (self.take_state(), reply) {
             (State::Roots, ExchangeReply::Leaves(theirs)) => self.compare_leaves(&theirs),
@@ -207,7 +209,7 @@ impl ExchangeOp {
         }
     }
 
-    /// These are the digests that were asked for.
+    /// Handles the result of [`Step::Digest`].
     pub fn on_digests(&mut self, mine: &[Digest]) -> Step {
         let State::Digests { buckets, is_again } = self.take_state() else {
             return Step::End;
@@ -217,13 +219,14 @@ impl ExchangeOp {
         Step::Ask(Question::Buckets(buckets))
     }
 
-    /// These are the rows of this copy, up to the key `until` where there may be more behind it.
+    /// Handles the result of [`Step::Read`]. `until` is the page's last key if more rows may
+    /// follow.
     pub fn on_rows(&mut self, mine: Vec<(Bytes, Digest)>, until: Option<Bytes>) -> Step {
         let State::Rows { after } = self.take_state() else {
             return Step::End;
         };
         if self.mode == Mode::Pull && mine.is_empty() {
-            // There is nothing to compare with: the peer need not read its rows twice.
+            // There are no local rows to compare, so skip the digests and save the peer one read.
             let page = Page { after, until, theirs: BTreeSet::new(), keys: BTreeSet::new() };
             return self.pull(page, Wanted::AllBut(BTreeSet::new()), None);
         }
@@ -232,7 +235,7 @@ impl ExchangeOp {
         Step::Ask(ask)
     }
 
-    /// The rows are merged, all that could be read.
+    /// Continues after [`Step::Merge`], once all readable rows are merged.
     pub fn on_merged(&mut self) -> Step {
         let State::Merged { page, wanted, rest } = self.take_state() else {
             return Step::End;
@@ -243,7 +246,7 @@ impl ExchangeOp {
         }
     }
 
-    /// The peer has merged this many rows.
+    /// Continues after [`Step::Push`]. `count` is the number of rows that the peer merged.
     pub fn on_pushed(&mut self, count: u64) -> Step {
         let State::Pushed { until } = self.take_state() else {
             return Step::End;
@@ -279,12 +282,12 @@ impl ExchangeOp {
 
     fn digest(&mut self, buckets: Vec<Bucket>, is_again: bool) -> Step {
         self.state = State::Digests { buckets: buckets.clone(), is_again };
-        // Who only takes, or only gives, merges what is under way once more at most.
+        // One-way modes skip the delay: at worst they merge a write in flight a second time.
         let is_mutual = matches!(self.mode, Mode::Repair | Mode::Preview);
         Step::Digest { buckets, settles: is_mutual && !is_again }
     }
 
-    /// Looks into buckets that differ on both sides' newest digests.
+    /// Compares the rows of the buckets that still differ after both sides rehashed them.
     fn look_into(&mut self, differing: Vec<Bucket>, is_again: bool) -> Step {
         if !is_again {
             self.queue = differing.into();
@@ -324,8 +327,9 @@ impl ExchangeOp {
         if missing.is_empty() || self.mode == Mode::Give {
             return self.push(page);
         }
-        // Who only fetches has one chance: a row that is written just now has another digest already, and
-        // what was written of it before would not come.
+        // A pull-only exchange makes a single pass, so it requests all unknown rows. A concurrent
+        // write changes a row's digest, and a request by digest would then miss that row's earlier
+        // writes too.
         let wanted =
             if self.mode == Mode::Pull { Wanted::AllBut(known) } else { Wanted::These(missing) };
         self.pull(page, wanted, None)
@@ -354,7 +358,7 @@ impl ExchangeOp {
         rest: Option<Bytes>,
     ) -> Step {
         if wanted.is_all() {
-            // No page bounds these, so their keys are not kept.
+            // The number of these rows is not bounded by a page, so their keys are not kept.
             self.found.differences += rows.len() as u64;
         } else {
             page.keys.extend(rows.iter().map(|(key, _)| key.clone()));

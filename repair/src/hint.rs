@@ -1,84 +1,84 @@
-//! A hint: that a replica has missed writes of a row, and up to when.
+//! Hints for hinted handoff. A hint records that a replica missed writes to a row.
 //!
-//! A hint is a key, not a copy. It lies on one node that has the row, beside it; what is delivered is
-//! the row as it is then. So hints are bounded by distinct rows, however often those are written.
+//! A hint contains the row's key, not its data. It is stored on a node that has the row, and
+//! handoff sends the row's current state. There is at most one hint per replica and row, however
+//! often the row is written.
 //!
 //! ```text
-//! key    host of the replica, 16 bytes | key of the row
-//! value  format:u8=1 | sequence:u64     the keeper's store, when the last missed write reached it
+//! key    host id of the replica, 16 bytes | key of the row
+//! value  format:u8=1 | sequence:u64     local sequence number of the last missed write
 //! ```
 //!
-//! Law: a hint is forgotten only if it still bears the sequence number that was read before the row
-//! was: a write that was missed since has raised it (compare and delete).
+//! Invariant: a hint is deleted only if it still has the sequence number that was read before the
+//! row was read (compare-and-delete). Any write missed since then has raised that number.
 //!
-//! Source: Dynamo §4.6. Callers: the commit loop, which keeps hints; hand-over, which delivers them.
-//! Pure.
+//! Source: Dynamo §4.6.
 
 use ring::HostId;
 use uuid::Uuid;
 
-/// The version byte of the form that is written, and the only one so far.
+/// The version byte of the only hint format.
 const FORMAT: u8 = 1;
 
-/// How many bytes of a hint's key are the host.
+/// The length of the host id in a hint's key, in bytes.
 const HOST_LEN: usize = 16;
 
-/// How many bytes a hint's value has.
+/// The length of a hint's value, in bytes.
 const VALUE_LEN: usize = 9;
 
-/// That `host` has missed writes of a row.
+/// A record that `host` missed writes to a row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hint<'a> {
-    /// The replica that has missed them.
+    /// The replica that missed the writes.
     pub host: HostId,
     /// The key of the row in the store.
     pub row: &'a [u8],
-    /// The sequence number of the keeper's store for the last of them.
+    /// The local store's sequence number for the last missed write.
     pub sequence: u64,
 }
 
-/// Why bytes are no hint.
+/// Why a stored hint cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HintError {
-    /// The key is too short to name a host.
-    #[error("a hint's key of {len} bytes")]
+    /// The key is too short to contain a host id.
+    #[error("invalid hint key: only {len} bytes")]
     Key {
-        /// How long it is.
+        /// The length of the key.
         len: usize,
     },
-    /// The value is not of the form that this build knows.
-    #[error("a hint's value of {len} bytes in format {format}")]
+    /// The value has the wrong length or an unknown format.
+    #[error("invalid hint value: {len} bytes in format {format}")]
     Value {
-        /// How long it is.
+        /// The length of the value.
         len: usize,
-        /// Its first byte; 0 where it has none.
+        /// The first byte of the value, or 0 if it is empty.
         format: u8,
     },
 }
 
 impl<'a> Hint<'a> {
-    /// The key under which it lies; those of one host lie together, in the order of the rows.
+    /// Returns the storage key. The hints for one host are contiguous and sorted by row key.
     pub fn key(&self) -> Vec<u8> {
         [self.host.0.as_bytes(), self.row].concat()
     }
 
-    /// The value that lies there.
+    /// Returns the stored value.
     pub fn value(&self) -> [u8; VALUE_LEN] {
         let mut value = [FORMAT; VALUE_LEN];
         value[1..].copy_from_slice(&self.sequence.to_be_bytes());
         value
     }
 
-    /// What the keys of all hints for one host begin with.
+    /// Returns the key prefix of all hints for `host`.
     pub fn prefix(host: HostId) -> [u8; HOST_LEN] {
         *host.0.as_bytes()
     }
 
-    /// Reads a hint as it lies in the store.
+    /// Decodes a stored hint.
     ///
     /// # Errors
-    /// [`HintError`] for anything but what [`Self::key`] and [`Self::value`] give.
+    /// [`HintError`] if the arguments are not outputs of [`Self::key`] and [`Self::value`].
     pub fn read(key: &'a [u8], value: &[u8]) -> Result<Self, HintError> {
         let (host, row) =
             key.split_at_checked(HOST_LEN).ok_or(HintError::Key { len: key.len() })?;

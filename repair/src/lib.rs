@@ -1,7 +1,7 @@
-//! How copies agree: version vectors, siblings, cells, merge, hints, digests and the exchange of what
-//! differs.
+//! Replica convergence: dotted version vectors, siblings, last-write-wins cells, hints, Merkle
+//! trees and anti-entropy.
 //!
-//! Everything here is pure: no async, no clock, no randomness, no I/O.
+//! The crate is pure: no async, no clock, no randomness, no I/O.
 
 mod codec;
 
@@ -15,8 +15,8 @@ pub mod pieces;
 pub mod tombstone;
 pub mod version;
 
-/// Whether a stored value is as it was written: its checksum is right, and nothing that could not be
-/// read was merged into it. Whether a decoder takes it is another question.
+/// Whether a stored value is intact: its checksum matches and it is not poisoned. A decoder may
+/// still reject it.
 pub fn is_sound(value: &[u8]) -> bool {
     let is_row = cells::kind_of(value).is_some_and(|kind| kind != cells::Kind::Poisoned);
     is_row && codec::unseal(value).is_ok()

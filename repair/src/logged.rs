@@ -1,17 +1,16 @@
-//! A batch over several partitions as other nodes keep it until every partition has its part.
+//! The batch log record. Other nodes keep it until a logged batch has been written to all of its
+//! CQL partitions.
 //!
-//! What is logged are rows as copies send them to each other: cells under their timestamps, rows of
-//! siblings tables with the dots that this batch has given them. Merging them is a join, so a
-//! replay changes nothing where the batch has come already, and brings back nothing that was
-//! replaced since.
+//! The record contains rows in the format that replicas exchange: LWW cells with their timestamps,
+//! and siblings rows with the dots that the batch minted. Merging them is a join. A replay
+//! therefore changes nothing on a replica that already has the batch, and never resurrects data
+//! that was overwritten since.
 //!
 //! ```text
 //! batch = format:u8=1  count:number holder*  count:number write*  crc32:u32
-//! holder = host:16 bytes                               in the order in which they replay it
+//! holder = host:16 bytes                               in replay order
 //! write = level:u16  count:number (length:number key  length:number row)*
 //! ```
-//!
-//! Callers: the coordinator makes it, other nodes keep it and carry it out. Pure.
 
 use bytes::Bytes;
 use ring::HostId;
@@ -23,50 +22,51 @@ use crate::codec::{Malformed, Reader, put_bytes, put_number, seal, unseal};
 /// The format that this build writes, and the only one so far.
 const FORMAT: u8 = 1;
 
-/// The name of a logged batch: when its coordinator began with it, and 64 random bits. Older ones
-/// are less.
+/// The id of a logged batch: its start time on the coordinator, followed by 64 random bits. Older
+/// batches sort first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct BatchId(pub Uuid);
 
 impl BatchId {
-    /// That of a batch begun at `made_us`, in microseconds since the Unix epoch; `drawn` is random.
+    /// Creates the id of a batch started at `made_us`, in microseconds since the Unix epoch.
+    /// `drawn` is a random number.
     pub fn new(made_us: i64, drawn: u64) -> Self {
         Self(Uuid::from_u64_pair(made_us.max(0).cast_unsigned(), drawn))
     }
 
-    /// When its coordinator began with it, by its wall clock, in microseconds since the Unix epoch.
+    /// The start time by the coordinator's wall clock, in microseconds since the Unix epoch.
     pub fn made_us(self) -> i64 {
         self.0.as_u64_pair().0.cast_signed()
     }
 }
 
-/// All that a batch writes.
+/// The batch log record of one batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LoggedBatch {
-    /// Who was asked to keep it: the first replays it first.
+    /// The nodes that were asked to keep the record, in the order in which they replay it.
     pub holders: Vec<HostId>,
-    /// What it writes, partition by partition.
+    /// The writes, one per CQL partition.
     pub writes: Vec<LoggedWrite>,
 }
 
-/// What a batch writes into one partition.
+/// The part of a batch that goes to one CQL partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LoggedWrite {
-    /// How many replicas have to have it until the log may go.
+    /// The consistency level that the write must meet before the record may be deleted.
     pub level: Consistency,
-    /// Keys, and what is merged into them.
+    /// The row keys, each with the encoded row to merge.
     pub rows: Vec<(Bytes, Bytes)>,
 }
 
-/// Why bytes are no logged batch.
+/// Why a batch log record cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LoggedError {
-    /// They end too early, are damaged, or more than a batch has.
-    #[error("a damaged batch")]
+    /// The record is truncated or corrupt, or has trailing bytes.
+    #[error("corrupt batch log record")]
     Damaged,
-    /// A newer release wrote them.
-    #[error("a logged batch of format {format}, this release reads {FORMAT}")]
+    /// A newer release wrote the record.
+    #[error("unknown batch log format {format}: this release reads format {FORMAT}")]
     UnknownFormat {
         /// The first byte.
         format: u8,
@@ -80,7 +80,7 @@ impl From<Malformed> for LoggedError {
 }
 
 impl LoggedBatch {
-    /// The batch as it is sent and stored.
+    /// Encodes the batch for storage and for the network.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![FORMAT];
         put_number(&mut bytes, self.holders.len() as u64);
@@ -100,10 +100,10 @@ impl LoggedBatch {
         bytes
     }
 
-    /// Reads a batch from its bytes, which its rows share.
+    /// Decodes a batch. Its rows share the input buffer.
     ///
     /// # Errors
-    /// [`LoggedError`] for anything but what [`Self::encode`] gives.
+    /// [`LoggedError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, LoggedError> {
         let mut reader = Reader::new(unseal(bytes)?);
         let format = reader.byte()?;

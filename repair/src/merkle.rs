@@ -1,21 +1,21 @@
-//! Digests of rows, of buckets of rows, and the tree over the buckets of a partition.
+//! Digests of rows and buckets, and the Merkle tree over the buckets of a ring partition.
 //!
-//! Two replicas that hold the same rows have the same digests, and two that do not have not (but
-//! for one chance in 2⁶⁴ among many rows). Law: a digest is of the bytes as they are stored, of
-//! nothing else: no clock, no part of a row that has expired or is hidden.
+//! Two replicas have equal digests if and only if they hold the same rows, barring a hash collision
+//! (128-bit digests, with a birthday bound of 2⁶⁴).
+//!
+//! Invariant: a digest depends only on the stored bytes. It does not depend on a clock, or on
+//! whether parts of a row are expired or hidden.
 //!
 //! ```text
-//! root                         of the tree over the leaves
-//! ├── leaf = bucket            of the digests of its rows, in the order of their keys
-//! │     ├── row                of its key and its stored value
+//! root                         Merkle root of the leaves
+//! ├── leaf = bucket            hash of its row digests, in key order
+//! │     ├── row                hash of its key and its stored value
 //! │     └── row
-//! └── leaf = empty bucket      zeros; a partition without buckets has one such leaf
+//! └── leaf = empty bucket      zeros
 //! ```
 //!
-//! A node with nothing below it is zeros too: a partition with few rows costs few hashes.
-//!
-//! Callers: replicas, which digest what they hold; [`exchange`](crate::exchange), which compares.
-//! Pure.
+//! An inner node over empty buckets is also zero, so a partition with few rows costs few hashes.
+//! [`exchange`](crate::exchange) compares the trees.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,19 +23,19 @@ use std::sync::Arc;
 use rs_merkle::{Hasher, PartialTree};
 use serde::{Deserialize, Serialize};
 
-/// How many bytes a digest has.
+/// The length of a digest in bytes.
 pub const DIGEST_LEN: usize = 16;
 
-/// A digest of a row, a bucket or a partition. Zeros: of nothing.
+/// The digest of a row, a bucket or a ring partition. All zeros means empty.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Digest([u8; DIGEST_LEN]);
 
 impl Digest {
-    /// Of no rows.
+    /// The digest of zero rows.
     pub const ZERO: Self = Self([0; DIGEST_LEN]);
 
-    /// Of one row, from its key and its value as they are stored.
+    /// Returns the digest of one row, from its stored key and value.
     pub fn of_row(key: &[u8], value: &[u8]) -> Self {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&(key.len() as u64).to_be_bytes());
@@ -73,7 +73,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// The digest of a bucket, while its rows pass by.
+/// Computes the digest of a bucket incrementally.
 #[derive(Clone, Debug, Default)]
 pub struct BucketDigest {
     hasher: blake3::Hasher,
@@ -81,38 +81,39 @@ pub struct BucketDigest {
 }
 
 impl BucketDigest {
-    /// The next row in the order of keys.
+    /// Adds the next row. Rows must be added in key order.
     pub fn push(&mut self, row: Digest) {
         self.hasher.update(&row.0);
         self.rows += 1;
     }
 
-    /// How many rows have passed.
+    /// The number of rows added.
     pub fn rows(&self) -> u64 {
         self.rows
     }
 
-    /// The digest of all that have passed; zeros of none.
+    /// Returns the digest of the added rows, or [`Digest::ZERO`] if there are none.
     pub fn finish(&self) -> Digest {
         if self.rows == 0 { Digest::ZERO } else { Digest::of(&self.hasher) }
     }
 }
 
-/// The tree over the buckets of a partition. Clones share it, and one over nothing takes no memory.
+/// The Merkle tree over the buckets of a ring partition. Clones share the leaves, and an empty tree
+/// does not allocate.
 ///
-/// Two trees can be compared only where they have equally many leaves: the digests of leaves and of
-/// inner nodes are not told apart, and the last node of an odd layer moves up as it is.
+/// Only trees with the same number of leaves are comparable. Leaves and inner nodes have no domain
+/// separation, and the last node of an odd layer is promoted unchanged.
 #[derive(Clone, Debug)]
 pub struct Tree {
     root: Digest,
     buckets: usize,
-    /// None where all are zeros.
+    /// `None` if all leaves are zero.
     leaves: Option<Arc<[Digest]>>,
 }
 
 impl Tree {
-    /// The tree over these leaves, in the order of their tokens. Cost: as many hashes as there are
-    /// nodes over buckets with rows.
+    /// Builds the tree from leaves in token order. Cost: one hash per inner node above a non-empty
+    /// bucket.
     pub fn new(leaves: &[Digest]) -> Self {
         let mut tree = Self::empty(leaves.len());
         if leaves.iter().any(|leaf| *leaf != Digest::ZERO) {
@@ -129,17 +130,17 @@ impl Tree {
         Self { root: Digest::ZERO, buckets, leaves: None }
     }
 
-    /// Equal where all leaves are.
+    /// The root digest. Two roots are equal if all leaves are equal.
     pub fn root(&self) -> Digest {
         self.root
     }
 
-    /// How many buckets there are.
+    /// The number of buckets.
     pub fn buckets(&self) -> usize {
         self.buckets
     }
 
-    /// The digest of a bucket; none where there is no such bucket.
+    /// Returns the digest of a bucket, or `None` if `index` is out of range.
     pub fn leaf(&self, index: usize) -> Option<Digest> {
         let leaf = |leaves: &Arc<[Digest]>| leaves[index];
         (index < self.buckets).then(|| self.leaves.as_ref().map_or(Digest::ZERO, leaf))
@@ -152,7 +153,7 @@ impl Tree {
     }
 }
 
-/// How the nodes of a tree are made of those below them.
+/// The hash function for the inner nodes of the tree.
 #[derive(Clone)]
 struct Nodes;
 

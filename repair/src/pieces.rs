@@ -1,23 +1,23 @@
-//! Rows longer than one message may be, in pieces.
+//! Splits rows that are too large for one message, for hinted handoff and anti-entropy.
 //!
-//! A row is a join, of the cells of a last-write-wins table or of what was seen of each actor of a
-//! siblings table; so parts of it are rows as well, and a node that merges them all has the whole
-//! row. Between the first and the last a reader may see a part of what was written together, so
-//! only rows that have to are cut; and what takes away comes last, so that what it makes room for
-//! is there.
+//! An LWW row is the join of its cells, and a siblings row is the join of its per-actor parts. Each
+//! piece is therefore a valid row, and merging all pieces restores the whole row.
 //!
-//! Callers: whatever sends rows that it did not just receive: hand-over and exchanges. Pure.
+//! During a transfer a reader may see only part of an atomic write, so only oversized rows are
+//! split. Deletions are sent last, so that old data is removed only after its replacement has
+//! arrived.
 
 use bytes::Bytes;
 
 use crate::cells::{self, Kind, kind_of};
 use crate::version::Siblings;
 
-/// A stored row in pieces that are merged one after the other: one where it has no more than `whole_max`
-/// bytes. A piece has no more than a quarter of that, but for one cell, or the versions of one actor.
+/// Splits a stored row into pieces to be merged in order. A row of at most `whole_max` bytes stays
+/// in one piece. Otherwise a piece has at most a quarter of that size, unless it is a single cell
+/// or the versions of a single actor.
 ///
-/// Cost: none for a whole row, a few copies for others. What cannot be cut, range tombstones or damage,
-/// stays whole.
+/// Range tombstones and corrupt values cannot be split and stay whole. Cost: a few copies of the
+/// row if it is split, and none otherwise.
 pub fn pieces(row: &Bytes, whole_max: usize) -> Vec<Bytes> {
     if row.len() <= whole_max {
         return vec![row.clone()];

@@ -1,21 +1,24 @@
-//! When the last trace of a removed row may go.
+//! Tombstone garbage collection: decides when a deleted row may be purged.
 //!
-//! A tombstone keeps a late copy of what it removed from rising again, so it may only go when no such
-//! copy can come any more. Law: a row is purged when two confirmations, at least the age apart, have
-//! found that all its replicas hold these very bytes, and that no member holds a hint or a copy for
-//! others in its partition; and states that were read or made longer ago than half of the age are taken
-//! by nobody. So whatever was under way at the first confirmation is refused by the second.
+//! A tombstone prevents a delayed copy of the deleted data from resurrecting it. It may be purged
+//! only when no such copy can still arrive.
+//!
+//! Invariant: a row is purged only after two confirmations at least `gc.age` apart. Each must find
+//! that all replicas hold exactly the same bytes, and that no member holds a hint or a stand-in's
+//! row in that ring partition. In addition, no node accepts a row state that was read or created
+//! more than half of `gc.age` ago. Anything in flight at the first confirmation is therefore
+//! rejected by the time of the second.
 //!
 //! ```text
-//! all hold T ──── the age ────> all hold T still: purged        a replica that missed the purge
-//! first noted                   (unchanged in between)          sends T again, and all begins again
+//! all hold T ──── gc.age ────> all still hold T: purged     a replica that missed the purge
+//! first confirmation           (unchanged in between)       resends T, and the cycle restarts
 //! ```
 //!
-//! What has expired counts as removed from the instant at which it expires. A row is purged whole
-//! or not at all. Age alone is not enough: a read repair that left before T reached all may arrive
-//! afterwards.
+//! Expired data counts as deleted from its expiry time. A row is purged entirely or not at all. Age
+//! alone is not enough, because a read repair that was sent before T reached all replicas may
+//! arrive afterwards.
 //!
-//! Callers: `upkeep/purge` in the server. Pure: `now` is an argument.
+//! In the server, `upkeep/purge` applies these rules.
 
 use bytes::Bytes;
 
@@ -26,8 +29,8 @@ use crate::version::Siblings;
 /// The version byte of a stored confirmation, and the only one so far.
 const FORMAT: u8 = 1;
 
-/// Whether nothing of a stored value is to be seen at `now`, in microseconds since the Unix epoch: of
-/// range tombstones there never is. What cannot be read is not removed.
+/// Whether a stored value has no live data at `now`, in microseconds since the Unix epoch. Range
+/// tombstones never have live data. Returns `false` for an unreadable value.
 pub fn is_removed(value: &Bytes, now: i64) -> bool {
     match kind_of(value) {
         Some(Kind::Siblings) => Siblings::decode(value)
@@ -38,8 +41,9 @@ pub fn is_removed(value: &Bytes, now: i64) -> bool {
     }
 }
 
-/// When the newest of a stored row was written, in microseconds since the Unix epoch; none where nobody can
-/// say that: the timestamps of a last-write-wins table are its clients'.
+/// Returns the time of the latest write to a stored row, in microseconds since the Unix epoch.
+/// Returns `None` if the time is unknown, as in last-write-wins tables, whose timestamps come from
+/// clients.
 pub fn written_us(value: &Bytes) -> Option<i64> {
     if kind_of(value)? != Kind::Siblings {
         return None;
@@ -49,20 +53,20 @@ pub fn written_us(value: &Bytes) -> Option<i64> {
     written.chain([row.removed_at()]).max()
 }
 
-/// What a replica knows of a row that another one has read from beneath damage, where it may be older than
-/// its purge.
+/// What a replica knows about a row that another replica salvaged from a damaged store. The
+/// salvaged row may predate a purge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recall {
-    /// It holds the row, or a trace of its removal.
+    /// The replica holds the row or its tombstone.
     Held,
-    /// It held it once, and has no trace of it: only a purge leaves none.
+    /// The replica once held the row and now has no trace of it, which only a purge can cause.
     Purged,
-    /// It has no trace of it, and may never have had any.
+    /// The replica has no trace of the row, and may never have held it.
     Unsure,
 }
 
 impl Recall {
-    /// As it is sent.
+    /// Returns the wire encoding.
     pub fn byte(self) -> u8 {
         match self {
             Self::Held => b'H',
@@ -71,7 +75,7 @@ impl Recall {
         }
     }
 
-    /// What was sent; what is not known leaves the row where it is.
+    /// Decodes the wire encoding. An unknown byte becomes [`Self::Held`], which keeps the row.
     pub fn read(byte: u8) -> Self {
         match byte {
             b'P' => Self::Purged,
@@ -81,43 +85,43 @@ impl Recall {
     }
 }
 
-/// Whether a row was purged, by what its `others` other replicas know: all were asked, one has seen it go,
-/// and none holds it.
+/// Whether a row was purged, according to its other replicas. All `others` must have responded, at
+/// least one must report a purge, and none may hold the row.
 pub fn was_purged(recalls: &[Recall], others: usize) -> bool {
     recalls.len() == others && recalls.contains(&Recall::Purged) && !recalls.contains(&Recall::Held)
 }
 
-/// That all replicas held a removed row, and since when they are known to.
+/// A record that all replicas held the same deleted row, and when that was first confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Confirmed {
-    /// The row as they held it.
+    /// The digest of the row that they held.
     pub digest: Digest,
-    /// When that was first found, in microseconds since the Unix epoch.
+    /// The time of the first confirmation, in microseconds since the Unix epoch.
     pub since: i64,
 }
 
-/// What follows from another confirmation.
+/// The action to take after a confirmation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It is the first of this state: note it.
+    /// This is the first confirmation of this row state. Record it.
     Note,
-    /// The first one is not long ago.
+    /// The first confirmation is too recent.
     Wait,
-    /// The row may go.
+    /// The row may be purged.
     Purge,
 }
 
-/// Why bytes are no confirmation.
+/// A stored confirmation cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a confirmation of {len} bytes cannot be read")]
+#[error("cannot decode a purge confirmation of {len} bytes")]
 pub struct ConfirmedError {
-    /// How many there are.
+    /// The length of the input.
     pub len: usize,
 }
 
 impl Confirmed {
-    /// What follows when all replicas hold `digest` at `now`, and `known` was noted before; `age` in
-    /// microseconds.
+    /// Decides what to do when all replicas hold `digest` at `now`. `known` is the recorded
+    /// confirmation, if any. `age` is in microseconds.
     pub fn verdict(known: Option<Self>, digest: Digest, now: i64, age: i64) -> Verdict {
         match known {
             Some(known) if known.digest == digest => {
@@ -131,15 +135,15 @@ impl Confirmed {
         }
     }
 
-    /// The stored form: format, digest, time.
+    /// Encodes the record as format byte, digest and time.
     pub fn encode(&self) -> Vec<u8> {
         [&[FORMAT][..], self.digest.as_bytes(), &self.since.to_be_bytes()].concat()
     }
 
-    /// Reads the stored form.
+    /// Decodes a stored record.
     ///
     /// # Errors
-    /// [`ConfirmedError`] for anything but what [`Self::encode`] gives.
+    /// [`ConfirmedError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, ConfirmedError> {
         let read = || {
             let (format, rest) = bytes.split_first()?;
@@ -167,7 +171,7 @@ mod tests {
         use Recall::{Held, Purged, Unsure};
         for purged in [&[Purged][..], &[Unsure, Purged], &[Purged, Purged]] {
             assert!(was_purged(purged, purged.len()), "{purged:?}");
-            assert!(!was_purged(purged, purged.len() + 1), "one was not asked");
+            assert!(!was_purged(purged, purged.len() + 1), "one replica did not respond");
         }
         for kept in [&[][..], &[Unsure, Unsure], &[Purged, Held], &[Held]] {
             assert!(!was_purged(kept, kept.len()), "{kept:?}");
@@ -264,6 +268,6 @@ mod tests {
         assert!(!is_removed(&row(vec![version(Expiry::Never)]), i64::MAX));
         let expiring = row(vec![version(Expiry::At(100))]);
         assert!(!is_removed(&expiring, 99) && is_removed(&expiring, 100));
-        assert!(!is_removed(&Siblings::default().encode().into(), 0), "nobody ever wrote it");
+        assert!(!is_removed(&Siblings::default().encode().into(), 0), "the row was never written");
     }
 }

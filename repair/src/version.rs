@@ -1,17 +1,19 @@
-//! What one copy of a siblings row knows, and what a write or another copy changes in it.
+//! Rows of siblings tables, which track causality with dotted version vectors.
 //!
-//! A row is a [`VersionVector`] (which writes this copy has seen) and its living versions, each
-//! under the [`Dot`] of the write that made it. [`stamp`] carries out a client's write at one
-//! replica, [`apply`] takes in the row of another copy. [`Siblings::merge`] is a join: copies may
-//! merge in any order, any number of times, and agree.
+//! A row consists of a [`VersionVector`], which summarizes the writes that this replica has seen,
+//! and its current versions (siblings). Each version carries the [`Dot`] of the write that created
+//! it. [`stamp`] executes a client's write on one replica, and [`apply`] merges a row from another
+//! replica.
+//!
+//! Invariant: [`Siblings::merge`] is a join (commutative, associative and idempotent), so replicas
+//! converge whatever the order and number of merges.
 //!
 //! ```text
 //! client --Write--> replica a: stamp(row, write) --row'--> replicas b, c: apply(row, row')
 //! ```
 //!
-//! Source: Preguiça, Baquero, Almeida, Fonte, Gonçalves, *Dotted Version Vectors*,
-//! arXiv:1011.5808, in the form that keeps a dot per version.
-//! Callers: `server::replica`, and the coordinator's reads. Pure: time and epochs are arguments.
+//! Source: Preguiça, Baquero, Almeida, Fonte, Gonçalves, *Dotted Version Vectors*, arXiv:1011.5808,
+//! in the variant that keeps one dot per version.
 
 mod apply;
 mod codec;

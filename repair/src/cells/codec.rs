@@ -1,9 +1,11 @@
-//! The bytes of a stored row and of the range tombstones of a partition.
+//! The binary format of an LWW row and of the range tombstones of a CQL partition.
 //!
-//! There is one encoding of each value, so that equal rows have equal bytes and equal digests,
-//! and decoding refuses every other: it never panics, and allocates no more than the bytes in
-//! hand can fill. The high half of the first byte says what it is, the low half its format; a
-//! siblings row begins with 0.
+//! Invariant: the encoding is canonical, so equal rows have equal bytes and equal digests. The
+//! decoder rejects every other encoding, never panics, and bounds its allocations by the input
+//! length.
+//!
+//! The high nibble of the first byte is the kind of value, and the low nibble is the format
+//! version. The kind of a siblings row is 0.
 //!
 //! ```text
 //! row     = 11  holds:u8  [deletion:i64 if 1]  stamps  [cell if 2]  column*  crc32:u32
@@ -11,14 +13,13 @@
 //! column  = id:number  holds:u8  [cell if 1]  [stamp:number if 2]  [elements if 4]    ascending
 //! elements = count:number  (length:number path cell)*                                 ascending
 //! cell    = (stamp * 4 + kind):number  [instant:i64 if 2]  [length:number value if 1 or 2]
-//! kind    = 0 null | 1 value that stays | 2 value that ends             a marker has no value
+//! kind    = 0 null | 1 value without expiry | 2 value with expiry       a marker has no value
 //!
 //! ranges  = 21  (length:number start  covers:u8  [timestamp:i64 if 1])*               crc32:u32
 //! ```
 //!
-//! `stamp` is the place of a write stamp in `stamps`. Integers are big endian, numbers LEB128.
-//!
-//! Callers: the store's rows, messages between nodes. Pure.
+//! `stamp` is an index into `stamps`. Fixed-width integers are big-endian, and a `number` is
+//! LEB128.
 
 use std::collections::BTreeMap;
 
@@ -34,71 +35,71 @@ use crate::codec::{Malformed, Reader, put_bytes, put_number, seal, unseal};
 pub(super) const ROW: u8 = 0x11;
 /// The first byte of range tombstones.
 pub(super) const RANGES: u8 = 0x21;
-/// The first byte of a value that holds what could not be read.
+/// The first byte of a poisoned value, which contains unreadable operands.
 pub(super) const POISONED: u8 = 0xF1;
 
-/// What a row or a column holds beside its columns or cells.
+/// Flags for the optional parts of a row (the first two) and of a column (the other three).
 const DELETION: u8 = 1;
 const MARKER: u8 = 2;
 const CELL: u8 = 1;
 const RESET: u8 = 2;
 const ELEMENTS: u8 = 4;
 
-/// What follows the stamp of a cell.
+/// The kinds of cell, which determine the fields after the stamp.
 const NULL: u64 = 0;
 const FOR_EVER: u64 = 1;
 const ENDS: u64 = 2;
 
-/// Why bytes are not what they should be. Nothing was taken from them.
+/// Why a value cannot be decoded. No partial result is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The bytes end too early.
+    /// The input ends too early.
     #[error("truncated")]
     Truncated,
-    /// The bytes were changed since they were written.
-    #[error("damaged: checksum {stored:08x} is stored, {computed:08x} computed")]
+    /// The checksum does not match.
+    #[error("checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     Damaged {
-        /// What the last four bytes say.
+        /// The checksum in the last four bytes.
         stored: u32,
-        /// What the bytes before them give.
+        /// The checksum of the preceding bytes.
         computed: u32,
     },
-    /// Undamaged, and of a format or a kind that is not asked for.
+    /// The checksum is valid, but the kind or the format version is not the expected one.
     #[error("unknown format {format:#04x}")]
     UnknownFormat {
         /// The first byte.
         format: u8,
     },
-    /// Something that was merged into the value could not be read; what could is still in it.
-    #[error("poisoned by something that could not be read")]
+    /// An unreadable operand was merged into the value. The readable parts can be salvaged.
+    #[error("poisoned by an unreadable merge operand")]
     Poisoned,
-    /// More bytes than the value has.
-    #[error("{len} bytes too many")]
+    /// The input continues after the end of the value.
+    #[error("{len} trailing bytes")]
     TrailingBytes {
-        /// How many.
+        /// The number of extra bytes.
         len: usize,
     },
     /// A number is not in its shortest form, or too large.
     #[error("malformed number")]
     Number,
-    /// Stamps, columns, elements or steps do not ascend.
+    /// Stamps, columns, elements or steps are not in ascending order.
     #[error("out of order")]
     OutOfOrder,
-    /// A stamp that is not in the row's list, or one in the list that nothing bears.
-    #[error("stamps do not fit the cells")]
+    /// A stamp index is out of range, or a stamp in the row's list is unused.
+    #[error("the stamp list does not match the cells")]
     Stamps,
-    /// A byte says that something is there which is not known, or that nothing is.
+    /// A flags byte has unknown bits set, or a part that needs content is empty.
     #[error("unknown content {holds:#04x}")]
     UnknownContent {
         /// The byte.
         holds: u8,
     },
-    /// Something is there that a deletion of the same value covers.
-    #[error("a deleted cell that is still there")]
+    /// The value contains data that one of its own tombstones covers.
+    #[error("a cell is covered by the row's own tombstone")]
     Covered,
-    /// A step of range tombstones where nothing changes.
-    #[error("a step that changes nothing")]
+    /// A range tombstone step has the same deletion time as the previous step.
+    #[error("redundant range tombstone step")]
     Redundant,
 }
 
@@ -113,7 +114,7 @@ impl From<Malformed> for DecodeError {
     }
 }
 
-/// The content behind the first byte, if that is `format` and the checksum is right.
+/// Verifies the checksum and that the first byte is `format`. Returns a reader for the rest.
 pub(super) fn content(bytes: &[u8], format: u8) -> Result<Reader<'_>, DecodeError> {
     let mut reader = Reader::new(unseal(bytes)?);
     match reader.byte()? {
@@ -124,7 +125,7 @@ pub(super) fn content(bytes: &[u8], format: u8) -> Result<Reader<'_>, DecodeErro
 }
 
 impl Row {
-    /// The row as it is stored and sent. Equal rows have equal bytes.
+    /// Encodes the row for storage and for the network. Equal rows have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut stamps: Stamps = self.stamps().collect();
         stamps.sort_unstable();
@@ -145,10 +146,10 @@ impl Row {
         out.bytes
     }
 
-    /// Reads a row from its bytes; its values share them.
+    /// Decodes a row. Its values share the input buffer.
     ///
     /// # Errors
-    /// [`DecodeError`] for anything but what [`Self::encode`] gives.
+    /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = content(bytes, ROW)?;
         let holds = reader.holds(DELETION | MARKER)?;
@@ -162,7 +163,7 @@ impl Row {
         Ok(Self { deletion, marker, columns })
     }
 
-    /// The stamps of all that the row holds.
+    /// Returns the stamps of the marker and of all cells and resets.
     fn stamps(&self) -> impl Iterator<Item = WriteStamp> {
         let of_columns = self.columns.values().flat_map(|column| {
             let cells = column.cell.iter().chain(column.elements.values());
@@ -173,7 +174,7 @@ impl Row {
 }
 
 impl Ranges {
-    /// The tombstones as they are stored and sent. Equal ones have equal bytes.
+    /// Encodes the tombstones for storage and for the network. Equal tombstones have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![RANGES];
         for Step { start, deletion } in &self.steps {
@@ -185,10 +186,10 @@ impl Ranges {
         bytes
     }
 
-    /// Reads tombstones from their bytes, which they share.
+    /// Decodes range tombstones. Their bounds share the input buffer.
     ///
     /// # Errors
-    /// [`DecodeError`] for anything but what [`Self::encode`] gives.
+    /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = content(bytes, RANGES)?;
         let mut steps: Vec<Step> = Vec::new();
@@ -208,7 +209,7 @@ impl Ranges {
     }
 }
 
-/// The stamps of a row: of one that a statement has written there is one.
+/// The distinct stamps of a row. A row written by a single statement has one.
 type Stamps = SmallVec<[WriteStamp; 4]>;
 
 struct Encoder {
@@ -259,7 +260,7 @@ impl Encoder {
         }
     }
 
-    /// A stamp and the end of what was written under it; null has none.
+    /// Writes a stamp and an expiry. `None` denotes a null cell.
     fn put_life(&mut self, stamp: WriteStamp, expiry: Option<Expiry>) {
         let place = self.place(stamp) << 2;
         match expiry {
@@ -278,7 +279,7 @@ impl Encoder {
 }
 
 impl Reader<'_> {
-    /// A byte of which only the bits of `known` may be set.
+    /// Reads a flags byte in which only the bits of `known` may be set.
     fn holds(&mut self, known: u8) -> Result<u8, DecodeError> {
         let holds = self.byte()?;
         if holds & !known == 0 { Ok(holds) } else { Err(DecodeError::UnknownContent { holds }) }
@@ -394,7 +395,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// Whether `next` may stand behind what was read.
+/// Checks that `next` is greater than the last key in `read`.
 fn ascend<K: Ord, V>(read: &[(K, V)], next: &K) -> Result<(), DecodeError> {
     let ascends = read.last().is_none_or(|(last, _)| last < next);
     if ascends { Ok(()) } else { Err(DecodeError::OutOfOrder) }

@@ -1,18 +1,19 @@
-//! Joining values in their stored form: what the store does with a write, without reading first.
+//! Merges encoded values. This is the store's merge operator, so a write needs no prior read.
 //!
-//! Law: a join that is total. Any operands in any order, grouped in any way, some of them merged
-//! before, give the same bytes. Bytes that cannot be read poison the value: it then holds all of
-//! them beside what could be read, is refused by every decoder, and stays poisoned until somebody
-//! [`salvage`]s it with the help of another copy.
+//! Invariant: the merge is a join that is defined for all inputs. Any order, grouping or repetition
+//! of the operands gives the same bytes.
+//!
+//! An unreadable operand poisons the value. A poisoned value keeps all unreadable operands next to
+//! the readable data, and every decoder rejects it. It stays poisoned until it is repaired with
+//! [`salvage`] and the row from another replica.
 //!
 //! ```text
 //! poisoned = F1  holds:u8  [row if 1]  [ranges if 2]  (length:number operand)*  crc32:u32
-//! row, ranges = length:number and the value as it is stored; operands strictly ascending
+//! row, ranges = length:number and the encoded value; operands strictly ascending
 //! ```
 //!
-//! Values of two kinds under one key poison it too: nobody could say which of them is meant.
-//!
-//! Callers: the store's merge operator and its batches. Pure; never panics, whatever the bytes.
+//! Merging a row with range tombstones also poisons the value, because the intended kind is
+//! unknown. No input causes a panic.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +27,7 @@ const HOLDS_ROW: u8 = 1;
 const HOLDS_RANGES: u8 = 2;
 const BOTH: u8 = HOLDS_ROW | HOLDS_RANGES;
 
-/// What a stored value is, by its first byte.
+/// The kind of a stored value, according to its first byte.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// A row of a siblings table.
@@ -35,11 +36,11 @@ pub enum Kind {
     Row,
     /// The range tombstones of a partition of a last-write-wins table.
     Ranges,
-    /// Something that could not be read, and what could.
+    /// Unreadable operands, together with any readable data.
     Poisoned,
 }
 
-/// What the first byte of a stored value says that it is; its checksum is not looked at.
+/// Returns the kind of a stored value from its first byte. Does not verify the checksum.
 pub fn kind_of(value: &[u8]) -> Option<Kind> {
     match value.first()? >> 4 {
         0x0 => Some(Kind::Siblings),
@@ -50,16 +51,16 @@ pub fn kind_of(value: &[u8]) -> Option<Kind> {
     }
 }
 
-/// A merged value, and what was found on the way.
+/// The result of a merge.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Merged {
     /// The value to store.
     pub value: Vec<u8>,
-    /// How many of the values that were merged could not be read.
+    /// The number of inputs that could not be decoded.
     pub unreadable: usize,
 }
 
-/// Joins `operands` into `base`. Nothing at all gives a row of which nothing is known.
+/// Merges `operands` into `base`. With no input at all, the result is an empty row.
 pub fn merge_encoded<'a>(
     base: Option<&'a [u8]>,
     operands: impl IntoIterator<Item = &'a [u8]>,
@@ -67,7 +68,7 @@ pub fn merge_encoded<'a>(
     merge_counted(base, operands).value
 }
 
-/// Joins `operands` into `base`, and counts what cannot be read; see [`merge_encoded`].
+/// Like [`merge_encoded`], but also counts the unreadable inputs.
 pub fn merge_counted<'a>(
     base: Option<&'a [u8]>,
     operands: impl IntoIterator<Item = &'a [u8]>,
@@ -80,30 +81,30 @@ pub fn merge_counted<'a>(
     Merged { value: salvaged.encode(), unreadable }
 }
 
-/// Keeps `values` as they are, without looking into them: what is left to do where reading them
+/// Wraps `values` in a poisoned value without decoding them. This is the last resort if decoding
 /// failed in a way that should be impossible.
 pub fn poison<'a>(values: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
     let unreadable = values.into_iter().map(Bytes::copy_from_slice).collect();
     Salvaged { unreadable, ..Salvaged::default() }.encode()
 }
 
-/// What can be read of a value, poisoned or not.
+/// Extracts the readable parts of a value, which may be poisoned.
 ///
-/// Merge the row of another copy into it and store that, and the row is mended.
+/// To repair the row, merge the row from another replica into the result and store that.
 pub fn salvage(value: &[u8]) -> Salvaged {
     let mut salvaged = Salvaged::default();
     salvaged.take_in(value);
     salvaged
 }
 
-/// What was read of values, and what could not be.
+/// The readable and the unreadable parts of one or more values.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Salvaged {
     /// The readable rows, merged.
     pub row: Option<Row>,
     /// The readable range tombstones, merged.
     pub ranges: Option<Ranges>,
-    /// What could not be read, as it was found.
+    /// The unreadable operands, unchanged.
     pub unreadable: BTreeSet<Bytes>,
 }
 
@@ -142,7 +143,7 @@ impl Salvaged {
         }
     }
 
-    /// The value to store: poisoned unless everything in it is of one kind and was read.
+    /// Encodes the value to store. It is poisoned unless all inputs were readable and of one kind.
     fn encode(&self) -> Vec<u8> {
         if self.unreadable.is_empty() {
             match (&self.row, &self.ranges) {
@@ -170,7 +171,7 @@ impl Salvaged {
         u8::from(self.row.is_some()) * HOLDS_ROW + u8::from(self.ranges.is_some()) * HOLDS_RANGES
     }
 
-    /// Reads a poisoned value; anything but what [`Self::encode`] gives is refused.
+    /// Decodes a poisoned value. Rejects anything that is not an output of [`Self::encode`].
     fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = content(bytes, POISONED)?;
         let holds = reader.byte()?;

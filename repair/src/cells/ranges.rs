@@ -1,20 +1,20 @@
-//! Which ranges of a partition were deleted, and when.
+//! The range tombstones of one CQL partition.
 //!
-//! [`Ranges`] is a step function from clustering bytes to the timestamp of the newest deletion
-//! there, kept in its shortest form: neighbouring steps differ. The merge takes the later of two at
-//! every place, so it is a join, and equal functions have equal bytes.
+//! [`Ranges`] is a step function from clustering keys to the timestamp of the newest deletion. The
+//! form is canonical, because adjacent steps always differ, so equal functions have equal bytes.
+//! The merge takes the pointwise maximum, so it is a join.
 //!
 //! ```text
 //! cover [b, d) @3, cover [c, end) @5           b: 3   c: 5
 //! at:   a none, b 3, c 5, d 5 …
 //! ```
 //!
-//! Callers: DELETE of a partition or a range of one; reads, which fold it into the rows below.
-//! Pure.
+//! A DELETE of a partition or of a range writes these tombstones. Reads apply them to the rows that
+//! they cover.
 
 use bytes::Bytes;
 
-/// From here to the next step, the newest deletion is this one.
+/// The newest deletion timestamp for the keys from `start` up to the next step.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Step {
     pub(super) start: Bytes,
@@ -24,14 +24,14 @@ pub(super) struct Step {
 /// The range tombstones of one partition. The default covers nothing.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Ranges {
-    /// Ascending by start; the first is a deletion, and no two neighbours are equal.
+    /// Sorted by start. The first step is a deletion, and adjacent steps have different timestamps.
     pub(super) steps: Vec<Step>,
 }
 
 impl Ranges {
-    /// Deletes what lies from `start` up to, but without, `end`, as it was up to and at
-    /// `timestamp`. The bounds are the clustering part of row keys; without an end it is the
-    /// partition's.
+    /// Deletes all data written at or before `timestamp` in the range from `start` (inclusive) to
+    /// `end` (exclusive). The bounds are the clustering part of row keys. If `end` is `None`, the
+    /// range extends to the end of the partition.
     pub fn cover(&mut self, start: Bytes, end: Option<Bytes>, timestamp: i64) {
         if end.as_ref().is_some_and(|end| *end <= start) {
             return;
@@ -41,13 +41,13 @@ impl Ranges {
         self.merge(&Self { steps });
     }
 
-    /// Up to which timestamp the row with these clustering bytes is deleted.
+    /// Returns the deletion timestamp for the row with this clustering key, if any.
     pub fn at(&self, clustering: &[u8]) -> Option<i64> {
         let behind = self.steps.partition_point(|step| step.start.as_ref() <= clustering);
         self.steps[..behind].last()?.deletion
     }
 
-    /// Takes in all that `other` covers: a join.
+    /// Merges the tombstones of `other` into `self`. This is a join.
     pub fn merge(&mut self, other: &Self) {
         let (mut mine, mut theirs) = (self.steps.iter().peekable(), other.steps.iter().peekable());
         let (mut in_mine, mut in_theirs) = (None, None);
@@ -74,7 +74,7 @@ fn first_start(mine: Option<&&Step>, theirs: Option<&&Step>) -> Option<Bytes> {
     mine.into_iter().chain(theirs).map(|step| &step.start).min().cloned()
 }
 
-/// Appends a step, unless all continues as before.
+/// Appends a step, unless it has the same deletion timestamp as the previous step.
 fn push(steps: &mut Vec<Step>, step: Step) {
     if steps.last().and_then(|last| last.deletion) != step.deletion {
         steps.push(step);

@@ -1,17 +1,17 @@
-//! One row: the newest cell of every column and element, and what was deleted.
+//! An LWW row: the newest cell of every column and collection element, and the tombstones.
 //!
-//! Law: everything that a deletion covers is dropped at once, so a row has one form; and the
-//! deletion that covers it stays, so nothing that was dropped can come back with a later merge.
+//! Invariant: data that a tombstone covers is dropped immediately, so a row has one canonical form.
+//! The tombstone is kept, so a later merge cannot resurrect that data.
 //!
 //! ```text
 //! deletion @4          covers the marker, cells and resets up to timestamp 4
-//! marker   @5          the row is there, also without columns
-//! 7: cell  @6          a column of one value
-//! 8: reset @5          a collection that was overwritten: covers elements of lower stamps
-//!    path a: cell @5   its elements, each under its path
+//! marker   @5          the row exists even if all its columns are null
+//! 7: cell  @6          a single-value column
+//! 8: reset @5          an overwritten collection: covers elements with lower stamps
+//!    path a: cell @5   its elements, keyed by path
 //! ```
 //!
-//! Callers: the planner, the merge, the answers to reads. Pure: `now` is an argument.
+//! The module reads no clock: `now` is an argument.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -20,22 +20,22 @@ use bytes::Bytes;
 
 use super::{Expiry, WriteStamp};
 
-/// A cell takes up to this many bytes beside its path and its value.
+/// The maximum size of a cell in bytes, excluding its path and its value.
 const CELL_BYTES: usize = 48;
 
-/// What one statement made of one column or element.
+/// The value that one statement wrote to one column or collection element.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Cell {
-    /// The statement.
+    /// The stamp of that statement.
     pub stamp: WriteStamp,
-    /// When the value ends; null has no end.
+    /// When the value expires. A null cell never expires.
     pub expiry: Expiry,
-    /// The serialized value; none is null, or a removed element.
+    /// The serialized value. `None` means null, or a removed element.
     pub value: Option<Bytes>,
 }
 
 impl Cell {
-    /// Whether there is a value to be seen at `now`.
+    /// Whether the cell has a value that has not expired at `now`.
     pub fn is_living(&self, now: i64) -> bool {
         self.value.is_some() && !self.expiry.is_over(now)
     }
@@ -45,20 +45,21 @@ impl Cell {
         Self { stamp, expiry, value }
     }
 
-    /// Which of two cells of one place counts: the greater rank.
+    /// The sort key that resolves a conflict between two cells. The greater rank wins.
     fn rank(&self) -> (WriteStamp, bool, &Option<Bytes>, Expiry) {
         (self.stamp, self.value.is_none(), &self.value, self.expiry)
     }
 }
 
-/// That a row was inserted: it is there until then, also when all its columns are null.
+/// The row marker that INSERT writes. Until it expires, the row exists even if all columns are
+/// null.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Marker {
     pub(super) stamp: WriteStamp,
     pub(super) expiry: Expiry,
 }
 
-/// What is known of one column: of its one value, or of a collection.
+/// The state of one column: a single cell, or the elements of a collection.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Column {
     pub(super) cell: Option<Cell>,
@@ -75,7 +76,7 @@ impl Column {
         self.cell.iter().chain(self.elements.values()).any(|cell| cell.is_living(now))
     }
 
-    /// Its value, and each of its elements, as columns by themselves.
+    /// Splits the column into one column per cell or element.
     fn cells(&self) -> impl Iterator<Item = Self> {
         let value =
             self.cell.iter().map(|cell| Self { cell: Some(cell.clone()), ..Self::default() });
@@ -86,7 +87,7 @@ impl Column {
         value.chain(self.elements.iter().map(element))
     }
 
-    /// About how many bytes it takes.
+    /// The approximate encoded size in bytes.
     fn bytes(&self) -> usize {
         let len = |cell: &Cell| CELL_BYTES + cell.value.as_ref().map_or(0, Bytes::len);
         let elements = self.elements.iter().map(|(path, cell)| path.len() + len(cell));
@@ -102,7 +103,7 @@ impl Column {
     }
 }
 
-/// One row of a last-write-wins table. The default is a row of which nothing is known.
+/// One row of a last-write-wins table. The default is a row that was never written.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Row {
     pub(super) deletion: Option<i64>,
@@ -111,14 +112,15 @@ pub struct Row {
 }
 
 impl Row {
-    /// Says that the row is there until `expiry`, whatever its columns hold: INSERT does.
+    /// Sets the row marker, as INSERT does. The row then exists until `expiry`, even if all its
+    /// columns are null.
     pub fn mark(&mut self, stamp: WriteStamp, expiry: Expiry) {
         if !self.covers(stamp) {
             self.marker = self.marker.max(Some(Marker { stamp, expiry }));
         }
     }
 
-    /// Sets a column of one value; none is null.
+    /// Sets a single-value column. `None` means null.
     pub fn set(&mut self, column: u32, stamp: WriteStamp, expiry: Expiry, value: Option<Bytes>) {
         if self.covers(stamp) {
             return;
@@ -130,7 +132,7 @@ impl Row {
         }
     }
 
-    /// Sets the element of a collection under `path`; without a value it is removed.
+    /// Sets the collection element at `path`. `None` removes the element.
     pub fn set_element(
         &mut self,
         column: u32,
@@ -155,8 +157,8 @@ impl Row {
         }
     }
 
-    /// Empties a collection, for what the same statement puts into it: covers the elements of
-    /// lower stamps.
+    /// Clears a collection before a statement overwrites it. Covers the elements with lower stamps,
+    /// but not those of the same statement.
     pub fn reset(&mut self, column: u32, stamp: WriteStamp) {
         if self.covers(stamp) {
             return;
@@ -168,7 +170,7 @@ impl Row {
         }
     }
 
-    /// Deletes the row as it was up to and at `timestamp`; also for a range tombstone over it.
+    /// Deletes all data written at or before `timestamp`. Also used to apply a range tombstone.
     pub fn delete(&mut self, timestamp: i64) {
         if self.deletion >= Some(timestamp) {
             return;
@@ -181,7 +183,7 @@ impl Row {
         });
     }
 
-    /// Takes in all that `other` knows: a join.
+    /// Merges `other` into `self`. This is a join.
     pub fn merge(&mut self, other: &Self) {
         if let Some(timestamp) = other.deletion {
             self.delete(timestamp);
@@ -202,8 +204,9 @@ impl Row {
         }
     }
 
-    /// The row in parts whose join it is: first its cells, no more than about `bytes_max` bytes together but
-    /// one at least, last all that takes away and the marker.
+    /// Splits the row into parts whose join is the row. The cells come first, with about
+    /// `bytes_max` bytes per part but at least one cell. The last part has the deletion, the resets
+    /// and the marker.
     pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
         let (mut parts, mut bytes) = (vec![Self::default()], 0);
         let mut last = Self { columns: BTreeMap::new(), ..self.clone() };
@@ -219,7 +222,7 @@ impl Row {
                     bytes = 0;
                 }
                 bytes += len;
-                let part = parts.last_mut().expect("there is a first one");
+                let part = parts.last_mut().expect("`parts` is never empty");
                 part.merge(&Self { columns: BTreeMap::from([(*id, cell)]), ..Self::default() });
             }
         }
@@ -228,17 +231,17 @@ impl Row {
         parts
     }
 
-    /// About how many bytes it takes when it is stored.
+    /// The approximate encoded size in bytes.
     pub fn bytes(&self) -> usize {
         CELL_BYTES + self.columns.values().map(|column| 8 + column.bytes()).sum::<usize>()
     }
 
-    /// Whether nothing is known of the row, not even a deletion.
+    /// Whether the row has no data and no tombstones.
     pub fn is_unwritten(&self) -> bool {
         self.deletion.is_none() && self.marker.is_none() && self.columns.is_empty()
     }
 
-    /// Whether what is known takes away only: deletions, overwritten collections, nulls.
+    /// Whether the row only removes data: it has only deletions, collection resets and nulls.
     pub fn is_removal(&self) -> bool {
         let sets = |column: &Column| {
             column.cell.iter().chain(column.elements.values()).any(|cell| cell.value.is_some())
@@ -246,37 +249,37 @@ impl Row {
         self.marker.is_none() && !self.columns.values().any(sets)
     }
 
-    /// Whether the row is to be seen at `now`: its marker or one of its cells lives.
+    /// Whether the row is visible at `now`, which requires a live marker or a live cell.
     pub fn is_living(&self, now: i64) -> bool {
         self.is_living_without(&[], now)
     }
 
-    /// Whether the row is to be seen at `now` in a table that these columns were dropped from.
+    /// Like [`Self::is_living`], but ignores the `dropped` columns.
     pub fn is_living_without(&self, dropped: &[u32], now: i64) -> bool {
         let mut columns = self.columns.iter().filter(|(id, _)| !dropped.contains(id));
         self.marker.is_some_and(|marker| !marker.expiry.is_over(now))
             || columns.any(|(_, column)| column.is_living(now))
     }
 
-    /// The value of a column of one value, unless it is null or expired at `now`.
+    /// Returns the cell of a single-value column, unless it is null or expired at `now`.
     pub fn cell(&self, column: u32, now: i64) -> Option<&Cell> {
         let cell = self.columns.get(&column)?.cell.as_ref();
         cell.filter(|cell| cell.is_living(now))
     }
 
-    /// The elements of a collection that are to be seen at `now`, ascending by path.
+    /// Returns the elements of a collection that are live at `now`, sorted by path.
     pub fn elements(&self, column: u32, now: i64) -> impl Iterator<Item = (&Bytes, &Cell)> {
         let elements = self.columns.get(&column).into_iter().flat_map(|column| &column.elements);
         elements.filter(move |(_, cell)| cell.is_living(now))
     }
 
-    /// The living element of a collection under this path, as [`Self::elements`] has it.
+    /// Returns the collection element at `path`, if it is live at `now`.
     pub fn element(&self, column: u32, path: &[u8], now: i64) -> Option<(&Bytes, &Cell)> {
         let element = self.columns.get(&column)?.elements.get_key_value(path);
         element.filter(|(_, cell)| cell.is_living(now))
     }
 
-    /// Up to which timestamp the row is deleted.
+    /// The timestamp of the row tombstone, if any.
     pub fn deletion(&self) -> Option<i64> {
         self.deletion
     }

@@ -1,4 +1,5 @@
-//! Rows and range tombstones for tests: few timestamps, operations and columns, so that they meet.
+//! Generators of rows and range tombstones for tests. They use few timestamps, operations and
+//! columns, so that conflicts are common.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -54,7 +55,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// Rows that some statements have left.
+/// Generates the rows that result from random statements.
 pub(crate) fn row() -> impl Strategy<Value = Row> {
     prop::collection::vec(act(), 0..8).prop_map(|acts| {
         let mut row = Row::default();
@@ -73,7 +74,7 @@ pub(crate) fn row() -> impl Strategy<Value = Row> {
     })
 }
 
-/// Range tombstones that some deletions have left.
+/// Generates the range tombstones that result from random deletions.
 pub(super) fn ranges() -> impl Strategy<Value = Ranges> {
     let bound = || prop::collection::vec(0..3_u8, 0..3).prop_map(Bytes::from);
     let cover = (bound(), prop::option::weighted(0.8, bound()), -2..4_i64);

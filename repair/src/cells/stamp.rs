@@ -1,26 +1,24 @@
-//! The order of writes to one cell, and the places of list elements that follow from it.
-//!
-//! Callers: the planner, once for each statement. Pure.
+//! Write stamps, which order the writes to a cell, and the list element paths derived from them.
 
 use bytes::Bytes;
 
-/// Which statement wrote something. The greater of two stamps wins.
+/// Identifies the statement that wrote a cell. The greater of two stamps wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct WriteStamp {
-    /// When, in microseconds since the Unix epoch: as the client says, or the coordinator's
-    /// clock. Any number is legal, also one before 1970.
+    /// The write time in microseconds since the Unix epoch, from the client or the coordinator's
+    /// clock. Any value is valid, including times before 1970.
     pub timestamp: i64,
-    /// Which of the statements of that microsecond: drawn at random once for each statement;
-    /// later statements of a batch have greater ones.
+    /// The tie-breaker for equal timestamps, random per statement. Within a batch, later statements
+    /// have greater values.
     pub operation: u64,
 }
 
 /// At which end of a list an element is added.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ListEnd {
-    /// Behind all that were added with a lower stamp.
+    /// After all elements that were added with a lower stamp.
     Back,
-    /// In front of all that were added with a lower stamp.
+    /// Before all elements that were added with a lower stamp.
     Front,
 }
 
@@ -29,10 +27,10 @@ pub const LIST_PATH_LEN: usize = 1 + 8 + 8 + 4;
 
 const SIGN: u64 = 1 << 63;
 
-/// The path of the list element that a statement adds as its `index`-th, in the list's order.
+/// Returns the path of the `index`-th list element that a statement adds. Paths sort in list order.
 ///
-/// Elements of the front stand before those of the back. Later statements stand further out; the
-/// elements of one statement stand in the order of their index, at both ends. Shape:
+/// Prepended elements sort before appended ones, and later statements sort further from the middle.
+/// At both ends, the elements of one statement sort by index. Layout:
 ///
 /// ```text
 /// end u8 (0 front, 1 back) | timestamp u64, sign flipped | operation u64 | index u32

@@ -1,6 +1,7 @@
-//! What the two sides of an exchange say to each other.
+//! The messages of the anti-entropy protocol.
 //!
-//! Variants are only ever appended. Rows travel as they are stored.
+//! New enum variants must be appended, for wire compatibility. Rows are sent in their stored
+//! format.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +11,34 @@ use serde::{Deserialize, Serialize};
 use crate::bucket::Bucket;
 use crate::merkle::Digest;
 
-/// A part of some buckets, which need not be neighbours: keys behind `after`, up to `until`.
+/// A key range within a set of buckets, which need not be adjacent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BucketRange {
     /// The buckets, ascending.
     pub buckets: Vec<Bucket>,
-    /// Only what comes behind this key; none: from the first.
+    /// The exclusive lower bound. `None` starts at the first key.
     pub after: Option<Bytes>,
-    /// Only what comes up to this key, itself included; none: to the last.
+    /// The inclusive upper bound. `None` ends at the last key.
     pub until: Option<Bytes>,
 }
 
-/// Which rows of a range are to come.
+/// Selects the rows of a range that the peer must return.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Wanted {
-    /// Those with one of these digests.
+    /// The rows with one of these digests.
     These(BTreeSet<Digest>),
-    /// All but those with one of these: also what was written since digests were told.
+    /// All rows except those with one of these digests. This includes rows written since the
+    /// digests were exchanged.
     AllBut(BTreeSet<Digest>),
 }
 
 impl Wanted {
-    /// Whether every row is to come, so that none needs a digest.
+    /// Whether every row is selected, so that no digests need to be computed.
     pub fn is_all(&self) -> bool {
         matches!(self, Self::AllBut(digests) if digests.is_empty())
     }
 
-    /// Whether a row with this digest is to come.
+    /// Whether a row with this digest is selected.
     pub fn has(&self, digest: &Digest) -> bool {
         match self {
             Self::These(digests) => digests.contains(digest),
@@ -45,51 +47,50 @@ impl Wanted {
     }
 }
 
-/// What the peer is asked, about one epoch of a table.
+/// A request to the peer about one table epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// Which of these partitions differ, and what are your leaves of those? Trust no digest of your
-    /// own that is older than this many milliseconds.
+    /// Requests the leaves of each partition whose Merkle root differs from the given one.
     Roots {
-        /// How old a digest may be.
+        /// The maximum age of a cached digest that the peer may use, in milliseconds.
         age_max_ms: u64,
-        /// The number of each partition, and the root here.
+        /// The number of each partition, with the initiator's root.
         roots: Vec<(u16, Digest)>,
     },
-    /// The digests of these buckets, as they are now.
+    /// Requests the current digests of these buckets.
     Buckets(Vec<Bucket>),
-    /// The digests of the rows of a range, in the order of their keys, as many as a page holds.
+    /// Requests up to one page of row digests from a range, in key order.
     Page(BucketRange),
-    /// The rows of a range themselves.
+    /// Requests the rows of a range.
     Pull {
-        /// Where they lie.
+        /// The range to read.
         bucket_range: BucketRange,
-        /// Which of them.
+        /// The rows to return.
         wanted: Wanted,
-        /// Whether their keys are enough.
+        /// Whether to return only the keys.
         keys_only: bool,
     },
 }
 
-/// What the peer answers.
+/// The peer's response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ExchangeReply {
     /// The leaves of the partitions whose roots differ.
     Leaves(Vec<(u16, Vec<Digest>)>),
-    /// The digests of the buckets, in the order in which they were asked for.
+    /// The digests of the buckets, in request order.
     Digests(Vec<Digest>),
-    /// A page.
+    /// A page of row digests.
     Page {
-        /// The digests of its rows, in the order of their keys.
+        /// The row digests, in key order.
         digests: Vec<Digest>,
-        /// The last key of the page where there may be more behind it.
+        /// The last key of the page, if more rows may follow.
         until: Option<Bytes>,
     },
-    /// Rows.
+    /// The requested rows.
     Rows {
-        /// Keys and stored values; no values where keys were asked for.
+        /// Keys and stored values. The values are empty if only keys were requested.
         rows: Vec<(Bytes, Bytes)>,
-        /// The last key that was looked at where there may be more behind it.
+        /// The last key that was scanned, if more rows may follow.
         until: Option<Bytes>,
     },
 }

@@ -1,27 +1,28 @@
-//! Taking in the row of another copy: a write that another replica stamped, a repair, a hand-over.
+//! Merges a row from another replica: a replicated write, a repair or a hinted handoff.
 //!
-//! Callers: the commit loop, for everything that a replica receives. Pure.
+//! The commit loop calls this for every siblings row that a replica receives.
 
 use super::{ActorRule, EpochSource, Merged, Minter, Siblings};
 
-/// A row after it took in another copy.
+/// The result of [`apply`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     /// The row to store, unless nothing changed.
     pub row: Siblings,
-    /// Whether the row is another than before.
+    /// Whether the row changed.
     pub changed: bool,
-    /// Versions that came under a dot that bears a different one here; to be counted and logged.
+    /// The number of incoming versions whose dot has different content locally. The caller should
+    /// count and log them.
     pub duplicate_dots: usize,
 }
 
-/// Merges `incoming` into the local copy.
+/// Merges `incoming` into the local row.
 ///
-/// Never refuses: limits are for client writes only. `is_mended` says that the local copy was
-/// damaged and is what could still be read of it; such a row always gets a fresh epoch.
+/// This never fails, because sibling limits apply only to client writes. `is_mended` means that the
+/// local row was salvaged from damaged data. Such a row always gets a fresh actor epoch.
 ///
-/// Where the rule asks for it, an entry of a fresh epoch is part of the row, and so of the same
-/// batch as the merge.
+/// If the actor rule requires a fresh epoch, its vector entry is added to the returned row, so it
+/// is committed in the same batch as the merge.
 pub fn apply<E: EpochSource, R: ActorRule>(
     local: Option<&Siblings>,
     incoming: &Siblings,

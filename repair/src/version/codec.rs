@@ -1,21 +1,20 @@
-//! The bytes of a stored row and of a vector.
+//! The binary format of a siblings row and of a version vector.
 //!
-//! There is one encoding of each value, so that equal rows have equal bytes and equal digests,
-//! and decoding refuses every other: it never panics, and allocates no more than the bytes in
-//! hand can fill.
+//! Invariant: the encoding is canonical, so equal rows have equal bytes and equal digests. The
+//! decoder rejects every other encoding, never panics, and bounds its allocations by the input
+//! length.
 //!
 //! ```text
 //! row     = format:u8=1  vector  removed_at:i64  count:number  version*  crc32:u32
 //! version = actor's index in the vector:number  counter:number  write_time:i64  marker
-//!           length:number  columns                     strictly ascending as versions are
-//! marker  = 0 | 1 (never ends) | 2 instant:i64
+//!           length:number  columns                     versions are strictly ascending
+//! marker  = 0 | 1 (never expires) | 2 instant:i64
 //! vector  = count:number  (store:u128  epoch:number  counter:number)*   ascending by actor
 //! ```
 //!
-//! The checksum is over all bytes before it; formats to come keep it in the last four bytes, so
-//! that damage is told from a newer format. A vector by itself bears neither: what carries it does.
-//!
-//! Callers: the store's rows, messages between nodes, client contexts. Pure.
+//! The checksum covers all preceding bytes. Future formats must keep it in the last four bytes, so
+//! that corruption can be distinguished from a newer format. A standalone vector has no format byte
+//! or checksum. The enclosing message or client context provides them.
 
 use std::num::NonZeroU64;
 
@@ -28,64 +27,64 @@ use crate::codec::{Malformed, Reader, put_number, seal, unseal};
 /// The format that this build writes, and the only one so far.
 const FORMAT: u8 = 1;
 
-/// Why bytes are not what they should be. Nothing was taken from them.
+/// Why a value cannot be decoded. No partial result is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The bytes end too early.
+    /// The input ends too early.
     #[error("truncated")]
     Truncated,
-    /// The bytes were changed since they were written.
-    #[error("damaged: checksum {stored:08x} is stored, {computed:08x} computed")]
+    /// The checksum does not match.
+    #[error("checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     Damaged {
-        /// What the last four bytes say.
+        /// The checksum in the last four bytes.
         stored: u32,
-        /// What the bytes before them give.
+        /// The checksum of the preceding bytes.
         computed: u32,
     },
-    /// Undamaged, and of a format that this build does not know.
+    /// The checksum is valid, but this build does not know the format.
     #[error("unknown format {format}")]
     UnknownFormat {
         /// The first byte.
         format: u8,
     },
-    /// More bytes than the value has.
-    #[error("{len} bytes too many")]
+    /// The input continues after the end of the value.
+    #[error("{len} trailing bytes")]
     TrailingBytes {
-        /// How many.
+        /// The number of extra bytes.
         len: usize,
     },
     /// A number is not in its shortest form, or too large.
     #[error("malformed number")]
     Number,
-    /// The actors of a vector do not ascend.
+    /// The actors of a vector are not in ascending order.
     #[error("actors out of order")]
     ActorsOutOfOrder,
-    /// A counter of zero.
-    #[error("a counter of zero")]
+    /// A dot's counter is zero.
+    #[error("a dot's counter is zero")]
     ZeroCounter,
     /// The time of a removal is before the Unix epoch.
-    #[error("a removal before 1970")]
+    #[error("the removal time is before 1970")]
     NegativeRemoval,
-    /// The versions of a row do not ascend.
+    /// The versions of a row are not in ascending order.
     #[error("versions out of order")]
     VersionsOutOfOrder,
     /// The dot of a version is not in the row's vector.
-    #[error("a version that its vector does not cover")]
+    #[error("the version vector does not cover a version's dot")]
     UncoveredDot,
-    /// The marker of a version is none of the known ones.
+    /// A version has an unknown marker tag.
     #[error("unknown marker {marker}")]
     UnknownMarker {
         /// The byte.
         marker: u8,
     },
-    /// The columns of a version do not ascend.
+    /// The columns of a version are not in ascending order.
     #[error("columns out of order")]
     ColumnsOutOfOrder,
 }
 
 impl Siblings {
-    /// The row as it is stored and sent. Equal rows have equal bytes.
+    /// Encodes the row for storage and for the network. Equal rows have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let columns: usize = self.versions().iter().map(|v| 48 + v.columns.as_bytes().len()).sum();
         let mut bytes = Vec::with_capacity(24 + 32 * self.vector().len() + columns);
@@ -100,10 +99,10 @@ impl Siblings {
         bytes
     }
 
-    /// Reads a row from its bytes; its columns share them.
+    /// Decodes a row. Its columns share the input buffer.
     ///
     /// # Errors
-    /// [`DecodeError`] for anything but what [`Self::encode`] gives.
+    /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(unseal(bytes)?);
         let format = reader.byte()?;
@@ -123,17 +122,17 @@ impl Siblings {
 }
 
 impl VersionVector {
-    /// The vector's bytes, without format or checksum. Equal vectors have equal bytes.
+    /// Encodes the vector, without a format byte or checksum. Equal vectors have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(2 + 32 * self.len());
         put_vector(&mut bytes, self);
         bytes
     }
 
-    /// Reads a vector from its bytes.
+    /// Decodes a vector.
     ///
     /// # Errors
-    /// [`DecodeError`] for anything but what [`Self::encode`] gives.
+    /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let vector = reader.vector()?;
@@ -194,7 +193,7 @@ fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &VersionVector) {
 }
 
 impl<'a> Reader<'a> {
-    /// One column; its order among others is for the caller to check.
+    /// Reads one column. The caller must check the order of the columns.
     pub(super) fn column(&mut self) -> Result<VersionColumn<'a>, DecodeError> {
         let id = u32::try_from(self.number()?).map_err(|_| DecodeError::Number)?;
         let length = self.number()?;

@@ -1,15 +1,13 @@
-//! The columns of one version, as they are stored.
+//! The encoded columns of one version.
 //!
-//! A [`Columns`] is a checked slice of bytes: made once, shared by reference count, read without
-//! copying. A column that is not in it is null. Expired columns stay in it, since merges and
-//! digests never look at a clock; a reader passes its `now` and does not see them.
+//! [`Columns`] is an immutable, validated, reference-counted byte buffer that is read without
+//! copying. An absent column is null. Expired columns are kept, because merges and digests never
+//! read a clock. Readers pass `now` to filter them out.
 //!
 //! ```text
 //! columns = column*                                    strictly ascending by id
 //! column  = id:number  (length * 2 + expires):number  [instant:i64 if expires]  value
 //! ```
-//!
-//! Callers: the planner and the replica build them, reads iterate over them. Pure.
 
 use std::fmt;
 
@@ -19,17 +17,17 @@ use serde::{Deserialize, Serialize};
 use super::DecodeError;
 use crate::codec::{Reader, put_number};
 
-/// When something ends. The later of two is the greater.
+/// An expiry time. A later expiry compares greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Expiry {
     /// At an instant, in microseconds since the Unix epoch.
     At(i64),
-    /// Not until it is replaced or removed.
+    /// The data lives until it is overwritten or deleted.
     Never,
 }
 
 impl Expiry {
-    /// Whether it has expired at `now`: from its very instant on.
+    /// Whether the expiry time is at or before `now`.
     pub fn is_over(self, now: i64) -> bool {
         matches!(self, Self::At(instant) if instant <= now)
     }
@@ -40,7 +38,7 @@ impl Expiry {
 pub struct VersionColumn<'a> {
     /// The column's id in its table.
     pub id: u32,
-    /// The serialized value; may be empty, as an empty text is.
+    /// The serialized value. It may be empty, for example for an empty string.
     pub value: &'a [u8],
     /// When the column becomes null.
     pub expiry: Expiry,
@@ -53,10 +51,10 @@ pub struct VersionColumn<'a> {
 pub struct Columns(Bytes);
 
 impl Columns {
-    /// Reads columns from their bytes, which they then share.
+    /// Validates encoded columns and wraps them without copying.
     ///
     /// # Errors
-    /// [`DecodeError`] for anything but what [`Self::as_bytes`] gives.
+    /// [`DecodeError`] if `bytes` is not an output of [`Self::as_bytes`].
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(&bytes);
         let mut last = None;
@@ -80,7 +78,7 @@ impl Columns {
         self.0.is_empty()
     }
 
-    /// All columns, also expired ones, ascending by id.
+    /// Returns all columns, including expired ones, sorted by id.
     pub fn iter(&self) -> ColumnsIter<'_> {
         ColumnsIter { reader: Reader::new(&self.0) }
     }
@@ -96,7 +94,7 @@ impl Columns {
         found.filter(|column| !column.expiry.is_over(now))
     }
 
-    /// Whether both hold the same values at `now`, whatever their expiries.
+    /// Whether both have the same live values at `now`, ignoring expiry times.
     pub fn reads_as(&self, other: &Self, now: i64) -> bool {
         let values = |columns| Self::living(columns, now).map(|column| (column.id, column.value));
         self == other || values(self).eq(values(other))
@@ -123,7 +121,7 @@ impl From<Columns> for Bytes {
     }
 }
 
-/// Takes columns in any order; of two with the same id the later one counts.
+/// Accepts columns in any order. If two have the same id, the later one wins.
 impl<'a> FromIterator<VersionColumn<'a>> for Columns {
     fn from_iter<I: IntoIterator<Item = VersionColumn<'a>>>(columns: I) -> Self {
         let mut columns: Vec<_> = columns.into_iter().collect();
@@ -160,7 +158,7 @@ impl<'a> Iterator for ColumnsIter<'a> {
         if self.reader.is_empty() {
             return None;
         }
-        Some(self.reader.column().expect("columns are checked when they are made"))
+        Some(self.reader.column().expect("columns are validated on construction"))
     }
 }
 

@@ -1,25 +1,26 @@
-//! The name of one write.
+//! Dots, which uniquely identify the writes to a row, and the actors that mint them.
 
 use std::num::NonZeroU64;
 
 use ring::StoreId;
 use serde::{Deserialize, Serialize};
 
-/// Who stamps: one life of one data directory, in one epoch of one row.
+/// The writer that a version vector entry refers to: one store, in one actor epoch of a row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Actor {
-    /// The life of the data directory.
+    /// The incarnation of the data directory.
     pub store: StoreId,
-    /// Grows with every fresh start of that store on any row; taken from a leased range.
+    /// The actor epoch. It is taken from a leased range, and increases whenever the store starts a
+    /// new actor for any row.
     pub epoch: u64,
 }
 
-/// One write: the `counter`-th that `actor` stamped for its row.
+/// Identifies one write: the `counter`-th that `actor` stamped for its row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Dot {
-    /// Who stamped it.
+    /// The actor that stamped the write.
     pub actor: Actor,
-    /// Which of the actor's writes. A dot for "no write" cannot be written down.
+    /// The write's sequence number. It starts at 1, so a dot always refers to a write.
     pub counter: NonZeroU64,
 }
 
@@ -29,10 +30,10 @@ impl Dot {
         Self { actor, counter: NonZeroU64::MIN }
     }
 
-    /// The dot of `actor` that follows `counter` others.
+    /// Returns the dot of `actor` that follows `counter`.
     ///
     /// # Errors
-    /// [`CounterOverflow`] when `counter` is the greatest there is.
+    /// [`CounterOverflow`] if `counter` is `u64::MAX`.
     pub fn after(actor: Actor, counter: u64) -> Result<Self, CounterOverflow> {
         let counter = counter.checked_add(1).and_then(NonZeroU64::new);
         counter.map(|counter| Self { actor, counter }).ok_or(CounterOverflow { actor })
@@ -41,7 +42,7 @@ impl Dot {
 
 /// An actor has used up its counter for a row. Nothing was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the counter of {actor:?} has no next value")]
+#[error("the counter of {actor:?} overflowed")]
 pub struct CounterOverflow {
     /// The actor that cannot stamp this row any more.
     pub actor: Actor,

@@ -1,91 +1,94 @@
-//! Under which name a store stamps.
+//! Chooses the actor under which a store mints dots (per-row actor epochs).
 //!
-//! A store that lost a row, in whole or in part, must not count on from what it has left: the
-//! dots it would mint are known to others already, and the writes under them would vanish. It
-//! cannot tell a row that it lost from one that it never had. So [`SafeRule`] starts a fresh
-//! epoch whenever the local copy holds no entry of the store itself, and whenever somebody shows
-//! an entry of the store that the local copy lacks or holds with a lower counter. A row is sent while it
-//! is being synced, so a crash takes dots from the disk that others have: after one, each row is stamped
-//! under a fresh epoch first ([`EpochSource::counts_on_from`]).
+//! Invariant: a store never mints the same dot twice for a row. A store that lost all or part of a
+//! row must not continue from its remaining counter. Other replicas have already seen those dots
+//! and would discard the new writes. A store cannot distinguish a lost row from one that it never
+//! had, so [`SafeRule`] starts a fresh actor epoch in these cases:
 //!
-//! [`ActorRule`] is a trait so that the tests can show what weaker rules lose.
+//! * The local row has no vector entry for this store.
+//! * A client context or another replica has an entry for this store that the local row lacks, or
+//!   has with a lower counter.
+//! * The row is stamped for the first time after a crash ([`EpochSource::counts_on_from`]). Rows
+//!   are replicated during their fsync, so a crash can lose dots that other replicas have.
 //!
-//! Callers: [`stamp`](super::stamp()) and [`apply`](super::apply()). Pure: epochs are handed in.
+//! [`ActorRule`] is a trait so that tests can show that weaker rules lose writes.
+//! [`stamp`](super::stamp()) and [`apply`](super::apply()) use the rule.
 
 use ring::StoreId;
 
 use super::{Actor, CounterOverflow, Dot, Siblings, VersionVector};
 
-/// Gives out the epochs of one store, from a range that is on disk as taken.
+/// Allocates the actor epochs of one store, from a range that is durably reserved.
 pub trait EpochSource {
-    /// An epoch that this store has never had before. [`stamp`](super::stamp()) and
-    /// [`apply`](super::apply()) each take at most one a call.
+    /// Returns an epoch that this store has never used. [`stamp`](super::stamp()) and
+    /// [`apply`](super::apply()) take at most one per call.
     fn next_epoch(&mut self) -> u64;
 
-    /// The first epoch in which the store may count on. Of earlier ones a crash may have taken dots that
-    /// had left the store.
+    /// The first epoch whose counters the store may continue. In earlier epochs, a crash may have
+    /// lost dots that were already replicated.
     fn counts_on_from(&self) -> u64 {
         0
     }
 }
 
-/// What a store knows of a row when it stamps or merges it.
+/// The version vectors that a store has when it stamps or merges a row.
 #[derive(Debug, Clone, Copy)]
 pub struct Seen<'a> {
     /// The store.
     pub store: StoreId,
-    /// What its copy has seen; `None` when it has none.
+    /// The vector of the local row, or `None` if the store has no such row.
     pub local: Option<&'a VersionVector>,
-    /// What the writer or the other copy has seen.
+    /// The client's causal context, or the vector of the other replica's row.
     pub incoming: &'a VersionVector,
 }
 
 impl Seen<'_> {
-    /// The newest entry of the store itself in its own copy.
+    /// Returns this store's entry with the highest epoch in the local vector.
     pub fn newest_own(&self) -> Option<Dot> {
         self.local.and_then(|local| local.dots_of(self.store).next_back())
     }
 
-    /// Whether an entry of the store itself has come in that its own copy does not include.
+    /// Whether the incoming vector has an entry for this store that the local vector does not
+    /// cover.
     pub fn is_local_behind(&self) -> bool {
         let is_known = |dot| self.local.is_some_and(|local| local.covers(dot));
         self.incoming.dots_of(self.store).any(|dot| !is_known(dot))
     }
 
-    /// The store in an epoch that it has never had before.
+    /// Returns an actor for this store with a new epoch.
     pub fn fresh_actor(&self, epochs: &mut dyn EpochSource) -> Actor {
         Actor { store: self.store, epoch: epochs.next_epoch() }
     }
 
-    /// The dot of `actor` after all that both sides have seen.
+    /// Returns the next dot of `actor` that neither vector covers.
     ///
     /// # Errors
-    /// [`CounterOverflow`] when there is none.
+    /// [`CounterOverflow`] if the actor's counter is exhausted.
     pub fn next_dot(&self, actor: Actor) -> Result<Dot, CounterOverflow> {
         let local = self.local.map_or(0, |local| local.counter(actor));
         Dot::after(actor, local.max(self.incoming.counter(actor)))
     }
 }
 
-/// How a store names the writes that it stamps.
+/// The policy by which a store assigns dots to the writes that it stamps.
 pub trait ActorRule {
-    /// The dot of the next write of a row.
+    /// Returns the dot for the next write to a row.
     ///
     /// # Errors
-    /// [`CounterOverflow`] when the actor has none left.
+    /// [`CounterOverflow`] if the actor's counter is exhausted.
     fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow>;
 
-    /// Whether the row needs an entry of a fresh epoch once what came in is merged.
+    /// Whether the row needs an entry with a fresh epoch after the incoming row is merged.
     fn needs_fresh_epoch(&self, seen: Seen<'_>) -> bool;
 
-    /// What is kept of a row that two copies were merged to: all of it, unless a test shows what is
-    /// lost otherwise.
+    /// Returns the part of a merged row to keep. This is the whole row, except in tests that show
+    /// what is lost otherwise.
     fn kept(&self, merged: Siblings) -> Siblings {
         merged
     }
 }
 
-/// The rule that loses nothing. The only one for anything but tests.
+/// The rule that never loses a write. All other rules exist only for tests.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SafeRule;
 
@@ -118,14 +121,14 @@ impl<R: ActorRule + ?Sized> ActorRule for &R {
     }
 }
 
-/// One store as it stamps: its name, its epochs, and its rule.
+/// Mints dots for one store.
 #[derive(Debug)]
 pub struct Minter<E, R = SafeRule> {
     /// The store.
     pub store: StoreId,
-    /// Its epochs.
+    /// The source of fresh actor epochs.
     pub epochs: E,
-    /// Its rule.
+    /// The rule that chooses the actor.
     pub rule: R,
 }
 
@@ -140,7 +143,7 @@ impl<E: EpochSource, R: ActorRule> Minter<E, R> {
         self.rule.mint(seen, &mut self.epochs)
     }
 
-    /// The entry that must be written together with what came in, if one must be.
+    /// Returns the vector entry with a fresh epoch that must be written with the merge, if any.
     pub(super) fn renewal(
         &mut self,
         local: Option<&VersionVector>,

@@ -1,4 +1,4 @@
-//! Small rows for the tests, by hand and at random.
+//! Constructors and random generators of small rows for tests.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -11,7 +11,7 @@ use super::{
     VersionVector,
 };
 
-/// Epochs after a given one.
+/// Yields consecutive actor epochs after the given one.
 #[derive(Debug)]
 pub(super) struct Epochs(pub(super) u64);
 
@@ -22,7 +22,7 @@ impl EpochSource for Epochs {
     }
 }
 
-/// The store of this number; its first fresh epoch is 101.
+/// Returns the minter of store `number`. Its first fresh epoch is 101.
 pub(super) fn minter(number: u128) -> Minter<Epochs> {
     Minter { store: store(number), epochs: Epochs(100), rule: SafeRule }
 }
@@ -41,7 +41,7 @@ pub(super) fn never(id: u32, value: &[u8]) -> VersionColumn<'_> {
     VersionColumn { id, value, expiry: Expiry::Never }
 }
 
-/// A version with one text in column 1 and no marker, written at its counter's time.
+/// Returns a version with `text` in column 1 and no marker. Its write time is the dot's counter.
 pub(super) fn version(dot: Dot, text: &str) -> Version {
     let write_time = i64::try_from(dot.counter.get()).expect("a small counter");
     let columns = [never(1, text.as_bytes())].into_iter().collect();
@@ -53,14 +53,14 @@ pub(super) fn row(
     versions: impl IntoIterator<Item = Version>,
 ) -> Siblings {
     let versions = versions.into_iter().collect();
-    Siblings::from_parts(vector.into_iter().collect(), versions, 0).expect("a sound row")
+    Siblings::from_parts(vector.into_iter().collect(), versions, 0).expect("a valid row")
 }
 
 fn actor() -> impl Strategy<Value = Actor> {
     (0..3_u128, 0..2_u64).prop_map(|(number, epoch)| Actor { store: store(number), epoch })
 }
 
-/// A vector over few actors with small counters, so that vectors often meet.
+/// Generates vectors with few actors and small counters, so that they often overlap.
 pub(super) fn vector() -> impl Strategy<Value = VersionVector> {
     let counters = prop::collection::btree_map(actor(), 1..4_u64, 0..4);
     counters.prop_map(|counters: BTreeMap<Actor, u64>| {
@@ -84,12 +84,12 @@ pub(super) fn columns() -> impl Strategy<Value = Columns> {
     })
 }
 
-/// What a version holds beside its dot.
+/// Generates the fields of a version other than its dot.
 fn content() -> impl Strategy<Value = (i64, Option<Expiry>, Columns)> {
     (0..4_i64, prop::option::of(expiry()), columns())
 }
 
-/// Any sound row over few actors: some dots of its vector have a version, some even two.
+/// Generates valid rows with few actors. A dot may have no version, one, or even several.
 pub(crate) fn siblings() -> impl Strategy<Value = Siblings> {
     let parts = (vector(), 0..3_i64).prop_flat_map(|(vector, removed_at)| {
         let dots: Vec<Dot> = vector
@@ -116,11 +116,11 @@ pub(crate) fn siblings() -> impl Strategy<Value = Siblings> {
             .collect();
         versions.sort();
         versions.dedup();
-        Siblings::from_parts(vector, versions, removed_at).expect("a sound row")
+        Siblings::from_parts(vector, versions, removed_at).expect("a valid row")
     })
 }
 
-/// The dots, or one that no vector here covers: there is no choice among none.
+/// Returns `dots`, or one uncovered dot if it is empty, because `select` needs at least one item.
 fn one_at_least(dots: &[Dot]) -> Vec<Dot> {
     if dots.is_empty() { vec![dot(9, 9, 9)] } else { dots.to_vec() }
 }

@@ -1,18 +1,17 @@
-//! One row: what this copy has seen, and which of it lives.
+//! A siblings row: a version vector and the versions that no write has superseded.
 //!
-//! A dot that the vector covers and that has no version here was replaced or removed, or is that of
-//! a removal; a dot that it does not cover was never seen. [`Siblings::merge`] therefore keeps a
-//! version that both copies hold, or that the other has not seen; it is a join.
+//! If the vector covers a dot that has no version, that write was overwritten or deleted, or was
+//! itself a deletion. If the vector does not cover a dot, this replica has never seen the write.
+//! [`Siblings::merge`] therefore keeps a version if both rows hold it, or if the other row has not
+//! seen it. This merge is a join.
 //!
 //! ```text
-//! (a,4):3  (b,1):1        a stamped three writes of this row in its epoch 4, b one
-//!   (a,4):3 = v3          only the third of a's lives; b's was replaced by a writer who read it
+//! (a,4):3  (b,1):1     a stamped three writes to this row in actor epoch 4, and b stamped one
+//!   (a,4):3 = v3       only a's third write is current; a client read and overwrote b's write
 //! ```
 //!
-//! A dot names one write. Should two different versions ever bear the same dot, both are kept,
-//! and it is reported: the merge then joins the sets of versions under that dot.
-//!
-//! Callers: [`stamp`](super::stamp()), [`apply`](super::apply()), the merge of replies. Pure.
+//! A dot identifies one write. If two different versions ever have the same dot, the merge keeps
+//! both (the union of that dot's versions) and reports the duplicate.
 
 use std::cmp::Reverse;
 
@@ -20,31 +19,30 @@ use smallvec::SmallVec;
 
 use super::{Columns, DecodeError, Dot, Expiry, VersionVector};
 
-/// What one write made of a row. Versions are ordered by dot, then by all that they hold.
+/// The row contents that one write produced. Versions are ordered by dot, then by content.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Version {
-    /// The write.
+    /// The dot of the write.
     pub dot: Dot,
     /// When it was written, by the writer's hybrid logical clock, in microseconds since the Unix
     /// epoch.
     pub write_time: i64,
-    /// How long the version lives without any column; `None` when its columns alone keep it
-    /// alive. INSERT sets it, UPDATE takes it from its base.
+    /// The expiry of the row marker, which keeps the version live without any columns. If `None`,
+    /// only columns keep it live. INSERT sets the marker, and UPDATE inherits it from its base.
     pub marker: Option<Expiry>,
-    /// Its columns; those not there are null.
+    /// The columns. Absent columns are null.
     pub columns: Columns,
 }
 
 impl Version {
-    /// Whether the version is to be seen at `now`: its marker or one of its columns has not
-    /// expired.
+    /// Whether the version is visible at `now`: its marker or one of its columns has not expired.
     pub fn is_living(&self, now: i64) -> bool {
         self.marker.is_some_and(|marker| !marker.is_over(now))
             || self.columns.living(now).next().is_some()
     }
 }
 
-/// One row of a siblings table. The default is a row that nobody ever wrote.
+/// One row of a siblings table. The default is a row that was never written.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Siblings {
     vector: VersionVector,
@@ -56,19 +54,19 @@ pub struct Siblings {
 /// What a merge did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Merged {
-    /// Whether the row is another than before.
+    /// Whether the row changed.
     pub changed: bool,
-    /// Versions that came under a dot that bears a different one here. Anything but 0 means that
-    /// some store stamped a dot twice, and is worth an alarm.
+    /// The number of incoming versions whose dot has different content locally. A nonzero count
+    /// means that a store minted a dot twice, and should raise an alert.
     pub duplicate_dots: usize,
 }
 
 impl Siblings {
-    /// A row of these parts.
+    /// Validates the parts and builds a row from them.
     ///
     /// # Errors
-    /// [`DecodeError`] unless the versions ascend, the vector covers them all, and the time is
-    /// not negative.
+    /// [`DecodeError`] if the versions are not strictly ascending, the vector does not cover them
+    /// all, or `removed_at` is negative.
     pub fn from_parts(
         vector: VersionVector,
         versions: Vec<Version>,
@@ -86,18 +84,18 @@ impl Siblings {
         Ok(Self { vector, versions, removed_at })
     }
 
-    /// All writes that this copy has seen: the context of a reader of this row.
+    /// The writes that this replica has seen. A reader of the row gets this as its causal context.
     pub fn vector(&self) -> &VersionVector {
         &self.vector
     }
 
-    /// The versions that no write replaced, also expired ones, ascending by dot.
+    /// The versions that no write has superseded, including expired ones, sorted by dot.
     pub fn versions(&self) -> &[Version] {
         &self.versions
     }
 
-    /// When a write last removed versions without leaving one of its own, in microseconds since
-    /// the Unix epoch; 0 when none did.
+    /// The time of the last write that removed versions without adding one, in microseconds since
+    /// the Unix epoch. It is 0 if there was no such write.
     pub fn removed_at(&self) -> i64 {
         self.removed_at
     }
@@ -112,7 +110,7 @@ impl Siblings {
         !self.is_unwritten() && self.versions.is_empty()
     }
 
-    /// The versions that are to be seen at `now`: newest first, those of one time by dot.
+    /// Returns the versions that are live at `now`, newest first, with ties ordered by dot.
     pub fn living(&self, now: i64) -> impl ExactSizeIterator<Item = &Version> {
         let living = self.versions.iter().filter(|version| version.is_living(now));
         let mut newest_first: SmallVec<[&Version; 8]> = living.collect();
@@ -120,9 +118,9 @@ impl Siblings {
         newest_first.into_iter()
     }
 
-    /// Takes in all that `other` has seen: a join.
+    /// Merges `other` into `self`. This is a join.
     ///
-    /// Cost: one look-up in the other's vector for each version.
+    /// Cost: one lookup in the other row's vector for each version.
     pub fn merge(&mut self, other: &Self) -> Merged {
         let before = self.versions.len();
         self.versions.retain(|version| other.keeps(version));
@@ -145,9 +143,10 @@ impl Siblings {
         Merged { changed, duplicate_dots }
     }
 
-    /// The row in parts whose join it is: first the versions, those of one actor together, no more than
-    /// `bytes_max` bytes of columns but one actor's at least; last the actors without a version, for what
-    /// they replaced must not go before what replaced it has come.
+    /// Splits the row into parts whose join is the row. The versions come first, grouped by actor.
+    /// A part has at most `bytes_max` bytes of columns, unless it has only one actor. The actors
+    /// without a version come last, so that a superseded version is not dropped before its
+    /// replacement arrives.
     pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
         let first = Self { removed_at: self.removed_at, ..Self::default() };
         let (mut parts, mut bytes) = (vec![first], 0);
@@ -159,7 +158,7 @@ impl Siblings {
                 bytes = 0;
             }
             bytes += len;
-            let part = parts.last_mut().expect("there is a first one");
+            let part = parts.last_mut().expect("`parts` is never empty");
             let is_theirs = |dot: &Dot| dot.actor == versions[0].dot.actor;
             part.vector.join(&self.vector.dots().filter(is_theirs).collect());
             part.versions.extend_from_slice(versions);
@@ -170,8 +169,8 @@ impl Siblings {
         parts
     }
 
-    /// Drops the versions that `context` covers and takes it in, and those of the `own` dots;
-    /// answers how many went.
+    /// Drops the versions that `context` covers or whose dots are in `own`, and joins `context`
+    /// into the vector. Returns the number of versions dropped.
     pub(super) fn replace(&mut self, context: &VersionVector, own: &[Dot]) -> usize {
         let before = self.versions.len();
         let is_seen = |dot| context.covers(dot) || own.contains(&dot);
@@ -180,12 +179,12 @@ impl Siblings {
         before - self.versions.len()
     }
 
-    /// Takes `dot` into the history, with no version under it.
+    /// Adds `dot` to the vector without adding a version.
     pub(super) fn record(&mut self, dot: Dot) {
         self.vector.record(dot);
     }
 
-    /// Adds a version whose dot nobody has seen.
+    /// Adds a version with a newly minted dot.
     pub(super) fn add(&mut self, version: Version) {
         assert!(!self.vector.covers(version.dot), "a dot is minted once");
         self.vector.record(version.dot);
@@ -198,12 +197,12 @@ impl Siblings {
         self.removed_at = self.removed_at.max(time);
     }
 
-    /// Whether a version of another copy survives a merge with this one.
+    /// Whether a version from another replica survives a merge with this row.
     fn keeps(&self, version: &Version) -> bool {
         !self.vector.covers(version.dot) || self.holds(version.dot)
     }
 
-    /// Whether some version here bears `dot`.
+    /// Whether this row has a version with `dot`.
     fn holds(&self, dot: Dot) -> bool {
         self.versions.binary_search_by_key(&dot, |version| version.dot).is_ok()
     }

@@ -1,19 +1,18 @@
-//! Carrying out a client's write at the replica that stamps it.
+//! Executes a client's write on the replica that stamps it (assigns its dot).
 //!
-//! The replica drops the versions that the writer has seen, adds the new one under a fresh dot,
-//! and the row that results is what it stores and sends to the others. What the writer has not
-//! seen stays: it becomes a sibling.
+//! The replica drops the versions that the client's causal context covers and adds the new version
+//! with a fresh dot. It then stores the resulting row and sends it to the other replicas. Versions
+//! that the client has not seen remain as siblings.
 //!
-//! INSERT and DELETE need nothing but the writer's context. UPDATE starts from versions that the
-//! context names, so the replica must have seen all that the context has; where it has not, it
-//! fetches the row from its peers, applies it, and stamps again.
+//! INSERT and DELETE need only the context. UPDATE builds on the versions that the context covers,
+//! so the replica's vector must include the context. If it does not, the replica fetches the row
+//! from its peers, merges it, and stamps again.
 //!
-//! Every write that changes the row mints a dot, also one that leaves no version: a removal, and an
-//! UPDATE that clears the last column of a row without marker. The dot is what later contexts name
-//! the write by: a copy that missed it does not include them, and so neither answers a reader who
-//! knows of it nor gives its writes a base. A removal that changes nothing mints nothing.
-//!
-//! Callers: the commit loop. Pure.
+//! Invariant: every write that changes the row mints a dot, even if it leaves no version. That
+//! applies to a DELETE, and to an UPDATE that clears the last column of a row without a marker.
+//! Later contexts contain that dot, so a replica that missed the write does not include them. Such
+//! a replica can therefore neither serve a reader that has seen the write nor supply the base for
+//! its updates. A DELETE that changes nothing mints no dot.
 
 use types::ValueError;
 
@@ -28,24 +27,24 @@ use super::{
 pub struct Stamped {
     /// The row to store and to send, unless nothing changed.
     pub row: Siblings,
-    /// Whether the row is another than before. Only a removal can leave it as it was.
+    /// Whether the row changed. Only a DELETE can leave it unchanged.
     pub changed: bool,
-    /// The dot that was minted; none where nothing changed.
+    /// The dot that was minted, or `None` if nothing changed.
     pub dot: Option<Dot>,
     /// How many versions the write replaced or removed.
     pub replaced: usize,
-    /// Whether another version reads just as the new one does: most likely the same write, sent
-    /// twice by its client.
+    /// Whether a sibling has the same values as the new version. Most likely the client sent the
+    /// same write twice.
     pub has_equal_sibling: bool,
     /// Whether so many versions are left that the client should be warned.
     pub is_crowded: bool,
 }
 
-/// Why a write was not carried out. Nothing was written, and no dot is known to anybody.
+/// Why a write was rejected. Nothing was written, and no dot was exposed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StampError {
-    /// The local copy has not seen all that the writer has: fetch the row, then stamp again.
+    /// The local row does not include the client's context. Fetch the row, then stamp again.
     #[error("the context names writes that this replica has not seen")]
     MissingHistory,
     /// The versions that the context covers differ in columns that the statement does not set.
@@ -54,22 +53,22 @@ pub enum StampError {
         /// The ids of those columns, ascending.
         columns: Vec<u32>,
     },
-    /// The row has as many versions as it may.
+    /// The row has the maximum number of siblings.
     #[error(
         "row has {siblings} siblings: read context(), then write USING CONTEXT; or, if the last write \
          should win, create the table WITH conflict = 'lww'"
     )]
     TooManySiblings {
-        /// How many it has.
+        /// The current number of siblings.
         siblings: usize,
     },
-    /// The row would be longer than it may.
+    /// The row would exceed its size limit.
     #[error("the row would have {bytes} bytes with all its siblings: more than siblings.bytes_max")]
     TooLong {
         /// How many bytes its columns would have.
         bytes: usize,
     },
-    /// A column that should hold a collection does not, or the elements are none, or too many.
+    /// A collection column or its operand is malformed, or the result has too many elements.
     #[error("column {column}: {source}")]
     Set {
         /// The column's id.
@@ -77,12 +76,12 @@ pub enum StampError {
         /// What is wrong.
         source: ValueError,
     },
-    /// A list has no such place.
+    /// A list index is out of bounds.
     #[error("column {column}: List index {index} out of bound, list has size {len}")]
     ListIndex {
         /// The column's id.
         column: u32,
-        /// The place, counted from 0.
+        /// The zero-based index.
         index: i32,
         /// How many elements the list has.
         len: usize,
@@ -92,12 +91,13 @@ pub enum StampError {
     Counter(#[from] CounterOverflow),
 }
 
-/// Carries out `write` on the local copy of its row; `None` when there is none.
+/// Executes `write` on the local row. `local` is `None` if the replica has no such row.
 ///
-/// A read error is never "none". Takes at most one epoch, and none when it fails before minting.
+/// Never pass `None` for a read error. The call takes at most one actor epoch, and none if it fails
+/// before minting.
 ///
 /// # Errors
-/// [`StampError`]; the local copy then stays as it is.
+/// [`StampError`]. The local row is then unchanged.
 pub fn stamp<E: EpochSource, R: ActorRule>(
     local: Option<&Siblings>,
     write: &Write,
@@ -106,14 +106,14 @@ pub fn stamp<E: EpochSource, R: ActorRule>(
     stamp_after(local, write, &[], minter)
 }
 
-/// Carries out a later write of a batch: beside its context it has seen the `own` writes that the
-/// batch has made of this row before.
+/// Like [`stamp`], but for a later write in a batch. The write also supersedes `own`, the dots of
+/// the batch's earlier writes to this row.
 ///
-/// No context could say so: one that covers a dot covers all that its actor stamped before, and
-/// some of that may be what the client has not seen.
+/// A context cannot express this. A context that covers a dot also covers all earlier dots of that
+/// actor, which may include writes that the client has not seen.
 ///
 /// # Errors
-/// [`StampError`]; the local copy then stays as it is.
+/// [`StampError`]. The local row is then unchanged.
 pub fn stamp_after<E: EpochSource, R: ActorRule>(
     local: Option<&Siblings>,
     write: &Write,
@@ -138,7 +138,7 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
     }
 }
 
-/// Puts a new version in the place of those that the context covers.
+/// Replaces the versions that the context covers with a new version.
 fn put<E: EpochSource, R: ActorRule>(
     before: &Siblings,
     known: Option<&VersionVector>,
@@ -159,7 +159,7 @@ fn put<E: EpochSource, R: ActorRule>(
     }
     let dot = minter.mint(known, &write.context)?;
     let version = Version { dot, write_time: write.write_time, marker, columns };
-    // What has expired by this node's clock need not be by another's.
+    // Keep expired content: it may still be live by another node's clock.
     let has_content = version.marker.is_some() || !version.columns.is_empty();
     let is_living = version.is_living(write.now);
     let reads_as_it = |other: &Version| other.columns.reads_as(&version.columns, write.now);
@@ -170,7 +170,7 @@ fn put<E: EpochSource, R: ActorRule>(
         row.record(dot);
         row.remove_at(write.write_time);
     }
-    // A client that names nothing it has read may not know that it leaves siblings.
+    // A client that writes without a context may not know that it creates siblings.
     let is_blind = write.context.is_empty() && own.is_empty();
     let warn = if is_blind { write.limits.warn.min(2) } else { write.limits.warn };
     let is_crowded = row.versions().len() >= warn;
@@ -181,7 +181,7 @@ fn bytes_of(row: &Siblings) -> usize {
     row.versions().iter().map(|version| version.columns.as_bytes().len()).sum()
 }
 
-/// Removes the versions that the context covers, here and, by the vector, wherever it is merged.
+/// Removes the versions that the context covers. The vector propagates this to other replicas.
 fn remove<E: EpochSource, R: ActorRule>(
     before: &Siblings,
     known: Option<&VersionVector>,

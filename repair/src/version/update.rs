@@ -1,16 +1,14 @@
-//! What UPDATE makes of a row: its base, and the columns it sets.
+//! Computes the new version for an UPDATE from a base version and the column changes.
 //!
-//! The base is the living version that the writer's context covers. Where it covers several, the
-//! columns that the statement does not set must have the same value in all of them; of different
-//! expiries the latest counts, so that nothing goes before its time. Where it covers none, the
-//! base is the newest living version there is, and the write becomes its sibling; without one, an
-//! empty row.
+//! The base is the live version that the client's context covers. If the context covers several,
+//! the columns that the statement does not set must have the same value in all of them. The latest
+//! expiry then wins, so that no value expires early. If the context covers none, the base is the
+//! newest live version, and the write becomes its sibling. If no version is live, the bases are the
+//! expired versions that the context covers, if any.
 //!
-//! Law: what has expired by this node's clock stays in the row with its expiry, unless the
-//! statement sets it or builds on it. The clock may be ahead, and the new version takes the base's
-//! place everywhere.
-//!
-//! Callers: [`stamp`](super::stamp()). Pure.
+//! Invariant: a column that has expired by this node's clock is kept with its expiry, unless the
+//! statement overwrites or modifies it. The clock may be ahead, and the new version replaces the
+//! base on every replica.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +51,7 @@ fn bases<'a>(row: &'a Siblings, write: &Write, own: &[Dot]) -> SmallVec<[&'a Ver
     row.living(write.now).next().map_or(over, |newest| smallvec![newest])
 }
 
-/// The columns of a base that count for the new version.
+/// Returns the columns of a base, except the expired ones that the statement changes.
 fn kept<'a>(
     base: &'a Version,
     changes: &BTreeMap<u32, ColumnChange>,
@@ -64,7 +62,7 @@ fn kept<'a>(
         .filter(move |column| !column.expiry.is_over(now) || !changes.contains_key(&column.id))
 }
 
-/// The columns of several bases, those left out that the statement sets again.
+/// Returns the columns on which several bases agree, except those that the statement overwrites.
 fn agreed<'a>(
     bases: &[&'a Version],
     changes: &BTreeMap<u32, ColumnChange>,
@@ -89,7 +87,7 @@ fn agreed<'a>(
     Ok(found.into_values().filter_map(|same| same.into_iter().max_by_key(|c| c.expiry)).collect())
 }
 
-/// The base's columns with the changes carried out; both ascend by id.
+/// Applies `changes` to the columns of the base. Both are sorted by column id.
 fn changed(
     base: Vec<VersionColumn<'_>>,
     changes: &BTreeMap<u32, ColumnChange>,
@@ -119,7 +117,7 @@ fn put_changed(
             writer.push(VersionColumn { id, value, expiry: *expiry });
             return Ok(());
         }
-        // What leaves a collection leaves its expiry alone.
+        // Only additions extend a collection's expiry. Removals leave it unchanged.
         ColumnChange::SetAdd { expiry, .. }
         | ColumnChange::ListAdd { expiry, .. }
         | ColumnChange::ListPut { expiry, .. }
@@ -141,7 +139,7 @@ fn put_changed(
     Ok(())
 }
 
-/// The collection that a change leaves; none without elements.
+/// Returns the collection after the change, or `None` if it is empty.
 fn collection(
     id: u32,
     before: Option<VersionColumn<'_>>,

@@ -1,10 +1,8 @@
-//! Which writes somebody has seen of one row.
+//! Version vectors, which summarize the writes to one row that a replica or client has seen.
 //!
-//! A [`VersionVector`] says for each actor how many of its writes were seen; it claims all of
-//! them up to that one, whether or not their versions still live. Vectors are joined entry by
-//! entry, and never shrink.
-//!
-//! Callers: [`Siblings`](super::Siblings), client contexts, the merge of replies. Pure.
+//! A [`VersionVector`] has one counter per actor. It covers all of that actor's writes up to the
+//! counter, whether or not their versions are still current. The join is the pointwise maximum, and
+//! vectors never shrink.
 
 use ring::StoreId;
 use serde::{Deserialize, Serialize};
@@ -12,10 +10,10 @@ use smallvec::SmallVec;
 
 use super::{Actor, DecodeError, Dot};
 
-/// A vector of more actors than this is counted and warned of. Nothing is ever cut off.
+/// A vector with more actors than this is counted and triggers a warning. It is never pruned.
 const ACTORS_WARN: usize = 64;
 
-/// The newest dot seen of each actor; with it all earlier ones of that actor.
+/// The newest dot seen from each actor, which implies all earlier dots of that actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "bytes::Bytes", into = "bytes::Bytes")]
 pub struct VersionVector {
@@ -29,12 +27,12 @@ impl VersionVector {
         self.newest.is_empty()
     }
 
-    /// How many actors there are.
+    /// The number of actors.
     pub fn len(&self) -> usize {
         self.newest.len()
     }
 
-    /// Whether there are so many actors that an operator should know.
+    /// Whether the vector has so many actors that the operator should be warned.
     pub fn is_long(&self) -> bool {
         self.len() > ACTORS_WARN
     }
@@ -64,12 +62,12 @@ impl VersionVector {
         dot.counter.get() <= self.counter(dot.actor)
     }
 
-    /// Whether every write that `other` has seen was seen here too.
+    /// Whether this vector covers every dot that `other` covers (it descends from `other`).
     pub fn includes(&self, other: &Self) -> bool {
         other.len() <= self.len() && other.dots().all(|dot| self.covers(dot))
     }
 
-    /// Takes in all that `other` has seen; answers whether anything was new.
+    /// Joins `other` into this vector. Returns whether the vector changed.
     pub fn join(&mut self, other: &Self) -> bool {
         let mut changed = false;
         for dot in other.dots() {
@@ -78,7 +76,7 @@ impl VersionVector {
         changed
     }
 
-    /// Takes in `dot` and all earlier ones of its actor; answers whether any was new.
+    /// Adds `dot` and all earlier dots of its actor. Returns whether the vector changed.
     pub fn record(&mut self, dot: Dot) -> bool {
         match self.place(dot.actor) {
             Ok(at) if self.newest[at].counter >= dot.counter => false,

@@ -1,4 +1,4 @@
-//! A client's write of one row, as a replica gets it.
+//! A client's write to one siblings row, as the replica receives it.
 
 use std::collections::BTreeMap;
 
@@ -8,122 +8,119 @@ use types::CqlType;
 
 use super::{Columns, Expiry, VersionVector};
 
-/// A write of one row, with all that the replica needs to carry it out.
+/// A write to one row, with everything that the replica needs to execute it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Write {
-    /// What the writer has seen of the row. Empty when it has read nothing: then the write is
-    /// concurrent with everything, and replaces nothing.
+    /// The client's causal context. It is empty for a blind write, which is concurrent with all
+    /// other writes and supersedes none.
     pub context: VersionVector,
-    /// What it does.
+    /// The change to apply.
     pub change: Change,
-    /// The time of day, in microseconds since the Unix epoch: what has expired by then is not seen.
+    /// The wall-clock time for expiry checks, in microseconds since the Unix epoch.
     pub now: i64,
     /// The time of the write by the hybrid logical clock, in microseconds since the Unix epoch.
     pub write_time: i64,
-    /// How many versions it may leave.
+    /// The limits on the resulting siblings.
     pub limits: SiblingLimits,
 }
 
-/// What a write does to the versions that its writer has seen.
+/// What a write does to the versions that its context covers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Change {
-    /// Puts a version of these columns in their place.
+    /// Replaces them with a version that has these columns.
     Insert {
         /// The columns that are not null.
         columns: Columns,
-        /// How long the row lives without any column.
+        /// The expiry of the row marker, which keeps the row live without any columns.
         marker: Expiry,
     },
-    /// Puts a version in their place that has all their columns but for these.
+    /// Replaces them with a version that has their columns with these changes applied.
     Update(BTreeMap<u32, ColumnChange>),
-    /// Removes them. The write leaves its dot, and no version under it.
+    /// Removes them. The write adds a dot but no version.
     ///
-    /// A removal by somebody who has read nothing does nothing: the statement reads first.
+    /// A removal with an empty context does nothing, so a DELETE without a context reads first.
     Remove,
 }
 
 /// What UPDATE does to one column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ColumnChange {
-    /// Gives it a value.
+    /// Sets the column to a value.
     Set {
         /// The serialized value, in the canonical form of its type.
         value: Bytes,
         /// When the column becomes null.
         expiry: Expiry,
     },
-    /// Makes it null.
+    /// Sets the column to null.
     Clear,
     /// Adds elements to a set.
     SetAdd {
-        /// A serialized set of them.
+        /// The elements, as a serialized set.
         elements: Bytes,
         /// The type of an element.
         of: CqlType,
-        /// When they are to go. A set goes as a whole, and never before any of its elements: the
-        /// later of this and of the set's own expiry counts.
+        /// The expiry of the new elements. A set expires as a whole, at the later of this time and
+        /// its current expiry, so no element expires early.
         expiry: Expiry,
     },
-    /// Takes elements out of a set, whose expiry stays.
+    /// Removes elements from a set. The set's expiry is unchanged.
     SetRemove {
-        /// A serialized set of them.
+        /// The elements, as a serialized set.
         elements: Bytes,
         /// The type of an element.
         of: CqlType,
     },
     /// Adds elements to a list.
     ListAdd {
-        /// A serialized list of them.
+        /// The elements, as a serialized list.
         elements: Bytes,
-        /// Before or after those that are there.
+        /// Whether to prepend or append.
         end: ListEnd,
         /// The type of an element.
         of: CqlType,
-        /// When they are to go; as with [`SetAdd`](Self::SetAdd), the list goes as a whole.
+        /// The expiry of the new elements. The list expires as a whole (see [`Self::SetAdd`]).
         expiry: Expiry,
     },
-    /// Takes all elements out of a list that are equal to one of some others. Its expiry stays.
+    /// Removes all occurrences of the given elements from a list. The list's expiry is unchanged.
     ListRemove {
-        /// A serialized list of them.
+        /// The elements, as a serialized list.
         elements: Bytes,
         /// The type of an element.
         of: CqlType,
     },
-    /// Puts other elements into places of a list, or takes what is there out of it.
+    /// Sets or removes list elements by index.
     ListPut {
-        /// By place, counted from 0 in the list as it was; none takes out.
+        /// The new elements by zero-based index in the original list. `None` removes the element.
         places: BTreeMap<i32, Option<Bytes>>,
         /// The type of an element.
         of: CqlType,
-        /// When the elements put are to go; as with [`SetAdd`](Self::SetAdd), the list goes as a
-        /// whole.
+        /// The expiry of the new elements. The list expires as a whole (see [`Self::SetAdd`]).
         expiry: Expiry,
     },
-    /// Takes entries out of a map, then puts some into it.
+    /// Removes entries from a map, then inserts entries.
     MapPut {
-        /// A serialized set of the keys to take out, be it empty.
+        /// The keys to remove, as a serialized set. It may be empty.
         removed: Bytes,
-        /// A serialized map of the entries to put, be it empty.
+        /// The entries to insert, as a serialized map. It may be empty.
         entries: Bytes,
         /// The types of a key and of a value.
         of: (CqlType, CqlType),
-        /// When the entries put are to go; as with [`SetAdd`](Self::SetAdd), the map goes as a
-        /// whole.
+        /// The expiry of the new entries. The map expires as a whole (see [`Self::SetAdd`]).
         expiry: Expiry,
     },
-    /// Gives fields of a value of a user-defined type other values.
+    /// Sets fields of a user-defined type.
     FieldsPut {
-        /// By place, counted from 0; none is null.
+        /// The new values by zero-based field index. `None` means null.
         fields: BTreeMap<u16, Option<Bytes>>,
         /// The type of the column.
         of: CqlType,
-        /// When the fields put are to go; as with [`SetAdd`](Self::SetAdd), the value goes as a
-        /// whole.
+        /// The expiry of the new fields. The value expires as a whole (see [`Self::SetAdd`]).
         expiry: Expiry,
     },
 }
 
-/// Where elements join a list.
+/// The end of a list at which elements are added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListEnd {
     /// Before its first element.
@@ -138,7 +135,7 @@ impl ColumnChange {
         !matches!(self, Self::Set { .. } | Self::Clear)
     }
 
-    /// Whether something comes into the column, whose expiry then counts.
+    /// Whether the change adds data to the column, in which case its expiry applies.
     pub(super) fn adds(&self) -> bool {
         match self {
             Self::Set { .. } | Self::SetAdd { .. } | Self::ListAdd { .. } => true,
@@ -150,15 +147,15 @@ impl ColumnChange {
     }
 }
 
-/// What a client's write may leave of a row, expired versions counted with the others.
+/// Limits on a row after a client's write. Expired versions count towards them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SiblingLimits {
-    /// From here on the client is warned.
+    /// The number of siblings from which the client is warned.
     pub warn: usize,
-    /// A write that leaves more than these, and more than there were, is refused.
+    /// A write is rejected if it increases the number of siblings to more than this.
     pub max: usize,
-    /// So is one that leaves more bytes of columns than this, and more than there were: replicas send
-    /// rows as a whole.
+    /// A write is rejected if it increases the total size of the columns to more than this many
+    /// bytes, because replicas send whole rows.
     pub bytes_max: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Rows of last-write-wins tables against a database that keeps every statement it was ever told.
+//! Compares rows of last-write-wins tables with an oracle that keeps every statement.
 
 mod oracle;
 mod schedules;

@@ -1,21 +1,20 @@
-//! The slow oracle: a list of all statements, carried out from the first to the last whenever
-//! somebody asks. It knows nothing of cells, merges or encodings.
+//! The oracle: a list of all statements, which is replayed from the start for every read. It uses
+//! no cells, merges or encodings.
 //!
-//! Statements are carried out in the order of their timestamps, those of one timestamp in the order
-//! of their operations, and deletions of rows and ranges after all others of their timestamp.
-//! So each statement wins or loses as a whole: whatever it wrote is there unless a later one took
-//! its place.
+//! Statements are executed in timestamp order, with ties ordered by operation id. Row and range
+//! deletions come after all other statements with the same timestamp. Each statement therefore wins
+//! or loses as a whole: its writes are visible unless a later statement overwrote them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a statement does. Rows are named by a byte, columns by a number.
+/// The effect of a statement. A row key is one byte, and a column id is a number.
 #[derive(Clone, Debug)]
 pub(crate) enum What {
     /// INSERT or UPDATE of one row.
     Write { row: u8, inserts: bool, sets: Vec<Set> },
     /// DELETE of one row.
     DeleteRow { row: u8 },
-    /// DELETE of the rows from the first to, but without, the last.
+    /// DELETE of the rows from `from` (inclusive) to `to` (exclusive).
     DeleteRange { from: u8, to: Option<u8> },
 }
 
@@ -37,18 +36,18 @@ pub(crate) enum Set {
 pub(crate) struct Statement {
     pub(crate) timestamp: i64,
     pub(crate) operation: u64,
-    /// From when on what it wrote is not to be seen.
+    /// The expiry time of the written data.
     pub(crate) ends: Option<i64>,
     pub(crate) what: What,
 }
 
-/// When something ends, if it does.
+/// An optional expiry time.
 type Ends = Option<i64>;
 
-/// A value and when it ends.
+/// A value and its expiry time.
 type Timed = (String, Ends);
 
-/// A row as a reader sees it: whether it is there, its values, its collections.
+/// A row as a reader sees it: whether it exists, its values and its collections.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Shown {
     pub(crate) is_there: bool,
@@ -56,7 +55,7 @@ pub(crate) struct Shown {
     pub(crate) collections: BTreeMap<u32, BTreeMap<String, String>>,
 }
 
-/// That a row was inserted, and when that ends.
+/// The row marker that INSERT writes, with its expiry time.
 struct Marker {
     ends: Ends,
 }
@@ -68,7 +67,7 @@ struct Row {
     collections: BTreeMap<u32, BTreeMap<String, Timed>>,
 }
 
-/// What a reader sees at `now`, of each row that is there.
+/// Returns the rows that a reader sees at `now`.
 pub(crate) fn shown(statements: &[Statement], now: i64) -> BTreeMap<u8, Shown> {
     let mut in_order: Vec<&Statement> = statements.iter().collect();
     let deletes = |what: &What| !matches!(what, What::Write { .. });

@@ -1,5 +1,5 @@
-//! Copies that hear of statements in any order, many times, and from each other, agree byte for
-//! byte, and show what the list of all statements gives.
+//! Replicas receive statements in any order, repeatedly, and from each other. They must converge to
+//! identical bytes and match the oracle.
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
@@ -9,16 +9,16 @@ use super::statements::{Copy, operand, shown, statements, take_in};
 
 const COPIES: usize = 3;
 
-/// One thing that happens between copies.
+/// One event of a schedule.
 #[derive(Clone, Debug)]
 enum Event {
-    /// The copy hears of a statement, perhaps again.
+    /// The replica receives a statement, possibly a duplicate.
     Hears { copy: usize, statement: usize },
-    /// One copy sends all it has to another.
+    /// One replica sends all its data to another.
     Sends { from: usize, to: usize },
 }
 
-/// Every copy hears of every statement, or of somebody who did, in an order of its own.
+/// Generates a random order of events in which every replica receives every statement.
 fn events(statements: usize) -> impl Strategy<Value = Vec<Event>> {
     let all = (0..COPIES).flat_map(move |copy| {
         (0..statements).map(move |statement| Event::Hears { copy, statement })
@@ -60,7 +60,7 @@ fn check(schedule: &Schedule) -> Result<(), TestCaseError> {
     for now in [-1, 0, 3, 6] {
         prop_assert_eq!(shown(&copies[0], now), oracle::shown(&schedule.0, now), "at {}", now);
     }
-    prop_assert!(copies.iter().all(|copy| *copy == copies[0]), "copies differ in bytes");
+    prop_assert!(copies.iter().all(|copy| *copy == copies[0]), "the replicas' bytes differ");
     Ok(())
 }
 
@@ -87,7 +87,7 @@ fn range_tombstones_cover_what_came_before_and_comes_after_in_any_order_of_arriv
     hold(3_000, schedule(6, 0..4));
 }
 
-/// The laws above find a merge that breaks them: one that lets each cell win for itself.
+/// Checks that the tests above would detect a merge that resolves each cell independently.
 #[test]
 fn a_merge_that_splits_a_statement_is_caught() {
     use super::oracle::{Set, What};
@@ -96,7 +96,7 @@ fn a_merge_that_splits_a_statement_is_caught() {
         let what = What::Write { row: 0, inserts: false, sets: sets.map(value).into() };
         Statement { timestamp: 5, operation, ends: None, what }
     };
-    // By their values alone, without the operation, each would win one column.
+    // If ties were broken by value instead of by operation id, each statement would win one column.
     let statements = [write(1, [(1, "z"), (2, "a")]), write(2, [(1, "a"), (2, "z")])];
     let whole = oracle::shown(&statements, 0);
     assert_eq!(whole[&0].values.values().collect::<Vec<_>>(), ["a", "z"]);
@@ -125,7 +125,7 @@ fn a_value_ends_at_one_instant_wherever_and_whenever_it_arrived() {
             take_in(&mut copy, &operands[at]);
         }
         assert_eq!(shown(&copy, 999)[&0].values[&1], "until then");
-        // What it replaced does not come back, and the row goes with it.
+        // The overwritten value does not reappear, and the row expires with the new value.
         assert!(shown(&copy, 1_000).is_empty());
         assert_eq!(shown(&copy, 1_000), oracle::shown(&statements, 1_000));
     }

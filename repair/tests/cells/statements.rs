@@ -1,4 +1,4 @@
-//! Statements at random, and what a coordinator makes of one: operands under keys.
+//! Random statements, and their translation into the keyed operands that a coordinator sends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,11 @@ use starling_repair::cells::{Expiry, Ranges, Row, WriteStamp, merge_encoded};
 
 use super::oracle::{Set, Shown, Statement, What};
 
-/// The columns of one value, and the collections.
+/// The ids of the single-value columns and of the collection columns.
 pub(crate) const VALUES: [u32; 3] = [1, 2, 3];
 pub(crate) const COLLECTIONS: [u32; 2] = [8, 9];
 
-/// What a copy stores: a row under its byte, the range tombstones of the partition under nothing.
+/// A replica's data. Rows have one-byte keys, and the range tombstones have the empty key.
 pub(crate) type Copy = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// An encoded state and the key that it is merged into.
@@ -75,15 +75,15 @@ fn write(row: &mut Row, set: &Set, stamp: WriteStamp, expiry: Expiry) {
     }
 }
 
-/// What a reader of a copy sees at `now`, of each row that is there.
+/// Returns the rows that a reader of the replica sees at `now`.
 pub(crate) fn shown(copy: &Copy, now: i64) -> BTreeMap<u8, Shown> {
     let ranges = copy.get(&Vec::new()).map(|ranges| {
-        Ranges::decode(&Bytes::from(ranges.clone())).expect("a copy stores what was written")
+        Ranges::decode(&Bytes::from(ranges.clone())).expect("a replica stores valid values")
     });
     let mut shown = BTreeMap::new();
     for (key, value) in copy.iter().filter(|(key, _)| !key.is_empty()) {
         let value = Bytes::from(value.clone());
-        let mut row = Row::decode(&value).expect("a copy stores what was written");
+        let mut row = Row::decode(&value).expect("a replica stores valid values");
         if let Some(deletion) = ranges.as_ref().and_then(|ranges| ranges.at(key)) {
             row.delete(deletion);
         }
@@ -146,7 +146,7 @@ fn column_of(set: &Set) -> u32 {
     }
 }
 
-/// What a statement may do to a table with `rows` rows; it names a column once, as CQL demands.
+/// Generates a statement for a table with `rows` rows. As in CQL, no column is set twice.
 fn what(rows: u8) -> impl Strategy<Value = What> {
     let sets = prop::collection::vec(set(), 0..5).prop_map(|sets| {
         let sets = sets.into_iter().map(|set| (column_of(&set), set));
@@ -161,7 +161,7 @@ fn what(rows: u8) -> impl Strategy<Value = What> {
     ]
 }
 
-/// Statements whose timestamps lie among `timestamps`, each with an operation of its own.
+/// Generates statements with timestamps in `timestamps` and distinct operation ids.
 pub(crate) fn statements(
     rows: u8,
     timestamps: std::ops::Range<i64>,

@@ -1,4 +1,4 @@
-//! The laws of the exchange.
+//! The invariants of the anti-entropy exchange.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use starling_repair::merkle::Digest;
 use super::model::{Model, Rows, talk};
 
 fn rows() -> impl Strategy<Value = Rows> {
-    // Few first bytes, so that pages end in the middle of buckets.
+    // Use few distinct first bytes, so that pages end in the middle of buckets.
     let key = (0..16_u8, any::<u8>()).prop_map(|(bucket, row)| [bucket, row]);
     btree_map(key, btree_set(0..4_u8, 1..3), 0..60)
 }
@@ -47,7 +47,7 @@ proptest! {
         prop_assert_eq!(found.pulled, theirs as u64);
         prop_assert_eq!(found.pushed, differences(&other, &all) as u64);
         let (again, traffic) = talk(Mode::Repair, &mut mine, &mut peer);
-        prop_assert_eq!((again.differences, traffic.messages), (0, 1), "one message shows it");
+        prop_assert_eq!((again.differences, traffic.messages), (0, 1), "one message is enough");
     }
 
     #[test]
@@ -136,7 +136,7 @@ fn an_answer_that_does_not_fit_ends_the_exchange() {
     for unfit in [page(), other_leaves, other_partition, ExchangeReply::Digests(Vec::new())] {
         let mut op = begun();
         assert_eq!(op.on_reply(unfit), Err(Unfit));
-        assert_eq!(op.on_reply(page()), Err(Unfit), "it is over");
+        assert_eq!(op.on_reply(page()), Err(Unfit), "the exchange has ended");
     }
 }
 

@@ -1,4 +1,5 @@
-//! Two model replicas talk, and are compared with the join of what they held.
+//! Runs anti-entropy between two model replicas and compares the result with the join of their
+//! rows.
 
 mod laws;
 mod model;

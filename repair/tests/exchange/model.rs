@@ -1,5 +1,5 @@
-//! A replica whose rows are sets of numbers, joined by union: all that an exchange needs to know of
-//! rows. Keys are two bytes; the first one is the bucket's.
+//! A model replica whose rows are sets of numbers, merged by union. The exchange needs nothing more
+//! from a row. Keys are two bytes long, and the first byte selects the bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,28 +10,28 @@ use starling_repair::exchange::{
 };
 use starling_repair::merkle::{BucketDigest, Digest, Tree};
 
-/// Partitions of the model, and buckets of each.
+/// The number of ring partitions, and the number of buckets in each.
 pub(crate) const PARTITIONS: u16 = 4;
 pub(crate) const BUCKETS: u16 = 4;
 
 /// Rows, each a set of numbers, by key.
 pub(crate) type Rows = BTreeMap<[u8; 2], BTreeSet<u8>>;
 
-/// One side.
+/// One replica.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
     pub(crate) rows: Rows,
-    /// Keys whose rows are there and cannot be read.
+    /// The keys of rows that exist but are unreadable.
     pub(crate) unreadable: BTreeSet<[u8; 2]>,
-    /// Whether a row that comes gets something of this side's own, once.
+    /// A number that this replica adds to each row that it merges, like a fresh actor epoch.
     pub(crate) renews: Option<u8>,
-    /// What clients write into each row while it is asked for.
+    /// A number that concurrent clients write to every row just before a pull.
     pub(crate) written: Option<u8>,
-    /// How many rows, and how many of their digests, one answer holds.
+    /// The maximum number of rows or row digests in one response.
     pub(crate) page_max: usize,
 }
 
-/// What was sent, both ways.
+/// The traffic in both directions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) messages: usize,
@@ -80,13 +80,13 @@ impl Model {
                 && bucket_range.after.as_ref().is_none_or(|after| key > after)
                 && bucket_range.until.as_ref().is_none_or(|until| key <= until)
         };
-        // In the order of buckets, as a store has them.
+        // Sort by key, which is also bucket order, as in a real store.
         let mut rows: Vec<_> = self.readable().filter(|(key, _)| inside(key)).collect();
         rows.sort();
         rows
     }
 
-    /// The first rows of a range, and the last key where there are more.
+    /// Returns the first page of a range, and its last key if more rows follow.
     fn page(&self, bucket_range: &BucketRange) -> (Vec<(Bytes, Digest)>, Option<Bytes>) {
         let mut rows = self.part(bucket_range);
         let has_more = rows.len() > self.page_max;
@@ -148,7 +148,7 @@ pub(crate) fn talk(mode: Mode, mine: &mut Model, peer: &mut Model) -> (Found, Tr
         step = match step {
             Step::Ask(question) => {
                 traffic.messages += 1;
-                assert!(traffic.messages < 10_000, "it does not end");
+                assert!(traffic.messages < 10_000, "the exchange does not terminate");
                 if matches!(question, Question::Pull { .. }) {
                     peer.rows.values_mut().for_each(|row| row.extend(peer.written));
                 }
@@ -160,7 +160,7 @@ pub(crate) fn talk(mode: Mode, mine: &mut Model, peer: &mut Model) -> (Found, Tr
                     }
                     _ => {}
                 }
-                op.on_reply(reply).expect("the reply fits the question")
+                op.on_reply(reply).expect("the response matches the request")
             }
             Step::Digest { buckets, .. } => {
                 let digests: Vec<_> = buckets.iter().map(|bucket| mine.digest(*bucket)).collect();

@@ -1,9 +1,9 @@
-//! Rows against full histories.
+//! Compares dotted version vectors with explicit causal histories.
 //!
-//! The oracle keeps for every write and removal the whole set of events that its client had
-//! seen, and for every copy the whole set of events that reached it. A write lives in a copy when
-//! no event there had seen it. A copy includes another when all events that reached the one have
-//! reached the other, removals too. Rows must say the same with a vector and a few dots.
+//! For every write and deletion, the oracle keeps the set of events that its client had seen. For
+//! every replica, it keeps the set of events received. A write is current on a replica if no event
+//! there had seen it. One replica includes another if it has received all of the other's events,
+//! deletions too. Rows must give the same results with only a vector and a few dots.
 
 use std::collections::BTreeSet;
 
@@ -25,22 +25,22 @@ enum Kind {
 
 #[derive(Debug, Clone)]
 enum Act {
-    /// A client reads these places, all or none of them, and writes at one.
+    /// A client reads from these replicas, possibly none, and then writes to one.
     Write { kind: Kind, at: usize, read: Vec<usize> },
-    /// A place sends its row to another; the message is kept and may arrive again.
+    /// A replica sends its row to another. The message is kept and may be delivered again.
     Send { from: usize, to: usize },
-    /// An old message arrives at a place, perhaps once more.
+    /// An old message is delivered to a replica, possibly as a duplicate.
     Repeat { message: prop::sample::Index, to: usize },
 }
 
-/// What happened, by full enumeration.
+/// The explicit causal histories.
 #[derive(Default)]
 struct Oracle {
     /// For each event all events that its client had seen.
     pasts: Vec<BTreeSet<usize>>,
-    /// The events that are no removals.
+    /// The events that are not deletions.
     writes: BTreeSet<usize>,
-    /// For each place all events that reached it.
+    /// For each replica, all events that it has received.
     seen: [BTreeSet<usize>; PLACES],
 }
 
@@ -52,7 +52,8 @@ impl Oracle {
         writes.filter(|event| !is_seen_by_another(event)).collect()
     }
 
-    /// Whether a removal by somebody who had seen `past` is an event: it removes or brings something.
+    /// Whether a deletion with the causal past `past` counts as an event: it must remove a version
+    /// or bring new history to the replica.
     fn is_felt(&self, at: usize, past: &BTreeSet<usize>) -> bool {
         !past.is_subset(&self.seen[at]) || !self.living(&self.seen[at]).is_disjoint(past)
     }
@@ -95,7 +96,7 @@ impl Place {
     }
 }
 
-/// The change that makes a version which says which event it is.
+/// Returns a change that stores the event's number in the new version.
 fn change(kind: Kind, event: usize) -> Change {
     let value = u32::try_from(event).expect("a small number").to_be_bytes();
     match kind {
@@ -121,7 +122,7 @@ fn living(row: &Siblings) -> BTreeSet<usize> {
     row.versions().iter().map(|version| event(&version.columns)).collect()
 }
 
-/// Copies of one row, and what the oracle says of each.
+/// The replicas of one row, and the oracle's state for each.
 struct World {
     oracle: Oracle,
     places: Vec<Place>,
@@ -191,7 +192,7 @@ impl World {
         self.oracle.seen[to].extend(seen);
     }
 
-    /// Every copy holds what the oracle says, and knows of another whether it is ahead.
+    /// Checks each replica's versions, and the inclusion between replicas, against the oracle.
     fn check(&self) {
         let unwritten = Siblings::default();
         let row = |place: usize| self.places[place].row.as_ref().unwrap_or(&unwritten);

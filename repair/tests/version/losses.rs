@@ -1,4 +1,4 @@
-//! What each rule loses in a network of bare rows.
+//! Shows which writes each actor rule loses in a simulated network of in-memory rows.
 
 use ring::StoreId;
 
@@ -58,8 +58,8 @@ impl Place for Bare {
     }
 }
 
-/// A row whose removals leave nothing but the context of their client: a tombstone as it would be
-/// without a dot. No context can name such a removal.
+/// A row whose deletions record only the client's context and mint no dot. No context can refer to
+/// such a deletion.
 struct Dotless(Bare);
 
 impl Dotless {
@@ -82,7 +82,7 @@ impl Place for Dotless {
         vector.join(&write.context);
         let mut versions = row.versions().to_vec();
         versions.retain(|version| !write.context.covers(version.dot));
-        let row = Siblings::from_parts(vector, versions, 0).expect("a sound row stays one");
+        let row = Siblings::from_parts(vector, versions, 0).expect("the row stays valid");
         self.0.row = Some(row.clone()).filter(|row| !row.is_unwritten());
         row
     }
@@ -139,7 +139,7 @@ fn every_other_rule_loses_writes_where_a_row_is_lost() {
 
 #[test]
 fn every_other_rule_loses_writes_where_stand_ins_keep_their_ids() {
-    // Nothing fails here: a stand-in has dropped what it handed over, as it should.
+    // There is no fault here: a stand-in correctly drops its row after hinted handoff.
     let setting = Setting { keeps_ids: true, ..CALM };
     for caught in &CAUGHT {
         assert_ne!(verdict(caught.where_ids_are_kept, caught.rule, setting).lost, 0);
@@ -163,7 +163,7 @@ fn every_other_rule_loses_and_overlooks_writes_where_rows_are_removed() {
 
 #[test]
 fn removals_without_a_dot_are_overlooked_though_nothing_fails() {
-    // All is well in the end: only who reads in between is shown the row that he has deleted.
+    // The replicas converge, but a client that reads before then sees the row that it deleted.
     let setting = Setting { removes: true, ..CALM };
     let dotless = run(0, setting, &mut Dotless::places());
     assert_ne!(dotless.overlooked, 0);
@@ -182,7 +182,7 @@ fn no_rule_loses_anything_where_every_loss_brings_a_new_store_id() {
 
 #[test]
 fn a_store_that_falls_back_to_an_earlier_state_needs_a_new_id() {
-    // Its copy still holds an entry of its own, so that even the safe rule counts on from there.
+    // The row still has an entry for this store, so even the safe rule continues that counter.
     let unnoticed = Setting { loss: Loss::Updates, ..CALM };
     assert_ne!(verdict(17, &SafeRule, unnoticed).lost, 0);
     assert_nothing_lost(100_000, &SafeRule, Setting { loss: Loss::UpdatesNoticed, ..CALM });

@@ -1,5 +1,5 @@
-//! Rows, writes and merges from outside: against full histories, and in random networks of
-//! replicas that lose, delay and hand over.
+//! Black-box tests of dotted version vectors: against causal histories, and in random networks with
+//! data loss, delays and hinted handoff.
 
 mod histories;
 mod losses;
@@ -7,5 +7,5 @@ mod network;
 mod random;
 mod rules;
 
-// Networks and rules take it from here, so that other crates can run them over their own stores.
+// `network` and `rules` import these types from here, so other crates can reuse both modules.
 use starling_repair::version;

@@ -1,12 +1,14 @@
-//! One row in a random network: three replicas, a stand-in for each, and clients that read
-//! anywhere and write through whoever is up.
+//! Simulates one row in a random network: three replicas, a stand-in for each, and clients that
+//! read from any node and write through any live node.
 //!
-//! Each write knows the writes that its client had read. In the end all copies are merged, and
-//! every acknowledged write must be there, or have been replaced or removed by somebody who had
-//! read it. On the way no copy may claim to have seen a write, and still show what that write
-//! replaced or removed: it would answer a client with what the client itself has deleted. What may
-//! go wrong is a [`Setting`]; how a place keeps its row, and by which rule it names its writes, is
-//! its own affair.
+//! Each write records the writes that its client had read. Two invariants are checked:
+//!
+//! * After a final merge of all nodes, every acknowledged write is present, or was overwritten or
+//!   deleted by a client that had read it.
+//! * No node's vector ever covers a write while the node still shows what that write superseded.
+//!   Such a node could return data to the client that deleted it.
+//!
+//! A [`Setting`] selects the faults. Each [`Place`] has its own storage and actor rule.
 //!
 //! Sources of the faults: Riak issue 679 and its successors; sloppy quorums of Dynamo §4.6.
 
@@ -17,39 +19,39 @@ use super::version::{
     Change, Columns, Expiry, SiblingLimits, Siblings, VersionColumn, VersionVector, Write,
 };
 
-/// Places 0 to 2 are the replicas, 3 to 5 the stand-ins of each.
+/// Nodes 0 to 2 are the replicas, and 3 to 5 are their stand-ins.
 pub(crate) const PLACES: usize = 6;
 const REPLICAS: usize = 3;
 
-/// One copy of the row, and the store that it lies in.
+/// A node that stores the row.
 pub(crate) trait Place {
-    /// Its copy.
+    /// Returns the local row.
     fn row(&self) -> Option<Siblings>;
 
-    /// Carries out a client's write; answers the row that results.
+    /// Executes a client's write and returns the resulting row.
     fn stamp(&mut self, write: Write) -> Siblings;
 
-    /// Takes in another copy.
+    /// Merges a row from another node.
     fn apply(&mut self, row: &Siblings);
 
-    /// Has this copy from now on, without noticing.
+    /// Overwrites the local row, without the store detecting it.
     fn fall_back(&mut self, row: Option<Siblings>);
 
     /// Takes a new store id.
     fn renew(&mut self);
 }
 
-/// What a place loses, once in a run.
+/// The data that one node loses, once per run.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Loss {
     Nothing,
-    /// Its copy of the row, without noticing.
+    /// The row, undetected.
     Row,
-    /// Its copy of the row, and takes a new store id.
+    /// The row. The node takes a new store id.
     RowNoticed,
-    /// The last one or two updates of its copy, without noticing.
+    /// The last one or two updates of the row, undetected.
     Updates,
-    /// The last one or two updates of its copy, and takes a new store id.
+    /// The last one or two updates of the row. The node takes a new store id.
     UpdatesNoticed,
 }
 
@@ -58,13 +60,13 @@ pub(crate) enum Loss {
 #[derive(Clone, Copy)]
 pub(crate) struct Setting {
     pub(crate) loss: Loss,
-    /// Two writes of five remove the row.
+    /// Two in five writes delete the row.
     pub(crate) removes: bool,
-    /// A tombstone that all replicas hold alike is purged when no stand-in holds the row.
+    /// A tombstone that is identical on all replicas is purged if no stand-in holds the row.
     pub(crate) purges: bool,
-    /// One message of eight arrives later, after others.
+    /// One in eight messages is delayed and reordered.
     pub(crate) delays: bool,
-    /// A stand-in keeps its store id when it has handed its row over and dropped it.
+    /// A stand-in keeps its store id after it hands off and drops its row.
     pub(crate) keeps_ids: bool,
     pub(crate) steps: usize,
 }
@@ -86,12 +88,12 @@ struct Network<'p, P> {
     random: Random,
     setting: Setting,
     places: &'p mut [P; PLACES],
-    /// What each copy was before each of its updates, when updates can be lost.
+    /// Each node's row before each update. Recorded only if updates can be lost.
     earlier: [Vec<Option<Siblings>>; PLACES],
     delayed: Vec<(usize, Siblings)>,
     /// For each write, what its client had read.
     pasts: Vec<Writes>,
-    /// For each write, what its client has seen from then on.
+    /// For each write, its client's context afterwards.
     contexts: Vec<VersionVector>,
     removals: Writes,
     acknowledged: Writes,
@@ -102,15 +104,15 @@ struct Network<'p, P> {
 /// What went wrong.
 #[derive(Debug, PartialEq, Default)]
 pub(crate) struct Verdict {
-    /// Acknowledged writes that are gone though nobody replaced or removed them.
+    /// Acknowledged writes that are missing although no client overwrote or deleted them.
     pub(crate) lost: Writes,
-    /// Writes that live though an acknowledged removal had read them.
+    /// Resurrected writes: they are live although an acknowledged deletion had read them.
     pub(crate) risen: Writes,
-    /// Writes that a copy claimed to have seen, while it showed what their clients had read.
+    /// Writes that a node's vector covered while the node still showed what they superseded.
     pub(crate) overlooked: Writes,
 }
 
-/// Lets a network run from the start, at places that hold no row.
+/// Runs one simulation. The nodes must start without a row.
 pub(crate) fn run<P: Place>(seed: u64, setting: Setting, places: &mut [P; PLACES]) -> Verdict {
     Network::run(seed, setting, places)
 }
@@ -171,7 +173,7 @@ impl<'p, P: Place> Network<'p, P> {
         let row = self.places[first].stamp(write);
         self.contexts.push(row.vector().clone());
         if row.is_unwritten() {
-            return; // The removal of a row that nobody ever wrote.
+            return; // The client deleted a row that was never written.
         }
         let mut acknowledgements = 1;
         for taker in takers.into_iter().filter(|&taker| taker != first) {
@@ -184,7 +186,7 @@ impl<'p, P: Place> Network<'p, P> {
         }
     }
 
-    /// What a client has read before it writes: nothing, or one or two copies.
+    /// Performs a client's read before a write, from zero, one or two nodes.
     fn read(&mut self) -> Siblings {
         let mut read = Siblings::default();
         if self.random.in_100(70) {
@@ -201,7 +203,7 @@ impl<'p, P: Place> Network<'p, P> {
         read
     }
 
-    /// The writes that a row claims to have seen, though it shows what their clients had read.
+    /// Returns the writes that a row's vector covers although it still shows what they superseded.
     fn overlooked_in(&self, row: &Siblings) -> Writes {
         let living = living(row);
         let writes = self.pasts.iter().zip(&self.contexts).enumerate();
@@ -216,7 +218,7 @@ impl<'p, P: Place> Network<'p, P> {
         members(living).fold(living, |past, write| past | self.pasts[write])
     }
 
-    /// A replica or its stand-in for each of the three, in any order.
+    /// Picks either the replica or its stand-in for each of the three replicas, in random order.
     fn takers(&mut self) -> Vec<usize> {
         let mut takers: Vec<usize> = (0..REPLICAS)
             .map(|replica| if self.random.in_100(70) { replica } else { replica + REPLICAS })
@@ -227,7 +229,7 @@ impl<'p, P: Place> Network<'p, P> {
         takers
     }
 
-    /// Sends a row; answers whether it arrived at once.
+    /// Sends a row, and returns whether it arrived without delay.
     fn send(&mut self, to: usize, row: &Siblings) -> bool {
         if self.setting.delays && self.random.in_100(12) {
             self.delayed.push((to, row.clone()));
@@ -261,7 +263,7 @@ impl<'p, P: Place> Network<'p, P> {
         }
     }
 
-    /// A stand-in gives its row to the replica and drops it.
+    /// Hinted handoff: a stand-in sends its row to the replica and drops it.
     fn hand_over(&mut self, replica: usize) {
         if let Some(row) = self.places[replica + REPLICAS].row() {
             self.receive(replica, &row);
@@ -272,7 +274,7 @@ impl<'p, P: Place> Network<'p, P> {
         }
     }
 
-    /// Two replicas take in each other's rows.
+    /// Anti-entropy: two replicas merge each other's rows.
     fn repair(&mut self) {
         let one = self.random.below(REPLICAS);
         let other = (one + 1 + self.random.below(REPLICAS - 1)) % REPLICAS;
@@ -343,14 +345,14 @@ impl<'p, P: Place> Network<'p, P> {
     }
 }
 
-/// A version that says which write it is.
+/// Returns an insert that stores the write's number in the new version.
 fn insert(number: usize) -> Change {
     let value = [u8::try_from(number).expect("a run has few writes")];
     let column = VersionColumn { id: 0, value: &value, expiry: Expiry::Never };
     Change::Insert { columns: Columns::from_iter([column]), marker: Expiry::Never }
 }
 
-/// The writes that live in a row.
+/// Returns the writes whose versions are in the row.
 fn living(row: &Siblings) -> Writes {
     let number = |columns: &Columns| columns.iter().next().map_or(0, |column| column.value[0]);
     row.versions().iter().fold(0, |writes, version| writes | 1 << number(&version.columns))
@@ -360,7 +362,7 @@ fn members(writes: Writes) -> impl Iterator<Item = usize> {
     (0..64).filter(move |number| writes >> number & 1 == 1)
 }
 
-/// The first seed at which something goes wrong, and what; `places` gives each run its own.
+/// Returns the first failing seed and its verdict. `places` creates fresh nodes for each run.
 pub(crate) fn first_failure<P: Place>(
     seeds: Range<u64>,
     setting: Setting,

@@ -1,4 +1,4 @@
-//! The same choices for the same seed, on every machine.
+//! A deterministic random number generator that gives the same sequence on every machine.
 
 /// A stream of random numbers (`SplitMix64`).
 pub(crate) struct Random(u64);
@@ -14,7 +14,7 @@ impl Random {
         usize::try_from(self.next() % bound).expect("a small number")
     }
 
-    /// Whether something happens that does so in this many of 100 cases.
+    /// Returns `true` with a probability of `cases` percent.
     pub(crate) fn in_100(&mut self, cases: usize) -> bool {
         self.below(100) < cases
     }

@@ -1,23 +1,24 @@
-//! Rules by which a store could name its writes, each of which loses some.
+//! Unsafe actor rules, each of which loses writes.
 //!
-//! Their failures are what the safe rule is measured by: a network of replicas that does not
-//! catch them proves nothing.
+//! They validate the simulation. If it did not catch these rules, a pass for the safe rule would
+//! prove nothing.
 
 use super::version::{Actor, ActorRule, CounterOverflow, Dot, EpochSource, Seen, VersionVector};
 
-/// A rule that any place may stamp by.
+/// An actor rule that any node can use.
 pub(crate) type Rule = &'static (dyn ActorRule + Sync);
 
 /// A rule, and seeds at which it loses a write, or overlooks one.
 pub(crate) struct Caught {
     pub(crate) rule: Rule,
-    /// Where a place loses its row without noticing.
+    /// The seed for a run in which a node loses its row undetected.
     pub(crate) where_a_row_is_lost: u64,
-    /// Where nothing fails, but stand-ins that drop their rows keep their store ids.
+    /// The seed for a run without faults, in which stand-ins keep their store ids after handoff.
     pub(crate) where_ids_are_kept: u64,
-    /// Where a place loses its row without noticing, and rows are removed.
+    /// The seed for a run with an undetected row loss and with deletions.
     pub(crate) where_rows_are_removed: u64,
-    /// Where, by the same faults, a copy claims to have seen a write, and shows what it replaced.
+    /// The seed for a run with those same faults, in which a node covers a write but still shows
+    /// what it superseded.
     pub(crate) where_writes_are_overlooked: u64,
 }
 
@@ -53,7 +54,7 @@ pub(crate) static CAUGHT: [Caught; 4] = [
     },
 ];
 
-/// One actor permanently; each row counts by itself.
+/// One permanent actor per store, with a counter per row.
 struct CounterPerRow;
 
 impl ActorRule for CounterPerRow {
@@ -66,7 +67,7 @@ impl ActorRule for CounterPerRow {
     }
 }
 
-/// One actor permanently; all rows of the store count together, so that no dot is minted twice.
+/// One permanent actor per store, with one counter for all rows, so that no dot is minted twice.
 struct CounterPerStore;
 
 impl ActorRule for CounterPerStore {
@@ -80,7 +81,7 @@ impl ActorRule for CounterPerStore {
     }
 }
 
-/// A fresh epoch where there is no row, or where the context knows a later epoch or counter.
+/// Starts a fresh epoch if the row is missing, or if the context has a later epoch or counter.
 struct FreshWhereNotFound;
 
 impl ActorRule for FreshWhereNotFound {
@@ -96,7 +97,7 @@ impl ActorRule for FreshWhereNotFound {
     }
 }
 
-/// The same, and a fresh epoch where another copy knows a later epoch or counter.
+/// Like [`FreshWhereNotFound`], but also if another replica has a later epoch or counter.
 struct FreshWhereForgotten;
 
 impl ActorRule for FreshWhereForgotten {

@@ -5,7 +5,7 @@ use super::super::{Kind, kind_of, merge_encoded};
 use super::*;
 use crate::version::Siblings;
 
-/// A row with every shape that the format has.
+/// A row that uses every feature of the format.
 fn every_shape() -> Row {
     let mut row = Row::default();
     let path = |path: &'static [u8]| Bytes::from_static(path);
@@ -37,14 +37,14 @@ fn hex(bytes: &[u8]) -> String {
     bytes.concat()
 }
 
-/// The bytes of a golden file: hexadecimal digits, lines starting with `#` left out.
+/// Parses a golden file of hexadecimal digits, skipping lines that start with `#`.
 fn golden(text: &str) -> Vec<u8> {
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
     let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
     (0..digits.len()).step_by(2).map(byte).collect()
 }
 
-/// The bytes with the checksum that belongs to them.
+/// Appends a valid checksum.
 fn sealed(content: &[u8]) -> Bytes {
     let mut bytes = content.to_vec();
     seal(&mut bytes);
@@ -122,7 +122,7 @@ fn every_shorter_value_is_refused_or_another_one() {
     let bytes = every_shape().encode();
     for len in 0..bytes.len() - 4 {
         Row::decode(&bytes[..len].to_vec().into()).unwrap_err();
-        // A row ends behind any column, but then lacks what its last stamps belong to.
+        // A row may end after any column, but its remaining stamps are then unused.
         Row::decode(&sealed(&bytes[..len])).unwrap_err();
     }
     let bytes = every_step().encode();
@@ -174,7 +174,7 @@ fn other_spellings_of_a_row_are_refused() {
         Row::decode(&sealed(&bytes)).map(|_| ())
     };
     let (first, second) = (|| stamp(5, 1), || stamp(5, 2));
-    // Column 7 with the null cell of the stamp at place 0, or 1.
+    // Column 7 with a null cell whose stamp index is 0 or 1.
     let (null, later) = ([7, CELL, 0], [7, CELL, 4]);
     row(None, &[first()], &null).unwrap();
     row(None, &[first(), second()], &[7, CELL | RESET, 0, 1]).unwrap();

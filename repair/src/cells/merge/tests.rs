@@ -10,7 +10,7 @@ fn one(stamp: WriteStamp, value: &'static str) -> Row {
     row
 }
 
-/// The bytes with one bit that is not as it was.
+/// Flips one bit.
 fn damaged(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes[3] ^= 1;
     bytes
@@ -57,7 +57,7 @@ fn a_good_copy_merged_into_a_poisoned_value_keeps_what_was_readable() {
     let poisoned = merge_encoded(Some(&own.encode()), [&spoilt[..]]);
     let copy = one(at(3, 1), "lost");
     let merged = Bytes::from(merge_encoded(Some(&poisoned), [&copy.encode()[..]]));
-    assert_eq!(Row::decode(&merged), Err(DecodeError::Poisoned), "nobody has mended it");
+    assert_eq!(Row::decode(&merged), Err(DecodeError::Poisoned), "it has not been repaired");
     own.merge(&copy);
     let mended = salvage(&merged).row.unwrap();
     assert_eq!(mended, own);
@@ -91,7 +91,7 @@ fn a_value_poisoned_a_thousand_times_over_is_read_without_depth() {
     assert_eq!(salvage(&merged).unreadable, BTreeSet::from([nested.into()]));
 }
 
-/// Values as a store may hold them, the worst included.
+/// Generates stored values, including corrupt and poisoned ones.
 fn value() -> impl Strategy<Value = Vec<u8>> {
     let good = || {
         prop_oneof![4 => row().prop_map(|row| row.encode()),

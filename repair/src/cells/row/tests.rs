@@ -79,7 +79,7 @@ fn an_overwritten_collection_keeps_what_the_same_statement_put_into_it() {
     row.set_element(3, path("late"), at(5, 1), NEVER, text("x"));
     row.reset(3, at(4, 9));
     assert_eq!(values(&row, 3), [(&b"newer"[..], &b"x"[..]), (b"own", b"x")]);
-    // The reset of a collection is none of another column, and none of a single value.
+    // Resetting a collection affects neither other columns nor a single-value cell.
     row.set_element(4, path("a"), at(1, 1), NEVER, text("y"));
     row.set(3, at(1, 1), NEVER, text("z"));
     assert_eq!((values(&row, 4).len(), value(&row, 3)), (1, text("z")));

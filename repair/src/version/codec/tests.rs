@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::super::samples::{dot, never, siblings, vector, version};
 use super::*;
 
-/// A row with every shape that the format has.
+/// A row that uses every feature of the format.
 fn every_shape() -> Siblings {
     let vector = [dot(1, 0, 1), dot(1, 300, 5), dot(u128::MAX, u64::MAX, u64::MAX)];
     let columns = [
@@ -33,14 +33,14 @@ fn hex(bytes: &[u8]) -> String {
     bytes.concat()
 }
 
-/// The bytes of a golden file: hexadecimal digits, lines starting with `#` left out.
+/// Parses a golden file of hexadecimal digits, skipping lines that start with `#`.
 fn golden(text: &str) -> Vec<u8> {
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
     let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
     (0..digits.len()).step_by(2).map(byte).collect()
 }
 
-/// The bytes with the checksum that belongs to them.
+/// Appends a valid checksum.
 fn sealed(content: &[u8]) -> Bytes {
     let checksum = crc32fast::hash(content);
     [content, &checksum.to_be_bytes()].concat().into()

@@ -37,8 +37,8 @@ fn a_removal_wins_over_all_that_it_covers() {
 
 #[test]
 fn equal_content_under_two_dots_never_collapses() {
-    // Three copies: r under two dots, and a write that replaced the second of them. A merge that
-    // kept one version of each content would give another row for another order.
+    // Three replicas: "r" under two dots, and a write that superseded the second one. A merge that
+    // deduplicated equal content would depend on the merge order.
     let x = row([dot(1, 1, 1)], [version(dot(1, 1, 1), "r")]);
     let y = row([dot(2, 1, 1)], [version(dot(2, 1, 1), "r")]);
     let z = row([dot(2, 1, 2)], [version(dot(2, 1, 2), "w")]);

@@ -41,7 +41,7 @@ fn texts(texts: &[&str]) -> Bytes {
     [&length(texts.len()), elements.as_slice()].concat().into()
 }
 
-/// Carries out a write by store 1, whose first fresh epoch is 101.
+/// Executes a write on store 1, whose first fresh epoch is 101.
 fn stamped(local: &Siblings, write: &Write) -> Stamped {
     stamp(Some(local), write, &mut minter(1)).unwrap()
 }
@@ -61,7 +61,7 @@ fn with_columns<'a>(dot: Dot, columns: impl IntoIterator<Item = VersionColumn<'a
     Version { columns: columns.into_iter().collect(), ..version(dot, "") }
 }
 
-/// A row of `count` versions, all of store 2, and its context.
+/// Returns a row with `count` siblings, all from store 2, and its context.
 fn crowd(count: u64) -> (Siblings, Dot) {
     let versions = (1..=count).map(|counter| version(dot(2, 1, counter), &counter.to_string()));
     (row([dot(2, 1, count)], versions), dot(2, 1, count))
@@ -71,8 +71,8 @@ fn crowd(count: u64) -> (Siblings, Dot) {
 
 #[test]
 fn a_later_write_of_a_batch_replaces_what_the_earlier_one_made_and_nothing_else() {
-    // The store has stamped this row before, so all dots are of one actor, and a context with the
-    // last of them would cover the first too.
+    // The store has stamped this row before, so all dots have the same actor. A context with the
+    // last dot would cover the first one too.
     let theirs = || version(dot(1, 101, 1), "theirs");
     let local = row([dot(1, 101, 1)], [theirs()]);
     let first = stamped(&local, &write(&[], insert("first")));
@@ -102,7 +102,7 @@ fn a_later_update_of_a_batch_starts_from_what_the_earlier_write_made() {
     assert_eq!(second.row.versions().len(), 2);
 }
 
-// Versions: what goes, what stays.
+// Which versions a write supersedes.
 
 #[test]
 fn a_write_without_context_replaces_nothing() {
@@ -195,8 +195,8 @@ fn an_update_keeps_the_other_columns_of_its_base_and_their_expiries() {
     assert_eq!((done.row.versions().len(), done.replaced), (1, 1));
 }
 
-/// The clock of the node that stamps may be an hour ahead, and the new version takes the place of the
-/// old one on all nodes.
+/// The stamping node's clock may be an hour ahead, and the new version replaces the old one on all
+/// nodes.
 #[test]
 fn an_update_takes_nothing_away_that_is_over_by_its_own_clock_only() {
     let (over, never_over) = (Expiry::At(NOW), Expiry::Never);
@@ -436,8 +436,8 @@ fn a_removal_that_knows_more_of_the_store_than_its_copy_takes_a_fresh_epoch() {
     assert_eq!(done.row.vector(), &context(&[dot(1, 7, 2), dot(1, 101, 1)]));
 }
 
-/// Two copies of a row: one where it was removed by somebody who had read it, and one that missed
-/// the removal.
+/// Returns two replicas of a row: one on which a client read and deleted it, and one that missed
+/// the deletion.
 fn removed_at_one_of_two() -> (Siblings, Siblings) {
     let columns = [never(1, b"theirs"), never(2, b"deleted")];
     let missed = row([dot(2, 1, 1)], [with_columns(dot(2, 1, 1), columns)]);
@@ -449,8 +449,8 @@ fn removed_at_one_of_two() -> (Siblings, Siblings) {
 
 #[test]
 fn an_update_by_somebody_who_knows_of_a_removal_never_brings_deleted_columns_back() {
-    // Were the removal without a dot, the copy that missed it would include all that the writer
-    // has seen, and the UPDATE would start from the deleted version.
+    // If the deletion had no dot, the replica that missed it would include the client's context,
+    // and the UPDATE would start from the deleted version.
     let (removed, missed) = removed_at_one_of_two();
     let update =
         Write { context: removed.vector().clone(), ..write(&[], update([(1, set("mine"))])) };
@@ -464,8 +464,8 @@ fn an_update_by_somebody_who_knows_of_a_removal_never_brings_deleted_columns_bac
 
 #[test]
 fn a_copy_that_missed_a_removal_does_not_include_the_context_of_its_client() {
-    // Were the removal without a dot, this copy could answer the client's next read, with the row
-    // that the client has just deleted.
+    // If the deletion had no dot, this replica could serve the client's next read and return the
+    // row that the client has just deleted.
     let (removed, mut missed) = removed_at_one_of_two();
     assert!(!missed.vector().includes(removed.vector()));
     missed.merge(&removed);
@@ -477,7 +477,7 @@ fn a_copy_that_missed_a_removal_does_not_include_the_context_of_its_client() {
 
 #[test]
 fn a_write_that_leaves_25_versions_is_warned_of_and_a_blind_one_that_leaves_two() {
-    // It has seen another store's write, which is gone.
+    // The context covers a write from another store that is no longer a sibling.
     let seen = [dot(3, 1, 1)];
     assert!(!stamped(&crowd(23).0, &write(&seen, insert("x"))).is_crowded);
     assert!(stamped(&crowd(24).0, &write(&seen, insert("x"))).is_crowded);
@@ -529,7 +529,7 @@ fn a_removal_is_never_refused() {
     assert_eq!((done.row.versions().len(), done.is_crowded), (140, true));
 }
 
-// Any write of any row, against the rules spelt out once more over plain maps.
+// Property tests that compare arbitrary writes with an oracle over plain maps.
 
 type Plain = BTreeMap<u32, (Vec<u8>, Expiry)>;
 
@@ -541,7 +541,7 @@ fn plain(version: &Version) -> Plain {
         .collect()
 }
 
-/// What UPDATE makes of these bases, or the columns that it should have set.
+/// Returns the result of the UPDATE on these bases, or the conflicting columns that it must set.
 fn plain_update(
     bases: &[&Version],
     changes: &BTreeMap<u32, Option<(&'static str, Expiry)>>,
@@ -566,7 +566,7 @@ fn plain_update(
 }
 
 fn shifted(row: &Siblings) -> Siblings {
-    // The samples' times are 0 to 30: the middle of them becomes "now".
+    // The samples' times range from 0 to 30. Shift them so that 10 becomes `NOW`.
     let late = |expiry| match expiry {
         Expiry::At(instant) => Expiry::At(instant + NOW - 10),
         Expiry::Never => Expiry::Never,
@@ -621,7 +621,7 @@ proptest! {
             bases.extend(newest);
         }
         if bases.is_empty() {
-            // All has expired by this clock: it stays, with its expiry.
+            // Every version has expired by this clock. The columns are kept with their expiries.
             bases.extend(local.versions().iter().filter(|version| context.covers(version.dot)));
         }
         match (outcome, plain_update(&bases, &changes)) {

@@ -30,7 +30,7 @@ fn encoded(kind: &CqlType, value: &Value) -> Bytes {
     value.encode(kind).unwrap().into()
 }
 
-/// The only column after a change: its bytes and its expiry; none where it is null.
+/// Applies a change to a single column. Returns its bytes and expiry, or `None` if it is null.
 fn after(
     before: Option<(&Bytes, Expiry)>,
     change: ColumnChange,
@@ -41,12 +41,12 @@ fn after(
     Ok(one.map(|column| (Bytes::copy_from_slice(column.value), column.expiry)))
 }
 
-/// What is stored of a collection: none if it is empty.
+/// Returns the stored form of a collection, or `None` if it is empty.
 fn stored(bytes: Bytes, expiry: Expiry) -> Option<(Bytes, Expiry)> {
     (bytes[..] != [0; 4]).then_some((bytes, expiry))
 }
 
-/// The expiry of a collection after something came into it.
+/// The expiry of a collection after an addition.
 fn longest(before: Option<Expiry>, added: Expiry) -> Expiry {
     before.map_or(added, |own| own.max(added))
 }
