@@ -1,7 +1,7 @@
-//! Changes of a table that is there: ALTER TABLE and TRUNCATE.
+//! Changes to an existing table: ALTER TABLE and TRUNCATE.
 //!
-//! Law: a number that a column or an epoch of a table had is never given to another, so what was
-//! dropped or truncated cannot come back under an old name. Pure.
+//! Invariant: column ids and table epochs are never reused, so dropped or truncated data cannot
+//! reappear under an old name.
 
 use std::collections::BTreeMap;
 
@@ -12,54 +12,54 @@ use super::change::ChangeError;
 use super::speculative::SpeculativeRetry;
 use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnId, ColumnKind, Table};
 
-/// What ALTER TABLE makes different.
+/// The change that an ALTER TABLE statement makes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Alteration {
-    /// New columns outside the primary key, static or not.
+    /// Adds regular or static columns.
     Add {
-        /// Name, kind and type of each.
+        /// The name, kind and type of each column.
         columns: Vec<(String, ColumnKind, CqlType)>,
-        /// Whether one that exists is no error.
+        /// Whether to skip columns that already exist instead of failing.
         if_not_exists: bool,
     },
-    /// Columns outside the primary key go, with all that rows have in them.
+    /// Drops regular or static columns, and with them their values in all rows.
     Drop {
-        /// Their names.
+        /// The column names.
         columns: Vec<String>,
-        /// Whether a missing one is no error.
+        /// Whether to skip missing columns instead of failing.
         if_exists: bool,
     },
-    /// Columns of the primary key are called otherwise.
+    /// Renames primary key columns.
     Rename {
-        /// Old and new names, one after the other.
+        /// Pairs of old and new name, applied in order.
         columns: Vec<(String, String)>,
-        /// Whether a missing one is no error.
+        /// Whether to skip missing columns instead of failing.
         if_exists: bool,
     },
-    /// Other options.
+    /// Changes table options.
     Options(TableOptions),
 }
 
-/// The options that ALTER TABLE names; the others stay.
+/// The options that an ALTER TABLE statement sets. Unset options keep their values.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TableOptions {
-    /// The comment.
+    /// The table comment.
     pub comment: Option<String>,
-    /// Whether stand-ins count.
+    /// Whether stand-ins count towards the consistency level.
     pub sloppy_quorum: Option<bool>,
-    /// When reads ask one replica more.
+    /// The speculative retry policy for reads.
     pub speculative_retry: Option<SpeculativeRetry>,
-    /// How many seconds values live that are written without a TTL; 0: for ever.
+    /// The TTL in seconds of values written without one; 0 means no expiry.
     pub default_ttl: Option<u32>,
-    /// Cassandra's other options, each as CQL writes its value.
+    /// Cassandra's other table options, with each value as CQL text.
     pub others: BTreeMap<String, String>,
 }
 
 impl Alteration {
-    /// Makes the table different.
+    /// Applies the alteration to `table`.
     ///
     /// # Errors
-    /// [`ChangeError`]; the table may be half altered then, for the caller to throw away.
+    /// [`ChangeError`]. The table may then be partly altered, so the caller must discard it.
     pub(super) fn alter(&self, table: &mut Table) -> Result<(), ChangeError> {
         match self {
             Self::Add { columns, if_not_exists } => {
@@ -110,7 +110,7 @@ fn add(
     let column =
         Column { id: ColumnId(table.next_column), name: name.clone(), kind: *kind, ty: ty.clone() };
     table.next_column += 1;
-    // The key stays in front, then static columns, then the others, both in the order of their names.
+    // Column order: the primary key, then static columns by name, then regular columns by name.
     let place = |kind: ColumnKind| match kind {
         ColumnKind::Partition(_) | ColumnKind::Clustering(..) => 0,
         ColumnKind::Static => 1,
@@ -144,7 +144,7 @@ fn rename(table: &mut Table, from: &str, to: &str, if_exists: bool) -> Result<()
     Ok(())
 }
 
-/// Where a column stands; none where a missing one is no error.
+/// Returns the index of a column, or `None` if it is missing and `if_exists` is set.
 fn position(table: &Table, name: &str, if_exists: bool) -> Result<Option<usize>, ChangeError> {
     let found = table.columns.iter().position(|column| column.name == name);
     if found.is_none() && !if_exists {
@@ -153,7 +153,7 @@ fn position(table: &Table, name: &str, if_exists: bool) -> Result<Option<usize>,
     Ok(found)
 }
 
-/// Ends the epoch of the table that all its rows belong to, and begins another.
+/// Increments the table epoch, which makes all existing rows obsolete.
 pub(super) fn truncate(table: &mut Table) -> Result<(), ChangeError> {
     let used_up = || ChangeError::TruncationsUsedUp { table: full_name(table) };
     table.epoch = table.epoch.checked_add(1).ok_or_else(used_up)?;

@@ -1,4 +1,4 @@
-//! Changes of the cluster's metadata: pure functions from one value to the next.
+//! Changes to the cluster metadata, as pure functions from one register value to the next.
 
 mod error;
 
@@ -20,167 +20,169 @@ use super::user_types::{self, TypeAlteration};
 use super::value::{ClusterMetadata, Member, Secrets};
 use super::{moves, restored};
 
-/// Something that the register is asked to do to its value.
+/// A change that can be proposed to the metadata register.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MetadataChange {
-    /// A node registers, or tells that its store or its addresses are other ones now.
+    /// Registers a node, or updates its store id or addresses.
     Join(Member),
     /// CREATE KEYSPACE.
     CreateKeyspace {
         /// The keyspace, without tables.
         keyspace: Keyspace,
-        /// Whether an existing one is no error.
+        /// Whether the statement has IF NOT EXISTS.
         if_not_exists: bool,
     },
     /// ALTER KEYSPACE.
     AlterKeyspace {
-        /// Which one.
+        /// The keyspace name.
         name: String,
-        /// The replication that the statement names, if it does.
+        /// The new replication strategy, if the statement sets one.
         strategy: Option<Strategy>,
-        /// The new setting, if the statement names one.
+        /// The new `durable_writes` setting, if the statement sets one.
         durable_writes: Option<bool>,
-        /// The new conflict mode of tables to come, if the statement names one.
+        /// The new default conflict mode for future tables, if the statement sets one.
         conflict: Option<Conflict>,
-        /// Whether stand-ins count in tables to come, if the statement says.
+        /// The new default `sloppy_quorum` for future tables, if the statement sets one.
         sloppy_quorum: Option<bool>,
     },
     /// DROP KEYSPACE, with all its tables.
     DropKeyspace {
-        /// Which one.
+        /// The keyspace name.
         name: String,
-        /// Whether a missing one is no error.
+        /// Whether the statement has IF EXISTS.
         if_exists: bool,
     },
     /// CREATE TABLE.
     CreateTable {
-        /// What is asked for.
+        /// The table definition.
         spec: TableSpec,
-        /// The asking node's default, where neither table nor keyspace names a conflict mode.
+        /// The proposing node's default, used if neither table nor keyspace sets a conflict mode.
         default_conflict: Conflict,
-        /// Whether an existing one is no error.
+        /// Whether the statement has IF NOT EXISTS.
         if_not_exists: bool,
     },
     /// DROP TABLE.
     DropTable {
         /// The keyspace of the table.
         keyspace: String,
-        /// Its name.
+        /// The table name.
         name: String,
-        /// Whether a missing one is no error.
+        /// Whether the statement has IF EXISTS.
         if_exists: bool,
     },
-    /// One store takes another's part in the agreement.
+    /// Replaces one of the register's acceptors with another store.
     ReplaceAcceptor {
-        /// The store that is lost.
+        /// The acceptor to remove.
         old: StoreId,
-        /// The store that takes its part.
+        /// The store that replaces it.
         new: StoreId,
     },
     /// ALTER TABLE.
     AlterTable {
         /// The keyspace of the table.
         keyspace: String,
-        /// Its name.
+        /// The table name.
         name: String,
-        /// What is to be different.
+        /// The change to make.
         alteration: Alteration,
-        /// Whether a missing one is no error.
+        /// Whether the statement has IF EXISTS.
         if_exists: bool,
     },
     /// TRUNCATE.
     Truncate {
         /// The keyspace of the table.
         keyspace: String,
-        /// Its name.
+        /// The table name.
         name: String,
     },
-    /// A member is to own more or less than others; nothing at 0.
+    /// Sets a member's weight. A member with weight 0 owns no ring partitions.
     Weigh {
-        /// Which one.
+        /// The member.
         host: HostId,
-        /// Its share beside that of others, which is [`WEIGHT`] as a rule.
+        /// The member's share relative to other members. The default is [`WEIGHT`].
         weight: u16,
     },
-    /// A member is to go, or stays after all.
+    /// Marks a member as leaving or lost, or cancels that mark.
     Stand {
-        /// Which one.
+        /// The member.
         host: HostId,
-        /// Why it goes; none where it stays.
+        /// Why the member leaves, or `None` if it stays.
         leaving: Option<Leaving>,
     },
-    /// A store has copied partitions ahead that its node is to hold.
+    /// Reports that a store has pre-copied ring partitions that its node will replicate.
     Ready {
-        /// The store.
+        /// The reporting store.
         store: StoreId,
-        /// Their numbers.
+        /// The ring partition numbers.
         partitions: Vec<u16>,
     },
-    /// A store lacks nothing of what the former lists of partitions have acknowledged.
+    /// Reports that a store has every write that the old replica sets have acknowledged.
     Complete {
-        /// The store.
+        /// The reporting store.
         store: StoreId,
-        /// Their numbers, each with the epoch in which its lists changed.
+        /// Each ring partition's number, with the metadata epoch of its last replica set change.
         partitions: Vec<(u16, u64)>,
     },
-    /// Partitions stay for now where they are: somebody is dead who has a part in their moves.
+    /// Returns joint ring partitions to their old replica sets, because a node that their moves
+    /// need is down.
     Withdraw {
-        /// Their numbers, each with the epoch in which its lists changed.
+        /// Each ring partition's number, with the metadata epoch of its last replica set change.
         partitions: Vec<(u16, u64)>,
     },
-    /// A member that was to go has nothing left that others lack.
+    /// Reports that a leaving member has handed off all of its data.
     Left {
-        /// Which one.
+        /// The member.
         host: HostId,
     },
-    /// A table of a backup is made again, under a new number and with the columns as they are numbered.
+    /// Recreates a table from a backup, with a new table id and the original column ids.
     RestoreTable {
-        /// The table, under the names that it is to have.
+        /// The table, with the keyspace and name to restore it under.
         table: Table,
     },
     /// CREATE TYPE.
     CreateType {
         /// The type.
         user: UserType,
-        /// Whether an existing one is no error.
+        /// Whether the statement has IF NOT EXISTS.
         if_not_exists: bool,
     },
     /// ALTER TYPE.
     AlterType {
-        /// Its keyspace.
+        /// The keyspace of the type.
         keyspace: String,
-        /// Its name.
+        /// The type name.
         name: String,
-        /// What is to be different.
+        /// The change to make.
         alteration: TypeAlteration,
-        /// Whether a missing one is no error.
+        /// Whether the statement has IF EXISTS.
         if_exists: bool,
     },
     /// DROP TYPE.
     DropType {
-        /// Its keyspace.
+        /// The keyspace of the type.
         keyspace: String,
-        /// Its name.
+        /// The type name.
         name: String,
-        /// Whether a missing one is no error.
+        /// Whether the statement has IF EXISTS.
         if_exists: bool,
     },
-    /// A member is to go, and no other one gives anything away before it is gone: one that is down could not.
+    /// Decommissions a member and postpones rebalancing among the others until it has left, because
+    /// a member that is down cannot hand off data.
     GiveWay {
-        /// Which one.
+        /// The member.
         host: HostId,
     },
 }
 
-/// The usual weight of a member.
+/// The default weight of a member.
 pub const WEIGHT: u16 = 100;
 
-/// Why a change makes no new value.
+/// Why a change produces no new register value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Declined {
-    /// Everything is as the change wants it.
+    /// The change would have no effect.
     Nothing,
-    /// The current value refuses it.
+    /// The change is invalid for the current metadata.
     Refused(ChangeError),
 }
 
@@ -190,27 +192,27 @@ impl From<ChangeError> for Declined {
     }
 }
 
-/// What the first value of a cluster is made of.
+/// The parameters from which a new cluster's first metadata value is built.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Founding {
-    /// A random id.
+    /// A random cluster id.
     pub cluster_id: Uuid,
-    /// The name from the configuration.
+    /// The cluster name from the configuration.
     pub name: String,
-    /// How many equal partitions the ring is cut into.
+    /// The number of equal-sized ring partitions.
     pub partitions: u32,
-    /// How many partitions in a row have different owners.
+    /// How many consecutive ring partitions should have distinct owners.
     pub claim_spread: u32,
-    /// How many members must own partitions before the first keyspace.
+    /// How many members must own ring partitions before a keyspace can be created.
     pub nodes_min: u32,
     /// The founding node.
     pub member: Member,
-    /// Random keys.
+    /// Randomly generated secret keys.
     pub secrets: Secrets,
 }
 
 impl Founding {
-    /// The first value: one member, who owns everything until others register.
+    /// Builds the first metadata value. Its only member owns the whole ring until others register.
     pub fn value(&self, acceptors: Acceptors) -> ClusterMetadata {
         let owners = DatacenterOwners {
             datacenter: Some(self.member.datacenter.clone()),
@@ -237,10 +239,10 @@ impl Founding {
 }
 
 impl MetadataChange {
-    /// The value after this change, under the next epoch and remembering `id`.
+    /// Returns the metadata after this change, with the next epoch and with `id` recorded.
     ///
     /// # Errors
-    /// [`Declined`], where there is to be no new value.
+    /// [`Declined`] if the change is invalid or has no effect.
     pub fn apply(
         &self,
         current: &ClusterMetadata,
@@ -352,7 +354,7 @@ fn create_keyspace(
     Ok(())
 }
 
-/// Whether some member is in each data center that a strategy names.
+/// Checks that every data center named by `strategy` has at least one member.
 fn has_datacenters(
     next: &ClusterMetadata,
     keyspace: &str,

@@ -1,6 +1,6 @@
-//! What a client's write does on one copy.
+//! The mutations that a client's write applies on a replica.
 //!
-//! Callers: the planner makes changes, replicas carry them out. Pure.
+//! The planner builds them and replicas execute them.
 
 use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
@@ -8,15 +8,15 @@ use repair::version::{self, ColumnChange, Write};
 
 use super::keys::RowKey;
 
-/// What a client's write does to one row of a partition, or to a range of it.
-#[expect(clippy::large_enum_variant, reason = "few of them live, and each for one statement")]
+/// A mutation of one row, or of a range of rows in one CQL partition.
+#[expect(clippy::large_enum_variant, reason = "few exist at a time, each for one statement")]
 #[derive(Debug, Clone)]
 pub enum CopyChange {
-    /// A change of a row of a siblings table: it gets a dot.
+    /// A write to a row of a siblings table. It must be stamped with a dot.
     Versioned {
-        /// The row.
+        /// The row key.
         key: RowKey,
-        /// What it does.
+        /// The write to apply.
         write: Write,
     },
     /// Cells and tombstones of a last-write-wins table, merged without a read.
@@ -29,7 +29,7 @@ pub enum CopyChange {
 }
 
 impl CopyChange {
-    /// The key under which it is stored.
+    /// Returns the storage key.
     #[inline]
     pub fn key(&self) -> &Bytes {
         match self {
@@ -38,7 +38,8 @@ impl CopyChange {
         }
     }
 
-    /// Whether the operand of blind changes can be read: a store takes in nothing else.
+    /// Returns `false` if the operand of a blind write cannot be decoded. Such an operand must not
+    /// be stored.
     pub fn is_readable(&self) -> bool {
         match self {
             Self::Versioned { .. } => true,
@@ -48,7 +49,7 @@ impl CopyChange {
         }
     }
 
-    /// Whether it takes away only.
+    /// Returns whether the mutation only deletes data.
     pub fn is_removal(&self) -> bool {
         match self {
             Self::Versioned { write, .. } => matches!(write.change, version::Change::Remove),
@@ -56,7 +57,7 @@ impl CopyChange {
         }
     }
 
-    /// About how many bytes the change adds to its row.
+    /// Returns the approximate number of bytes that the mutation adds to its row.
     pub fn size(&self) -> usize {
         match self {
             Self::Versioned { key, write } => key.as_bytes().len() + change_size(&write.change),
@@ -65,7 +66,7 @@ impl CopyChange {
     }
 }
 
-/// Whether cells or tombstones take away only.
+/// Returns whether an encoded last-write-wins operand only deletes data.
 pub fn removes_only(operand: &Bytes) -> bool {
     match kind_of(operand) {
         Some(Kind::Ranges) => true,

@@ -1,10 +1,8 @@
-//! Ranges of stored keys, and the two ways to walk them.
-//!
-//! Callers: everything that reads more than one row. Pure.
+//! Ranges of storage keys, and the direction in which a scan reads them.
 
 use bytes::Bytes;
 
-/// Which way a scan walks.
+/// The direction of a scan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Order {
     /// From the first key to the last.
@@ -13,7 +11,7 @@ pub enum Order {
     Reverse,
 }
 
-/// A range of keys: from `start` up to, but without, `end`.
+/// A half-open range of keys: `start` is included and `end` is excluded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyRange {
     start: Bytes,
@@ -26,12 +24,12 @@ impl KeyRange {
         Self { start: Bytes::new(), end: None }
     }
 
-    /// The keys from `start` up to, but without, `end`.
+    /// The keys from `start` (inclusive) to `end` (exclusive).
     pub fn between(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
         Self { start: start.into(), end: Some(end.into()) }
     }
 
-    /// The keys from `start` on.
+    /// All keys greater than or equal to `start`.
     pub fn from(start: impl Into<Bytes>) -> Self {
         Self { start: start.into(), end: None }
     }
@@ -43,7 +41,7 @@ impl KeyRange {
         Self { start, end }
     }
 
-    /// What is left of the range behind `key`: where the next page of a forward scan begins.
+    /// Returns the part of the range after `key`, for the next page of a forward scan.
     #[must_use]
     pub fn after(&self, key: &[u8]) -> Self {
         let mut start = Vec::with_capacity(key.len() + 1);
@@ -52,7 +50,7 @@ impl KeyRange {
         Self { start: self.start.clone().max(start.into()), end: self.end.clone() }
     }
 
-    /// What is left of the range in front of `key`: where the next page of a reverse scan begins.
+    /// Returns the part of the range before `key`, for the next page of a reverse scan.
     #[must_use]
     pub fn before(&self, key: &[u8]) -> Self {
         let end = match &self.end {
@@ -62,20 +60,20 @@ impl KeyRange {
         Self { start: self.start.clone(), end: Some(end) }
     }
 
-    /// The part of the range that lies in `other` as well.
+    /// Returns the intersection with `other`.
     #[must_use]
     pub fn within(&self, other: &Self) -> Self {
         let ends = self.end.iter().chain(&other.end);
         Self { start: self.start.clone().max(other.start.clone()), end: ends.min().cloned() }
     }
 
-    /// The first key that may be in the range.
+    /// The inclusive lower bound.
     #[inline]
     pub fn start(&self) -> &Bytes {
         &self.start
     }
 
-    /// The first key behind the range; none when it has no end.
+    /// The exclusive upper bound, or `None` if the range is unbounded.
     #[inline]
     pub fn end(&self) -> Option<&Bytes> {
         self.end.as_ref()
@@ -94,7 +92,8 @@ impl KeyRange {
     }
 }
 
-/// The first key behind all that begin with `prefix`; none for a prefix of nothing but 0xFF.
+/// Returns the smallest key greater than all keys that begin with `prefix`, or `None` if the prefix
+/// consists only of 0xFF bytes.
 fn first_after_prefix(prefix: &[u8]) -> Option<Bytes> {
     let kept = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut end = prefix[..=kept].to_vec();

@@ -1,8 +1,8 @@
-//! The keys of stored rows, and the ranges of them that hold a table, some tokens or a partition.
+//! Storage keys of rows, and the key ranges of a table, a token range or a CQL partition.
 //!
-//! Keys sort by table, then by the table's epoch, then clockwise around the ring, then by
-//! partition and within it in clustering order: so a table, a slice of the ring and a partition
-//! are each one contiguous scan.
+//! Invariant: keys sort by table id, table epoch, token, partition key and clustering key, in that
+//! order. A table, a token range and a CQL partition can therefore each be read with one contiguous
+//! scan.
 //!
 //! ```text
 //! table u32 | epoch u32 | token u64, sign flipped | partition key | clustering columns
@@ -10,9 +10,7 @@
 //!                                                   ends in 00 01   types (types::key)
 //! ```
 //!
-//! The row of a partition's static columns lies in front of its other rows (`static_row`).
-//!
-//! Callers: everything that reads or writes rows. Pure.
+//! A partition's static row sorts before its other rows (see `static_row`).
 
 mod static_row;
 
@@ -25,21 +23,21 @@ use types::key::{decode_bytes, encode_bytes};
 
 use super::key_range::KeyRange;
 
-/// Table, epoch and token: what stands in front of the partition key.
+/// The length of the table id, table epoch and token that precede the partition key.
 const HEAD: usize = 4 + 4 + 8;
 const SIGN: u64 = 1 << 63;
 
-/// One epoch of a table: TRUNCATE and DROP end it, and the rows of an ended table epoch are gone.
+/// A table id with a table epoch. TRUNCATE and DROP end an epoch, which deletes all of its rows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TableEpoch {
-    /// The table.
+    /// The table id.
     pub table: u32,
     /// The table's epoch.
     pub epoch: u32,
 }
 
 impl TableEpoch {
-    /// The table epoch that a key of a row names; none where it is too short to.
+    /// Returns the table epoch of a row key, or `None` if the key is too short.
     #[inline]
     pub fn of_key(key: &[u8]) -> Option<Self> {
         let (table, rest) = key.split_first_chunk()?;
@@ -47,20 +45,20 @@ impl TableEpoch {
         Some(Self { table: u32::from_be_bytes(*table), epoch: u32::from_be_bytes(*epoch) })
     }
 
-    /// All rows of this epoch of the table.
+    /// Returns the key range of all rows in this table epoch.
     pub fn range(self) -> KeyRange {
         KeyRange::prefix(self.prefix(0))
     }
 
-    /// All rows of all table epochs of `table`.
+    /// Returns the key range of all rows of `table`, in all of its epochs.
     pub fn range_of_table(table: u32) -> KeyRange {
         KeyRange::prefix(table.to_be_bytes().to_vec())
     }
 
-    /// The rows whose tokens lie from the first to the last of `tokens`, both included.
+    /// Returns the key range of the rows whose tokens lie in the inclusive range `tokens`.
     pub fn range_of_tokens(self, tokens: &RangeInclusive<Token>) -> KeyRange {
         let start = self.with_token(*tokens.start(), 0);
-        // Where the last token ends: in the next token, the next epoch or the next table.
+        // The exclusive end may carry over into the next token, table epoch or table.
         let last = KeyRange::prefix(self.with_token(*tokens.end(), 0));
         match last.end() {
             Some(end) => KeyRange::between(start, end.clone()),
@@ -82,20 +80,21 @@ impl TableEpoch {
     }
 }
 
-/// What the keys of all rows of one partition begin with.
+/// The common prefix of all row keys in one CQL partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PartitionPrefix(Bytes);
 
 impl PartitionPrefix {
-    /// The prefix of the partition with this serialized key, whose token is `token`.
+    /// Builds the prefix from a serialized partition key and its token.
     pub fn new(table_epoch: TableEpoch, token: Token, partition_key: &[u8]) -> Self {
-        // Room for the terminator and, in most cases, for a clustering column behind it.
+        // Reserve space for the terminator and for a typical clustering key.
         let mut key = table_epoch.with_token(token, partition_key.len() + 2 + 16);
         encode_bytes(partition_key, &mut key);
         Self(key.into())
     }
 
-    /// The key of the row with these encoded clustering columns; none in a table without such.
+    /// Returns the key of the row with the encoded clustering key `clustering`, which is empty if
+    /// the table has no clustering columns.
     pub fn row(&self, clustering: &[u8]) -> RowKey {
         if clustering.is_empty() {
             return RowKey { bytes: self.0.clone(), clustering_at: self.0.len() };
@@ -106,13 +105,14 @@ impl PartitionPrefix {
         RowKey { bytes: key.into(), clustering_at: self.0.len() }
     }
 
-    /// All rows of the partition.
+    /// Returns the key range of all rows of the partition, excluding the static row.
     pub fn range(&self) -> KeyRange {
         KeyRange::prefix(self.0.clone())
     }
 
-    /// The rows between two bounds, each the encoding of the first clustering columns: one that
-    /// is included takes in every row which begins with it, one that is excluded none of them.
+    /// Returns the key range between two bounds, each an encoded prefix of the clustering key. An
+    /// inclusive bound includes every row with that prefix, and an exclusive bound excludes them
+    /// all.
     pub fn range_of_clustering(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> KeyRange {
         let prefix = |clustering: &[u8]| KeyRange::prefix(self.row(clustering).bytes);
         let whole = self.range();
@@ -126,30 +126,30 @@ impl PartitionPrefix {
             Bound::Excluded(clustering) => Some(prefix(clustering).start().clone()),
             Bound::Unbounded => whole.end().cloned(),
         };
-        let start = start.expect("a partition's keys hold a byte below FF in their terminator");
-        let end = end.expect("a partition's keys hold a byte below FF in their terminator");
+        let start = start.expect("the partition key's terminator has a byte below 0xFF");
+        let end = end.expect("the partition key's terminator has a byte below 0xFF");
         KeyRange::between(start, end)
     }
 
-    /// The bytes themselves.
+    /// The encoded prefix.
     #[inline]
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 }
 
-/// Why bytes are no key of a row.
+/// Why a row key could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RowKeyError {
-    /// It ends before its partition key.
+    /// The key ends before its partition key.
     #[error("a row key of {len} bytes is too short")]
     TooShort {
-        /// How long it is.
+        /// The key's length in bytes.
         len: usize,
     },
-    /// Its partition key cannot be read back.
-    #[error("the partition key of a row key: {0}")]
+    /// The partition key is malformed.
+    #[error("invalid partition key in a row key: {0}")]
     PartitionKey(#[from] types::key::KeyError),
 }
 
@@ -161,8 +161,7 @@ pub struct RowKey {
 }
 
 impl RowKey {
-    /// The key of the row with these encoded clustering columns in the partition with this
-    /// serialized key, whose token is `token`.
+    /// Builds a row key from a serialized partition key, its token and an encoded clustering key.
     pub fn new(
         table_epoch: TableEpoch,
         token: Token,
@@ -172,7 +171,7 @@ impl RowKey {
         PartitionPrefix::new(table_epoch, token, partition_key).row(clustering)
     }
 
-    /// Reads a key as it is stored or was sent; the clustering columns are not looked at.
+    /// Parses a stored or received key. The clustering key is not validated.
     pub fn read(bytes: impl Into<Bytes>) -> Result<Self, RowKeyError> {
         let bytes = bytes.into();
         let mut rest = bytes.get(HEAD..).ok_or(RowKeyError::TooShort { len: bytes.len() })?;
@@ -184,8 +183,7 @@ impl RowKey {
         Ok(Self { bytes, clustering_at })
     }
 
-    /// The epoch of the table and the slice of the ring that a stored key names; none where it is
-    /// too short to.
+    /// Returns the table epoch and ring slice of a stored key, or `None` if the key is too short.
     #[inline]
     pub fn slice_of(key: &[u8]) -> Option<(TableEpoch, Slice)> {
         let token = key.get(8..)?.first_chunk()?;
@@ -198,7 +196,7 @@ impl RowKey {
         TableEpoch { table: self.head(0), epoch: self.head(4) }
     }
 
-    /// Where the row lies on the ring.
+    /// The row's token.
     #[inline]
     pub fn token(&self) -> Token {
         let flipped = u64::from(self.head(8)) << 32 | u64::from(self.head(12));
@@ -209,10 +207,10 @@ impl RowKey {
     pub fn partition_key(&self) -> Vec<u8> {
         let partition = self.partition();
         let mut escaped = &partition.0[HEAD..];
-        decode_bytes(&mut escaped).expect("it was read or made when this value was")
+        decode_bytes(&mut escaped).expect("the constructor validated the partition key")
     }
 
-    /// What the keys of all rows of its partition begin with.
+    /// The prefix of the row's CQL partition.
     #[inline]
     pub fn partition(&self) -> PartitionPrefix {
         if self.is_static() {
@@ -221,7 +219,7 @@ impl RowKey {
         PartitionPrefix(self.bytes.slice(..self.clustering_at))
     }
 
-    /// The encoded clustering columns; none of a static row.
+    /// The encoded clustering key. It is empty for a static row.
     #[inline]
     pub fn clustering(&self) -> &[u8] {
         &self.bytes[self.clustering_at..]

@@ -1,14 +1,15 @@
-//! Who owns which partition, and which of these plans each partition is held by.
+//! Ring ownership: layouts assign owners to ring partitions, and each partition follows a layout.
 //!
 //! ```text
-//! layouts   oldest first, the last is the goal     places   one for each partition
-//!   0       a b c a b c                              held by 0
-//!   1       a b d a b c                              held by 0, joint with 1: both lists count
+//! layouts   oldest first; the last is the goal     places   one per ring partition
+//!   0       a b c a b c                              uses layout 0
+//!   1       a b d a b c                              joint: layouts 0 and 1 both count
 //! ```
 //!
-//! A partition's replicas are a function of one layout and of the keyspace's strategy in it, so neighbours may
-//! be held by different ones. While nothing moves there is one layout. How partitions go from one to the
-//! next says [`moves`](super::moves). Pure.
+//! A ring partition's replica set is a function of one layout and of the keyspace's replication
+//! strategy in that layout, so adjacent partitions can use different layouts. When no data is
+//! moving, there is exactly one layout. [`moves`](super::moves) describes how a partition advances
+//! from one layout to the next.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,51 +19,52 @@ use serde::{Deserialize, Serialize};
 
 use super::value::{ClusterMetadata, Member};
 
-/// The owners of one plan, and the strategies that keyspaces had then.
+/// One assignment of owners to ring partitions, with the replication strategies that go with it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Layout {
-    /// By data center, in the order in which they came.
+    /// The owners per data center, in the order in which the data centers were added.
     pub owners: Vec<DatacenterOwners>,
-    /// Those of keyspaces that have another one now.
+    /// The strategies in this layout of keyspaces whose strategy has since been altered.
     pub strategies: BTreeMap<String, Strategy>,
 }
 
-/// The owners of all partitions in one data center.
+/// The owners of all ring partitions in one data center.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DatacenterOwners {
-    /// Its name; none where all data centers share one ring, as the first release had it.
+    /// The data center, or `None` if all data centers share one ring, as in the first release.
     pub datacenter: Option<String>,
-    /// The owner of each partition.
+    /// The owner of each ring partition.
     pub hosts: Vec<HostId>,
 }
 
-/// What holds a partition.
+/// The layout that a ring partition uses, and the progress of its move.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Place {
-    /// By which layout it is held.
+    /// The index of the current layout.
     pub held: u8,
-    /// Which one counts as well, while the partition moves.
+    /// The index of the target layout while the partition is joint. Both replica sets then count.
     pub joint: Option<u8>,
-    /// The epoch in which its lists changed last; 0 where they never have.
+    /// The metadata epoch in which the replica sets last changed, or 0 if they never have.
     pub since: u64,
-    /// The stores that have said their part of the next step.
+    /// The stores that have reported `Ready` or `Complete` for the next step.
     pub told: Vec<StoreId>,
 }
 
-/// Why a member is about to go.
+/// Why a member is leaving the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Leaving {
-    /// It hands its rows over and leaves.
+    /// The member is being decommissioned: it hands off its rows and then leaves.
     HandsOver,
-    /// It is gone for good, with all that it had.
+    /// The member and its data are permanently lost.
     Lost {
-        /// Whether the rows may be lost of which too few copies are left.
+        /// Whether the operator accepts losing rows that have too few remaining replicas.
         accepts_loss: bool,
     },
 }
 
 impl Layout {
-    /// The owner of a partition in a data center, where `is_in` says who stands in it.
+    /// Returns the owner of a ring partition in a data center. `is_in` tests whether a host is in
+    /// that data center.
     pub(super) fn owner(
         &self,
         datacenter: &str,
@@ -75,36 +77,36 @@ impl Layout {
         owners.find_map(|owners| owners.hosts.get(partition).copied().filter(|host| is_in(*host)))
     }
 
-    /// How many partitions a node owns.
+    /// Returns how many ring partitions `host` owns.
     pub fn owned_by(&self, host: HostId) -> usize {
         let hosts = self.owners.iter().flat_map(|owners| &owners.hosts);
         hosts.filter(|owner| **owner == host).count()
     }
 
-    /// Whether a node owns one.
+    /// Returns whether `host` owns at least one ring partition.
     pub fn names(&self, host: HostId) -> bool {
         self.owners.iter().any(|owners| owners.hosts.contains(&host))
     }
 }
 
-/// Where the rows of all keyspaces lie.
+/// The replica placement of all keyspaces.
 #[derive(Debug)]
 pub(super) struct Placing {
     /// The ring of each layout.
     pub(super) rings: Vec<Arc<Ring>>,
-    /// By name; keyspaces that are replicated alike share one.
+    /// The placements by keyspace name. Keyspaces with equal strategies share one.
     pub(super) placements: BTreeMap<String, Arc<Placement>>,
-    /// Each of them once.
+    /// The same placements without duplicates.
     pub(super) distinct: Vec<Arc<Placement>>,
 }
 
 impl Placing {
-    /// Computes the lists of replicas.
+    /// Computes the replica sets.
     ///
-    /// Cost: a short walk for each layout, partition and different strategy.
+    /// Cost: one short ring walk per layout, ring partition and distinct strategy.
     ///
     /// # Errors
-    /// [`RingError`] where members and owners contradict each other.
+    /// [`RingError`] if the members and the owners are inconsistent.
     pub(super) fn of(value: &ClusterMetadata) -> Result<Self, RingError> {
         let nodes: Vec<_> = value.members.iter().map(Member::node).collect();
         let ring = |layout: &Layout| {

@@ -1,22 +1,26 @@
-//! What all nodes agree on — members, partition owners, keyspaces, tables, secrets — and the form that
-//! rows of the tables are asked for and stored in.
+//! Cluster metadata (members, ring ownership, keyspaces, tables, secrets), and the types with which
+//! rows are requested and stored.
 //!
-//! One value in one register ([`ring::register`]), under one epoch:
-//!
-//! ```text
-//! MetadataChange --apply--> ClusterMetadata (stored, sent) --Snapshot::new--> Snapshot (what requests read)
-//! ```
-//!
-//! Law: a change is a pure function of the value before it, so every node that applies it gets the
-//! same value. Requests read one [`Snapshot`] from start to end and never wait for the register.
+//! The metadata is a single value with a single epoch, kept in a CASPaxos register
+//! ([`ring::register`]):
 //!
 //! ```text
-//! Table -- RowKey, KeyRange      where its rows lie
-//!       -- RowCopy               what a replica has of one
-//!       -- PartitionWrite, RowRead, RangeRead   what the planner asks the coordinator for
+//! MetadataChange --apply--> ClusterMetadata --Snapshot::new--> Snapshot
+//!                           (stored and sent)                  (read by requests)
 //! ```
 //!
-//! Pure: no async, clock, randomness or I/O; identities and secrets come in as arguments.
+//! Invariant: a change is a pure function of the previous value, so every node that applies it gets
+//! the same result. A request uses one [`Snapshot`] from start to finish and never waits for the
+//! register.
+//!
+//! ```text
+//! Table -- RowKey, KeyRange                     the storage keys of its rows
+//!       -- RowCopy                              one row as a replica stores it
+//!       -- PartitionWrite, RowRead, RangeRead   the planner's requests to the coordinator
+//! ```
+//!
+//! The crate is pure: it has no async code, clock, randomness or I/O. Callers pass in ids and
+//! secrets.
 
 mod alter;
 mod change;

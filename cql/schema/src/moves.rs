@@ -1,16 +1,20 @@
-//! How partitions go from one list of replicas to the next, as changes of the metadata.
+//! The metadata changes that move a ring partition from one replica set to the next.
 //!
 //! ```text
-//! a plan       members or strategies change: a new goal. Partitions whose lists stay the same go over at once
-//! ready        newcomers have copied ahead       ──> joint: the old list and the new one both count
-//! complete     they lack nothing of the old list ──> the new list counts alone
-//! withdraw     a newcomer was found dead         ──> the old list counts alone again
+//! plan       members or strategies change    ──> a new goal layout; partitions whose replica
+//!                                                sets are unchanged switch to it at once
+//! ready      new replicas have pre-copied    ──> joint: the old and the new set both count
+//! complete   new replicas have caught up     ──> only the new set counts
+//! withdraw   a new replica is down           ──> only the old set counts again
 //! ```
 //!
-//! Law: the new list stands alone only when each newcomer and, where copies become fewer, a majority of the new
-//! list have everything that the old one has acknowledged; they say so themselves, for one store and one
-//! `since`. What was not begun is never carried out: it goes straight to the newest goal. Nobody
-//! coordinates a move, so nobody's crash stops one. Pure; `upkeep/moves` does what is to be done.
+//! Invariant: the new set takes over only when every new replica has all writes that the old set
+//! has acknowledged. If the replica set shrinks, a majority of the new set must have them too. Each
+//! replica reports this itself, and a report is valid for one store id and one `since` epoch.
+//!
+//! A partition that has not started to move skips intermediate layouts and goes straight to the
+//! newest goal. Moves have no coordinator whose crash could stop them. This module is pure; the
+//! server's `upkeep/moves` streams the data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,37 +25,39 @@ use super::change::{ChangeError, WEIGHT};
 use super::layout::{DatacenterOwners, Layout, Leaving, Place, Placing};
 use super::value::{ClusterMetadata, Member};
 
-/// How many plans there are at most of which some partition is still held.
+/// The maximum number of layouts in use at one time.
 pub const LAYOUTS_MAX: usize = 8;
 
 impl ClusterMetadata {
-    /// The number of the newest layout.
+    /// Returns the index of the goal, which is the newest layout.
     pub fn goal(&self) -> u8 {
         u8::try_from(self.layouts.len() - 1).expect("there are no more than a few layouts")
     }
 
-    /// How much a node is to own beside others.
+    /// Returns a node's weight: its share of the ring relative to other nodes.
     pub fn weight_of(&self, host: HostId) -> u16 {
         self.weights.get(&host).copied().unwrap_or(WEIGHT)
     }
 
-    /// Whether a member is to own partitions.
+    /// Returns whether a member should own ring partitions: it is not leaving and its weight is
+    /// not 0.
     pub fn stays(&self, host: HostId) -> bool {
         !self.leaving.contains_key(&host) && self.weights.get(&host) != Some(&0)
     }
 
-    /// Whether a member is gone for good, with all that it had.
+    /// Returns whether a member and its data are permanently lost.
     pub fn is_lost(&self, host: HostId) -> bool {
         matches!(self.leaving.get(&host), Some(Leaving::Lost { .. }))
     }
 
-    /// The same where the rows may be lost too that only it had.
+    /// Like [`Self::is_lost`], but the operator must also have accepted the loss of rows that only
+    /// this member had.
     pub fn is_given_up(&self, host: HostId) -> bool {
         self.leaving.get(&host) == Some(&Leaving::Lost { accepts_loss: true })
     }
 
-    /// What operators call a member: `replica`, or `coordinator` where it owns nothing; `joining`, `leaving` or
-    /// `lost` while it comes or goes.
+    /// Returns the role shown to operators: `replica`, `coordinator` (owns no ring partitions), or,
+    /// during a topology change, `joining`, `leaving` or `lost`.
     pub fn role_of(&self, host: HostId) -> &'static str {
         match self.leaving.get(&host) {
             Some(Leaving::HandsOver) => "leaving",
@@ -62,7 +68,8 @@ impl ClusterMetadata {
         }
     }
 
-    /// Whether a member owns nothing and is not about to, although it stays and there are partitions enough.
+    /// Returns whether a member is missing from every layout, although it should own ring
+    /// partitions and there are enough for all members of its data center.
     pub fn lacks_share(&self, host: HostId) -> bool {
         let Some(member) = self.member(host) else { return false };
         let near = self.members.iter().filter(|it| it.datacenter == member.datacenter);
@@ -71,12 +78,12 @@ impl ClusterMetadata {
             && near.count() <= self.partitions as usize
     }
 
-    /// Whether every member owns what it is to own, and nothing else.
+    /// Returns whether all moves have finished, so that every ring partition uses the goal layout.
     pub fn is_settled(&self) -> bool {
         self.layouts.len() == 1
     }
 
-    /// Whether a member owns nothing any more and agrees on nothing.
+    /// Returns whether a member is neither an owner in any layout nor an acceptor of the register.
     pub fn is_free(&self, host: HostId) -> bool {
         let votes = self.member(host).is_some_and(|it| self.acceptors.now().contains(it.store));
         !votes && !self.layouts.iter().any(|layout| layout.names(host))
@@ -95,7 +102,8 @@ impl ClusterMetadata {
     }
 }
 
-/// Makes a new goal, in which the staying members of `datacenter` own its partitions.
+/// Adds a goal layout that distributes the ring partitions of `datacenter` over its staying
+/// members.
 pub(super) fn plan(next: &mut ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
     let owners = owners(next, datacenter);
     if owners.is_empty() {
@@ -108,7 +116,7 @@ pub(super) fn plan(next: &mut ClusterMetadata, datacenter: &str) -> Result<(), C
     is_bounded(next)
 }
 
-/// Gives a keyspace another strategy, by which its partitions are held one after the other.
+/// Changes a keyspace's replication strategy. Ring partitions move to it one by one.
 pub(super) fn replicate(
     next: &mut ClusterMetadata,
     name: &str,
@@ -130,9 +138,10 @@ fn is_bounded(next: &ClusterMetadata) -> Result<(), ChangeError> {
     if under_way < LAYOUTS_MAX { Ok(()) } else { Err(ChangeError::TooManyMoves { under_way }) }
 }
 
-/// Who is to own what, by data center: in all others what the goal says, unless they still share one ring.
+/// Computes the owners for a new goal. Data centers other than `changed` keep their owners from the
+/// current goal, unless they still share one ring or an owner no longer stays in them.
 fn owners(next: &ClusterMetadata, changed: &str) -> Vec<DatacenterOwners> {
-    let goal = next.layouts.last().expect("there is a goal always");
+    let goal = next.layouts.last().expect("there is always a goal layout");
     let mut staying: BTreeMap<&str, Vec<Node>> = BTreeMap::new();
     for member in next.members.iter().filter(|member| next.stays(member.host)) {
         staying.entry(&member.datacenter).or_default().push(member.node());
@@ -142,7 +151,7 @@ fn owners(next: &ClusterMetadata, changed: &str) -> Vec<DatacenterOwners> {
         let Some(name) = known.datacenter.as_deref() else { continue };
         if let Some(nodes) = staying.remove(name) {
             let hosts: BTreeSet<HostId> = nodes.iter().map(|node| node.host).collect();
-            // Before there are rows a node may go to another data center.
+            // A node may change its data center before any rows exist.
             let is_changed = name == changed || !known.hosts.iter().all(|it| hosts.contains(it));
             owners.push(if is_changed { claim(next, name, &nodes) } else { known.clone() });
         }
@@ -151,7 +160,8 @@ fn owners(next: &ClusterMetadata, changed: &str) -> Vec<DatacenterOwners> {
     owners
 }
 
-/// Gives the partitions of a data center to `nodes`, so that few go from where they are now.
+/// Assigns a data center's ring partitions to `nodes`, moving few of them from their current
+/// owners.
 fn claim(next: &ClusterMetadata, datacenter: &str, nodes: &[Node]) -> DatacenterOwners {
     let is_in = |host| next.member(host).is_some_and(|member| member.datacenter == datacenter);
     let current = next.places.iter().enumerate().map(|(partition, place)| {
@@ -161,14 +171,14 @@ fn claim(next: &ClusterMetadata, datacenter: &str, nodes: &[Node]) -> Datacenter
     let current: Vec<_> = current.collect();
     let weight = |host| next.weight_of(host);
     let hosts = ring::claim_by_weight(nodes, weight, &current, next.claim_spread as usize);
-    let hosts = hosts.expect("there are nodes, each once, and partitions");
+    let hosts = hosts.expect("the nodes are distinct, and nodes and partitions exist");
     DatacenterOwners { datacenter: Some(datacenter.to_owned()), hosts }
 }
 
-/// Takes every step for which enough has been said, then forgets layouts that hold nothing and lost members that
-/// nothing names.
+/// Advances every move that has the reports it needs. Then removes unused layouts, and lost members
+/// that are no longer referenced.
 pub(super) fn tidy(next: &mut ClusterMetadata) {
-    // Who has completed one move may have nothing to copy for the next one.
+    // A partition that has finished one move may need no copying for the next one.
     while next.places.iter().any(|place| place.held != next.goal()) && step(next) {}
     forget_layouts(next);
     let leaving = next.leaving.keys().copied();
@@ -179,7 +189,7 @@ pub(super) fn tidy(next: &mut ClusterMetadata) {
     }
 }
 
-/// Takes one step for each partition that can go on; whether there was one.
+/// Advances each ring partition by one step if possible. Returns whether any partition advanced.
 fn step(next: &mut ClusterMetadata) -> bool {
     let placing = next.placing();
     let (goal, since) = (next.goal(), next.epoch + 1);
@@ -231,7 +241,7 @@ fn forget_member(next: &mut ClusterMetadata, host: HostId) {
     next.weights.remove(&host);
 }
 
-/// Says that a member is to go, or that it stays after all.
+/// Marks a member as leaving or lost, or clears the mark if `leaving` is `None`.
 pub(super) fn stand(
     next: &mut ClusterMetadata,
     host: HostId,
@@ -240,7 +250,7 @@ pub(super) fn stand(
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let datacenter = datacenter.ok_or(ChangeError::NoHost { host })?;
     if leaving == Some(Leaving::HandsOver) && next.is_lost(host) {
-        // It has gone already, and the wish comes late.
+        // The member is already gone, so ignore this late decommission request.
         return Ok(());
     }
     match leaving {
@@ -256,14 +266,16 @@ pub(super) fn stand(
     plan_fewer(next, &datacenter)
 }
 
-/// Says that a member is to go while another one may be down. Each of its partitions goes to the next owner on the
-/// ring: so every list of replicas loses this member alone, and nobody who is down has to hand anything over. When
-/// it is gone a plan evens out who owns what.
+/// Starts to decommission a member while another member may be down.
+///
+/// Each of the member's ring partitions goes to the next owner on the ring. Replica sets therefore
+/// lose only this member, and no node that is down has to hand off data. Ownership is rebalanced
+/// after the member has left.
 pub(super) fn give_way(next: &mut ClusterMetadata, host: HostId) -> Result<(), ChangeError> {
     let leaving = Some(Leaving::HandsOver);
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let datacenter = datacenter.ok_or(ChangeError::NoHost { host })?;
-    let goal = next.layouts.last().expect("there is a goal always");
+    let goal = next.layouts.last().expect("there is always a goal layout");
     let mut owners = goal.owners.clone();
     let own = owners.iter_mut().find(|owners| owners.datacenter.as_ref() == Some(&datacenter));
     let (Some(own), true) = (own, next.is_settled() && next.stays(host)) else {
@@ -282,19 +294,19 @@ pub(super) fn give_way(next: &mut ClusterMetadata, host: HostId) -> Result<(), C
     is_bounded(next)
 }
 
-/// The same as [`plan`], where there may be fewer owners than the cluster had to have to begin with.
+/// Like [`plan`], but allows fewer owners than the cluster needed in order to form.
 fn plan_fewer(next: &mut ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
     needs_fewer(next);
     plan(next, datacenter)
 }
 
-/// Lets the cluster be formed with those who stay.
+/// Lowers `nodes_min` to the number of staying members, so that the cluster still counts as formed.
 fn needs_fewer(next: &mut ClusterMetadata) {
     let owners = next.members.iter().filter(|member| next.stays(member.host)).count();
     next.nodes_min = next.nodes_min.min(u32::try_from(owners).unwrap_or(u32::MAX));
 }
 
-/// Gives a member another share of the partitions.
+/// Sets a member's weight and plans the resulting ownership.
 pub(super) fn weigh(
     next: &mut ClusterMetadata,
     host: HostId,
@@ -305,7 +317,7 @@ pub(super) fn weigh(
     } else {
         next.weights.insert(host, weight);
     }
-    // One that is about to register gets its first share by it.
+    // For a node that has not registered yet, the weight takes effect when it joins.
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let Some(datacenter) = datacenter else { return Ok(()) };
     if weight == 0 {
@@ -315,7 +327,7 @@ pub(super) fn weigh(
     plan(next, &datacenter)
 }
 
-/// Whether enough members stay for all copies, and to agree on the metadata.
+/// Checks that enough members stay for every replication factor and for the register's acceptors.
 fn has_room(next: &ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
     let staying = || next.members.iter().filter(|member| next.stays(member.host));
     let near = staying().filter(|member| member.datacenter == datacenter).count();
@@ -335,7 +347,8 @@ fn has_room(next: &ClusterMetadata, datacenter: &str) -> Result<(), ChangeError>
     if nodes < voters { Err(ChangeError::TooFewVoters { voters, nodes }) } else { Ok(()) }
 }
 
-/// Whether of every partition half of the copies are left, so that no write at QUORUM is lost.
+/// Checks that every ring partition still has at least half of its replicas, so that no write
+/// acknowledged at QUORUM is lost.
 fn has_copies(next: &ClusterMetadata) -> Result<(), ChangeError> {
     let placing = next.placing();
     let is_lost = |host: &&HostId| next.is_lost(**host);
@@ -352,8 +365,11 @@ fn has_copies(next: &ClusterMetadata) -> Result<(), ChangeError> {
     Ok(())
 }
 
-/// A leaver has nothing left that others lack. Where partitions still name it, for somebody is dead who is to hold
-/// them, it goes as a lost node does: those who hold them with it have all that it had.
+/// Removes a leaving member that has handed off all of its data.
+///
+/// A layout can still refer to the member if a node that should replace it is down. The member is
+/// then marked as lost, provided that the other replicas are a majority. Those replicas have all of
+/// its data.
 pub(super) fn left(next: &mut ClusterMetadata, host: HostId) {
     let Some(member) = next.member(host).cloned() else { return };
     if next.leaving.get(&host) != Some(&Leaving::HandsOver) {
@@ -367,14 +383,15 @@ pub(super) fn left(next: &mut ClusterMetadata, host: HostId) {
     } else {
         return;
     }
-    // It may have given way: then others own more than their share.
+    // After `give_way`, some members own more than their share, so rebalance.
     let mut even = next.clone();
     if plan(&mut even, &member.datacenter).is_ok() {
         *next = even;
     }
 }
 
-/// Whether of each partition that a member holds the others are a majority without it and without lost ones.
+/// Returns whether each replica set that contains `host` has a majority without it and without lost
+/// members.
 fn is_spare(next: &ClusterMetadata, host: HostId) -> bool {
     let placing = next.placing();
     let is_covered = |placement: &Placement, partition| {
@@ -387,7 +404,7 @@ fn is_spare(next: &ClusterMetadata, host: HostId) -> bool {
     })
 }
 
-/// A store has copied partitions ahead that its node is to hold.
+/// Records that a store has pre-copied ring partitions that its node will replicate.
 pub(super) fn ready(next: &mut ClusterMetadata, store: StoreId, partitions: &[u16]) {
     let Some(host) = next.host_of(store) else { return };
     let (goal, placing) = (next.goal(), next.placing());
@@ -404,7 +421,8 @@ pub(super) fn ready(next: &mut ClusterMetadata, store: StoreId, partitions: &[u1
     tidy(next);
 }
 
-/// A store lacks nothing that the old lists of partitions have acknowledged, each since its lists changed.
+/// Records that a store has every write that the old replica sets have acknowledged. A report
+/// counts only if its epoch matches the partition's `since`.
 pub(super) fn complete(next: &mut ClusterMetadata, store: StoreId, partitions: &[(u16, u64)]) {
     let Some(host) = next.host_of(store) else { return };
     let placing = next.placing();
@@ -419,7 +437,8 @@ pub(super) fn complete(next: &mut ClusterMetadata, store: StoreId, partitions: &
     tidy(next);
 }
 
-/// Partitions cannot go on: somebody was found dead who has a part in their moves.
+/// Returns joint ring partitions to their old replica sets, because a node that their moves need is
+/// down.
 pub(super) fn withdraw(next: &mut ClusterMetadata, partitions: &[(u16, u64)]) {
     let now = next.epoch + 1;
     for (partition, since) in partitions {
@@ -431,7 +450,7 @@ pub(super) fn withdraw(next: &mut ClusterMetadata, partitions: &[(u16, u64)]) {
     tidy(next);
 }
 
-/// Whether the new list of a partition may stand alone.
+/// Returns whether a joint partition's new replica set may take over.
 fn is_done(
     placement: &Placement,
     partition: PartitionId,
@@ -444,7 +463,7 @@ fn is_done(
     placement.is_covered(partition, has_told)
 }
 
-/// The list that holds a partition, and the one that it goes to.
+/// Returns a ring partition's current replica set and its next one.
 fn pair(placement: &Placement, partition: PartitionId) -> (&[HostId], &[HostId]) {
     (placement.old(partition), placement.next(partition))
 }
@@ -453,7 +472,7 @@ fn are_equal((old, new): (&[HostId], &[HostId])) -> bool {
     old.len() == new.len() && old.iter().all(|host| new.contains(host))
 }
 
-/// Who is only in the new list of a partition, in some keyspace.
+/// Returns the nodes that become replicas of a ring partition in at least one keyspace.
 fn newcomers(placing: &Placing, partition: PartitionId) -> BTreeSet<HostId> {
     let pairs = placing.distinct.iter().map(|placement| pair(placement, partition));
     pairs.flat_map(|(old, new)| new.iter().filter(|host| !old.contains(host))).copied().collect()
@@ -469,8 +488,8 @@ fn tell(place: &mut Place, store: StoreId) {
     }
 }
 
-/// Registers a node, or tells that its store or its addresses are other ones now. One that owns nothing yet and
-/// may is given its share.
+/// Registers a node, or updates its store id or addresses. A node that should own ring partitions
+/// but has none is assigned its share.
 pub(super) fn join(next: &mut ClusterMetadata, member: &Member) -> Result<(), ChangeError> {
     let mut has_moved = false;
     match next.members.binary_search_by_key(&member.host, |known| known.host) {
@@ -478,7 +497,8 @@ pub(super) fn join(next: &mut ClusterMetadata, member: &Member) -> Result<(), Ch
             let known = std::mem::replace(&mut next.members[at], member.clone());
             has_moved = known.datacenter != member.datacenter;
             if known != *member && !has_moved {
-                // A new address must not wait for a plan. It asks for a share by itself.
+                // An address change must not wait for a plan. The node requests its share
+                // separately.
                 return Ok(());
             }
         }

@@ -1,6 +1,6 @@
-//! What the coordinator is asked to do, with rows of one keyspace.
+//! The read and write requests that the planner passes to the coordinator.
 //!
-//! Callers: the planner, which says it, and the coordinator. Pure.
+//! Each request addresses a single keyspace.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -15,25 +15,26 @@ use super::key_range::{KeyRange, Order};
 use super::keys::RowKey;
 use super::tables::Table;
 
-/// A write of rows that have one partition key, in tables of one keyspace: atomic on each replica.
+/// A write to rows with the same partition key, in tables of one keyspace. It is atomic on each
+/// replica.
 #[derive(Debug, Clone)]
 pub struct PartitionWrite {
-    /// Where the partition lies on the ring.
+    /// The token of the partition key.
     pub token: Token,
-    /// What it does to which rows, in this order; at least one.
+    /// The row changes, applied in order. There is at least one.
     pub changes: Vec<RowChange>,
-    /// How many replicas the client waits for.
+    /// The consistency level.
     pub level: Consistency,
 }
 
-/// What a write does to one row, or to a range of its partition.
+/// A change to one row, or to a range of rows in one CQL partition.
 #[derive(Debug, Clone)]
 pub struct RowChange {
     /// The table.
     pub table: Arc<Table>,
-    /// Whether the statement is a DELETE without context, which reads the row first.
+    /// Whether the statement is a DELETE without a causal context, which reads the row first.
     pub reads_first: bool,
-    /// What each copy does.
+    /// The mutation that each replica applies.
     pub change: CopyChange,
 }
 
@@ -42,38 +43,38 @@ pub struct RowChange {
 pub struct RowRead {
     /// The table.
     pub table: Arc<Table>,
-    /// The row.
+    /// The row key.
     pub key: RowKey,
-    /// How many replicas the client waits for.
+    /// The consistency level.
     pub level: Consistency,
-    /// What the answer must have seen.
+    /// The writes that the result must include, as a version vector.
     pub at_least: Option<VersionVector>,
 }
 
-/// A read of a range of keys: within one partition, or over a part of the ring.
+/// A read of a key range, either within one CQL partition or across a token range.
 #[derive(Debug, Clone)]
 pub struct RangeRead {
     /// The table.
     pub table: Arc<Table>,
-    /// The tokens of the range: one where it lies within one partition, more for a scan.
+    /// The token range: a single token for a partition read, more for a scan.
     pub tokens: RangeInclusive<Token>,
     /// The keys to read.
     pub range: KeyRange,
-    /// How many rows are wanted: each replica is asked for this many.
+    /// The number of rows to request from each replica.
     pub rows_max: u32,
-    /// Whether to read from the last row to the first; a scan reads forwards.
+    /// The direction of the read. Token range scans always read forwards.
     pub order: Order,
-    /// How many replicas the client waits for.
+    /// The consistency level.
     pub level: Consistency,
 }
 
 impl PartitionWrite {
-    /// The tables that it writes to, one for each change.
+    /// Returns the table of each change.
     pub fn tables(&self) -> impl Iterator<Item = &Table> {
         self.changes.iter().map(|change| change.table.as_ref())
     }
 
-    /// Whether it is of cells only, so that nothing is to be stamped.
+    /// Returns whether the write contains only last-write-wins cells, and so needs no stamp.
     pub fn is_blind(&self) -> bool {
         self.changes.iter().all(|it| matches!(it.change, CopyChange::Cells { .. }))
     }
@@ -85,7 +86,7 @@ impl RowChange {
         Self { table, reads_first, change: CopyChange::Versioned { key, write } }
     }
 
-    /// Cells and tombstones of a last-write-wins table, which replicas merge as they are.
+    /// Cells and tombstones of a last-write-wins table, which replicas merge without a read.
     pub fn cells(table: Arc<Table>, key: impl Into<Bytes>, operand: Bytes) -> Self {
         Self { table, reads_first: false, change: CopyChange::Cells { key: key.into(), operand } }
     }

@@ -1,9 +1,11 @@
-//! Tables of a backup: made again, or compared with those that are there.
+//! Restores table definitions from a backup, or checks them against existing tables.
 //!
-//! Stored rows name columns by their numbers. So a table that is made for rows of a backup keeps the
-//! numbers of its columns, and the number of the next one, for rows still hold what dropped columns had;
-//! only the table itself gets a number of its own. Where a table is there already the rows must mean in it
-//! what they meant in theirs. Pure.
+//! Stored rows refer to columns by id. A recreated table therefore keeps its column ids, and only
+//! the table id is new. It also keeps `next_column`, because rows can still contain values of
+//! dropped columns.
+//!
+//! Invariant: an existing table accepts the rows of a backup only if they mean the same in both
+//! tables.
 
 use std::collections::BTreeSet;
 
@@ -12,38 +14,38 @@ use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnKind, Table, Tabl
 use super::user_types;
 use super::value::ClusterMetadata;
 
-/// Why the rows of one table cannot be those of another.
+/// Why a table cannot accept the rows of a backed-up table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Misfit {
-    /// They keep concurrent writes in different ways.
-    #[error("it has conflict = '{there}', and the table of the backup '{stored}'")]
+    /// The conflict modes differ.
+    #[error("it has conflict = '{there}', but the table in the backup has '{stored}'")]
     Conflict {
-        /// The mode of the table that is there.
+        /// The conflict mode of the existing table.
         there: &'static str,
-        /// That of the backup's.
+        /// The conflict mode of the table in the backup.
         stored: &'static str,
     },
-    /// Keys are built otherwise.
-    #[error("its primary key has other types or another order")]
+    /// The primary keys differ.
+    #[error("its primary key has different types or a different order")]
     Key,
-    /// A column is missing or has another type.
+    /// A column is missing or has an incompatible type.
     #[error("it has no column {column} of type {ty}")]
     Column {
-        /// Its name.
+        /// The column name.
         column: String,
-        /// Its type in the backup.
+        /// The column's type in the backup.
         ty: String,
     },
-    /// The same columns have other numbers, for they came in another order or others were dropped.
-    #[error("its columns were added in another order, or others were dropped")]
+    /// The column ids differ, because columns were added in a different order or were dropped.
+    #[error("its columns were added in a different order, or columns were dropped")]
     Numbers,
 }
 
 impl Table {
-    /// Whether rows that were stored for `stored` mean the same in this table.
+    /// Checks that rows written for the table `stored` mean the same in this table.
     ///
     /// # Errors
-    /// [`Misfit`].
+    /// [`Misfit`] with the first incompatibility.
     pub fn takes_rows_of(&self, stored: &Self) -> Result<(), Misfit> {
         if self.conflict != stored.conflict {
             let (there, stored) = (self.conflict.name(), stored.conflict.name());
@@ -71,7 +73,7 @@ impl Table {
                 }
             }
         }
-        // What rows hold of dropped columns must never be shown as something else.
+        // Leftover values of dropped columns must never appear as values of another column.
         let dropped: BTreeSet<_> = stored.dropped().collect();
         let is_clear =
             self.statics().chain(self.regular()).all(|column| !dropped.contains(&column.id));
@@ -79,7 +81,7 @@ impl Table {
         if is_clear && is_behind { Ok(()) } else { Err(Misfit::Numbers) }
     }
 
-    /// Whether this can be a table at all: it may come from a file.
+    /// Validates the table definition, which may have been read from a file.
     fn is_sound(&self) -> bool {
         let numbers: BTreeSet<_> = self.columns.iter().map(|column| column.id).collect();
         let names: BTreeSet<_> = self.columns.iter().map(|column| &column.name).collect();
@@ -94,7 +96,7 @@ impl Table {
     }
 }
 
-/// Makes a table again under a new number, unless there is one that takes its rows.
+/// Recreates a table with a new table id, unless a compatible table already exists.
 pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), ChangeError> {
     let name = || (stored.keyspace.clone(), stored.name.clone());
     let id = TableId(next.schema.next_table);
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
     use crate::testing::{create_table, founded, keyspace};
 
-    /// A cluster with the table `app.t (k int PRIMARY KEY, v text)`, which was altered so.
+    /// A cluster with the table `app.t (k int PRIMARY KEY, v text)`, after `alterations`.
     fn cluster(alterations: &[Alteration]) -> ClusterMetadata {
         let strategy = Strategy::Simple { replication_factor: 1 };
         let keyspace = keyspace("app", strategy);
@@ -169,7 +171,7 @@ mod tests {
         let made = &value.schema.keyspaces["app"].tables["u"];
         assert_eq!(*made, Table { id: TableId(1), epoch: 0, ..restored });
         assert_ne!(made.id, table(&value).id);
-        assert!(change.apply(&value, ChangeId(3)).is_err(), "it is there, and nothing changes");
+        assert!(change.apply(&value, ChangeId(3)).is_err(), "the table exists, so nothing changes");
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! One row as a copy holds it, or several copies merged.
+//! One row as a replica stores it, or as merged from several replicas.
 //!
-//! The merge is a join whatever the table's conflict mode is: replicas may be merged in any order,
-//! any number of times. Callers: reads, here and in the coordinator. Pure.
+//! Invariant: in both conflict modes the merge is a semilattice join, so copies can be merged in
+//! any order and any number of times.
 
 use bytes::Bytes;
 use repair::cells::{Kind, kind_of};
@@ -10,7 +10,7 @@ use repair::{cells, is_sound, version};
 
 use super::tables::Conflict;
 
-/// What one copy, or several merged ones, know of a row.
+/// The state of a row on one replica, or merged from several.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowCopy {
     /// A row of a siblings table.
@@ -19,17 +19,17 @@ pub enum RowCopy {
     Cells(cells::Row),
 }
 
-/// A digest of a whole row or of a page of them, as reads compare them: the first 16 bytes of its BLAKE3.
+/// The digest of a row or a page that reads compare: the first 16 bytes of its BLAKE3 hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadDigest(pub [u8; 16]);
 
-/// Why bytes are no row of a table.
+/// Why a row could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CopyError {
-    /// They are no row of a siblings table.
+    /// The bytes are not a valid row of a siblings table.
     #[error(transparent)]
     Siblings(#[from] version::DecodeError),
-    /// They are no row of a last-write-wins table.
+    /// The bytes are not a valid row of a last-write-wins table.
     #[error(transparent)]
     Cells(#[from] cells::DecodeError),
 }
@@ -42,7 +42,7 @@ impl From<blake3::Hash> for ReadDigest {
 }
 
 impl RowCopy {
-    /// A row of which nothing is known.
+    /// Returns the state of a row that was never written.
     pub fn new(conflict: Conflict) -> Self {
         match conflict {
             Conflict::Siblings => Self::Siblings(Siblings::default()),
@@ -50,10 +50,10 @@ impl RowCopy {
         }
     }
 
-    /// Reads a row as it is stored or was sent.
+    /// Decodes a stored or received row.
     ///
     /// # Errors
-    /// [`CopyError`] where the bytes are no row of a table of that conflict mode.
+    /// [`CopyError`] if the bytes are not a valid row for this conflict mode.
     pub fn decode(conflict: Conflict, bytes: &Bytes) -> Result<Self, CopyError> {
         Ok(match conflict {
             Conflict::Siblings => Self::Siblings(Siblings::decode(bytes)?),
@@ -61,7 +61,7 @@ impl RowCopy {
         })
     }
 
-    /// The row as it is stored and sent.
+    /// Encodes the row for storage or for sending.
     pub fn encode(&self) -> Vec<u8> {
         match self {
             Self::Siblings(row) => row.encode(),
@@ -69,15 +69,15 @@ impl RowCopy {
         }
     }
 
-    /// A digest of the row as it is stored and sent: equal rows have equal ones.
+    /// Returns the digest of the encoded row. Equal rows have equal digests.
     pub fn digest(&self) -> ReadDigest {
         blake3::hash(&self.encode()).into()
     }
 
-    /// The digest of a row as it is stored, which is what it is hashed as: nothing is taken apart.
+    /// Returns the digest of an encoded row. Well-formed bytes are hashed without being decoded.
     ///
     /// # Errors
-    /// As [`RowCopy::decode`].
+    /// The same as [`RowCopy::decode`].
     pub fn digest_of(conflict: Conflict, bytes: &Bytes) -> Result<ReadDigest, CopyError> {
         let is_its_kind = match conflict {
             Conflict::Siblings => kind_of(bytes) == Some(Kind::Siblings),
@@ -89,7 +89,7 @@ impl RowCopy {
         Self::decode(conflict, bytes).map(|row| row.digest())
     }
 
-    /// About how many bytes its columns take.
+    /// Returns the approximate size of the row's columns in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Siblings(row) => {
@@ -99,17 +99,17 @@ impl RowCopy {
         }
     }
 
-    /// Takes in what another copy of the row knows.
+    /// Merges another copy of the same row into this one.
     pub fn merge(&mut self, other: &Self) {
         match (self, other) {
             (Self::Siblings(row), Self::Siblings(other)) => drop(row.merge(other)),
             (Self::Cells(row), Self::Cells(other)) => row.merge(other),
-            // A table keeps its mode for life, and its copies are decoded by it.
+            // Cannot happen: a table's conflict mode is fixed, and it decides how copies decode.
             (Self::Siblings(_), Self::Cells(_)) | (Self::Cells(_), Self::Siblings(_)) => {}
         }
     }
 
-    /// Whether nothing is known of the row, not even that it was deleted.
+    /// Returns whether the row has neither data nor a tombstone.
     #[inline]
     pub fn is_unwritten(&self) -> bool {
         match self {
@@ -118,7 +118,7 @@ impl RowCopy {
         }
     }
 
-    /// The row of a siblings table; none in a table of another mode.
+    /// Returns the row if it belongs to a siblings table.
     #[inline]
     pub fn as_siblings(&self) -> Option<&Siblings> {
         match self {
@@ -127,7 +127,7 @@ impl RowCopy {
         }
     }
 
-    /// The row of a siblings table itself; none in a table of another mode.
+    /// Like [`Self::as_siblings`], but consumes `self`.
     #[inline]
     pub fn into_siblings(self) -> Option<Siblings> {
         match self {
@@ -136,7 +136,7 @@ impl RowCopy {
         }
     }
 
-    /// The row of a last-write-wins table; none in a table of another mode.
+    /// Returns the row if it belongs to a last-write-wins table.
     #[inline]
     pub fn as_cells(&self) -> Option<&cells::Row> {
         match self {
@@ -145,7 +145,7 @@ impl RowCopy {
         }
     }
 
-    /// The row of a last-write-wins table itself; none in a table of another mode.
+    /// Like [`Self::as_cells`], but consumes `self`.
     #[inline]
     pub fn into_cells(self) -> Option<cells::Row> {
         match self {

@@ -1,4 +1,4 @@
-//! The metadata of one epoch in the form that requests read: ring, replica lists, tables by name.
+//! The metadata of one epoch, indexed for requests: the ring, replica sets and tables by name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,25 +12,26 @@ use super::stored_third::ThirdSchema;
 use super::tables::{Keyspace, Table, TableId};
 use super::value::{ClusterMetadata, Member};
 
-/// A keyspace with what requests need of it.
+/// A keyspace with its replica placement and its tables.
 #[derive(Debug)]
 pub struct KeyspaceEntry {
     /// The keyspace as the register stores it.
     pub keyspace: Keyspace,
-    /// The replicas of every partition.
+    /// The replica set of every ring partition.
     pub placement: Arc<Placement>,
     /// The tables by name.
     pub tables: BTreeMap<String, Arc<Table>>,
 }
 
-/// One epoch, immutable. Built once per change; a request holds one from start to end.
+/// An immutable view of one metadata epoch. It is built once per change, and a request uses the
+/// same snapshot from start to finish.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// The value as the register chose it.
+    /// The register's chosen value.
     pub value: ClusterMetadata,
-    /// The ring of the owners, as drivers see it: that of the oldest plan of which some partition is held.
+    /// The ring that drivers see, which is that of the oldest layout still in use.
     pub ring: Arc<Ring>,
-    /// The ring as it is to be; it is the same while nothing moves.
+    /// The ring of the goal layout. It equals `ring` when no data is moving.
     pub goal: Arc<Ring>,
     /// The keyspaces by name.
     pub keyspaces: BTreeMap<String, KeyspaceEntry>,
@@ -39,54 +40,54 @@ pub struct Snapshot {
     tables: BTreeMap<TableId, Arc<Table>>,
 }
 
-/// How many copies of partitions a member has, one for each keyspace.
+/// How many ring partitions a member replicates, summed over all keyspaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Copies {
-    /// Those that it holds.
+    /// The number that the member replicates now.
     pub held: usize,
-    /// Those that it is to hold.
+    /// The number that it replicates in the goal layout.
     pub planned: usize,
-    /// Those of them that it does not hold yet.
+    /// How many of the planned ones it does not replicate yet.
     pub to_copy: usize,
 }
 
-/// What a node tells of its metadata.
+/// The metadata versions that a node advertises to its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerMetadata {
-    /// Which of the chosen values it serves from.
+    /// The version of the register value that the node uses.
     pub version: Version,
-    /// The version of its schema, as drivers compare it.
+    /// The node's schema version, which drivers compare.
     pub schema_version: Uuid,
 }
 
 impl PeerMetadata {
-    /// What a node that serves from these metadata tells.
+    /// Returns what a node that uses `snapshot` advertises.
     pub fn of(snapshot: &Snapshot) -> Self {
         Self { version: snapshot.value.version(), schema_version: snapshot.schema_version }
     }
 }
 
-/// What the metadata say of one epoch of a table.
+/// The state of a table epoch according to a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EpochState {
-    /// Its rows are those of the table.
+    /// It is the table's current epoch.
     Current,
-    /// TRUNCATE or DROP ended it: its rows are gone.
+    /// TRUNCATE or DROP ended the epoch, so its rows are deleted.
     Ended,
-    /// It begins in metadata that are newer than these.
+    /// The epoch begins in metadata newer than the snapshot.
     Future,
 }
 
 impl Snapshot {
-    /// Builds ring, placements and look-up tables from a chosen value.
+    /// Builds the rings, placements and lookup tables from a chosen register value.
     ///
-    /// Cost: one replica list per keyspace and partition.
+    /// Cost: one replica set per keyspace and ring partition.
     ///
     /// # Errors
-    /// [`RingError`] where members and owners contradict each other.
+    /// [`RingError`] if the members and the owners are inconsistent.
     pub fn new(value: ClusterMetadata) -> Result<Self, RingError> {
         let Placing { rings, placements, .. } = Placing::of(&value)?;
-        // Both are in the order of the names.
+        // Both maps are sorted by keyspace name.
         let keyspaces = value.schema.keyspaces.values().zip(placements);
         let keyspaces: BTreeMap<_, _> = keyspaces
             .map(|(keyspace, (name, placement))| (name, entry(keyspace, placement)))
@@ -98,7 +99,7 @@ impl Snapshot {
             .collect();
         let schema_version = schema_version(&value);
         let [ring, goal] = [rings.first(), rings.last()].map(|ring| ring.map(Arc::clone));
-        let (ring, goal) = ring.zip(goal).expect("there is a layout always");
+        let (ring, goal) = ring.zip(goal).expect("there is always a layout");
         Ok(Self { value, ring, goal, keyspaces, schema_version, tables })
     }
 
@@ -108,19 +109,20 @@ impl Snapshot {
         self.value.epoch
     }
 
-    /// Whether the lists of replicas of a partition are those that they were in an earlier epoch.
+    /// Returns whether a ring partition's replica sets are unchanged since the metadata epoch
+    /// `epoch`.
     #[inline]
     pub fn is_placed_since(&self, partition: PartitionId, epoch: u64) -> bool {
         self.value.places[partition.index()].since <= epoch
     }
 
-    /// The table with this number, if it exists in this epoch.
+    /// Returns the table with this id, if it exists in this snapshot.
     #[inline]
     pub fn table_by_id(&self, id: TableId) -> Option<&Arc<Table>> {
         self.tables.get(&id)
     }
 
-    /// What became of the epoch of the table with this number that is `table_epoch`.
+    /// Returns whether `table_epoch` is a past, the current or a future epoch of table `id`.
     pub fn epoch_state(&self, id: TableId, table_epoch: u32) -> EpochState {
         match self.tables.get(&id) {
             Some(table) if table.epoch == table_epoch => EpochState::Current,
@@ -130,12 +132,12 @@ impl Snapshot {
         }
     }
 
-    /// The table of this name.
+    /// Looks up a table by name.
     pub fn table(&self, keyspace: &str, name: &str) -> Option<&Arc<Table>> {
         self.keyspaces.get(keyspace)?.tables.get(name)
     }
 
-    /// How many copies of partitions each member holds and is to hold, over all keyspaces.
+    /// Counts each member's current and planned ring partitions over all keyspaces.
     pub fn copies(&self) -> BTreeMap<HostId, Copies> {
         let mut copies: BTreeMap<HostId, Copies> = BTreeMap::new();
         for placement in self.keyspaces.values().map(|entry| &entry.placement) {
@@ -169,18 +171,19 @@ fn entry(keyspace: &Keyspace, placement: Arc<Placement>) -> KeyspaceEntry {
     KeyspaceEntry { keyspace: keyspace.clone(), placement, tables }
 }
 
-/// A digest of what drivers see of the schema; a TRUNCATE is nothing that they see.
+/// Hashes the schema as drivers see it. Table epochs are excluded, because TRUNCATE is not a schema
+/// change.
 fn schema_version(value: &ClusterMetadata) -> Uuid {
     let mut schema = value.schema.clone();
     for keyspace in schema.keyspaces.values_mut() {
         keyspace.tables.values_mut().for_each(|table| table.epoch = 0);
     }
-    // Nodes of the first releases and newer ones tell the same version while they serve together.
+    // Hash format 3 if possible, so that old and new nodes agree during a rolling upgrade.
     let bytes = match ThirdSchema::of(&schema) {
         Some(third) => postcard::to_stdvec(&third),
         None => postcard::to_stdvec(&schema),
     };
-    let bytes = bytes.expect("a schema in memory can be written");
+    let bytes = bytes.expect("serializing to a Vec cannot fail");
     let digest: [u8; 32] = blake3::hash(&bytes).into();
     let mut half = [0; 16];
     half.copy_from_slice(&digest[..16]);

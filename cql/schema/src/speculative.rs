@@ -1,20 +1,20 @@
-//! When a read asks one replica more than its level needs, as the table option `speculative_retry`
-//! says it.
+//! The table option `speculative_retry`: when a read queries one more replica than its consistency
+//! level requires.
 //!
 //! ```text
-//! 99p  99PERCENTILE  99.9p     when an answer takes longer than n of a hundred
-//! 50ms                         after so long
-//! ALWAYS  NONE  NEVER          at once, or never
+//! 99p  99PERCENTILE  99.9p     when a response is slower than this latency percentile
+//! 50ms                         after a fixed delay
+//! ALWAYS  NONE  NEVER          immediately, or never
 //! ```
 //!
-//! Source: Cassandra, whose words these are. Pure.
+//! The syntax is Cassandra's.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// This many of a hundred thousand: 0 up to all of them.
+/// A percentile from 0 to 100, stored in thousandths of a percent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Percentile(u32);
 
@@ -22,19 +22,19 @@ impl Percentile {
     /// How many thousandths make a percent.
     const THOUSANDTHS: u32 = 1_000;
 
-    /// All of them.
+    /// 100 percent.
     const ALL: u32 = 100 * Self::THOUSANDTHS;
 
-    /// This many percent.
+    /// Creates a percentile from a whole number of percent.
     ///
     /// # Panics
-    /// Above 100.
+    /// If `percent` is above 100.
     pub const fn of(percent: u32) -> Self {
-        assert!(percent <= 100, "more than all");
+        assert!(percent <= 100, "a percentile is at most 100");
         Self(percent * Self::THOUSANDTHS)
     }
 
-    /// How many of `total` lie below it.
+    /// Returns how many of `total` samples lie below this percentile.
     pub fn below(self, total: u64) -> u64 {
         total.saturating_mul(self.0.min(Self::ALL).into()) / u64::from(Self::ALL)
     }
@@ -50,24 +50,24 @@ impl fmt::Display for Percentile {
     }
 }
 
-/// When a read asks one replica more.
+/// When a read sends a speculative request to an additional replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SpeculativeRetry {
-    /// Where the answer takes longer than answers usually do.
+    /// When a response takes longer than this percentile of response times.
     Percentile(Percentile),
-    /// Where the answer takes longer than this.
+    /// When a response takes longer than a fixed delay.
     After {
-        /// In milliseconds.
+        /// The delay in milliseconds.
         ms: u32,
     },
-    /// At once.
+    /// Immediately.
     Always,
-    /// Only where one has failed.
+    /// Never. Another replica is queried only after one has failed.
     Never,
 }
 
 impl SpeculativeRetry {
-    /// Of tables that do not say otherwise.
+    /// The policy of tables that do not set the option.
     pub const DEFAULT: Self = Self::Percentile(Percentile::of(99));
 }
 
@@ -88,9 +88,9 @@ impl fmt::Display for SpeculativeRetry {
     }
 }
 
-/// A text that says nothing of the kind.
+/// The text is not a valid `speculative_retry` value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("no speculative retry")]
+#[error("invalid speculative_retry value")]
 pub struct NoSpeculativeRetry;
 
 impl FromStr for SpeculativeRetry {
@@ -111,7 +111,7 @@ impl FromStr for SpeculativeRetry {
     }
 }
 
-/// Whole milliseconds: a fraction is cut off, as in Cassandra.
+/// Parses whole milliseconds. A fraction is truncated, as in Cassandra.
 fn milliseconds(text: &str) -> Option<u32> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     digits(fraction)?;
@@ -130,7 +130,7 @@ fn percentile(text: &str) -> Option<Percentile> {
     (thousandths <= Percentile::ALL).then_some(Percentile(thousandths))
 }
 
-/// Digits and nothing else.
+/// Returns `text` if it consists of one or more ASCII digits.
 fn digits(text: &str) -> Option<&str> {
     (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())).then_some(text)
 }

@@ -1,19 +1,19 @@
-//! The bytes of the value: what is kept on disk and sent between nodes.
+//! The encoding of the cluster metadata, on disk and between nodes.
 //!
-//! Format: one version byte, then postcard. A newer version is refused by name, never guessed at.
-//! Wherever the value is a part of something greater — a vote of the register — it is its own bytes
-//! there, version and all.
+//! The format is one version byte followed by postcard. Decoding a newer version fails with an
+//! error that names the version. When the metadata is embedded in another structure, such as a
+//! register vote, it is embedded as these bytes, including the version byte.
 //!
 //! ```text
-//! 1  a table has no number for its next column: it is that behind the highest
-//! 2  a table has one; it does not say whether stand-ins count: none do
-//! 3  keyspaces and tables say it, and tables when reads ask one replica more
-//! 4  partitions are held by layouts, members have weights and may be leaving, keyspaces have
-//!    user-defined types, tables static columns, a TTL and Cassandra's options
+//! 1  tables have no next column id; it is the highest id plus one
+//! 2  adds the next column id; sloppy quorums are always off
+//! 3  adds sloppy_quorum to keyspaces and tables, and speculative_retry to tables
+//! 4  adds layouts, member weights, leaving members, user-defined types, static columns,
+//!    default TTLs and Cassandra's table options
 //! ```
 //!
-//! What version 3 can say is written as version 3, so that nodes of the release that knows no later one
-//! serve together with newer ones until somebody asks for what it does not know.
+//! Metadata that version 3 can represent is written as version 3. Nodes that only read up to
+//! version 3 can therefore run alongside newer ones until a newer feature is used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,31 +29,31 @@ use super::stored_third::ThirdSchema;
 use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
 
-/// The version byte of the newest form.
+/// The newest format version.
 pub const FORMAT: u8 = 4;
 
-/// That of the form in which each partition has one owner.
+/// The format version in which each ring partition has a single owner.
 const ONE_LAYOUT: u8 = 3;
 
-/// Why bytes are no cluster metadata.
+/// Why cluster metadata could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The bytes end before the value does, or say what no value says.
+    /// The bytes are truncated or invalid.
     #[error("malformed cluster metadata of {len} bytes")]
     Malformed {
-        /// How many bytes there were.
+        /// The length of the input in bytes.
         len: usize,
     },
-    /// A newer release wrote them.
+    /// A newer release wrote the metadata.
     #[error("cluster metadata of format {found}, this release reads up to {FORMAT}")]
     Newer {
-        /// The format they name.
+        /// The format version that was found.
         found: u8,
     },
 }
 
 impl ClusterMetadata {
-    /// The stored form: a version byte, then postcard.
+    /// Encodes the metadata as a version byte followed by postcard.
     pub fn encode(&self) -> Bytes {
         let third = self.only_owners().zip(ThirdSchema::of(&self.schema));
         let bytes = if let Some((owners, schema)) = third {
@@ -62,15 +62,15 @@ impl ClusterMetadata {
             let stored = self.stored(self.schema.clone(), Plans::of(self));
             postcard::to_extend(&stored, vec![FORMAT])
         };
-        bytes.expect("a value in memory can be written").into()
+        bytes.expect("serializing to a Vec cannot fail").into()
     }
 
-    /// Whether releases that know no layouts can read the stored form.
+    /// Returns whether releases that predate layouts can decode this metadata.
     pub fn is_readable_by_all(&self) -> bool {
         self.only_owners().is_some() && ThirdSchema::of(&self.schema).is_some()
     }
 
-    /// The owner of each partition, where that says all there is to say.
+    /// Returns the owner of each ring partition, if that list fully describes ownership.
     fn only_owners(&self) -> Option<Vec<HostId>> {
         let ([Layout { owners, .. }], true, true) =
             (&self.layouts[..], self.weights.is_empty(), self.leaving.is_empty())
@@ -100,7 +100,7 @@ impl ClusterMetadata {
         }
     }
 
-    /// Reads the stored form, also that of earlier releases.
+    /// Decodes metadata in the current format or any earlier one.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
@@ -116,7 +116,7 @@ impl ClusterMetadata {
     }
 }
 
-/// What all of the bytes say.
+/// Deserializes a value. Returns `None` if the bytes are invalid or some are left over.
 fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(value)
@@ -135,7 +135,7 @@ impl<'de> Deserialize<'de> for ClusterMetadata {
     }
 }
 
-/// The value with a schema and owners in the form of some version.
+/// The serialized metadata, generic over the format version's schema and ownership types.
 #[derive(Serialize, Deserialize)]
 struct Stored<S, O = Vec<HostId>> {
     cluster_id: Uuid,
@@ -152,7 +152,7 @@ struct Stored<S, O = Vec<HostId>> {
     changes: Changes,
 }
 
-/// Who owns what, by whom it is held, and who is to own more, less or nothing.
+/// Ring ownership in format 4: layouts, the state of each move, weights and leaving members.
 #[derive(Serialize, Deserialize)]
 struct Plans {
     layouts: Vec<Layout>,
@@ -169,7 +169,8 @@ impl Plans {
 }
 
 impl ClusterMetadata {
-    /// Whether each partition has owners in all layouts, and is held by layouts that there are.
+    /// Returns whether every layout covers all ring partitions, and every partition refers only to
+    /// layouts that exist.
     fn is_sound(&self) -> bool {
         let partitions = self.partitions as usize;
         let mut owners = self.layouts.iter().flat_map(|layout| &layout.owners);
@@ -181,7 +182,7 @@ impl ClusterMetadata {
     }
 }
 
-/// The form in which owners are kept in memory.
+/// Converts a format version's ownership data to the in-memory form.
 trait Owners {
     fn plans(self, members: &[Member]) -> Plans;
 }
@@ -228,7 +229,7 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
     }
 }
 
-/// Version 1, as it stood in greater things too, without a version byte there.
+/// Format version 1. Other structures embedded it without a version byte.
 #[derive(Deserialize)]
 #[serde(transparent)]
 pub struct FirstForm(Stored<EarlierSchema<FirstTable>>);
@@ -239,7 +240,7 @@ impl From<FirstForm> for ClusterMetadata {
     }
 }
 
-/// Versions 1 and 2, which differ in their tables.
+/// The schema of format versions 1 and 2, which differ only in their table type.
 #[derive(Deserialize)]
 struct EarlierSchema<T> {
     keyspaces: BTreeMap<String, EarlierKeyspace<T>>,
@@ -293,7 +294,7 @@ impl<T: Into<Table>> From<EarlierKeyspace<T>> for Keyspace {
 
 impl From<FirstTable> for Table {
     fn from(first: FirstTable) -> Self {
-        // No release that wrote this form could drop a column.
+        // Releases that wrote this format could not drop columns.
         let next_column = first.columns.iter().map(|column| column.id.0.saturating_add(1)).max();
         SecondTable { next_column: next_column.unwrap_or(0), first }.into()
     }
@@ -302,7 +303,8 @@ impl From<FirstTable> for Table {
 impl From<SecondTable> for Table {
     fn from(SecondTable { first, next_column }: SecondTable) -> Self {
         let FirstTable { id, epoch, keyspace, name, conflict, columns, comment } = first;
-        // No release that wrote this form let others stand in, and a table keeps its promise.
+        // Releases that wrote this format had only strict quorums. Their tables keep that
+        // guarantee.
         let sloppy_quorum = false;
         let speculative_retry = SpeculativeRetry::DEFAULT;
         Self {

@@ -1,4 +1,4 @@
-//! Keyspaces and tables in the third form of the metadata, which the first releases read and write.
+//! The schema in metadata format 3, which the first releases read and write.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ struct ThirdTable {
 }
 
 impl ThirdSchema {
-    /// The schema in this form; none where it has what the form does not know.
+    /// Converts a schema to format 3. Returns `None` if it uses features that the format lacks.
     pub(super) fn of(schema: &Schema) -> Option<Self> {
         let keyspaces = schema.keyspaces.iter();
         let keyspaces = keyspaces.map(|(name, keyspace)| Some((name.clone(), third(keyspace)?)));

@@ -1,7 +1,7 @@
-//! Keyspaces, tables and columns, as the register stores them.
+//! Keyspaces, tables and columns, as the metadata register stores them.
 //!
-//! Ids of tables and columns are minted once and never used again, so a name that was dropped and
-//! made again never shows the data of its predecessor.
+//! Invariant: table and column ids are never reused, so a table or column that is dropped and
+//! recreated under the same name never shows its predecessor's data.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,18 +12,18 @@ use types::{CqlType, Order, UserType};
 
 use super::speculative::SpeculativeRetry;
 
-/// How many columns a table may have.
+/// The maximum number of columns in a table.
 pub const COLUMNS_MAX: usize = 4_096;
 
-/// The number of the first column of a table, which is of its partition key and is never dropped. Tables that the
-/// first release made count from 0.
+/// The id of a table's first column, which is part of the partition key and so is never dropped.
+/// Tables created by the first release start at 0.
 pub(super) const FIRST_COLUMN: u32 = 1;
 
-/// How many columns a table may be given in its time, those that were dropped included: each of them
-/// costs every UPDATE a little.
+/// The limit on column ids over a table's lifetime, including those of dropped columns. Each id
+/// adds a small cost to every UPDATE.
 pub const COLUMN_IDS_MAX: u32 = 65_536;
 
-/// A table's number, minted by the register.
+/// A table's id, assigned by the metadata register.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct TableId(pub u32);
 
@@ -33,26 +33,28 @@ impl fmt::Display for TableId {
     }
 }
 
-/// A column's number within its table.
+/// A column's id, unique within its table.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ColumnId(pub u32);
 
-/// What becomes of writes that did not know of each other.
+/// How a table resolves concurrent writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Conflict {
-    /// All are kept until somebody who has seen them resolves them.
+    /// All concurrent writes are kept as siblings until a client that has read them overwrites
+    /// them.
     Siblings,
-    /// The one with the latest timestamp is kept.
+    /// Last write wins: the write with the latest timestamp is kept.
     Lww,
 }
 
 impl Conflict {
-    /// Whether stand-ins count in a table that does not say: where nothing is lost by it.
+    /// Returns the default of `sloppy_quorum`. It is on for siblings tables, where it cannot lose a
+    /// write.
     pub fn is_sloppy_by_default(self) -> bool {
         self == Self::Siblings
     }
 
-    /// The word of the table option.
+    /// The value of the `conflict` table option.
     pub fn name(self) -> &'static str {
         match self {
             Self::Siblings => "siblings",
@@ -61,16 +63,16 @@ impl Conflict {
     }
 }
 
-/// What a column is in its table.
+/// The role of a column in its table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ColumnKind {
-    /// Part of the partition key, at this place.
+    /// A partition key column, with its position in that key.
     Partition(u16),
-    /// Part of the clustering key, at this place and in this order.
+    /// A clustering column, with its position in the clustering key and its sort order.
     Clustering(u16, Order),
-    /// Outside the primary key.
+    /// A column outside the primary key.
     Regular,
-    /// Outside the primary key, and the same in all rows of a partition.
+    /// A column outside the primary key whose value is shared by all rows of a CQL partition.
     Static,
 }
 
@@ -84,84 +86,86 @@ impl ColumnKind {
 /// A column of a table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Column {
-    /// Its number, never used again in this table.
+    /// The column id, never reused within the table.
     pub id: ColumnId,
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// Its part in the primary key.
+    /// The column's role in the table.
     pub kind: ColumnKind,
     /// The type of its values.
     pub ty: CqlType,
 }
 
-/// What a CREATE TABLE asks for: a table without its number.
+/// The table definition in a CREATE TABLE statement, before an id is assigned.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TableSpec {
     /// The keyspace it belongs to.
     pub keyspace: String,
-    /// Its name.
+    /// The table name.
     pub name: String,
-    /// Its conflict mode, if the statement names one.
+    /// The conflict mode, if the statement sets one.
     pub conflict: Option<Conflict>,
-    /// Whether stand-ins count, if the statement says.
+    /// Whether stand-ins count towards the consistency level, if the statement sets the option.
     pub sloppy_quorum: Option<bool>,
-    /// When reads ask one replica more.
+    /// The speculative retry policy for reads.
     pub speculative_retry: SpeculativeRetry,
     /// Name, kind and type of each column; the partition key first, then the clustering key.
     pub columns: Vec<(String, ColumnKind, CqlType)>,
-    /// The comment of the table.
+    /// The table comment.
     pub comment: String,
-    /// How many seconds values live that are written without a TTL; 0: for ever.
+    /// The TTL in seconds of values written without one; 0 means no expiry.
     pub default_ttl: u32,
-    /// The other options that Cassandra knows, each as CQL writes its value.
+    /// Cassandra's other table options, with each value as CQL text.
     pub options: BTreeMap<String, String>,
 }
 
 /// A table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Table {
-    /// Its number, never used again in this cluster.
+    /// The table id, never reused within the cluster.
     pub id: TableId,
-    /// Raised by TRUNCATE: rows of a lower epoch are gone. Those of a table that was dropped are gone
-    /// whatever their epoch is, for its number is never used again.
+    /// The table epoch. TRUNCATE increments it, which deletes the rows of all lower epochs. DROP
+    /// needs no new epoch, because the table id is never reused.
     pub epoch: u32,
     /// The keyspace it belongs to.
     pub keyspace: String,
-    /// Its name.
+    /// The table name.
     pub name: String,
-    /// What becomes of writes that did not know of each other.
+    /// How concurrent writes are resolved.
     pub conflict: Conflict,
-    /// Whether live nodes stand in for dead replicas and count towards a level.
+    /// Whether stand-ins replace replicas that are down and count towards the consistency level.
     pub sloppy_quorum: bool,
-    /// When reads ask one replica more.
+    /// The speculative retry policy for reads.
     pub speculative_retry: SpeculativeRetry,
     /// The partition key in order, then the clustering key in order, then static columns by name,
     /// then the rest by name.
     pub columns: Vec<Column>,
-    /// The comment of the table.
+    /// The table comment.
     pub comment: String,
-    /// The number that the next column gets.
+    /// The id of the next column to be added.
     pub next_column: u32,
-    /// How many seconds values live that are written without a TTL; 0: for ever.
+    /// The TTL in seconds of values written without one; 0 means no expiry.
     pub default_ttl: u32,
-    /// The other options that Cassandra knows, each as CQL writes its value.
+    /// Cassandra's other table options, with each value as CQL text.
     pub options: BTreeMap<String, String>,
 }
 
 impl Table {
-    /// Keyspace and name, as people write them.
+    /// Returns `keyspace.table`.
     pub fn full_name(&self) -> String {
         format!("{}.{}", self.keyspace, self.name)
     }
 
-    /// Whether the ids of prepared statements cover the types of their values, so that a table of other types
-    /// under the same name needs statements of its own. The first release had them follow from the text alone,
-    /// and clients keep using those that they have.
+    /// Returns whether the ids of prepared statements on this table depend on the types of their
+    /// values. If so, a table that is recreated with other types gets different statement ids.
+    ///
+    /// This is `false` for tables created by the first release. That release derived ids from the
+    /// statement text alone, and clients keep using the ids that they have.
     pub fn has_typed_statements(&self) -> bool {
         self.columns.first().is_some_and(|column| column.id.0 >= FIRST_COLUMN)
     }
 
-    /// The column of this name.
+    /// Looks up a column by name.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)
     }
@@ -176,18 +180,17 @@ impl Table {
         self.columns.iter().filter(|column| matches!(column.kind, ColumnKind::Clustering(..)))
     }
 
-    /// The columns outside the primary key, by name.
+    /// The regular (neither key nor static) columns, sorted by name.
     pub fn regular(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| column.kind == ColumnKind::Regular)
     }
 
-    /// The static columns, by name.
+    /// The static columns, sorted by name.
     pub fn statics(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| column.kind == ColumnKind::Static)
     }
 
-    /// The numbers of the columns that were dropped: what rows still hold under them is never
-    /// shown.
+    /// The ids of dropped columns. Values that rows still store under these ids are never returned.
     pub fn dropped(&self) -> impl Iterator<Item = ColumnId> {
         let is_there = |id: &ColumnId| self.columns.iter().any(|column| column.id == *id);
         let first = self.columns.first().map_or(0, |column| column.id.0);
@@ -198,15 +201,15 @@ impl Table {
 /// A keyspace and its tables.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Keyspace {
-    /// Its name.
+    /// The keyspace name.
     pub name: String,
-    /// Which nodes hold a row.
+    /// The replication strategy.
     pub strategy: Strategy,
-    /// Kept for Cassandra's sake and shown; every write is logged here.
+    /// Stored and displayed for compatibility with Cassandra. Writes always go to the WAL.
     pub durable_writes: bool,
-    /// The conflict mode of tables that name none; else the node's default decides.
+    /// The default conflict mode for new tables. If `None`, the node's default applies.
     pub conflict: Option<Conflict>,
-    /// Whether stand-ins count in tables that do not say; else their conflict mode decides.
+    /// The default `sloppy_quorum` for new tables. If `None`, the table's conflict mode decides.
     pub sloppy_quorum: Option<bool>,
     /// The tables by name.
     pub tables: BTreeMap<String, Table>,
@@ -214,11 +217,11 @@ pub struct Keyspace {
     pub types: BTreeMap<String, UserType>,
 }
 
-/// All keyspaces and the next table's number.
+/// All keyspaces, and the next table id.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Schema {
     /// The keyspaces by name.
     pub keyspaces: BTreeMap<String, Keyspace>,
-    /// The number that the next table gets.
+    /// The id of the next table to be created.
     pub next_table: u32,
 }

@@ -1,4 +1,5 @@
-//! A small cluster for the tests of whatever reads metadata: its members, a keyspace and a table.
+//! Test fixtures for code that reads metadata: a small cluster with members, a keyspace and a
+//! table.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +13,12 @@ use super::speculative::SpeculativeRetry;
 use super::tables::{ColumnKind, Conflict, Keyspace, TableSpec};
 use super::value::{ClusterMetadata, Member, Secret, Secrets};
 
-/// The name of the member with this number.
+/// The host id of the member with this number.
 pub fn host(number: u128) -> HostId {
     HostId(Uuid::from_u128(number))
 }
 
-/// A member, in a rack of its own.
+/// A member in its own rack.
 pub fn member(number: u8) -> Member {
     let address = |port| ([127, 0, 0, number], port).into();
     Member {
@@ -30,7 +31,7 @@ pub fn member(number: u8) -> Member {
     }
 }
 
-/// A cluster of one member that needs this many, with eight partitions.
+/// A one-member cluster with eight ring partitions that needs `nodes_min` members to form.
 pub fn founded(nodes_min: u32) -> ClusterMetadata {
     let founding = Founding {
         cluster_id: Uuid::from_u128(7),
@@ -41,18 +42,18 @@ pub fn founded(nodes_min: u32) -> ClusterMetadata {
         member: member(1),
         secrets: Secrets { current: Secret { id: 0, key: [9; 32] }, previous: None },
     };
-    let stores = Stores::new([101, 102, 103].map(StoreId)).expect("they are three");
+    let stores = Stores::new([101, 102, 103].map(StoreId)).expect("three stores are valid");
     founding.value(Acceptors::formed(stores))
 }
 
-/// The bytes of a golden file: hexadecimal digits, however they are broken into lines.
+/// Decodes the hexadecimal digits of a golden file, ignoring line breaks.
 pub fn golden(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.chars().filter_map(|digit| digit.to_digit(16)).collect();
     let byte = |pair: &[u32]| u8::try_from(pair[0] * 16 + pair[1]).expect("two digits are a byte");
     digits.chunks(2).map(byte).collect()
 }
 
-/// A keyspace without tables that says nothing but its strategy.
+/// An empty keyspace with the given strategy and default options.
 pub fn keyspace(name: &str, strategy: Strategy) -> Keyspace {
     Keyspace {
         name: name.to_owned(),
@@ -65,7 +66,7 @@ pub fn keyspace(name: &str, strategy: Strategy) -> Keyspace {
     }
 }
 
-/// Makes `app.t`, with a key and a column.
+/// Creates the table `app.t`, with one key column and one regular column.
 pub fn create_table(if_not_exists: bool) -> MetadataChange {
     let columns = vec![
         ("k".to_owned(), ColumnKind::Partition(0), CqlType::Int),
@@ -85,7 +86,7 @@ pub fn create_table(if_not_exists: bool) -> MetadataChange {
     MetadataChange::CreateTable { spec, default_conflict: Conflict::Siblings, if_not_exists }
 }
 
-/// Makes the type `app.address`.
+/// Creates the type `app.address`.
 pub fn create_type() -> MetadataChange {
     let user = UserType {
         keyspace: "app".to_owned(),
@@ -96,7 +97,7 @@ pub fn create_type() -> MetadataChange {
     MetadataChange::CreateType { user, if_not_exists: false }
 }
 
-/// Makes `app.rich`, which has what the first releases do not know.
+/// Creates the table `app.rich`, which uses features that metadata format 3 lacks.
 pub fn create_rich_table() -> MetadataChange {
     let MetadataChange::CreateType { user, .. } = create_type() else { unreachable!() };
     let spec = TableSpec {
@@ -118,12 +119,12 @@ pub fn create_rich_table() -> MetadataChange {
     MetadataChange::CreateTable { spec, default_conflict: Conflict::Siblings, if_not_exists: false }
 }
 
-/// Takes away what [`create_table`] makes.
+/// Drops the table that [`create_table`] creates.
 pub fn drop_table(if_exists: bool) -> MetadataChange {
     MetadataChange::DropTable { keyspace: "app".to_owned(), name: "t".to_owned(), if_exists }
 }
 
-/// Applies changes one after the other; each must make a new value.
+/// Applies the changes in order. Panics if one is rejected or has no effect.
 pub fn after(mut value: ClusterMetadata, changes: &[MetadataChange]) -> ClusterMetadata {
     for (number, change) in (1_000..).zip(changes) {
         value = change.apply(&value, ChangeId(number)).expect("the change applies");
@@ -131,7 +132,7 @@ pub fn after(mut value: ClusterMetadata, changes: &[MetadataChange]) -> ClusterM
     value
 }
 
-/// A cluster of three members, which is as many as it needs.
+/// A formed cluster of three members.
 pub fn formed() -> ClusterMetadata {
     after(founded(3), &[MetadataChange::Join(member(2)), MetadataChange::Join(member(3))])
 }

@@ -1,4 +1,4 @@
-//! The laws of changes, and the bytes of the stored form.
+//! Tests of the invariants of metadata changes, and golden tests of the stored format.
 
 use ring::register::{ChangeId, RegisterValue, Stores};
 use ring::{StoreId, Strategy};
@@ -246,7 +246,8 @@ fn truncate_ends_the_life_of_the_rows_and_keeps_all_else() {
     assert_eq!(gone.epoch_state(TableId(id.0 + 1), 0), EpochState::Future);
 }
 
-/// Both are asked for under the same metadata; the later one is applied to what the first left.
+/// Both changes are planned against the same metadata. The second applies to the first one's
+/// result.
 #[test]
 fn alterations_from_two_nodes_follow_one_another() {
     let value = with_table();
@@ -321,7 +322,7 @@ fn the_stored_form_keeps_its_bytes() {
     );
     let value = of_first_release(value);
     let golden = golden(include_str!("../golden/metadata-3.hex"));
-    assert_eq!(value.encode(), golden, "a change of this form needs a new version byte");
+    assert_eq!(value.encode(), golden, "a format change needs a new version byte");
     assert_eq!(ClusterMetadata::decode(&value.encode()), Ok(value));
 }
 
@@ -335,7 +336,7 @@ fn the_second_stored_form_is_read_still_and_nobody_stands_in() {
     assert_eq!(ClusterMetadata::decode(&golden), Ok(strict(value)));
 }
 
-/// The value as the first release made it: columns are counted from 0.
+/// Converts the metadata to what the first release created: column ids start at 0.
 fn of_first_release(mut value: ClusterMetadata) -> ClusterMetadata {
     let keyspaces = value.schema.keyspaces.values_mut();
     for table in keyspaces.flat_map(|keyspace| keyspace.tables.values_mut()) {
@@ -346,7 +347,7 @@ fn of_first_release(mut value: ClusterMetadata) -> ClusterMetadata {
     value
 }
 
-/// The value as it was before there were stand-ins.
+/// Converts the metadata to what releases without sloppy quorums created.
 fn strict(value: ClusterMetadata) -> ClusterMetadata {
     let mut value = of_first_release(value);
     for keyspace in value.schema.keyspaces.values_mut() {

@@ -1,8 +1,10 @@
-//! User-defined types: made, altered and dropped.
+//! CREATE, ALTER and DROP for user-defined types.
 //!
-//! A type is written out in every column and type that uses it, so a change of it is one of all of them, in one
-//! step. Its fields are never dropped nor reordered: a stored value stays what it was. Whatever comes
-//! into a keyspace gets its types from there, for it may have been planned, or backed up, before they changed. Pure.
+//! A type's definition is inlined in every column and type that uses it, so one change updates all
+//! of them atomically. New tables and types take their user-defined types from the keyspace,
+//! because they may have been planned or backed up before those types changed.
+//!
+//! Invariant: fields are never dropped or reordered, so stored values keep their meaning.
 
 use std::collections::BTreeMap;
 
@@ -12,26 +14,26 @@ use types::{CqlType, UserType};
 use super::change::ChangeError;
 use super::tables::{Column, ColumnKind, Keyspace};
 
-/// How many user-defined types a keyspace may have.
+/// The maximum number of user-defined types in a keyspace.
 pub const TYPES_MAX: usize = 1_024;
 
-/// What ALTER TYPE makes different.
+/// The change that an ALTER TYPE statement makes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TypeAlteration {
-    /// Another field, behind the others.
+    /// Appends a field.
     Add {
-        /// Its name.
+        /// The field name.
         name: String,
-        /// Its type.
+        /// The field type.
         kind: CqlType,
-        /// Whether one of that name is no error.
+        /// Whether to do nothing instead of failing if the field already exists.
         if_not_exists: bool,
     },
-    /// Fields are called otherwise.
+    /// Renames fields.
     Rename {
-        /// Old and new names, one after the other.
+        /// Pairs of old and new name, applied in order.
         fields: Vec<(String, String)>,
-        /// Whether a missing one is no error.
+        /// Whether to skip missing fields instead of failing.
         if_exists: bool,
     },
 }
@@ -55,14 +57,16 @@ pub(super) fn create(
     Ok(())
 }
 
-/// Gives the columns of a table, if there is one of this name, the keyspace's types as they are now.
+/// Updates a table's column types to the keyspace's current user-defined types. Does nothing if the
+/// table does not exist.
 pub(super) fn resolve_table(keyspace: &mut Keyspace, table: &str) -> Result<(), ChangeError> {
     let Keyspace { name, types, tables, .. } = keyspace;
     let mut columns = tables.get_mut(table).into_iter().flat_map(|table| &mut table.columns);
     columns.try_for_each(|column| resolve(name, types, &mut column.ty))
 }
 
-/// Puts a keyspace's types in the place of those with their names, whose values they have to take.
+/// Replaces each user-defined type in `kind` with the keyspace's type of the same name, which must
+/// accept its values.
 fn resolve(
     keyspace: &str,
     types: &BTreeMap<String, UserType>,
@@ -154,8 +158,8 @@ pub(super) fn drop(
     Ok(())
 }
 
-/// A column of a partition key that has the type. Drivers hash its values with as many fields as they know, and
-/// would ask the wrong nodes.
+/// Finds a partition key column that uses the type. Drivers hash such a key with the fields that
+/// they know, so after a new field they would route requests to the wrong nodes.
 fn keyed_by(keyspace: &Keyspace, user: &UserType) -> Option<String> {
     let is_keyed =
         |column: &&Column| matches!(column.kind, ColumnKind::Partition(_)) && column.ty.has(user);
@@ -165,7 +169,7 @@ fn keyed_by(keyspace: &Keyspace, user: &UserType) -> Option<String> {
     })
 }
 
-/// Puts a type in the place of its former self, in other types and in columns too.
+/// Replaces the old definition of `user` in the keyspace, in other types and in all columns.
 fn replace_everywhere(keyspace: &mut Keyspace, user: &UserType) {
     keyspace.types.insert(user.name.clone(), user.clone());
     let of_types = keyspace.types.values_mut().flat_map(|other| &mut other.kinds);
@@ -239,7 +243,7 @@ mod tests {
         let other = after(dropped, &[MetadataChange::CreateType { user, if_not_exists: false }]);
         assert_eq!(
             refusal(&other, &create_rich_table()),
-            "Type app.address has other fields by now"
+            "Type app.address does not have the expected fields"
         );
     }
 

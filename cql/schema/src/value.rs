@@ -1,4 +1,4 @@
-//! The value of the register: stored in every node's cache and sent between nodes.
+//! The cluster metadata: the register's value, which every node caches and sends to its peers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,80 +12,81 @@ use super::change::Declined;
 use super::layout::{Layout, Leaving, Place};
 use super::tables::Schema;
 
-/// A node that has registered.
+/// A node that has registered with the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// Its permanent name.
+    /// The node's permanent id.
     pub host: HostId,
-    /// The store it writes to now.
+    /// The id of the node's current store.
     pub store: StoreId,
-    /// Where other nodes reach it.
+    /// The address for internode connections.
     pub internode: SocketAddr,
-    /// Where clients reach it.
+    /// The address for CQL clients.
     pub cql: SocketAddr,
-    /// Its data center.
+    /// The node's data center.
     pub datacenter: String,
-    /// Its rack.
+    /// The node's rack.
     pub rack: String,
 }
 
 impl Member {
-    /// The member as the ring sees it.
+    /// Converts the member to the `ring` crate's node type.
     pub fn node(&self) -> Node {
         Node { host: self.host, datacenter: self.datacenter.clone(), rack: self.rack.clone() }
     }
 }
 
-/// A key for the authenticity of contexts and paging states.
+/// A MAC key that authenticates causal contexts and paging states.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Secret {
-    /// Which key it is; written into what it seals.
+    /// The key id, which is included in everything that the key signs.
     pub id: u8,
-    /// The key itself.
+    /// The key material.
     pub key: [u8; 32],
 }
 
-/// The secret in use and, through a rotation, the one before it.
+/// The current secret and, during a key rotation, the previous one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Secrets {
-    /// Seals and opens.
+    /// Used to sign and to verify.
     pub current: Secret,
-    /// Opens only.
+    /// Used only to verify.
     pub previous: Option<Secret>,
 }
 
-/// Everything the nodes agree on, under one epoch.
+/// All state that the nodes agree on, versioned by one metadata epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterMetadata {
-    /// Minted at formation; what a handshake compares.
+    /// Generated when the cluster is formed. The internode handshake compares it.
     pub cluster_id: Uuid,
-    /// The name from the configuration.
+    /// The cluster name from the configuration.
     pub name: String,
-    /// Raised by one with each change.
+    /// The metadata epoch. Each change increments it.
     pub epoch: u64,
-    /// The stores that agree on the next value.
+    /// The stores that vote on the next value.
     pub acceptors: Acceptors,
-    /// How many equal partitions the ring is cut into.
+    /// The number of equal-sized ring partitions.
     pub partitions: u32,
-    /// How many partitions in a row have different owners.
+    /// How many consecutive ring partitions should have distinct owners.
     pub claim_spread: u32,
-    /// How many members must own partitions before the first keyspace.
+    /// How many members must own ring partitions before a keyspace can be created.
     pub nodes_min: u32,
-    /// The nodes that have registered, by host id.
+    /// The registered nodes, sorted by host id.
     pub members: Vec<Member>,
-    /// Who owns what, oldest plan first: never empty, for the first value has a member. The last is the goal.
+    /// The ownership layouts, oldest first; the last is the goal. Never empty, because the first
+    /// value already has a member.
     pub layouts: Vec<Layout>,
-    /// Which layouts hold each partition.
+    /// For each ring partition, the layouts that it uses.
     pub places: Vec<Place>,
-    /// How much members own beside others, where that is not the usual share.
+    /// The weights of members whose weight is not the default.
     pub weights: BTreeMap<HostId, u16>,
-    /// Members that are to go.
+    /// Members that are being decommissioned or are lost.
     pub leaving: BTreeMap<HostId, Leaving>,
     /// Keyspaces and tables.
     pub schema: Schema,
-    /// What seals contexts and paging states.
+    /// The keys that authenticate causal contexts and paging states.
     pub secrets: Secrets,
-    /// The names of the last changes.
+    /// The ids of the most recent changes.
     pub changes: Changes,
 }
 
@@ -111,11 +112,13 @@ impl ClusterMetadata {
         self.members.iter().find(|member| member.host == host)
     }
 
-    /// The other members that own partitions, in the order of their host ids: those that drivers are
-    /// told of. One without any has no tokens, and drivers take a peer without tokens for a broken
-    /// one. While partitions move these are the owners of the oldest plan, so that drivers hear of each plan
-    /// once, when it is carried out. Drivers know a node by its address: a lost one is left out where another
-    /// owner, or the node that they ask, has taken that.
+    /// Returns the peers that `me` reports to drivers: the other members that own ring partitions,
+    /// sorted by host id.
+    ///
+    /// A member without ring partitions has no tokens, and drivers treat such a peer as invalid.
+    /// During moves the owners are those of the oldest layout, so drivers learn of each layout
+    /// once, when its moves have finished. Drivers identify nodes by address, so a lost member is
+    /// omitted if another owner, or `me`, has taken over its address.
     pub fn peers_of(&self, me: HostId) -> impl Iterator<Item = &Member> {
         let is_replaced = move |old: &Member| {
             let is_told = |new: &Member| new.host == me || self.owns_partitions(new.host);
@@ -128,35 +131,35 @@ impl ClusterMetadata {
         self.members.iter().filter(is_peer)
     }
 
-    /// Whether a node owns at least one partition.
+    /// Returns whether a node owns at least one ring partition in the oldest layout.
     pub fn owns_partitions(&self, host: HostId) -> bool {
         self.layouts[0].names(host)
     }
 
-    /// How many partitions a node owns.
+    /// Returns how many ring partitions a node owns in the oldest layout.
     pub fn owned_by(&self, host: HostId) -> usize {
         self.layouts[0].owned_by(host)
     }
 
-    /// The same without what seals contexts, for those who are no members.
+    /// Returns a copy with the secrets zeroed, for recipients that are not members.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
         let current = Secret { id: 0, key: [0; 32] };
         Self { secrets: Secrets { current, previous: None }, ..self.clone() }
     }
 
-    /// Whether the lists of replicas of some partition have changed since an epoch: who is not in them any more
-    /// may have dropped its rows.
+    /// Returns whether any replica set has changed since the metadata epoch `epoch`. If so, a
+    /// former replica may have deleted its rows.
     pub fn has_moved_since(&self, epoch: u64) -> bool {
         self.places.iter().any(|place| place.since > epoch)
     }
 
-    /// How many members own partitions.
+    /// Returns how many members own ring partitions.
     pub fn owner_count(&self) -> usize {
         self.members.iter().filter(|member| self.owns_partitions(member.host)).count()
     }
 
-    /// Whether enough members own partitions for the cluster to serve.
+    /// Returns whether enough members own ring partitions for the cluster to serve requests.
     pub fn is_formed(&self) -> bool {
         self.owner_count() >= self.nodes_min as usize
     }

@@ -1,48 +1,48 @@
-//! Why a change of the metadata is refused. Sent between nodes: new variants go to the end.
+//! Errors of metadata changes. They are sent between nodes, so add new variants at the end.
 
 use ring::{HostId, StoreId};
 use serde::{Deserialize, Serialize};
 
-/// Why a change was refused. Nothing was changed.
+/// Why a metadata change was rejected. The metadata is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ChangeError {
-    /// A keyspace of this name exists.
+    /// A keyspace with this name already exists.
     #[error("keyspace {keyspace} already exists")]
     KeyspaceExists {
-        /// Its name.
+        /// The keyspace name.
         keyspace: String,
     },
-    /// A table of this name exists.
+    /// A table with this name already exists.
     #[error("table {keyspace}.{table} already exists")]
     TableExists {
         /// The keyspace of the table.
         keyspace: String,
-        /// Its name.
+        /// The table name.
         table: String,
     },
     /// There is no such keyspace.
     #[error("Keyspace '{keyspace}' doesn't exist")]
     NoKeyspace {
-        /// The name that was given.
+        /// The keyspace name.
         keyspace: String,
     },
     /// There is no such table.
     #[error("Table '{keyspace}.{table}' doesn't exist")]
     NoTable {
-        /// The keyspace that was named.
+        /// The keyspace of the table.
         keyspace: String,
-        /// The name that was given.
+        /// The table name.
         table: String,
     },
     /// The cluster is still being formed.
     #[error("{joined} of {needed} nodes have registered: keyspaces cannot be created yet")]
     NotFormed {
-        /// How many members own partitions.
+        /// How many members own ring partitions.
         joined: usize,
-        /// How many must.
+        /// How many are required.
         needed: u32,
     },
-    /// The replication of a keyspace could not be changed in former releases.
+    /// Sent only by earlier releases, which could not change a keyspace's replication.
     #[error(
         "the replication of keyspace {keyspace} cannot be changed: its data would have to move"
     )]
@@ -50,91 +50,91 @@ pub enum ChangeError {
         /// The keyspace.
         keyspace: String,
     },
-    /// A strategy names a data center that no member is in.
+    /// A replication strategy names a data center that has no members.
     #[error(
         "Unrecognized strategy option {{{datacenter}}} passed to NetworkTopologyStrategy for keyspace \
-         {keyspace}: no node is in a data center of that name"
+         {keyspace}: no data center has that name"
     )]
     NoDatacenter {
         /// The keyspace.
         keyspace: String,
-        /// The data center that was named.
+        /// The unknown data center.
         datacenter: String,
     },
-    /// The store to be replaced takes no part in the agreement, or the other one does already.
+    /// The store to replace is not an acceptor, or its replacement already is one.
     #[error("{why}")]
     Acceptors {
-        /// What stands in the way.
+        /// The reason, as a message.
         why: String,
     },
-    /// The store that should take part belongs to no member.
+    /// The store that should become an acceptor does not belong to a member.
     #[error("store {store} does not belong to a registered node")]
     NoMember {
-        /// The store that was named.
+        /// The unknown store.
         store: StoreId,
     },
-    /// A column of this name exists.
+    /// A column with this name already exists.
     #[error("Column with name '{column}' already exists in table {table}")]
     ColumnExists {
         /// The column.
         column: String,
-        /// The table with its keyspace.
+        /// The table, as `keyspace.table`.
         table: String,
     },
     /// There is no such column.
     #[error("Column {column} was not found in table '{table}'")]
     NoColumn {
-        /// The name that was given.
+        /// The column name.
         column: String,
-        /// The table with its keyspace.
+        /// The table, as `keyspace.table`.
         table: String,
     },
-    /// A column of the key stays.
+    /// Primary key columns cannot be dropped.
     #[error("Cannot drop PRIMARY KEY column {column}")]
     KeyColumnDropped {
         /// The column.
         column: String,
     },
-    /// Only the columns of the key can be called otherwise.
+    /// Only primary key columns can be renamed.
     #[error("Cannot rename non PRIMARY KEY column {column}")]
     RegularColumnRenamed {
         /// The column.
         column: String,
     },
-    /// The new name of a column is that of another one.
+    /// Another column already has the new name.
     #[error(
         "Cannot rename column {from} to {to} in table '{table}'; another column with that name \
          already exists"
     )]
     ColumnNameTaken {
-        /// The column.
+        /// The current column name.
         from: String,
-        /// Its new name.
+        /// The new column name.
         to: String,
-        /// The table with its keyspace.
+        /// The table, as `keyspace.table`.
         table: String,
     },
-    /// More columns than a table can have.
+    /// The table would exceed the column limit.
     #[error("A table has at most {max} columns")]
     TooManyColumns {
-        /// How many it can have.
+        /// The limit.
         max: usize,
     },
-    /// So many columns were added and dropped that no number is left for another.
+    /// So many columns were added and dropped that the table has run out of column ids.
     #[error(
-        "table {table} has had {max} columns since it was created, which is the most: copy it to a \
-         new one"
+        "table {table} has reached the limit of {max} columns, counting dropped ones: copy its \
+         rows to a new table"
     )]
     ColumnsUsedUp {
-        /// The table with its keyspace.
+        /// The table, as `keyspace.table`.
         table: String,
-        /// How many it takes.
+        /// The limit on column ids.
         max: u32,
     },
-    /// The table was truncated as often as it can be.
+    /// The table has run out of table epochs.
     #[error("table {table} was truncated too many times: drop it and create it again")]
     TruncationsUsedUp {
-        /// The table with its keyspace.
+        /// The table, as `keyspace.table`.
         table: String,
     },
     /// No member has this host id.
@@ -143,63 +143,67 @@ pub enum ChangeError {
         /// The host id.
         host: HostId,
     },
-    /// Nobody would own partitions any more.
-    #[error("this is the last node that holds rows")]
+    /// No member would be left to own ring partitions.
+    #[error("this is the last node that stores data: add another node first")]
     NobodyLeft,
-    /// Fewer nodes would be left than a keyspace keeps copies.
+    /// Fewer nodes would remain than a keyspace's replication factor.
     #[error(
-        "keyspace {keyspace} keeps {copies} copies in {datacenter}, which would have {nodes} node{}: \
-         ALTER KEYSPACE {keyspace} first, or start another node",
+        "keyspace {keyspace} has replication factor {copies} in {datacenter}, which would have \
+         {nodes} node{}: ALTER KEYSPACE {keyspace} first, or start another node",
         if *nodes == 1 { "" } else { "s" }
     )]
     TooFewNodes {
         /// The keyspace.
         keyspace: String,
-        /// How many copies it keeps.
+        /// The replication factor.
         copies: u8,
         /// The data center.
         datacenter: String,
-        /// How many nodes would be left in it.
+        /// How many nodes would remain.
         nodes: usize,
     },
-    /// Fewer nodes would be left than agree on the metadata.
+    /// Fewer nodes would remain than the metadata register has acceptors.
     #[error(
-        "{voters} nodes agree on the metadata, and {nodes} would be left: start another node first"
+        "{voters} nodes must vote on the cluster metadata, but only {nodes} would remain: start \
+         another node first"
     )]
     TooFewVoters {
-        /// How many agree.
+        /// The number of acceptors.
         voters: usize,
-        /// How many would be left.
+        /// How many nodes would remain.
         nodes: usize,
     },
-    /// Of some partitions too few copies are left.
+    /// Some ring partitions have lost more than half of their replicas.
     #[error(
-        "of {partitions} partitions of {keyspace} fewer than half of the copies are left: rows \
-         acknowledged at QUORUM may be gone; --accept-loss goes on with what there is"
+        "{partitions} ring partitions of keyspace {keyspace} have lost more than half of their \
+         replicas, so rows acknowledged at QUORUM may be lost: use --accept-loss to continue \
+         with the remaining data"
     )]
     CopiesLost {
         /// The keyspace.
         keyspace: String,
-        /// How many partitions.
+        /// How many ring partitions are affected.
         partitions: usize,
     },
-    /// A node of an earlier release could not read the metadata any more.
+    /// A node that runs an earlier release would be unable to read the new metadata.
     #[error(
-        "the node at {address} is of an earlier release: upgrade all nodes before any comes or goes"
+        "the node at {address} runs an earlier release: upgrade all nodes before you add or \
+         remove nodes or use newer schema features"
     )]
     OldRelease {
-        /// Where other nodes reach it.
+        /// The node's internode address.
         address: std::net::SocketAddr,
     },
-    /// Too many changes of the members are being carried out.
+    /// Too many topology changes are in progress.
     #[error(
-        "{under_way} changes of the members are under way: `starling status` says what holds them up"
+        "{under_way} topology changes are already in progress: run `starling status` to see what \
+         they are waiting for"
     )]
     TooManyMoves {
-        /// How many.
+        /// How many are in progress.
         under_way: usize,
     },
-    /// A user-defined type of this name exists.
+    /// A user-defined type with this name already exists.
     #[error("A user type with name '{name}' already exists")]
     TypeExists {
         /// The type.
@@ -208,57 +212,57 @@ pub enum ChangeError {
     /// There is no such user-defined type.
     #[error("Type {kind} doesn't exist")]
     NoType {
-        /// The type with its keyspace.
+        /// The type, as `keyspace.type`.
         kind: String,
     },
-    /// Something is of the type that is to go.
+    /// The type cannot be dropped because a table or another type uses it.
     #[error("Cannot drop user type '{kind}' as it is still used by {by}")]
     TypeUsed {
-        /// The type with its keyspace.
+        /// The type, as `keyspace.type`.
         kind: String,
-        /// What uses it.
+        /// The table or type that uses it.
         by: String,
     },
-    /// A user-defined type has a field of this name.
+    /// The user-defined type already has a field with this name.
     #[error("Cannot add field {field} to type {kind}: a field with name {field} already exists")]
     FieldExists {
-        /// The type with its keyspace.
+        /// The type, as `keyspace.type`.
         kind: String,
         /// The field.
         field: String,
     },
-    /// A user-defined type has no field of this name.
+    /// The user-defined type has no field with this name.
     #[error("Unknown field {field} in user type {kind}")]
     NoField {
-        /// The type with its keyspace.
+        /// The type, as `keyspace.type`.
         kind: String,
         /// The field.
         field: String,
     },
-    /// Rows would not be found under their partition key any more.
+    /// The type is used in a partition key, so a new field would change how keys are hashed.
     #[error("Cannot add a field to type {kind}: it is used in the partition key {column}")]
     TypeOfKey {
-        /// The type with its keyspace.
+        /// The type, as `keyspace.type`.
         kind: String,
-        /// Table and column.
+        /// The key column, as `table.column`.
         column: String,
     },
-    /// More user-defined types than a keyspace can have.
+    /// The keyspace would exceed the limit on user-defined types.
     #[error("A keyspace has at most {max} user-defined types")]
     TooManyTypes {
-        /// How many it can have.
+        /// The limit.
         max: usize,
     },
-    /// More fields than a user-defined type can have.
+    /// The user-defined type would exceed the field limit.
     #[error("A user-defined type has at most {max} fields")]
     TooManyFields {
-        /// How many it can have.
+        /// The limit.
         max: usize,
     },
-    /// A user-defined type is not what it was when a statement was planned, or a backup taken.
-    #[error("Type {kind} has other fields by now")]
+    /// A user-defined type has changed since the statement was planned or the backup was taken.
+    #[error("Type {kind} does not have the expected fields")]
     OtherFields {
-        /// The type with its keyspace.
+        /// The type, as `keyspace.type`.
         kind: String,
     },
 }

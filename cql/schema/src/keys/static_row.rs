@@ -1,25 +1,27 @@
-//! The key of the row that holds a partition's static columns.
+//! The key of the row that holds a CQL partition's static columns.
 //!
-//! It is the partition's prefix with another last byte:
+//! The key is the partition's prefix with a different last byte:
 //!
 //! ```text
-//! … partition key | 00 00                 the static columns
-//! … partition key | 00 01                 range tombstones, or the row of a table without clustering columns
-//! … partition key | 00 01 | clustering    rows
+//! … partition key | 00 00                 the static row
+//! … partition key | 00 01                 range tombstones, or the only row of a table
+//!                                         without clustering columns
+//! … partition key | 00 01 | clustering    regular rows
 //! ```
 //!
-//! Law: it sorts between the partition before and all else of its own, it is no clustering key whatever
-//! the types of these are, and no range of clustering keys holds it, not even that of all. So nothing
-//! that is done to rows is done to static columns unless it names them. Pure.
+//! Invariant: the static row sorts after the previous partition and before every other key of its
+//! own partition. It never equals a regular row's key, whatever the clustering types are, and no
+//! clustering range contains it, not even the unbounded one. Operations on rows therefore affect
+//! static columns only if they address them explicitly.
 
 use bytes::Bytes;
 use types::key::decode_bytes;
 
 use super::{HEAD, KeyRange, PartitionPrefix, RowKey};
 
-/// What ends a partition key before rows.
+/// The last byte of the partition key's terminator in a regular row's key.
 const ROWS: u8 = 0x01;
-/// What ends it in the key of the static row.
+/// The last byte of the terminator in the static row's key.
 const STATIC: u8 = 0x00;
 
 impl PartitionPrefix {
@@ -29,15 +31,15 @@ impl PartitionPrefix {
         RowKey { clustering_at: bytes.len(), bytes }
     }
 
-    /// The static row alone.
+    /// Returns the key range that contains only the static row.
     pub fn static_range(&self) -> KeyRange {
         KeyRange::between(self.static_row(), self.0.clone())
     }
 
-    /// The static row and all rows.
+    /// Returns the key range of the static row and all regular rows.
     pub fn range_with_static(&self) -> KeyRange {
         let end = self.range().end().cloned();
-        let end = end.expect("a partition's keys hold a byte below FF in their terminator");
+        let end = end.expect("the partition key's terminator has a byte below 0xFF");
         KeyRange::between(self.static_row(), end)
     }
 }
@@ -49,21 +51,22 @@ impl RowKey {
         self.clustering_at == self.bytes.len() && self.bytes.last() == Some(&STATIC)
     }
 
-    /// Whether a stored key is that of a static row; of most keys two bytes tell that it is not.
+    /// Returns whether a stored key belongs to a static row. Most keys are ruled out by their last
+    /// two bytes.
     #[inline]
     pub fn is_of_static_row(key: &[u8]) -> bool {
         key.ends_with(&[0, STATIC]) && key.len() > HEAD && is_whole(key)
     }
 }
 
-/// Whether the last two bytes of a key end its partition key.
+/// Returns whether the key ends in the static terminator, directly after its partition key.
 pub(super) fn is_whole(key: &[u8]) -> bool {
     let ended = ended(key, ROWS);
     let mut rest = ended.get(HEAD..).unwrap_or_default();
     key.ends_with(&[0, STATIC]) && decode_bytes(&mut rest).is_ok() && rest.is_empty()
 }
 
-/// What the keys of all rows of the partition of a static row begin with.
+/// Returns the partition prefix for a static row's key.
 pub(super) fn prefix(key: &[u8]) -> Bytes {
     ended(key, ROWS)
 }

@@ -9,7 +9,7 @@ use ring::{HostId, StoreId, Strategy};
 use crate::testing::{after, create_rich_table, create_type, founded, golden, keyspace, member};
 use crate::{ChangeError, ClusterMetadata, Declined, Leaving, Member, MetadataChange, Snapshot};
 
-/// These members, and a keyspace of three copies; with three voters.
+/// A cluster of `nodes` members with three acceptors and a keyspace with replication factor 3.
 fn cluster(nodes: u8) -> ClusterMetadata {
     let joins = (2..=nodes).map(|number| MetadataChange::Join(member(number)));
     let strategy = Strategy::Simple { replication_factor: 3 };
@@ -37,7 +37,7 @@ fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> ChangeError {
     }
 }
 
-/// Every member says that it has copied everything, and that it lacks nothing, until nothing moves.
+/// Reports `Ready` and `Complete` for every member until all moves have finished.
 fn carried_out(mut value: ClusterMetadata) -> ClusterMetadata {
     for _ in 0..20 {
         let stores: Vec<StoreId> = value.members.iter().map(|member| member.store).collect();
@@ -55,7 +55,7 @@ fn carried_out(mut value: ClusterMetadata) -> ClusterMetadata {
             return value;
         }
     }
-    panic!("partitions do not come to rest: {:?}", value.places)
+    panic!("the moves did not finish: {:?}", value.places)
 }
 
 fn copies(value: &ClusterMetadata) -> BTreeMap<HostId, (usize, usize)> {
@@ -70,7 +70,7 @@ fn a_node_that_comes_gets_its_share_when_it_has_copied_it() {
     let new = member(4);
     assert!(!value.is_settled() && !value.owns_partitions(new.host));
     assert_eq!(copies(&value)[&new.host], (0, 6), "a quarter of 24 copies");
-    // Of eight partitions two have the same replicas as before.
+    // Two of the eight ring partitions keep their replica sets.
     let moving = value.places.iter().filter(|place| place.held == 0).count();
     assert_eq!(moving, 6);
 
@@ -84,7 +84,7 @@ fn a_node_that_comes_gets_its_share_when_it_has_copied_it() {
     assert_eq!(try_change(&joint, &stranger), joint);
     let late = since.iter().map(|(number, since)| (*number, since + 1)).collect();
     let late = MetadataChange::Complete { store: new.store, partitions: late };
-    assert_eq!(try_change(&joint, &late), joint, "words for another move");
+    assert_eq!(try_change(&joint, &late), joint, "a report for a different move");
     let complete = MetadataChange::Complete { store: new.store, partitions: since };
     assert!(after(joint, &[complete]).places.iter().all(|place| place.joint.is_none()));
 
@@ -122,11 +122,11 @@ fn a_node_that_goes_is_a_member_until_it_has_nothing_left() {
     assert!(gone.member(member(4).host).is_none() && gone.leaving.is_empty());
 }
 
-/// Say node 1 is dead, and is to hold what node 4 has: the others have all of it.
+/// Suppose that node 1 is down and should replace node 4. The other replicas have all the data.
 #[test]
 fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majority() {
     let left = MetadataChange::Left { host: member(4).host };
-    assert_eq!(try_change(&cluster(4), &left), cluster(4), "nobody has told it to go");
+    assert_eq!(try_change(&cluster(4), &left), cluster(4), "the node is not leaving");
     let going = after(cluster(4), &[stand(4, Some(Leaving::HandsOver))]);
     let gone = after(going.clone(), std::slice::from_ref(&left));
     assert!(gone.is_lost(member(4).host) && gone.places == going.places);
@@ -136,8 +136,8 @@ fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majorit
         assert_eq!(try_change(&gone, &late), gone);
     }
     let done = carried_out(gone);
-    assert!(done.member(member(4).host).is_none(), "nothing names it any more");
-    // With two copies the one that is left is no majority.
+    assert!(done.member(member(4).host).is_none(), "no layout refers to it");
+    // With replication factor 2, the one remaining replica is not a majority.
     let mut two = cluster(4);
     two.schema.keyspaces.get_mut("app").unwrap().strategy =
         Strategy::Simple { replication_factor: 2 };
@@ -145,7 +145,7 @@ fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majorit
     assert_eq!(try_change(&two, &left), two);
 }
 
-/// Nobody who is dead can hand over, and a partition that waits for that would hold up the one who leaves.
+/// A node that is down cannot hand off data, so a move from it would block the decommission.
 #[test]
 fn who_gives_way_is_the_only_one_that_loses_anything_until_it_is_gone() {
     for nodes in 4..=7 {
@@ -184,7 +184,7 @@ fn a_lost_node_gives_its_part_to_one_that_takes_its_place() {
     let planned = after(joined, &[stand(3, lost)]);
     let old_seat = MetadataChange::ReplaceAcceptor { old: member(3).store, new: member(4).store };
     let done = after(carried_out(planned), &[old_seat]);
-    assert!(done.member(member(3).host).is_none(), "nothing names it any more");
+    assert!(done.member(member(3).host).is_none(), "no layout refers to it");
     assert_eq!(copies(&done)[&member(4).host], (8, 8));
 }
 
@@ -220,14 +220,14 @@ fn other_strategies_are_moves_too() {
     let fewer = after(cluster(4), &[alter(2)]);
     let held = |value: &ClusterMetadata| -> usize { copies(value).values().map(|it| it.0).sum() };
     assert_eq!((held(&fewer), held(&carried_out(fewer.clone()))), (24, 16));
-    // Nobody is new, but those who stay have to have everything.
+    // There is no new replica, but the remaining replicas must have all the data.
     let ready = MetadataChange::Ready { store: member(1).store, partitions: (0..8).collect() };
     let joint = after(fewer.clone(), &[ready]);
     let place = joint.places.iter().enumerate().find(|(_, place)| place.joint.is_some()).unwrap();
     let number = u16::try_from(place.0).unwrap();
     let partitions = vec![(number, place.1.since)];
     let one = after(joint, &[MetadataChange::Complete { store: member(1).store, partitions }]);
-    assert!(one.places[usize::from(number)].joint.is_some(), "one of two is no majority");
+    assert!(one.places[usize::from(number)].joint.is_some(), "one of two is not a majority");
 
     let more = carried_out(after(fewer, &[alter(4)]));
     assert_eq!(held(&more), 32);
@@ -254,7 +254,7 @@ fn the_stored_form_of_moves_keeps_its_bytes() {
     let going = stand(4, Some(Leaving::Lost { accepts_loss: true }));
     let value = after(value, &[ready, weigh, going, create_type(), create_rich_table()]);
     let golden = golden(include_str!("../../golden/metadata-4.hex"));
-    assert_eq!(value.encode(), golden, "a change of this form needs a new version byte");
+    assert_eq!(value.encode(), golden, "a format change needs a new version byte");
     assert_eq!(ClusterMetadata::decode(&golden), Ok(value));
 }
 
@@ -267,7 +267,7 @@ fn plans_that_contradict_themselves_are_refused() {
         ClusterMetadata::decode(&value.encode())
     };
     assert_eq!(spoilt(|_| {}).as_ref(), Ok(&value));
-    assert!(spoilt(|value| value.layouts.truncate(1)).is_err(), "who holds a partition is unknown");
+    assert!(spoilt(|value| value.layouts.truncate(1)).is_err(), "a layout in use is missing");
     assert!(spoilt(|value| value.layouts[1].owners[0].hosts.truncate(1)).is_err());
     assert!(spoilt(|value| value.places.truncate(1)).is_err());
     let nothing = spoilt(|value| {
