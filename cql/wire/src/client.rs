@@ -1,4 +1,4 @@
-//! The other end of the connection, for tests.
+//! Test helpers that play the client's side of a connection.
 
 use bytes::{BufMut, BytesMut};
 use tokio_util::codec::Decoder;
@@ -7,10 +7,10 @@ use crate::compress::Compression;
 use crate::frame::{Frame, FrameCodec, FramingError};
 use crate::request::{Request, RequestError};
 
-/// The limit of bodies in tests.
+/// The body size limit in tests.
 pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes as people write them: `04 00 00ff`.
+/// Parses hexadecimal bytes such as `04 00 00ff`.
 pub(crate) fn hex(text: &str) -> Vec<u8> {
     let digits = text.split_whitespace().collect::<String>();
     assert!(digits.len().is_multiple_of(2), "two digits a byte: {text}");
@@ -28,14 +28,14 @@ pub(crate) fn frame(opcode: u8, flags: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A codec of a connection that is ready and has agreed on LZ4.
+/// A codec for a connection that has completed `STARTUP` and negotiated LZ4.
 pub(crate) fn ready_codec() -> FrameCodec {
     let mut codec = FrameCodec::new(BODY_BYTES_MAX);
     codec.ready(Some(Compression::Lz4));
     codec
 }
 
-/// All frames of a connection that is ready, and why it cannot continue, if so.
+/// Decodes `bytes` on a ready connection. Returns all frames, and the framing error if any.
 pub(crate) fn receive(bytes: &[u8]) -> (Vec<Frame>, Option<FramingError>) {
     let (mut codec, mut src) = (ready_codec(), BytesMut::from(bytes));
     let mut frames = Vec::new();
@@ -48,7 +48,7 @@ pub(crate) fn receive(bytes: &[u8]) -> (Vec<Frame>, Option<FramingError>) {
     }
 }
 
-/// The one frame that `bytes` hold.
+/// Decodes `bytes`, which must contain exactly one frame.
 pub(crate) fn receive_one(bytes: &[u8]) -> Frame {
     let (mut frames, error) = receive(bytes);
     assert_eq!(error, None);
@@ -56,7 +56,7 @@ pub(crate) fn receive_one(bytes: &[u8]) -> Frame {
     frames.remove(0)
 }
 
-/// What a server makes of a request with this body.
+/// Decodes a request with this opcode and hexadecimal body.
 pub(crate) fn request(opcode: u8, body: &str) -> Result<Request, RequestError> {
     receive_one(&frame(opcode, 0, &hex(body))).request
 }

@@ -1,9 +1,8 @@
-//! What the columns of a result are called and hold.
+//! Column metadata: the names and types of result columns and bind markers.
 //!
-//! [`Columns`] is encoded once per statement and copied into every reply after that. From version 5
-//! on a client names the columns that it knows by their id, and is told of others with the rows.
-//! Callers: the planner makes it, [`crate::ReplyWriter`] sends it with prepared statements and rows.
-//! Pure.
+//! The planner encodes [`Columns`] once per statement, and [`crate::ReplyWriter`] copies it into
+//! every response. Since protocol v5, a client sends the id of the result metadata that it has
+//! cached. If that id is outdated, the new metadata is sent with the rows.
 
 use std::sync::OnceLock;
 
@@ -12,26 +11,26 @@ use types::CqlType;
 
 use crate::notation::put_string;
 
-/// One column of a result, or one marker of a prepared statement.
+/// One result column, or one bind marker of a prepared statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ColumnSpec<'a> {
-    /// The keyspace of its table.
+    /// The keyspace name.
     pub keyspace: &'a str,
-    /// Its table.
+    /// The table name.
     pub table: &'a str,
-    /// Its name; for a result, as the statement calls it.
+    /// The column name. For a result, this is the name or alias used in the statement.
     pub name: &'a str,
-    /// What it holds.
+    /// The column type.
     pub ty: &'a CqlType,
 }
 
-/// The columns of a result or the markers of a statement, encoded. Cheap to clone.
+/// The encoded metadata of result columns or bind markers. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Columns {
     count: usize,
     is_of_one_table: bool,
     specs: Bytes,
-    /// Known once somebody has asked for it.
+    /// Computed on first use.
     id: OnceLock<[u8; 16]>,
 }
 
@@ -45,7 +44,7 @@ impl PartialEq for Columns {
 impl Eq for Columns {}
 
 impl Columns {
-    /// Encodes `columns`, in this order; a table that all of them share is named only once.
+    /// Encodes `columns` in order. If all belong to one table, its name is encoded only once.
     pub fn new(columns: &[ColumnSpec<'_>]) -> Self {
         let Some(first) = columns.first() else {
             return Self::default();
@@ -68,17 +67,17 @@ impl Columns {
         Self { count, is_of_one_table, specs, id: OnceLock::new() }
     }
 
-    /// How many columns there are.
+    /// Returns the number of columns.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no columns.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// What tells them from all others: the same on every node, and after every restart.
+    /// Returns the metadata id, a hash that is the same on every node and across restarts.
     pub fn id(&self) -> &[u8; 16] {
         self.id.get_or_init(|| {
             let mut hasher = blake3::Hasher::new();
@@ -90,12 +89,12 @@ impl Columns {
         })
     }
 
-    /// Whether the table stands before the columns instead of in each of them.
+    /// Returns whether the table is named once for all columns (the `Global_tables_spec` flag).
     pub(crate) fn is_of_one_table(&self) -> bool {
         self.is_of_one_table
     }
 
-    /// The table, if shared, and the columns as the protocol wants them.
+    /// Returns the encoded global table spec, if any, followed by the column specs.
     pub fn specs(&self) -> &[u8] {
         &self.specs
     }
@@ -140,7 +139,8 @@ fn put_type(out: &mut BytesMut, ty: &CqlType) {
                 put_type(out, of);
             }
         }
-        // Clients know all numbers of v5 in v4 too. What has none is named by Cassandra's class.
+        // Clients accept v5's type codes in v4 too. A type without a code is sent as a custom type
+        // with Cassandra's class name.
         ty => {
             let native = ty.native();
             out.put_u16(native.map_or(0x00, |native| native.code));

@@ -1,52 +1,51 @@
-//! Compressed bodies and segments.
+//! LZ4 compression of frame bodies and segments.
 //!
-//! LZ4 in the protocol's form (native protocol v4, §5): the length of the plain body as four
-//! bytes, big-endian, then one raw LZ4 block. Once `STARTUP` has named an algorithm every frame of
-//! that connection may be compressed, or may not: its flag says which. From version 5 on segments are
-//! compressed instead, as blocks whose length stands in the segment's head.
+//! A compressed body is the uncompressed length (4 bytes, big-endian) followed by one raw LZ4 block
+//! (native protocol v4, §5). After `STARTUP` has negotiated an algorithm, a flag in each frame says
+//! whether that frame is compressed. Protocol v5 compresses segments instead, and the segment
+//! header contains the lengths.
 //!
-//! The law: a block of n bytes is given room for less than 255 n, the most that LZ4 can make of
-//! it, and never more than the limit of a body; so memory follows the bytes that arrived.
-//!
-//! Callers: `frame` for requests, `reply` for replies, `segment` for both. Pure.
+//! Invariant: decompressing a block of n bytes allocates at most 255 × n bytes (LZ4's maximum
+//! ratio) and never more than the body size limit. Memory use is therefore proportional to the
+//! bytes received.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use lz4_flex::block;
 
-/// A body shorter than this is sent as it is: there is little to win.
+/// Shorter bodies are sent uncompressed, because compression would save little.
 const PLAIN_BYTES_MAX: usize = 512;
 
-/// The most plain bytes that one byte of an LZ4 block can stand for.
+/// The maximum number of uncompressed bytes per byte of an LZ4 block.
 const LZ4_RATIO_MAX: usize = 255;
 
-/// An algorithm that a client may ask for in `STARTUP`.
+/// A compression algorithm that a client can request in `STARTUP`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Compression {
     /// LZ4 blocks.
     Lz4,
 }
 
-/// Why a compressed body cannot be unpacked.
+/// Why a body could not be decompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
-    /// The frame is marked as compressed, but `STARTUP` named no algorithm.
+    /// The frame is marked as compressed, but `STARTUP` negotiated no algorithm.
     #[error("frame is compressed, but STARTUP named no compression")]
     NotNegotiated,
-    /// The body is too short for the length that comes first.
-    #[error("compressed body of {bytes} bytes has no room for its plain length")]
+    /// The body is too short to contain the length prefix.
+    #[error("compressed body of {bytes} bytes is too short for its length prefix")]
     NoLength {
-        /// Length of the body as it came.
+        /// The length of the received body.
         bytes: usize,
     },
-    /// The plain body would be longer than the limit.
-    #[error("compressed body declares {bytes} plain bytes; the limit is {bytes_max}")]
+    /// The uncompressed body would exceed the limit.
+    #[error("compressed body declares {bytes} uncompressed bytes; the limit is {bytes_max}")]
     TooLong {
         /// The declared length.
         bytes: usize,
         /// The limit.
         bytes_max: usize,
     },
-    /// No block of this length can hold that much.
+    /// The declared length exceeds what a block of this size can expand to.
     #[error("compressed body of {packed} bytes cannot hold the {bytes} that it declares")]
     Implausible {
         /// Length of the block.
@@ -54,8 +53,8 @@ pub enum CompressionError {
         /// The declared length.
         bytes: usize,
     },
-    /// The block is damaged, or holds more or less than it declares.
-    #[error("compressed body does not unpack to the {bytes} bytes that it declares")]
+    /// The block is corrupt, or does not expand to the declared length.
+    #[error("compressed body does not decompress to the {bytes} bytes that it declares")]
     Damaged {
         /// The declared length.
         bytes: usize,
@@ -63,19 +62,19 @@ pub enum CompressionError {
 }
 
 impl Compression {
-    /// The algorithm's name, as `SUPPORTED` and `STARTUP` spell it.
+    /// The algorithm's name in `SUPPORTED` and `STARTUP`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Lz4 => "lz4",
         }
     }
 
-    /// The algorithm of this name, in any case.
+    /// Looks up an algorithm by name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Lz4].into_iter().find(|known| known.name().eq_ignore_ascii_case(name))
     }
 
-    /// The plain bytes of a compressed body, at most `bytes_max`.
+    /// Decompresses a body to at most `bytes_max` bytes.
     pub(crate) fn unpack(self, body: &[u8], bytes_max: usize) -> Result<Bytes, CompressionError> {
         let Some((length, packed)) = body.split_first_chunk() else {
             return Err(CompressionError::NoLength { bytes: body.len() });
@@ -87,7 +86,7 @@ impl Compression {
         Ok(self.unpack_block(packed, bytes)?.freeze())
     }
 
-    /// The `bytes` plain bytes of a block.
+    /// Decompresses a block that must expand to exactly `bytes` bytes.
     pub(crate) fn unpack_block(
         self,
         packed: &[u8],
@@ -104,13 +103,13 @@ impl Compression {
         }
     }
 
-    /// The block that holds `plain`; longer than that by a 255th where it cannot be made shorter.
+    /// Compresses `plain` into a block. Incompressible input grows by 1/255.
     pub(crate) fn pack_block(self, plain: &[u8]) -> Vec<u8> {
         let Self::Lz4 = self;
         block::compress(plain)
     }
 
-    /// Compresses what stands in `out` from `begin` on, where that makes it shorter.
+    /// Replaces `out[begin..]` with its compressed form if that is shorter.
     ///
     /// Returns whether it did.
     pub(crate) fn pack(self, out: &mut BytesMut, begin: usize) -> bool {

@@ -1,12 +1,11 @@
-//! What a client is told when a request fails.
+//! The `ERROR` responses of the native protocol.
 //!
-//! An [`ErrorReply`] is an [`ErrorKind`], one variant per error of the protocol with the fields
-//! that drivers read, and a text for people. Drivers decide by the code whether to try again, so
-//! the code is part of the contract; the text is not.
+//! An [`ErrorReply`] consists of an [`ErrorKind`] and a human-readable message. There is one kind
+//! per protocol error, with the fields that drivers read. Drivers use the error code to decide
+//! whether to retry, so the code is part of the contract and the message is not.
 //!
-//! Source: native protocol v4, §9, and v5, §8, which tells why replicas failed, and has
-//! `CDC_WRITE_FAILURE` and `CAS_WRITE_UNKNOWN`. Callers: `front` in `server` makes them, `reply`
-//! writes them. Pure.
+//! Specification: native protocol v4, §9, and v5, §8. Version 5 adds failure reasons per replica,
+//! `CDC_WRITE_FAILURE` and `CAS_WRITE_UNKNOWN`.
 
 use std::net::IpAddr;
 
@@ -18,18 +17,18 @@ use crate::notation::{put_address, put_count, put_short_bytes, put_string, put_s
 use crate::request::RequestError;
 use crate::version::Version;
 
-/// An error as it is sent to a client.
+/// An error response to a client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ErrorReply {
-    /// What drivers look at.
+    /// The error code and its fields, which drivers act on.
     pub kind: ErrorKind,
-    /// What people read; past 65 535 bytes it is cut.
+    /// The human-readable message. It is truncated to 65 535 bytes when sent.
     pub message: String,
 }
 
 impl ErrorReply {
-    /// An error of this kind with a text of its own.
+    /// Creates an error with a custom message.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into() }
     }
@@ -43,7 +42,7 @@ impl ErrorReply {
 }
 
 impl From<ErrorKind> for ErrorReply {
-    /// An error with the kind's own text.
+    /// Creates an error with the kind's default message.
     fn from(kind: ErrorKind) -> Self {
         let message = kind.to_string();
         Self { kind, message }
@@ -53,7 +52,7 @@ impl From<ErrorKind> for ErrorReply {
 impl From<RequestError> for ErrorReply {
     fn from(error: RequestError) -> Self {
         let kind = match error {
-            // Clients close the connection on a protocol error, and this one can continue.
+            // Clients close the connection on a protocol error, but this one is still usable.
             RequestError::TooLong { .. } => ErrorKind::Invalid,
             _ => ErrorKind::Protocol,
         };
@@ -67,29 +66,29 @@ impl From<&FramingError> for ErrorReply {
     }
 }
 
-/// What went wrong, with the fields that the protocol has for it. Its text is a default.
+/// A protocol error code with its fields. `Display` gives the default message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ErrorKind {
-    /// A fault of ours.
+    /// An internal server error.
     #[error("internal error")]
     Server,
-    /// The client broke the protocol.
+    /// The client violated the protocol.
     #[error("protocol error")]
     Protocol,
     /// Wrong or missing credentials.
     #[error("bad credentials")]
     BadCredentials,
-    /// Too few replicas are alive; nothing was done.
+    /// Too few replicas are live. The request was not executed.
     #[error("{consistency} needs {required} replicas, and {alive} are alive")]
     Unavailable {
-        /// The level asked for.
+        /// The requested consistency level.
         consistency: Consistency,
-        /// How many replicas it needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// How many are alive.
+        /// How many replicas are live.
         alive: u32,
     },
-    /// The node has too much to do; nothing was done.
+    /// The node is overloaded. The request was not executed.
     #[error("node is overloaded")]
     Overloaded,
     /// The node is not ready for clients yet.
@@ -98,44 +97,44 @@ pub enum ErrorKind {
     /// A table could not be truncated.
     #[error("truncate failed")]
     Truncate,
-    /// Too few replicas acknowledged in time; the write may live on.
+    /// Too few replicas acknowledged in time. The write may still have been applied.
     #[error("{received} of {required} replicas acknowledged the write in time ({consistency})")]
     WriteTimeout {
-        /// The level asked for.
+        /// The requested consistency level.
         consistency: Consistency,
         /// How many replicas acknowledged.
         received: u32,
-        /// How many the level needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// What kind of write it was.
+        /// The kind of write.
         write_type: WriteType,
     },
-    /// Too few replicas answered in time.
+    /// Too few replicas responded in time.
     #[error("{received} of {required} replicas answered the read in time ({consistency})")]
     ReadTimeout {
-        /// The level asked for.
+        /// The requested consistency level.
         consistency: Consistency,
-        /// How many replicas answered.
+        /// How many replicas responded.
         received: u32,
-        /// How many the level needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// Whether the replica that was asked for the data, not for a digest, answered.
+        /// Whether the replica that was asked for data, rather than a digest, responded.
         has_data: bool,
     },
-    /// Replicas answered the read with an error.
+    /// Replicas responded to the read with an error.
     #[error("{failures} replicas failed; {received} of {required} answered ({consistency})")]
     ReadFailure {
-        /// The level asked for.
+        /// The requested consistency level.
         consistency: Consistency,
-        /// How many replicas answered.
+        /// How many replicas responded.
         received: u32,
-        /// How many the level needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// How many failed.
+        /// How many replicas failed.
         failures: u32,
-        /// Which ones, and why: what version 5 tells instead of their number.
+        /// The failed replicas and their reasons. Protocol v5 sends these instead of `failures`.
         reasons: Vec<(IpAddr, FailureReason)>,
-        /// Whether the replica that was asked for the data, not for a digest, answered.
+        /// Whether the replica that was asked for data, rather than a digest, responded.
         has_data: bool,
     },
     /// A user-defined function failed.
@@ -148,56 +147,56 @@ pub enum ErrorKind {
         /// The types of its arguments.
         argument_types: Vec<String>,
     },
-    /// Replicas answered the write with an error; it may live on.
+    /// Replicas responded to the write with an error. The write may still have been applied.
     #[error("{failures} replicas failed; {received} of {required} acknowledged ({consistency})")]
     WriteFailure {
-        /// The level asked for.
+        /// The requested consistency level.
         consistency: Consistency,
         /// How many replicas acknowledged.
         received: u32,
-        /// How many the level needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// How many failed.
+        /// How many replicas failed.
         failures: u32,
-        /// Which ones, and why: what version 5 tells instead of their number.
+        /// The failed replicas and their reasons. Protocol v5 sends these instead of `failures`.
         reasons: Vec<(IpAddr, FailureReason)>,
-        /// What kind of write it was.
+        /// The kind of write.
         write_type: WriteType,
     },
     /// The log for change data capture is full.
     #[error("no room for change data capture")]
     CdcWriteFailure,
-    /// Nobody knows whether a conditional write was done.
+    /// The outcome of a conditional write is unknown.
     #[error("{received} of {required} replicas answered; the write may have been applied")]
     CasWriteUnknown {
-        /// The level asked for.
+        /// The requested consistency level.
         consistency: Consistency,
-        /// How many replicas answered.
+        /// How many replicas responded.
         received: u32,
-        /// How many the level needs.
+        /// How many replicas the level requires.
         required: u32,
     },
-    /// The statement is not CQL.
+    /// The statement is not valid CQL.
     #[error("syntax error")]
     Syntax,
-    /// The user may not do this.
+    /// The user lacks the required permission.
     #[error("not authorized")]
     Unauthorized,
-    /// The statement is CQL, but cannot be carried out.
+    /// The statement is syntactically valid, but cannot be executed.
     #[error("invalid request")]
     Invalid,
-    /// The statement asks for settings that are not allowed.
+    /// The statement specifies invalid settings.
     #[error("invalid configuration")]
     Config,
-    /// What was to be created exists.
+    /// The keyspace or table to be created already exists.
     #[error("{} already exists", if table.is_empty() { keyspace } else { table })]
     AlreadyExists {
         /// The keyspace.
         keyspace: String,
-        /// The table; empty if the keyspace is what exists.
+        /// The table, or empty if the error is about the keyspace.
         table: String,
     },
-    /// This node does not know the prepared statement; the client is to prepare it again.
+    /// This node does not know the prepared statement. The client must prepare it again.
     #[error("statement is not prepared on this node")]
     Unprepared {
         /// The id that the client sent.
@@ -206,7 +205,7 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
-    /// The kind without its fields.
+    /// Returns the error code.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Server => ErrorCode::Server,
@@ -232,7 +231,7 @@ impl ErrorKind {
         }
     }
 
-    /// Appends the fields that follow the text.
+    /// Appends the fields that follow the message.
     fn put_fields(&self, out: &mut BytesMut, version: Version) {
         match self {
             Self::Unavailable { consistency, required, alive } => {
@@ -242,7 +241,7 @@ impl ErrorKind {
                 put_counts(out, *consistency, &[*received, *required]);
                 put_string(out, write_type.name());
                 if version > Version::V4 && *write_type == WriteType::Cas {
-                    // How often it met another conditional write: nobody counts that.
+                    // The number of contentions, which Starling does not count.
                     out.put_u16(0);
                 }
             }
@@ -318,17 +317,17 @@ fn put_failures(
     }
 }
 
-/// Why a replica has failed, with the numbers that version 5 of the protocol has for it.
+/// Why a replica failed, with the reason codes of protocol v5.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u16)]
 pub enum FailureReason {
-    /// For a reason that has no number.
+    /// A reason without a code of its own.
     Unknown = 0x0000,
-    /// It has met more tombstones than a read may.
+    /// The read scanned too many tombstones.
     TooManyTombstones = 0x0001,
-    /// It did not answer in time.
+    /// The replica did not respond in time.
     Timeout = 0x0002,
-    /// It knows the table as another one.
+    /// The replica has a different schema for the table.
     IncompatibleSchema = 0x0003,
 }
 
@@ -379,12 +378,12 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    /// The number that stands for it in a frame.
+    /// The numeric code in a frame.
     pub fn number(self) -> i32 {
         self as i32
     }
 
-    /// The name that Cassandra gives it, for logs and metrics.
+    /// Cassandra's name for the code, used in logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Server => "SERVER_ERROR",
@@ -411,29 +410,29 @@ impl ErrorCode {
     }
 }
 
-/// What kind of write failed, so that a driver knows whether to try it again.
+/// The kind of write that failed. Drivers use it to decide whether to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum WriteType {
-    /// One statement on one partition.
+    /// One statement on one CQL partition.
     Simple,
     /// A logged batch whose log was written.
     Batch,
-    /// A batch without a log.
+    /// An unlogged batch.
     UnloggedBatch,
-    /// Counters.
+    /// A counter update.
     Counter,
-    /// The log of a logged batch, before the batch itself.
+    /// The write to the batch log, which precedes a logged batch.
     BatchLog,
     /// A conditional write.
     Cas,
-    /// A view's rows.
+    /// An update of a materialized view.
     View,
     /// Change data capture.
     Cdc,
 }
 
 impl WriteType {
-    /// Its name in the protocol; drivers fail on any other.
+    /// The name in the protocol. Drivers fail on unknown names.
     pub fn name(self) -> &'static str {
         match self {
             Self::Simple => "SIMPLE",

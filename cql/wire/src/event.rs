@@ -1,9 +1,7 @@
-//! What a node tells its clients without being asked.
+//! Events that a node pushes to its clients.
 //!
-//! A client registers for [`EventKind`]s on one connection; [`Event`]s then come on stream −1. The
-//! answer to a statement that changes the schema holds the same [`SchemaChange`] as the event.
-//!
-//! Callers: `request` reads kinds, `reply` writes events. Pure.
+//! A client registers for [`EventKind`]s on one connection, and [`Event`]s then arrive on stream
+//! −1. The response to a schema-changing statement contains the same [`SchemaChange`] as the event.
 
 use std::net::SocketAddr;
 
@@ -11,12 +9,12 @@ use bytes::BytesMut;
 
 use crate::notation::{put_inet, put_string};
 
-/// What a client can register for.
+/// A kind of event that a client can register for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EventKind {
-    /// Nodes come and go for good.
+    /// A node joins or leaves the cluster.
     TopologyChange,
-    /// Nodes are found up or down.
+    /// A node is marked up or down.
     StatusChange,
     /// Keyspaces, tables or types change.
     SchemaChange,
@@ -32,7 +30,7 @@ impl EventKind {
         }
     }
 
-    /// The kind of this name.
+    /// Looks up a kind by its protocol name.
     pub fn from_name(name: &str) -> Option<Self> {
         let all = [Self::TopologyChange, Self::StatusChange, Self::SchemaChange];
         all.into_iter().find(|kind| kind.name() == name)
@@ -42,81 +40,81 @@ impl EventKind {
 /// One event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A node came, went or moved.
+    /// A node joined, left or changed its tokens.
     Topology {
-        /// Which of the three.
+        /// The kind of change.
         change: TopologyChange,
-        /// Where clients reach, or reached, the node.
+        /// The node's CQL address.
         node: SocketAddr,
     },
-    /// A node was found up or down.
+    /// A node was marked up or down.
     Status {
-        /// Which of the two. `Up` is sent only once the node answers clients.
+        /// The new status. `Up` is sent only once the node serves clients.
         change: StatusChange,
-        /// Where clients reach the node.
+        /// The node's CQL address.
         node: SocketAddr,
     },
     /// The schema changed.
     Schema(SchemaChange),
 }
 
-/// What became of a node's membership.
+/// A change in a node's membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TopologyChange {
-    /// It joined.
+    /// The node joined.
     NewNode,
-    /// It left.
+    /// The node left.
     RemovedNode,
-    /// Its tokens changed.
+    /// The node's tokens changed.
     MovedNode,
 }
 
-/// What became of a node's liveness.
+/// A change in a node's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum StatusChange {
-    /// It answers.
+    /// The node is reachable.
     Up,
-    /// It does not answer.
+    /// The node is unreachable.
     Down,
 }
 
-/// What became of one part of the schema.
+/// A change to a schema object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SchemaChange {
-    /// It is new.
+    /// The object was created.
     Created(Schema),
-    /// It is altered; so is a table when an index on it comes or goes.
+    /// The object was altered. Creating or dropping an index counts as altering its table.
     Updated(Schema),
-    /// It is gone.
+    /// The object was dropped.
     Dropped(Schema),
 }
 
-/// One part of the schema.
+/// A schema object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Schema {
     /// A keyspace.
     Keyspace {
-        /// Its name.
+        /// The keyspace name.
         keyspace: String,
     },
     /// A table or a view.
     Table {
-        /// The keyspace it is in.
+        /// The keyspace name.
         keyspace: String,
-        /// Its name.
+        /// The table name.
         table: String,
     },
     /// A user-defined type.
     Type {
-        /// The keyspace it is in.
+        /// The keyspace name.
         keyspace: String,
-        /// Its name.
+        /// The type name.
         name: String,
     },
 }
 
 impl Event {
-    /// What a client must have registered for to be told this.
+    /// Returns the kind that a client must register for to receive this event.
     pub fn kind(&self) -> EventKind {
         match self {
             Self::Topology { .. } => EventKind::TopologyChange,
@@ -162,7 +160,7 @@ impl StatusChange {
 }
 
 impl SchemaChange {
-    /// Appends what the events and the results of schema changes share.
+    /// Appends the fields that a schema change event and a schema change result have in common.
     pub(crate) fn put(&self, out: &mut BytesMut) {
         let (change, schema) = match self {
             Self::Created(schema) => ("CREATED", schema),

@@ -1,4 +1,4 @@
-//! Where one frame ends and the next begins, in every version that is spoken here.
+//! Splits a connection's byte stream into frames, for all supported protocol versions.
 //!
 //! ```text
 //! 0         1       2        4        5        9
@@ -7,18 +7,20 @@
 //! +---------+-------+--------+--------+--------+------+
 //! ```
 //!
-//! A frame that cannot be read but whose end is known becomes a [`Frame`] with a
-//! [`RequestError`]: a reply, and the connection continues. Where that end is not known, or the
-//! client speaks another version, there is a [`FramingError`]: at most one more reply, and the
-//! connection is closed. A body above the limit, up to the longest that the protocol allows, is of
-//! the first sort: it is thrown away as it arrives.
+//! A malformed frame whose end is known becomes a [`Frame`] with a [`RequestError`]. The client
+//! gets an error response and the connection stays open. A body that exceeds the configured limit
+//! but not the protocol's is handled this way, and is discarded as it arrives.
 //!
-//! Nothing is reserved for a length that a header claims: the buffer is the caller's and grows
-//! with what has arrived. All frames of one buffer share its memory; after a long one the rest
-//! moves to a new buffer, so that an idle connection does not keep the old one.
+//! If the end of a frame is unknown or its version is unsupported, the result is a
+//! [`FramingError`]. The client gets at most one more response, and the connection is closed.
 //!
-//! Source: native protocol v4, §2, and v5, §2.4, whose segments are open by then. Callers: `front` in `server`, directly or as
-//! `tokio_util::codec::Framed`. Pure.
+//! Invariant: no memory is reserved for the length that a header declares. The caller owns the
+//! buffer, which grows only as bytes arrive. All frames from one buffer share its memory. After a
+//! long frame the remaining bytes move to a new buffer, so that an idle connection does not keep
+//! the large one.
+//!
+//! Specification: native protocol v4, §2, and v5, §2.4. In v5 the segments have already been
+//! unwrapped. The codec works directly or through `tokio_util::codec::Framed`.
 
 use std::io;
 
@@ -41,10 +43,10 @@ pub(crate) const HEADER_BYTES: usize = 9;
 /// The longest body that the protocol allows, in either direction.
 pub(crate) const PROTOCOL_BODY_BYTES_MAX: usize = 256 << 20;
 
-/// The longest body from a client that has not been let in: room for the longest `[string]`.
+/// The longest body accepted before `STARTUP` succeeds. It fits the longest `[string]`.
 const STRANGER_BODY_BYTES_MAX: usize = 64 << 10;
 
-/// After a body longer than this the buffer that it came in is given up.
+/// After a longer body, the receive buffer is replaced to release its memory.
 const KEPT_BODY_BYTES_MAX: usize = 64 << 10;
 
 /// The bits of a header's second byte.
@@ -55,7 +57,7 @@ pub(crate) mod flag {
     pub(crate) const WARNED: u8 = 0x08;
 }
 
-/// What a frame's body is.
+/// The opcodes, which identify the message in a frame's body.
 pub(crate) mod opcode {
     pub(crate) const ERROR: u8 = 0x00;
     pub(crate) const STARTUP: u8 = 0x01;
@@ -72,36 +74,37 @@ pub(crate) mod opcode {
     pub(crate) const AUTH_RESPONSE: u8 = 0x0F;
 }
 
-/// One frame from a client: whom to answer, and what was asked.
+/// One decoded frame from a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// The client's number for this request, which the reply repeats.
+    /// The stream id that the client chose. The response repeats it.
     pub stream: i16,
-    /// The version of the protocol that the client speaks, and understands in the reply.
+    /// The protocol version of the request, which the response must use too.
     pub version: Version,
-    /// Whether the client wants to know how the request was carried out.
+    /// Whether the client requested tracing.
     pub is_traced: bool,
-    /// What the client sent along.
+    /// The custom payload.
     pub payload: Payload,
-    /// The request, or why it cannot be read; the connection can continue in both cases.
+    /// The request, or why it could not be decoded. The connection stays usable in both cases.
     pub request: Result<Request, RequestError>,
 }
 
-/// Why a connection cannot continue.
+/// An error after which the connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FramingError {
-    /// The client speaks another version. Drivers know the text, and try a lower version.
+    /// The protocol version is unsupported. Drivers match this message and retry with a lower
+    /// version.
     #[error(
         "Invalid or unsupported protocol version ({version}); supported versions are ({})",
         Version::NAMES.join(", ")
     )]
     UnsupportedVersion {
-        /// The version that the client speaks.
+        /// The client's protocol version.
         version: u8,
-        /// The stream to answer on.
+        /// The stream id of the frame.
         stream: i16,
     },
-    /// The client has begun the connection with another version.
+    /// The frame's protocol version differs from the connection's.
     #[error(
         "a frame of protocol version {} on a connection of version {}",
         version.number(),
@@ -110,44 +113,44 @@ pub enum FramingError {
     OtherVersion {
         /// The version of the frame.
         version: Version,
-        /// The version of those before it.
+        /// The version of the connection.
         connection: Version,
-        /// The stream to answer on.
+        /// The stream to respond on.
         stream: i16,
     },
-    /// Bytes were damaged on their way.
+    /// A segment was corrupted in transit.
     #[error(
         "the checksum of a segment's {part} does not match: {sent:08x} was sent, {computed:08x} computed"
     )]
     Checksum {
-        /// What does not match.
+        /// The part of the segment whose checksum is wrong.
         part: &'static str,
-        /// The checksum that came with it.
+        /// The checksum that was received.
         sent: u32,
-        /// The one that it has.
+        /// The checksum that was computed.
         computed: u32,
     },
-    /// A segment does not hold what its head says.
-    #[error("a segment ends within a frame, and says that its frames are whole")]
+    /// A segment is marked as self-contained, but ends inside a frame.
+    #[error("a segment is marked as self-contained, but ends inside a frame")]
     CutFrame,
-    /// The payload of a segment cannot be unpacked.
+    /// The payload of a segment could not be decompressed.
     #[error("a segment is damaged: {0}")]
     Segment(#[from] CompressionError),
     /// The frame is marked as a reply.
     #[error("frame is a reply, but only requests are expected")]
     NotARequest {
-        /// The stream to answer on.
+        /// The stream to respond on.
         stream: i16,
     },
-    /// The frame is longer than the protocol allows, or than a client may send that has not been
-    /// let in.
+    /// The frame exceeds the protocol's size limit, or the lower limit that applies before
+    /// `STARTUP` succeeds.
     #[error("frame declares a body of {bytes} bytes; the limit is {bytes_max}")]
     TooLong {
         /// The length that the header declares.
         bytes: usize,
         /// The limit.
         bytes_max: usize,
-        /// The stream to answer on.
+        /// The stream to respond on.
         stream: i16,
     },
     /// The connection ended within a frame.
@@ -156,19 +159,19 @@ pub enum FramingError {
     /// The connection failed.
     #[error("connection failed: {kind}")]
     Io {
-        /// How.
+        /// The kind of I/O error.
         kind: io::ErrorKind,
     },
 }
 
 impl FramingError {
-    /// What to tell the client before the connection is closed, and on which stream; `None` where
-    /// there is nobody to tell.
+    /// Returns the stream and the error to send before closing the connection, or `None` if the
+    /// connection is already gone.
     pub fn reply(&self) -> Option<(i16, ErrorReply)> {
         match self {
-            // Of another version the place of the stream is not known, and drivers that offer a newer one
-            // wait for the refusal on the first.
-            // Whose requests were lost is not known.
+            // In an unsupported version the position of the stream id is unknown, and drivers that
+            // offer a newer version expect the rejection on stream 0. For a damaged segment, the
+            // streams of the lost requests are unknown.
             Self::UnsupportedVersion { .. }
             | Self::Checksum { .. }
             | Self::CutFrame
@@ -187,21 +190,21 @@ impl From<io::Error> for FramingError {
     }
 }
 
-/// Cuts the bytes of one connection into [`Frame`]s, and passes replies on.
+/// Decodes the bytes of one connection into [`Frame`]s, and passes encoded responses through.
 #[derive(Debug)]
 pub struct FrameCodec {
     body_bytes_max: usize,
     is_ready: bool,
-    /// The version of the last frame; of all others too, once the client has been let in.
+    /// The version of the last frame. It is fixed once `STARTUP` has succeeded.
     version: Version,
     compression: Option<Compression>,
-    /// What is still to come of a body that is being thrown away.
+    /// How many bytes of a discarded frame have yet to arrive.
     unwanted_bytes: usize,
 }
 
 impl FrameCodec {
-    /// A codec for a new connection that takes bodies up to `body_bytes_max` once it is ready, and
-    /// only short ones before that.
+    /// Creates a codec for a new connection. It accepts bodies up to `body_bytes_max` after
+    /// [`Self::ready`], and only short ones before.
     pub fn new(body_bytes_max: usize) -> Self {
         Self {
             body_bytes_max,
@@ -212,16 +215,16 @@ impl FrameCodec {
         }
     }
 
-    /// Takes long and, from now on, compressed bodies: the client has been let in.
+    /// Marks the handshake as complete, which enables long and compressed bodies.
     ///
-    /// To be called when `STARTUP` is answered with `READY`, before the next frame is decoded.
+    /// Call this when responding to `STARTUP` with `READY`, before the next frame is decoded.
     pub fn ready(&mut self, compression: Option<Compression>) {
         self.is_ready = true;
         self.compression = compression;
     }
 
-    /// Throws the frame away that has come in part: what there is of it, and the rest as it arrives. Answers its
-    /// stream; none where there is no such frame.
+    /// Discards the partly received frame, including the bytes that have yet to arrive. Returns its
+    /// stream id, or `None` if `src` does not begin with a complete, valid header.
     pub fn give_up(&mut self, src: &mut BytesMut) -> Option<i16> {
         let header = Header::read(src).ok()??;
         self.unwanted_bytes = HEADER_BYTES + header.length;
@@ -229,7 +232,7 @@ impl FrameCodec {
         Some(header.stream)
     }
 
-    /// Whether what is left in `src` is a part of a frame whose rest has still to come.
+    /// Returns whether a frame has been only partly received.
     pub(crate) fn is_within_frame(&self, src: &BytesMut) -> bool {
         !src.is_empty() || self.unwanted_bytes > 0
     }
@@ -278,7 +281,7 @@ impl FrameCodec {
     }
 
     fn unpack(&self, header: &Header, body: Bytes) -> Result<Bytes, RequestError> {
-        // From version 5 on the flag means nothing, for segments are compressed.
+        // Protocol v5 ignores the flag, because it compresses segments instead.
         if !header.has(flag::COMPRESSED) || header.version > Version::V4 {
             return Ok(body);
         }
@@ -323,23 +326,24 @@ impl Decoder for FrameCodec {
 impl Encoder<BytesMut> for FrameCodec {
     type Error = FramingError;
 
-    /// Appends what a [`crate::ReplyWriter`] has written: one reply or many.
+    /// Appends one or more responses that a [`crate::ReplyWriter`] has encoded.
     fn encode(&mut self, replies: BytesMut, dst: &mut BytesMut) -> Result<(), FramingError> {
         dst.unsplit(replies);
         Ok(())
     }
 }
 
-/// Moves what follows a long body to a buffer of its own.
+/// Moves the bytes after a long body to a new buffer, so that the large one can be freed.
 ///
-/// What moves is shorter than that body, so no byte is copied more often than one was received.
+/// It copies only if the remainder is shorter than that body, so the total number of bytes copied
+/// never exceeds the number received.
 fn leave_buffer_of_long_body(src: &mut BytesMut, body_bytes: usize) {
     if body_bytes > KEPT_BODY_BYTES_MAX && src.len() < body_bytes {
         *src = BytesMut::from(&src[..]);
     }
 }
 
-/// The header of a request in a version that is spoken here.
+/// The header of a request in a supported protocol version.
 #[derive(Debug)]
 struct Header {
     version: Version,
@@ -350,8 +354,8 @@ struct Header {
 }
 
 impl Header {
-    /// Reads a header, if all of it is there; of one in another version only what is needed for
-    /// an answer. Before version 3 the stream had one byte.
+    /// Parses a header, or returns `None` if it is incomplete. For an unsupported version it reads
+    /// only what the error needs. Before version 3 the stream id was one byte.
     fn read(src: &[u8]) -> Result<Option<Self>, FramingError> {
         let Some(&[version_byte, flags, high, low, opcode]) = src.first_chunk() else {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Bytes from nowhere: none of them makes the codec panic, or take more memory than arrived.
+//! Fuzz tests: no input makes the codec panic or allocate more memory than it received.
 
 use bolero::check;
 use bytes::BytesMut;
@@ -13,7 +13,7 @@ use crate::value::Values;
 
 const ITERATIONS: usize = 100_000;
 
-/// Uses all that a request offers, and answers it.
+/// Reads every part of a request and writes a response.
 fn serve(frame: &Frame, replies: &mut BytesMut) {
     let writer = ReplyWriter::new(replies, frame.stream).with_payload(&frame.payload);
     match &frame.request {

@@ -1,14 +1,17 @@
-//! What a client says: the CQL native protocol, versions 4 and 5.
+//! The server side of the CQL native protocol, versions 4 and 5.
 //!
-//! [`FrameCodec`] cuts the bytes of a connection into [`Frame`]s. Each holds one [`Request`], whose
-//! texts and values are slices of the buffer it arrived in, or the reason why it cannot be read.
-//! [`ReplyWriter`] appends replies to an output buffer, as many as one write shall carry.
+//! [`FrameCodec`] splits the bytes of a connection into [`Frame`]s. Each contains a decoding error
+//! or one [`Request`], whose strings and values are slices of the receive buffer. [`ReplyWriter`]
+//! appends responses to an output buffer, so that one write can send many.
 //!
-//! From version 5 on [`SegmentReader`] and [`SegmentWriter`] stand between them and the connection.
+//! In version 5, [`SegmentReader`] and [`SegmentWriter`] sit between these and the connection.
 //!
-//! The laws: no bytes from a client make this crate panic; memory grows with the bytes that have
-//! arrived, never with a length or a count that they claim; a request that cannot be read costs
-//! its sender one error reply, and the connection only where no next frame can be found.
+//! Invariants:
+//!
+//! - No client input makes this crate panic.
+//! - Memory use grows with the bytes received, never with a length or count that they declare.
+//! - A malformed request gets one error response. The connection is closed only if the start of the
+//!   next frame cannot be found.
 //!
 //! ```
 //! # use starling_wire as wire;
@@ -31,8 +34,8 @@
 //! # Ok::<(), wire::FramingError>(())
 //! ```
 //!
-//! Source: Apache Cassandra, *Native protocol*, versions 4 and 5. Callers: `front` in `server`. Pure: no
-//! async, no clock, no I/O.
+//! Specification: Apache Cassandra, *Native protocol*, versions 4 and 5. The crate is pure: it has
+//! no async code, clock or I/O.
 
 #[cfg(test)]
 mod client;

@@ -1,11 +1,12 @@
-//! The protocol's notations: how numbers, strings and byte strings lie in a body.
+//! The protocol's notations: the encodings of numbers, strings and byte strings in a body.
 //!
-//! Names follow the protocol (native protocol v4, §3): a `[string]` has a length of two bytes, a
-//! `[long string]` and `[bytes]` of four; negative `[bytes]` are null; all is big-endian.
+//! Names follow the specification (native protocol v4, §3). A `[string]` has a 2-byte length, and a
+//! `[long string]` or `[bytes]` has a 4-byte length. `[bytes]` with a negative length is null. All
+//! numbers are big-endian.
 //!
-//! A [`Reader`] goes through one body and never past its end; what it hands out are slices of that
-//! body. The `put_*` functions write; what does not fit its length field is cut, at a character's
-//! boundary where it is text, so that a frame is always whole. Callers: all other modules. Pure.
+//! A [`Reader`] returns slices of one body and never reads past its end. The `put_*` functions
+//! truncate data that does not fit its length field (text at a character boundary), so a frame is
+//! always well-formed.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -15,7 +16,7 @@ use bytestring::ByteString;
 use crate::request::RequestError;
 use crate::value::Value;
 
-/// A place in one body.
+/// A cursor over one frame body.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     whole: &'a Bytes,
@@ -23,22 +24,22 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader that stands at the beginning of `body`.
+    /// Creates a reader at the start of `body`.
     pub(crate) fn new(body: &'a Bytes) -> Self {
         Self { whole: body, rest: body }
     }
 
-    /// What has not been read yet.
+    /// Returns the unread bytes.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// A slice of this body as a value of its own, which shares the body's memory.
+    /// Converts a slice of the body to `Bytes` without copying.
     pub(crate) fn share(&self, part: &'a [u8]) -> Bytes {
         self.whole.slice_ref(part)
     }
 
-    /// Refuses what is left over.
+    /// Fails if unread bytes remain.
     pub(crate) fn finish(&self) -> Result<(), RequestError> {
         match self.rest.len() {
             0 => Ok(()),
@@ -140,13 +141,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends a `[string]`; past 65 535 bytes it is cut.
+/// Appends a `[string]`, truncated to 65 535 bytes.
 pub(crate) fn put_string(out: &mut BytesMut, text: &str) {
     let text = &text[..text.floor_char_boundary(usize::from(u16::MAX))];
     put_short_bytes(out, text.as_bytes());
 }
 
-/// Appends a `[string list]`; past 65 535 strings it is cut.
+/// Appends a `[string list]`, truncated to 65 535 strings.
 pub(crate) fn put_strings<S: AsRef<str>>(out: &mut BytesMut, strings: &[S]) {
     let count = saturated_u16(strings.len());
     out.put_u16(count);
@@ -155,7 +156,7 @@ pub(crate) fn put_strings<S: AsRef<str>>(out: &mut BytesMut, strings: &[S]) {
     }
 }
 
-/// Appends a `[short bytes]`; past 65 535 bytes it is cut.
+/// Appends a `[short bytes]`, truncated to 65 535 bytes.
 pub(crate) fn put_short_bytes(out: &mut BytesMut, bytes: &[u8]) {
     let length = saturated_u16(bytes.len());
     out.put_u16(length);
@@ -164,7 +165,7 @@ pub(crate) fn put_short_bytes(out: &mut BytesMut, bytes: &[u8]) {
 
 /// Appends a `[bytes]`.
 ///
-/// A body ends far below 2 GiB ([`crate::reply`] sees to that), so a longer one may be cut here.
+/// Truncating at 2 GiB is harmless, because [`crate::reply`] rejects much shorter bodies.
 pub(crate) fn put_bytes(out: &mut BytesMut, bytes: Option<&[u8]>) {
     let Some(bytes) = bytes else {
         return out.put_i32(-1);
@@ -174,7 +175,7 @@ pub(crate) fn put_bytes(out: &mut BytesMut, bytes: Option<&[u8]>) {
     out.put_slice(bytes);
 }
 
-/// Appends an `[int]` that counts something.
+/// Appends a count as an `[int]`, saturating at `i32::MAX`.
 pub(crate) fn put_count(out: &mut BytesMut, count: usize) {
     out.put_i32(i32::try_from(count).unwrap_or(i32::MAX));
 }

@@ -1,17 +1,17 @@
-//! What is answered: the frames of replies.
+//! Encodes response frames.
 //!
-//! A [`ReplyWriter`] appends one reply to a buffer that may hold others already, so that all
-//! replies of a moment leave in one write. Rows go straight into that buffer: the header is
-//! reserved first, and its length is filled in last.
+//! A [`ReplyWriter`] appends one response to a buffer that may already contain others, so that all
+//! pending responses are sent in one write. Rows are written directly into that buffer. The header
+//! is reserved first, and its length field is filled in last.
 //!
 //! ```text
 //! header  [tracing id]  [warnings]  [custom payload]  body
 //! ```
 //!
-//! The law: a buffer holds whole frames only. A writer dropped before its end leaves no trace; a
-//! body longer than the protocol allows is replaced by an error.
+//! Invariant: the buffer contains only complete frames. Dropping an unfinished writer removes its
+//! partial frame, and a body that exceeds the protocol's limit is replaced by an error.
 //!
-//! Source: native protocol v4 and v5, §4.2. Callers: `front` in `server`. Pure.
+//! Specification: native protocol v4 and v5, §4.2.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
@@ -25,13 +25,13 @@ use crate::frame::{HEADER_BYTES, PROTOCOL_BODY_BYTES_MAX, REPLY, flag, opcode};
 use crate::notation::{put_bytes, put_count, put_short_bytes, put_string, put_strings};
 use crate::version::Version;
 
-/// The stream of events.
+/// The stream id of events.
 const EVENT_STREAM: i16 = -1;
 
-/// The most warnings, and the most entries of a custom payload, that one reply carries.
+/// The maximum number of warnings, and of custom payload entries, in one response.
 const EXTRAS_MAX: usize = 64;
 
-/// What a `RESULT` holds.
+/// The kinds of `RESULT`.
 mod kind {
     pub(super) const VOID: i32 = 1;
     pub(super) const ROWS: i32 = 2;
@@ -40,12 +40,12 @@ mod kind {
     pub(super) const SCHEMA_CHANGE: i32 = 5;
 }
 
-/// How the columns of a `RESULT` are given.
+/// The metadata flags of a `RESULT`.
 mod columns_flag {
     pub(super) const ONE_TABLE: i32 = 1;
     pub(super) const MORE_PAGES: i32 = 2;
     pub(super) const NO_COLUMNS: i32 = 4;
-    /// From version 5 on.
+    /// Since version 5.
     pub(super) const NEW_ID: i32 = 8;
 }
 
@@ -64,7 +64,7 @@ pub struct ReplyWriter<'a> {
 }
 
 impl<'a> ReplyWriter<'a> {
-    /// A writer of the reply to the request that came on `stream`, at the end of `out`.
+    /// Creates a writer that appends the response for `stream` to `out`.
     pub fn new(out: &'a mut BytesMut, stream: i16) -> Self {
         Self {
             out,
@@ -78,45 +78,45 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// Writes the reply as this version has it.
+    /// Sets the protocol version of the response.
     #[inline]
     pub fn of_version(self, version: Version) -> Self {
         Self { version, ..self }
     }
 
-    /// The client has named the columns that it takes the result to have, by their id: it is told where
-    /// they are others, and only then has to be told them. Of no use before version 5.
+    /// Sets the id of the result metadata that the client has cached. If the result's id differs,
+    /// the response includes the new metadata. Ignored before version 5.
     #[inline]
     pub fn with_known_columns(self, id: Option<&'a [u8]>) -> Self {
         Self { known_columns: id, ..self }
     }
 
-    /// Compresses the body, where that makes it shorter.
+    /// Sets the compression, which is used only if it makes the body shorter.
     pub fn compressed(self, compression: Option<Compression>) -> Self {
         Self { compression, ..self }
     }
 
-    /// Tells under which id the request was traced.
+    /// Adds the request's tracing id.
     pub fn traced(self, tracing_id: Option<Uuid>) -> Self {
         Self { tracing_id, ..self }
     }
 
-    /// Warns: at most 64 times.
+    /// Adds warnings. At most 64 are sent.
     pub fn warned(self, warnings: &'a [String]) -> Self {
         Self { warnings, ..self }
     }
 
-    /// Sends a custom payload along: at most 64 entries.
+    /// Adds a custom payload. At most 64 entries are sent.
     pub fn with_payload(self, payload: &'a [(ByteString, Option<Bytes>)]) -> Self {
         Self { payload, ..self }
     }
 
-    /// `READY`: the client is let in.
+    /// `READY`: `STARTUP` succeeded.
     pub fn ready(self) {
         self.open(opcode::READY).close();
     }
 
-    /// `SUPPORTED`: what `STARTUP` may contain. `cql_version` is the version of the language.
+    /// `SUPPORTED`: the options that `STARTUP` accepts. `cql_version` is the language version.
     pub fn supported(self, cql_version: &str) {
         let reply = self.open(opcode::SUPPORTED);
         let options: [(_, &[&str]); 3] = [
@@ -139,7 +139,7 @@ impl<'a> ReplyWriter<'a> {
         reply.close();
     }
 
-    /// `RESULT` without content: it is done.
+    /// A `RESULT` of kind `Void`: the statement succeeded.
     pub fn void(self) {
         self.open_result(kind::VOID).close();
     }
@@ -165,7 +165,7 @@ impl<'a> ReplyWriter<'a> {
         reply.close();
     }
 
-    /// `RESULT` with rows, whose cells follow one by one.
+    /// Starts a `RESULT` with rows. Append the cells to the returned writer.
     pub fn rows(self, head: &RowsHead<'_>) -> RowsWriter<'a> {
         let told = match self.known_columns {
             Some(id) if self.version > Version::V4 && id != head.columns.id() => Told::New,
@@ -193,7 +193,7 @@ impl<'a> ReplyWriter<'a> {
         reply
     }
 
-    /// Writes the header, with a length yet to be known, and what comes before the body.
+    /// Writes the header with a placeholder length, then the tracing id, warnings and payload.
     fn open(self, opcode: u8) -> OpenReply<'a> {
         let begin = self.out.len();
         self.out.put_u8(REPLY | self.version.number());
@@ -229,17 +229,17 @@ impl<'a> ReplyWriter<'a> {
     }
 }
 
-/// A statement that is remembered from now on.
+/// The response to `PREPARE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Prepared<'a> {
-    /// Its id: the same on every node, and after every restart.
+    /// The statement id, which is the same on every node and across restarts.
     pub id: &'a [u8],
-    /// Its markers.
+    /// The statement's bind markers.
     pub markers: &'a Columns,
-    /// The marker of each column of the partition key, in the key's order; empty unless every one
-    /// of them is bound directly. Clients route by it.
+    /// The marker index of each partition key column, in key order. Empty unless all of them are
+    /// bound directly. Clients use it for token-aware routing.
     pub partition_key: &'a [u16],
-    /// The columns of its result; none unless it is a query.
+    /// The result columns. Empty unless the statement returns rows.
     pub columns: &'a Columns,
 }
 
@@ -262,15 +262,15 @@ impl Prepared<'_> {
     }
 }
 
-/// What comes before the rows of a result.
+/// The metadata that precedes the rows of a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowsHead<'a> {
     /// The columns.
     pub columns: &'a Columns,
-    /// Where the next page begins; `None` after the last one.
+    /// The paging state of the next page, or `None` on the last page.
     pub paging_state: Option<&'a [u8]>,
-    /// Whether the columns are left out, because the client asked for that; they are told all the same
-    /// where it takes them for others, see [`ReplyWriter::with_known_columns`].
+    /// Whether the client asked to omit the column metadata. It is sent anyway if the client's copy
+    /// is outdated; see [`ReplyWriter::with_known_columns`].
     pub skip_metadata: bool,
 }
 
@@ -293,7 +293,7 @@ impl RowsWriter<'_> {
         }
     }
 
-    /// Appends a cell whose bytes `write` appends to the buffer that it is given.
+    /// Appends a cell whose bytes `write` appends directly to the output buffer.
     pub fn cell_with(&mut self, write: impl FnOnce(&mut BytesMut)) {
         self.cells += 1;
         if !self.reply.has_room_for(0) {
@@ -308,7 +308,7 @@ impl RowsWriter<'_> {
         }
     }
 
-    /// Appends cells that were written before.
+    /// Appends cells that are already encoded.
     pub fn append(&mut self, cells: &Cells) {
         self.cells += cells.count;
         if self.reply.has_room_for(cells.encoded.len()) {
@@ -316,7 +316,7 @@ impl RowsWriter<'_> {
         }
     }
 
-    /// How long the body is so far: what a page may be cut by.
+    /// Returns the body's current length, which callers can use to limit the page size.
     pub fn body_bytes(&self) -> usize {
         self.reply.body_bytes()
     }
@@ -336,7 +336,7 @@ impl RowsWriter<'_> {
     }
 }
 
-/// Takes the cells of rows, one by one.
+/// A sink for the cells of result rows.
 pub trait CellWriter {
     /// Appends a cell: the next column of this row, or the first of the next.
     fn cell(&mut self, value: Option<&[u8]>);
@@ -348,7 +348,7 @@ impl CellWriter for RowsWriter<'_> {
     }
 }
 
-/// Cells that wait for their result, whose head may not be known yet.
+/// A buffer of encoded cells, for a result whose metadata may not be known yet.
 #[derive(Debug, Clone, Default)]
 pub struct Cells {
     encoded: BytesMut,
@@ -356,7 +356,7 @@ pub struct Cells {
 }
 
 impl Cells {
-    /// How many bytes they take in the result.
+    /// Returns the encoded size in bytes.
     pub fn bytes(&self) -> usize {
         self.encoded.len()
     }
@@ -369,7 +369,7 @@ impl CellWriter for Cells {
     }
 }
 
-/// A frame that still grows. Dropped before it is closed, it is taken back.
+/// A frame that is being written. Dropping it before `close` removes it from the buffer.
 #[derive(Debug)]
 struct OpenReply<'a> {
     out: &'a mut BytesMut,
@@ -386,7 +386,7 @@ impl OpenReply<'_> {
         self.out.len() - self.begin - HEADER_BYTES
     }
 
-    /// Whether `bytes` more may be written. Once they may not, nothing may.
+    /// Returns whether `bytes` more fit in the body. After one `false`, it always returns `false`.
     fn has_room_for(&mut self, bytes: usize) -> bool {
         let room = PROTOCOL_BODY_BYTES_MAX.checked_sub(self.body_bytes());
         self.is_too_long |= room.is_none_or(|room| bytes > room);
@@ -424,13 +424,13 @@ impl Drop for OpenReply<'_> {
     }
 }
 
-/// What a client is told of the columns of a result.
+/// How much column metadata a result includes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Told {
-    /// How many there are.
+    /// Only the column count.
     Nothing,
     Columns,
-    /// Also their id, for they are not those that it knows.
+    /// The columns and their new id, because the client's copy is outdated.
     New,
 }
 

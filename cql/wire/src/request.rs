@@ -1,8 +1,8 @@
-//! What a client asks for: the bodies of requests.
+//! Decodes the bodies of requests.
 //!
-//! Every text, id and value in a [`Request`] is a slice of the frame's buffer; keep one for long,
-//! and copy it first, or it keeps that whole buffer alive. A body is read to its last byte: what
-//! is left over is an error, like everything that does not fit.
+//! Strings, ids and values in a [`Request`] are slices of the frame's buffer. Copy a slice before
+//! keeping it for long, or it keeps the whole buffer alive. A body must be consumed exactly:
+//! trailing bytes are an error.
 //!
 //! ```text
 //! STARTUP   [string map]
@@ -13,14 +13,13 @@
 //! REGISTER  [string list]
 //! <params>  consistency flags [values] [page size] [paging state] [serial] [timestamp]
 //!
-//! In version 5 flags have four bytes instead of one, and there is more:
+//! Version 5 widens the flags from one byte to four, and adds fields:
 //! PREPARE   [long string] flags [keyspace]
-//! EXECUTE   [short bytes] [short bytes]: the id of the columns <params>
+//! EXECUTE   [short bytes] [short bytes: result metadata id] <params>
 //! BATCH, <params>  … [keyspace] [now]
 //! ```
 //!
-//! Source: native protocol v4 and v5, §4.1. Callers: `frame` reads them, `front` in `server` serves them.
-//! Pure.
+//! Specification: native protocol v4 and v5, §4.1.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -37,16 +36,16 @@ use crate::notation::Reader;
 use crate::value::{Payload, Values};
 use crate::version::Version;
 
-/// The most options that `STARTUP` may have; drivers send about ten.
+/// The maximum number of options in `STARTUP`. Drivers send about ten.
 const STARTUP_OPTIONS_MAX: u16 = 64;
 
-/// The most entries that a custom payload may have.
+/// The maximum number of entries in a custom payload.
 const PAYLOAD_ENTRIES_MAX: u16 = 64;
 
-/// The fewest bytes that a statement of a batch takes: its kind, an empty id, no values.
+/// The minimum size of a statement in a batch: its kind, an empty id and no values.
 const BATCH_STATEMENT_BYTES_MIN: usize = 5;
 
-/// The optional parts of a request, as the bits that announce them (§4.1.4, §4.1.7).
+/// The flags that mark which optional fields of a request are present (§4.1.4, §4.1.7).
 mod flag {
     pub(super) const VALUES: u32 = 0x01;
     pub(super) const SKIP_METADATA: u32 = 0x02;
@@ -55,42 +54,42 @@ mod flag {
     pub(super) const SERIAL_CONSISTENCY: u32 = 0x10;
     pub(super) const TIMESTAMP: u32 = 0x20;
     pub(super) const NAMES: u32 = 0x40;
-    /// From version 5 on.
+    /// Since version 5.
     pub(super) const KEYSPACE: u32 = 0x80;
-    /// From version 5 on.
+    /// Since version 5.
     pub(super) const NOW: u32 = 0x100;
-    /// Of `PREPARE`, which has this one only.
+    /// The only flag of `PREPARE`.
     pub(super) const PREPARE_KEYSPACE: u32 = 0x01;
 }
 
 /// One request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// The first thing on a connection: who is there and what it wants.
+    /// Initializes the connection with the client's options.
     Startup(Startup),
-    /// What a client says when it was asked for credentials.
+    /// The client's response to an authentication challenge.
     AuthResponse {
-        /// The token; what is in it depends on the authenticator.
+        /// The token, whose content depends on the authenticator.
         token: Option<Bytes>,
     },
-    /// A question for what `STARTUP` may contain; also a sign of life, at any time.
+    /// Asks which options `STARTUP` accepts. Drivers also send it as a heartbeat.
     Options,
-    /// A statement to carry out.
+    /// Executes a statement.
     Query(Query),
-    /// A statement to remember.
+    /// Prepares a statement.
     Prepare(Prepare),
-    /// A remembered statement to carry out.
+    /// Executes a prepared statement.
     Execute(Execute),
-    /// Statements to carry out together.
+    /// Executes a batch of statements.
     Batch(Batch),
-    /// A wish to be told of events on this connection.
+    /// Subscribes this connection to events.
     Register {
-        /// Which.
+        /// The kinds of event.
         events: BTreeSet<EventKind>,
     },
 }
 
-/// Options of a connection, by the names that drivers give them. Unknown ones mean nothing.
+/// The connection options in `STARTUP`. Unknown options are ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Startup {
     /// All options, known and unknown.
@@ -98,15 +97,15 @@ pub struct Startup {
 }
 
 impl Startup {
-    /// The version of CQL that the client speaks, if it says so.
+    /// Returns the client's CQL version, if it sent one.
     pub fn cql_version(&self) -> Option<&str> {
         self.option("CQL_VERSION")
     }
 
-    /// The compression that the client wants, if any.
+    /// Returns the requested compression, if any.
     ///
     /// # Errors
-    /// [`RequestError::UnknownCompression`] if it wants one that `SUPPORTED` does not list.
+    /// [`RequestError::UnknownCompression`] if `SUPPORTED` does not list the algorithm.
     pub fn compression(&self) -> Result<Option<Compression>, RequestError> {
         let Some(name) = self.option("COMPRESSION").filter(|name| !name.is_empty()) else {
             return Ok(None);
@@ -117,13 +116,13 @@ impl Startup {
         }
     }
 
-    /// Whether the client reads the names of types in quotes. The `scylla` crate does not, and where a keyspace
-    /// has one such name it knows no schema at all.
+    /// Returns whether the client can parse quoted type names. The `scylla` crate cannot: one such
+    /// name in a keyspace makes it fail to load the whole schema.
     pub fn reads_quoted_types(&self) -> bool {
         self.option("DRIVER_NAME") != Some("ScyllaDB Rust Driver")
     }
 
-    /// The option of this name.
+    /// Looks up an option by name.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(|value| &**value)
     }
@@ -134,87 +133,87 @@ impl Startup {
 pub struct Query {
     /// The statement.
     pub text: ByteString,
-    /// How to carry it out.
+    /// The execution parameters.
     pub params: QueryParams,
 }
 
-/// A statement to remember.
+/// A statement to prepare.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prepare {
     /// The statement.
     pub text: ByteString,
-    /// The keyspace of names without one, where it is not the session's.
+    /// The keyspace for unqualified names, if it overrides the session's.
     pub keyspace: Option<ByteString>,
 }
 
-/// A remembered statement with its values.
+/// A prepared statement with its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Execute {
-    /// The id that the reply to `PREPARE` gave.
+    /// The statement id from the response to `PREPARE`.
     pub id: Bytes,
-    /// The id of the columns that the client takes the result to have; none before version 5.
+    /// The id of the result metadata that the client has cached. `None` before version 5.
     pub columns_id: Option<Arc<[u8]>>,
-    /// How to carry it out.
+    /// The execution parameters.
     pub params: QueryParams,
 }
 
-/// How to carry out a statement.
+/// The execution parameters of `QUERY` and `EXECUTE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueryParams {
-    /// How many replicas to wait for.
+    /// The consistency level.
     pub consistency: Consistency,
-    /// What is bound to the statement's markers.
+    /// The values bound to the statement's markers.
     pub values: Values,
-    /// Whether the client knows the result's columns and wants rows without them.
+    /// Whether to omit the result's column metadata, because the client has cached it.
     pub skip_metadata: bool,
-    /// How many rows a page may have; `None`, or nothing above zero: all rows in one.
+    /// The maximum number of rows per page. `None` (absent or not positive) disables paging.
     pub page_size: Option<NonZeroU32>,
-    /// Where the page begins: the bytes that came with the page before.
+    /// The paging state that was returned with the previous page.
     pub paging_state: Option<Bytes>,
-    /// The level of a condition; drivers send it with everything.
+    /// The consistency level for conditional writes. Drivers send it with every request.
     pub serial_consistency: Option<Consistency>,
-    /// The client's write time, in microseconds since the Unix epoch; drivers send it with
-    /// everything.
+    /// The client's write timestamp, in microseconds since the Unix epoch. Drivers send it with
+    /// every request.
     pub timestamp_us: Option<i64>,
-    /// What is to be otherwise than on the connection; none in most requests.
+    /// Overrides for this request only. Most requests have none.
     pub overrides: Option<Box<Overrides>>,
 }
 
-/// What a client of version 5 may say for one request.
+/// Settings that a version 5 client can override for one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Overrides {
-    /// The keyspace of names without one, instead of the session's.
+    /// The keyspace for unqualified names, instead of the session's.
     pub keyspace: Option<ByteString>,
-    /// By which time rows have expired and a time to live begins, in seconds since the Unix epoch,
-    /// instead of the clock's.
+    /// The current time for expiry and for new TTLs, in seconds since the Unix epoch, instead of
+    /// the server's clock.
     pub now_s: Option<u32>,
 }
 
-/// Statements to carry out together.
+/// Statements to execute as a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// How far together.
+    /// The batch type.
     pub kind: BatchKind,
     /// The statements, in order.
     pub statements: Vec<BatchStatement>,
-    /// How many replicas to wait for.
+    /// The consistency level.
     pub consistency: Consistency,
-    /// The level of conditions.
+    /// The consistency level for conditional writes.
     pub serial_consistency: Option<Consistency>,
-    /// The client's write time, in microseconds since the Unix epoch.
+    /// The client's write timestamp, in microseconds since the Unix epoch.
     pub timestamp_us: Option<i64>,
-    /// What is to be otherwise than on the connection; none in most requests.
+    /// Overrides for this request only. Most requests have none.
     pub overrides: Option<Box<Overrides>>,
 }
 
-/// How far the statements of a batch belong together.
+/// The type of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum BatchKind {
-    /// All of them happen in the end, or none.
+    /// Either all statements are eventually applied, or none is.
     Logged,
-    /// They are only sent together.
+    /// The statements are sent together, without a batch log.
     Unlogged,
-    /// They change counters.
+    /// The statements update counters.
     Counter,
 }
 
@@ -223,20 +222,21 @@ pub enum BatchKind {
 pub struct BatchStatement {
     /// The statement.
     pub statement: Statement,
-    /// What is bound to its markers; always by position.
+    /// The values bound to the statement's markers, always by position.
     pub values: Values,
 }
 
 /// A statement in a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Statement {
-    /// The statement itself.
+    /// The statement text.
     Text(ByteString),
-    /// The id of a remembered one.
+    /// The id of a prepared statement.
     Prepared(Bytes),
 }
 
-/// Why a request cannot be read. The connection can continue: the next frame is known to begin.
+/// Why a request could not be decoded. The connection stays usable, because the start of the next
+/// frame is known.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// No request has this opcode.
@@ -245,7 +245,7 @@ pub enum RequestError {
         /// The opcode.
         opcode: u8,
     },
-    /// The body is longer than the limit, and was thrown away unread.
+    /// The body exceeds the limit and was discarded unread.
     #[error("request of {bytes} bytes is too long; the limit is {bytes_max}")]
     TooLong {
         /// The body's length.
@@ -253,43 +253,43 @@ pub enum RequestError {
         /// The limit.
         bytes_max: usize,
     },
-    /// The body cannot be unpacked.
+    /// The body could not be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
     /// The body ends too early.
     #[error("request ends {missing} bytes before the end of its {field}")]
     Truncated {
-        /// What could not be read.
+        /// The incomplete field.
         field: &'static str,
-        /// How much of it is not there.
+        /// The number of missing bytes.
         missing: usize,
     },
-    /// The body continues where it should end.
+    /// The body has trailing bytes.
     #[error("request has {bytes} bytes too many")]
     TrailingBytes {
-        /// How many.
+        /// The number of extra bytes.
         bytes: usize,
     },
-    /// A length is negative where that means nothing.
-    #[error("length {length} of a {field}")]
+    /// A field has an invalid negative length.
+    #[error("invalid negative length {length} of a {field}")]
     NegativeLength {
-        /// What has that length.
+        /// The field.
         field: &'static str,
         /// The length.
         length: i32,
     },
-    /// A text is not UTF-8.
+    /// A string is not valid UTF-8.
     #[error("{field} is not UTF-8")]
     NotUtf8 {
-        /// Which.
+        /// The field.
         field: &'static str,
     },
-    /// A list is longer than any client needs.
+    /// A list exceeds its limit, which is higher than any client needs.
     #[error("{count} entries of {field}; the limit is {count_max}")]
     TooMany {
-        /// What there is too much of.
+        /// The list.
         field: &'static str,
-        /// How many the body declares.
+        /// The number of entries that the body declares.
         count: u16,
         /// The limit.
         count_max: u16,
@@ -300,10 +300,10 @@ pub enum RequestError {
         /// The code.
         code: u16,
     },
-    /// A part is announced that this version of the protocol does not have.
+    /// The request sets flags that its protocol version does not define.
     #[error("unknown flags 0x{flags:02x} in a request")]
     UnknownFlags {
-        /// The unknown ones among the flags.
+        /// The unknown flags.
         flags: u32,
     },
     /// No kind of batch has this number.
@@ -318,7 +318,7 @@ pub enum RequestError {
         /// The number.
         kind: u8,
     },
-    /// The values of a batch are said to have names, for which its form has no place.
+    /// A batch sets the flag for named values, which the batch format cannot represent.
     #[error("values in a batch cannot have names")]
     NamedBatchValues,
     /// No event has this name.
@@ -327,16 +327,16 @@ pub enum RequestError {
         /// The name.
         name: String,
     },
-    /// `STARTUP` asks for a compression that `SUPPORTED` does not list.
+    /// `STARTUP` requests a compression algorithm that `SUPPORTED` does not list.
     #[error("unknown compression {name:?}")]
     UnknownCompression {
-        /// Its name.
+        /// The requested algorithm.
         name: String,
     },
 }
 
 impl Request {
-    /// Reads the body of a request with this opcode, to its end.
+    /// Decodes the entire body of a request with the opcode `code`.
     pub(crate) fn read(
         code: u8,
         version: Version,
@@ -405,7 +405,7 @@ impl Execute {
 }
 
 impl QueryParams {
-    /// When the request is carried out, in microseconds since the Unix epoch, where the client says so.
+    /// Returns the client's override of the current time, in microseconds since the Unix epoch.
     pub fn now_us(&self) -> Option<i64> {
         let now_s = self.overrides.as_ref()?.now_s?;
         Some(i64::from(now_s) * 1_000_000)
@@ -444,7 +444,7 @@ impl Overrides {
         }
         let has_keyspace = flags & flag::KEYSPACE != 0;
         let keyspace = if has_keyspace { Some(reader.text("keyspace")?) } else { None };
-        // The number has no sign, so that it lasts until 2106.
+        // The value is read as unsigned, so that it lasts until 2106.
         let has_now = flags & flag::NOW != 0;
         let now_s =
             if has_now { Some(reader.i32("now in seconds")?.cast_unsigned()) } else { None };
@@ -548,7 +548,7 @@ fn read_flags(version: Version, reader: &mut Reader<'_>) -> Result<u32, RequestE
     }
 }
 
-/// The flags that announce a part of a request in this version.
+/// Returns the request flags that `version` defines.
 fn known_flags(version: Version) -> u32 {
     match version {
         Version::V4 => 0x7F,

@@ -1,21 +1,22 @@
-//! What frames are wrapped in from version 5 on: segments with checksums.
+//! The checksummed segments that wrap frames in protocol v5.
 //!
 //! ```text
-//! lengths, flag  CRC24 of them  payload: up to 131 071 bytes       CRC32 of it    little-endian
-//! 3 or 5 bytes   3 bytes        whole frames, or a part of one     4 bytes
+//! lengths, flag  header CRC24  payload: up to 131 071 bytes     payload CRC32    little-endian
+//! 3 or 5 bytes   3 bytes       whole frames, or part of one     4 bytes
 //!
-//! lengths: 17 bits of the payload as it is sent, 17 bits of the plain one if compression was agreed
-//!          on (0: it is sent plain); the next bit says that the frames in it are whole
+//! 17 bits   payload length as sent
+//! 17 bits   uncompressed length, only if compression was negotiated (0: not compressed)
+//!  1 bit    self-contained: the payload consists of whole frames
 //! ```
 //!
-//! Segments begin behind the answer to `STARTUP`. Frames that wait together leave in one segment; a
-//! frame that is longer than a segment has some of its own. A checksum that does not match ends the
-//! connection: nobody knows which requests were in the segment.
+//! Segments start after the response to `STARTUP`. Frames that are queued together share a segment,
+//! and a frame that exceeds one segment is split over several. A checksum mismatch closes the
+//! connection, because it is unknown which requests the segment contained.
 //!
-//! The law: a segment is opened once all of it is there, and only when the frames before it are read;
-//! so a client holds at most one that is unpacked, and one that is not.
+//! Invariant: a segment is decoded only when it is complete and all earlier frames have been read.
+//! A connection therefore buffers at most one decoded and one undecoded segment.
 //!
-//! Source: native protocol v5, §2. Callers: `front` in `server`. Pure.
+//! Specification: native protocol v5, §2.
 
 use bytes::{Buf, BufMut, BytesMut};
 
@@ -25,62 +26,62 @@ use crate::frame::{FrameCodec, FramingError, HEADER_BYTES};
 /// The longest payload of a segment.
 const PAYLOAD_BYTES_MAX: usize = (1 << LENGTH_BITS) - 1;
 
-/// The longest plain payload of a segment that is compressed: what LZ4 cannot make shorter grows by
-/// a 255th, and has to fit still.
+/// The maximum uncompressed payload when compression is on. LZ4 expands incompressible data by
+/// 1/255, and the result must still fit in a segment.
 const PACKED_PAYLOAD_BYTES_MAX: usize = 130_000;
 
-/// A shorter payload is sent as it is: there is little to win.
+/// Shorter payloads are sent uncompressed, because compression would save little.
 const PLAIN_BYTES_MAX: usize = 512;
 
-/// How many bits of a head hold a length.
+/// The width of a length field in the header.
 const LENGTH_BITS: u32 = 17;
 
 const HEAD_CHECKSUM_BYTES: usize = 3;
 const PAYLOAD_CHECKSUM_BYTES: usize = 4;
 
-/// What both sides put before a payload when they compute its checksum.
+/// The fixed bytes that both sides prepend to a payload when they compute its checksum.
 const PAYLOAD_CHECKSUM_BEGIN: [u8; 4] = [0xFA, 0x2D, 0x55, 0xCA];
 
-/// Opens the segments of one client.
+/// Decodes the segments of one connection.
 #[derive(Debug)]
 pub struct SegmentReader {
     compression: Option<Compression>,
     received: BytesMut,
-    /// Whether the last segment has said that its frames are whole.
+    /// Whether the last segment was marked as self-contained.
     is_whole: bool,
 }
 
-/// The head of a segment.
+/// The header of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Head {
-    /// How long the payload is.
+    /// The payload length as sent.
     sent_bytes: usize,
-    /// How long it is unpacked; 0 where it was not packed.
+    /// The uncompressed length, or 0 if the payload is not compressed.
     plain_bytes: usize,
     is_whole: bool,
 }
 
 impl SegmentReader {
-    /// A reader of what follows `STARTUP`, of which `received` has come already.
+    /// Creates a reader for the bytes after `STARTUP`. `received` contains those already read.
     pub fn new(compression: Option<Compression>, received: BytesMut) -> Self {
         Self { compression, received, is_whole: false }
     }
 
-    /// Where the bytes of the connection go.
+    /// The buffer to append received bytes to.
     pub fn received(&mut self) -> &mut BytesMut {
         &mut self.received
     }
 
-    /// How many bytes are not opened yet.
+    /// Returns the number of bytes received but not yet decoded.
     pub fn waiting_bytes(&self) -> usize {
         self.received.len()
     }
 
-    /// Moves the payload of the next segment behind `frames`, which `codec` reads from and finds no
-    /// whole frame in any more. Returns whether there was one.
+    /// Appends the next segment's payload to `frames`, and returns whether a complete segment was
+    /// available. Call this when `codec` finds no more complete frames in `frames`.
     ///
     /// # Errors
-    /// [`FramingError::Checksum`], and what else makes frames unfindable.
+    /// [`FramingError::Checksum`], or another error after which frame boundaries are unknown.
     pub fn open(
         &mut self,
         codec: &FrameCodec,
@@ -101,7 +102,7 @@ impl SegmentReader {
             return Err(FramingError::Checksum { part: "payload", sent, computed });
         }
         if self.received.is_empty() {
-            // What was received lives for as long as its frames do.
+            // Let go of the buffer, so that it is freed together with its frames.
             self.received = BytesMut::new();
         }
         self.is_whole = head.is_whole;
@@ -119,7 +120,7 @@ impl SegmentReader {
         Ok(true)
     }
 
-    /// The head of the next segment, if it is there.
+    /// Parses the header of the next segment, if it has arrived.
     fn head(&self) -> Result<Option<Head>, FramingError> {
         let bytes = head_bytes(self.compression);
         let Some(head) = self.received.get(..bytes + HEAD_CHECKSUM_BYTES) else { return Ok(None) };
@@ -138,19 +139,19 @@ impl SegmentReader {
 #[derive(Debug)]
 pub struct SegmentWriter {
     compression: Option<Compression>,
-    /// What is still to be sent of a frame that is longer than a segment.
+    /// The bytes still to send of a frame that spans several segments.
     rest_of_long: usize,
 }
 
 impl SegmentWriter {
-    /// A writer of segments that are compressed in this way.
+    /// Creates a writer that uses the negotiated compression.
     pub fn new(compression: Option<Compression>) -> Self {
         Self { compression, rest_of_long: 0 }
     }
 
-    /// Appends one segment to `out`, with as much as it can hold of what `frames` begins with, and
-    /// returns how many bytes that is. `frames` ends with a whole frame, and begins where the last
-    /// segment has ended.
+    /// Appends one segment with as much of `frames` as fits to `out`, and returns the number of
+    /// bytes consumed. `frames` must start where the last segment ended, and must end with a
+    /// complete frame.
     pub fn seal(&mut self, frames: &[u8], out: &mut BytesMut) -> usize {
         let payload_bytes_max = match self.compression {
             Some(_) => PACKED_PAYLOAD_BYTES_MAX,
@@ -171,8 +172,9 @@ impl SegmentWriter {
     }
 
     fn put(&self, payload: &[u8], is_whole: bool, out: &mut BytesMut) {
-        // Also where that makes it longer: Python's driver takes a plain segment for two bytes
-        // shorter than it is where compression was agreed on, and fails if it has just these not yet.
+        // Compress even if the payload grows. When compression is negotiated, the Python driver
+        // underestimates the length of an uncompressed segment by two bytes, and fails if exactly
+        // those two have not arrived yet.
         let compression = self.compression.filter(|_| payload.len() >= PLAIN_BYTES_MAX);
         let packed = compression.map(|compression| compression.pack_block(payload));
         let (sent, plain_bytes) = match &packed {
@@ -209,12 +211,12 @@ impl Head {
     }
 }
 
-/// How long the head of a segment is, without its checksum.
+/// Returns the length of a segment header, without its checksum.
 fn head_bytes(compression: Option<Compression>) -> usize {
     if compression.is_some() { 5 } else { 3 }
 }
 
-/// How many bytes the frames have that `frames` begins with and that fit into `bytes_max` together.
+/// Returns the total length of the leading frames that fit in `bytes_max`.
 fn whole_frames(frames: &[u8], bytes_max: usize) -> usize {
     let mut whole = 0;
     while let Some(bytes) = frame_bytes(&frames[whole..])
@@ -225,14 +227,14 @@ fn whole_frames(frames: &[u8], bytes_max: usize) -> usize {
     whole
 }
 
-/// How long the first frame is.
+/// Returns the length of the first frame, including its header.
 fn frame_bytes(frames: &[u8]) -> Option<usize> {
     let header = frames.first_chunk::<HEADER_BYTES>()?;
     let length = u32::from_be_bytes([header[5], header[6], header[7], header[8]]);
     Some(HEADER_BYTES + length as usize)
 }
 
-/// The number that at most eight bytes stand for.
+/// Decodes a little-endian integer of at most eight bytes.
 fn little_endian(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |number, byte| (number << 8) | u64::from(*byte))
 }
@@ -244,7 +246,7 @@ fn payload_checksum(payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The CRC24 of a head: 24 bits, the highest first.
+/// Computes the CRC24 of a header, most significant bit first.
 fn head_checksum(head: &[u8]) -> u32 {
     const BEGIN: u32 = 0x87_5060;
     head.iter().fold(BEGIN, |crc, byte| {
@@ -253,7 +255,7 @@ fn head_checksum(head: &[u8]) -> u32 {
     })
 }
 
-/// What each byte adds to a CRC24.
+/// The CRC24 lookup table.
 const CRC24: [u32; 256] = {
     const POLYNOMIAL: u32 = 0x197_4F0B;
     let mut table = [0; 256];

@@ -1,10 +1,8 @@
 //! The values that a client binds to a statement's markers.
 //!
-//! [`Values`] is one slice of the request's buffer. Reading a request checks every length and name
-//! in it once; after that [`Values::iter`] walks it without an allocation and without an error.
-//! What the bytes of a value mean depends on the marker's type and is the business of `types`.
-//!
-//! Callers: `request` reads them, `plan` in `server` binds them. Pure.
+//! [`Values`] is one slice of the request's buffer. Decoding the request validates every length and
+//! name once, so [`Values::iter`] neither allocates nor fails. The `types` crate interprets each
+//! value's bytes according to its marker's type.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -12,15 +10,15 @@ use bytestring::ByteString;
 use crate::notation::Reader;
 use crate::request::RequestError;
 
-/// A frame's custom payload, as it came: names with a value, or with null.
+/// A frame's custom payload in the order received: names with nullable values.
 pub type Payload = Vec<(ByteString, Option<Bytes>)>;
 
-/// What is bound to one marker.
+/// The value bound to one marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Value<'a> {
-    /// Null: the column is to be empty.
+    /// Null: the column's value is deleted.
     Null,
-    /// Not set: the column is to stay as it is.
+    /// Not set: the column is left unchanged.
     Unset,
     /// The value in the encoding of the marker's type.
     Bytes(&'a [u8]),
@@ -29,13 +27,13 @@ pub enum Value<'a> {
 /// One bound value, and the marker's name where the client gave one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct BoundValue<'a> {
-    /// The name after the colon of a `:name` marker; `None` where values go by position.
+    /// The name of a `:name` marker, or `None` for positional values.
     pub name: Option<&'a str>,
-    /// What is bound to it.
+    /// The bound value.
     pub value: Value<'a>,
 }
 
-/// The values bound to one statement, in the order in which they came: at most 65 535.
+/// The values bound to one statement, in the order received. There are at most 65 535.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Values {
     count: u16,
@@ -44,12 +42,12 @@ pub struct Values {
 }
 
 impl Values {
-    /// How many values there are.
+    /// Returns the number of values.
     pub fn len(&self) -> usize {
         usize::from(self.count)
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no values.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -59,7 +57,7 @@ impl Values {
         self.is_named
     }
 
-    /// The values in order, read as they are asked for.
+    /// Iterates over the values in order, decoding them lazily.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = BoundValue<'_>> {
         let mut reader = Reader::new(&self.bytes);
         (0..self.count).map(move |_| {
@@ -92,7 +90,7 @@ mod tests {
     fn null_unset_and_empty_are_three_values() {
         let body = Bytes::from_static(&[
             0, 3, 255, 255, 255, 255, 255, 255, 255, 254, 0, 0, 0,
-            0, // Then what follows them:
+            0, // The next byte follows the values.
             9,
         ]);
         let mut reader = Reader::new(&body);

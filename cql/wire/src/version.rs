@@ -1,7 +1,6 @@
-//! The versions of the protocol that are spoken here.
+//! The supported versions of the native protocol.
 //!
-//! A client says with its first frame which one it speaks, and stays with it for as long as the
-//! connection lives. Callers: all modules that read or write what the versions do differently. Pure.
+//! A client chooses the version during the handshake and keeps it for the life of the connection.
 
 /// One version of the protocol.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -10,8 +9,8 @@ pub enum Version {
     /// Frames follow one another on the connection.
     #[default]
     V4 = 4,
-    /// Frames come in segments with checksums; a request may name its keyspace and its time, and
-    /// the columns of a result have an id.
+    /// Frames are wrapped in checksummed segments. A request can override the keyspace and the
+    /// current time, and result metadata has an id.
     V5 = 5,
 }
 
@@ -19,7 +18,7 @@ impl Version {
     /// The versions as `SUPPORTED` names them, the lowest first.
     pub(crate) const NAMES: [&str; 2] = ["4/v4", "5/v5"];
 
-    /// The version of this number, if it is spoken here.
+    /// Returns the version with this number, if it is supported.
     pub(crate) fn of(number: u8) -> Option<Self> {
         match number {
             4 => Some(Self::V4),
@@ -28,7 +27,7 @@ impl Version {
         }
     }
 
-    /// What stands for it in a header.
+    /// The version number in a frame header.
     pub fn number(self) -> u8 {
         self as u8
     }

@@ -1,4 +1,4 @@
-//! Our replies as other implementations read them.
+//! Checks that other protocol implementations decode our responses correctly.
 
 use std::net::SocketAddr;
 
@@ -73,7 +73,7 @@ fn read_scylla(bytes: &[u8]) -> (ResponseBodyWithExtensions, Response) {
     (extended, response.unwrap())
 }
 
-/// Drives a future that never waits, as one that reads from a slice.
+/// Polls a future that is always ready, such as one that reads from a slice.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     match std::pin::pin!(future).poll(&mut context) {
@@ -150,7 +150,7 @@ fn name_without_frozen(ty: &CqlType) -> String {
     }
 }
 
-/// Columns as a test makes them: table, name, type.
+/// Test columns as (table, name, type).
 type Model = Vec<(String, String, CqlType)>;
 
 fn model() -> impl Strategy<Value = Model> {
@@ -352,7 +352,7 @@ fn unavailable_and_timeouts_are_what_we_wrote() {
 #[test]
 fn failures_are_what_we_wrote() {
     let (consistency, received, required, failures) = (Consistency::All, 1, 3, 2);
-    // Only version 5 tells them.
+    // Only version 5 sends the reasons.
     let reasons = vec![("127.0.0.1".parse().unwrap(), crate::FailureReason::Timeout)];
     let (read, scylla) = read_error(ErrorKind::ReadFailure {
         consistency,

@@ -1,4 +1,4 @@
-//! Requests as other implementations write them.
+//! Checks that we correctly decode requests encoded by other protocol implementations.
 
 use std::borrow::Cow;
 
@@ -55,7 +55,7 @@ impl Owned {
     }
 }
 
-/// What all parameters of a statement are made from.
+/// The inputs from which each implementation's query parameters are built.
 #[derive(Debug, Clone)]
 struct Model {
     consistency: Consistency,

@@ -80,7 +80,7 @@ fn auth_response_may_be_null() {
     assert_eq!(request, Ok(Request::AuthResponse { token: None }));
 }
 
-/// What `cqlsh` sends with everything: page size, serial consistency, timestamp.
+/// `cqlsh` sends a page size, a serial consistency and a timestamp with every request.
 #[test]
 fn params_of_cqlsh() {
     let expected = QueryParams {
@@ -185,7 +185,7 @@ fn batches_that_do_not_fit_are_named() {
     assert_eq!(batch("00 ffff"), Err(truncated("kind of statement", 1)));
 }
 
-// What broke an earlier implementation of the protocol in another crate.
+// This input broke another crate's implementation of the protocol.
 
 #[test]
 fn length_of_all_ones_does_not_wrap_around() {

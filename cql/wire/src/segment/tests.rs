@@ -38,7 +38,7 @@ fn auth_response(stream: i16, token: &[u8]) -> Vec<u8> {
     frame(0, stream, 0x0F, token)
 }
 
-/// A connection behind a `STARTUP` of version 5.
+/// A version 5 connection after `STARTUP`.
 struct Connection {
     codec: FrameCodec,
     segments: SegmentReader,
@@ -109,7 +109,7 @@ fn sealed_by_others(mut encoder: impl FrameEncoder, frames: &[Vec<u8>]) -> Vec<u
     all
 }
 
-/// Lengths on both sides of that of a segment, and bytes that compress or do not.
+/// Tokens shorter and longer than a segment, both compressible and incompressible.
 fn token() -> impl Strategy<Value = Vec<u8>> {
     let length =
         prop_oneof![8 => 0..2_000_usize, 1 => 129_900..131_100_usize, 1 => 0..400_000_usize];
@@ -205,7 +205,7 @@ fn frame_beyond_the_limit_is_thrown_away_over_all_its_segments() {
 fn any_bytes_in_the_place_of_segments() {
     check!().with_iterations(100_000).for_each(|bytes: &[u8]| {
         for compression in [None, LZ4] {
-            // A right checksum brings them further than chance would.
+            // A valid header checksum lets the random input reach the code after that check.
             let mut head = [0; 5];
             let length = bytes.len().min(5);
             head[..length].copy_from_slice(&bytes[..length]);

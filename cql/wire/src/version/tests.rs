@@ -1,4 +1,4 @@
-//! What version 5 has otherwise than version 4, as other implementations write and read it.
+//! Tests the differences between versions 5 and 4 against other protocol implementations.
 
 use bytes::BytesMut;
 use cassandra_protocol::compression::Compression as OracleCompression;
@@ -168,7 +168,7 @@ fn a_connection_keeps_its_version() {
     let (version, connection) = (Version::V4, Version::V5);
     assert_eq!(error, FramingError::OtherVersion { version, connection, stream: 9 });
     assert_eq!(error.to_string(), "a frame of protocol version 4 on a connection of version 5");
-    // Until it is let in a client may still choose.
+    // A client can change its version until `STARTUP` succeeds.
     let mut codec = FrameCodec::new(BODY_BYTES_MAX);
     let mut both = BytesMut::from(&[hex("05 00 0000 05 00000000"), options].concat()[..]);
     assert_eq!(codec.decode(&mut both).unwrap().unwrap().version, Version::V5);
@@ -238,7 +238,7 @@ fn columns_are_known_by_names_types_and_table() {
     }
 }
 
-/// Addresses without a port, which `cassandra-protocol` expects to have one.
+/// The addresses have no port. `cassandra-protocol` expects one, so it cannot be the oracle here.
 #[test]
 fn failures_name_their_replicas_byte_by_byte() {
     let reasons = vec![
