@@ -1,15 +1,15 @@
-//! Types by the names of Cassandra's classes, as the protocol names those that have no number.
+//! Cassandra's Java class names for types. The protocol uses them for types without a type code.
 
 use std::fmt::Write as _;
 
 use crate::CqlType;
 use crate::native::NATIVES;
 
-/// The package of Cassandra's classes of types.
+/// The Java package of Cassandra's type classes.
 const PACKAGE: &str = "org.apache.cassandra.db.marshal.";
 
 impl CqlType {
-    /// The class of the type with its parameters.
+    /// Returns Cassandra's class name for the type, including its parameters.
     pub fn class(&self) -> String {
         let all = |of: &[Self]| of.iter().map(Self::class).collect::<Vec<_>>().join(",");
         let inner = match self {
@@ -17,7 +17,7 @@ impl CqlType {
             Self::Set(of) => format!("SetType({})", of.class()),
             Self::Map(key, value) => format!("MapType({},{})", key.class(), value.class()),
             Self::Frozen(inner) => match inner.as_ref() {
-                // They are always frozen, and Cassandra does not say it.
+                // These types are always frozen, so Cassandra omits `FrozenType`.
                 of @ (Self::Tuple(_) | Self::Vector(..)) => return of.class(),
                 of => format!("FrozenType({})", of.class()),
             },
@@ -33,11 +33,11 @@ impl CqlType {
         format!("{PACKAGE}{inner}")
     }
 
-    /// The type without parameters that has this class, whose package may be left out.
+    /// Looks up a native type by its class name, with or without the package.
     pub(crate) fn of_class(class: &str) -> Option<Self> {
         let class = class.strip_prefix(PACKAGE).unwrap_or(class);
         if class == "DateType" {
-            return Some(Self::Timestamp); // Its name before there were dates.
+            return Some(Self::Timestamp); // The legacy class of `timestamp`.
         }
         NATIVES.iter().find(|native| native.class == class).map(|native| native.kind.clone())
     }
@@ -45,7 +45,7 @@ impl CqlType {
 
 fn hex(name: &str) -> String {
     name.bytes().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}"); // Writing to a text does not fail.
+        let _ = write!(text, "{byte:02x}"); // Writing to a `String` cannot fail.
         text
     })
 }

@@ -1,11 +1,11 @@
-//! Lists, sets and maps as bytes: walked, put into canonical form, and changed.
+//! Iterates over, normalizes and modifies serialized lists, sets and maps.
 //!
-//! A stored set or map is in the order of its element or key type and holds each once, so that equal
-//! collections have equal bytes. A collection that is not frozen has no empty value: empty is null,
-//! here `None`.
+//! Invariant: a stored set or map is sorted by its element or key type and has no duplicates, so
+//! equal collections have equal bytes. An empty non-frozen collection is null, represented here as
+//! `None`.
 //!
-//! Source: native protocol v4, §6; CQL's operations on collections. Callers: the binder, the stamping
-//! of `SET c = c + {…}`.
+//! Specification: native protocol v4, §6, and CQL's collection operations such as
+//! `SET c = c + {…}`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,13 +17,14 @@ use crate::tuple::{fields, put_null};
 use crate::value::validate;
 use crate::{CqlType, ValueError, vector};
 
-/// The elements of a serialized list or set, or the keys and values of a map in turn.
+/// Iterates over the elements of a serialized list or set, or over a map's keys and values
+/// alternately.
 ///
-/// Nothing is allocated by the count that the bytes claim; after an error there is no more element.
+/// It allocates nothing based on the declared count. Iteration ends after the first error.
 ///
 /// # Errors
-/// [`ValueError::Truncated`] and [`ValueError::NegativeCount`] for the count itself; the elements
-/// bring their own.
+/// [`ValueError::Truncated`] or [`ValueError::NegativeCount`] if the count is invalid. The iterator
+/// reports errors in the elements.
 pub fn elements<'a>(kind: &'a CqlType, bytes: &'a [u8]) -> Result<Elements<'a>, ValueError> {
     let kind = kind.thawed();
     let Some((count, rest)) = bytes.split_first_chunk::<4>() else {
@@ -36,7 +37,7 @@ pub fn elements<'a>(kind: &'a CqlType, bytes: &'a [u8]) -> Result<Elements<'a>, 
     Ok(Elements { kind, left, rest })
 }
 
-/// A walk over the elements of a collection; see [`elements`].
+/// An iterator over the elements of a collection; see [`elements`].
 #[derive(Debug, Clone)]
 pub struct Elements<'a> {
     kind: &'a CqlType,
@@ -75,8 +76,8 @@ impl<'a> Iterator for Elements<'a> {
     }
 }
 
-/// A checked value of `kind` in canonical form: sets and maps at every depth in order and without
-/// doubles (of two equal keys of a map the later value stays). Everything else stays as it is.
+/// Validates a value and returns its canonical form, in which sets and maps at every depth are
+/// sorted and have no duplicates. For duplicate map keys, the later value wins.
 pub fn normalise<'a>(kind: &CqlType, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, ValueError> {
     validate(kind, bytes)?;
     if !has_order(kind) {
@@ -87,7 +88,7 @@ pub fn normalise<'a>(kind: &CqlType, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, V
     Ok(Cow::Owned(out))
 }
 
-/// The elements that are in either of two sets of elements of type `of`.
+/// Returns the union of two sets with element type `of`.
 pub fn union(
     of: &CqlType,
     left: Option<&[u8]>,
@@ -99,7 +100,7 @@ pub fn union(
     serialized(&kind, &joined)
 }
 
-/// The elements of one set that are not in another, both of elements of type `of`.
+/// Returns the set `from` minus the set `without`. Both have element type `of`.
 pub fn difference(
     of: &CqlType,
     from: Option<&[u8]>,
@@ -113,7 +114,7 @@ pub fn difference(
     serialized(&kind, &rest)
 }
 
-/// The elements of two lists, one after the other. CQL's `l + […]` and `[…] + l`.
+/// Concatenates two lists: CQL's `l + […]` and `[…] + l`.
 pub fn concat(
     of: &CqlType,
     front: Option<&[u8]>,
@@ -125,7 +126,7 @@ pub fn concat(
     list_of(&kind, &list)
 }
 
-/// The elements of one list that are equal to none of another: CQL's `l - […]`.
+/// Removes from a list every element that occurs in `gone`: CQL's `l - […]`.
 pub fn without(
     of: &CqlType,
     from: Option<&[u8]>,
@@ -138,11 +139,11 @@ pub fn without(
     list_of(&kind, &list)
 }
 
-/// A list with other elements at some places, counted from 0, and none of those that become `None`:
-/// CQL's `l[i] = …` and `DELETE l[i]`. All places are those of the list as it was.
+/// Replaces list elements by zero-based index, or removes them where the change is `None`: CQL's
+/// `l[i] = …` and `DELETE l[i]`. All indexes refer to the original list.
 ///
 /// # Errors
-/// [`ListError::Index`] for the first place that the list does not have; it is then unchanged.
+/// [`ListError::Index`] for the first index that is out of bounds. The list is then unchanged.
 pub fn with_places(
     of: &CqlType,
     list: Option<&[u8]>,
@@ -161,23 +162,23 @@ pub fn with_places(
     Ok(list_of(&kind, &list.into_iter().flatten().collect::<Vec<_>>())?)
 }
 
-/// Why a list does not change at some places.
+/// Why a list could not be updated by index.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ListError {
-    /// The list has no such place.
+    /// The index is out of bounds.
     #[error("List index {index} out of bound, list has size {len}")]
     Index {
-        /// The place asked for.
+        /// The requested index.
         index: i32,
-        /// How many elements there are.
+        /// The length of the list.
         len: usize,
     },
-    /// The list is none, or an element is none of its type.
+    /// The list or one of its elements is invalid for its type.
     #[error(transparent)]
     Value(#[from] ValueError),
 }
 
-/// A map with the entries of another: CQL's `m + {…}` and `m[k] = …`.
+/// Inserts or overwrites entries in a map: CQL's `m + {…}` and `m[k] = …`.
 pub fn merged(
     (key, of): (&CqlType, &CqlType),
     map: Option<&[u8]>,
@@ -189,7 +190,7 @@ pub fn merged(
     map_of(&kind, &joined)
 }
 
-/// A map without the entries whose keys are in a set: CQL's `m - {…}` and `DELETE m[k]`.
+/// Removes a set of keys from a map: CQL's `m - {…}` and `DELETE m[k]`.
 pub fn without_keys(
     (key, of): (&CqlType, &CqlType),
     map: Option<&[u8]>,
@@ -203,7 +204,7 @@ pub fn without_keys(
     map_of(&kind, &rest)
 }
 
-/// The serialized collection of one element (list, set), or of a key and its value (map).
+/// Serializes a list or set with one element, or a map with one key and value.
 pub fn of_one(kind: &CqlType, element: &[&[u8]]) -> Result<Vec<u8>, ValueError> {
     let mut out = Vec::new();
     put_count(kind, 1, &mut out)?;
@@ -218,7 +219,7 @@ fn listed<'a>(kind: &'a CqlType, list: Option<&'a [u8]>) -> Result<Vec<&'a [u8]>
     elements(kind, list)?.collect()
 }
 
-/// A list of the elements; `None` when there are none.
+/// Serializes a list, or returns `None` if it is empty.
 fn list_of(kind: &CqlType, elements: &[&[u8]]) -> Result<Option<Vec<u8>>, ValueError> {
     if elements.is_empty() {
         return Ok(None);
@@ -229,7 +230,7 @@ fn list_of(kind: &CqlType, elements: &[&[u8]]) -> Result<Option<Vec<u8>>, ValueE
     Ok(Some(out))
 }
 
-/// The entries of a map in canonical form, each under the order of its key.
+/// A map's entries in canonical form, indexed by the sort key of each map key.
 type Pairs = BTreeMap<Vec<u8>, (Vec<u8>, Vec<u8>)>;
 
 fn checked_pairs(
@@ -242,7 +243,7 @@ fn checked_pairs(
     pairs(kind, of, map)
 }
 
-/// The entries of a map of valid bytes.
+/// Parses the entries of a map that was already validated.
 fn pairs(
     kind: &CqlType,
     (of_keys, of_values): (&CqlType, &CqlType),
@@ -260,7 +261,7 @@ fn pairs(
     Ok(pairs)
 }
 
-/// A map of the entries; `None` when there are none.
+/// Serializes a map, or returns `None` if it is empty.
 fn map_of(kind: &CqlType, pairs: &Pairs) -> Result<Option<Vec<u8>>, ValueError> {
     if pairs.is_empty() {
         return Ok(None);
@@ -279,7 +280,7 @@ fn put_map(kind: &CqlType, pairs: &Pairs, out: &mut Vec<u8>) -> Result<(), Value
     Ok(())
 }
 
-/// The elements of a set in canonical form, each under its key.
+/// A set's elements in canonical form, indexed by sort key.
 type Sorted = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn sorted(kind: &CqlType, of: &CqlType, set: Option<&[u8]>) -> Result<Sorted, ValueError> {
@@ -288,7 +289,7 @@ fn sorted(kind: &CqlType, of: &CqlType, set: Option<&[u8]>) -> Result<Sorted, Va
     elements(kind, set)?.map(|element| normal_element(of, element?)).collect()
 }
 
-/// An element's key and its canonical bytes.
+/// Returns an element's sort key and its canonical bytes.
 fn normal_element(of: &CqlType, element: &[u8]) -> Result<(Vec<u8>, Vec<u8>), ValueError> {
     let mut normal = Vec::with_capacity(element.len());
     put_normal(of, element, &mut normal)?;
@@ -297,7 +298,7 @@ fn normal_element(of: &CqlType, element: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Va
     Ok((key, normal))
 }
 
-/// A set of the elements; `None` when there are none.
+/// Serializes a set, or returns `None` if it is empty.
 fn serialized(kind: &CqlType, elements: &Sorted) -> Result<Option<Vec<u8>>, ValueError> {
     if elements.is_empty() {
         return Ok(None);
@@ -312,10 +313,10 @@ fn put_set(kind: &CqlType, elements: &Sorted, out: &mut Vec<u8>) -> Result<(), V
     elements.values().try_for_each(|element| put_bytes(kind, element, out))
 }
 
-/// Whether the bytes of a type have an order that a client may have got wrong.
+/// Returns whether a client could send a value of this type in non-canonical form.
 fn has_order(kind: &CqlType) -> bool {
     match kind.thawed() {
-        // Clients write as many fields as they know of.
+        // Clients send only the fields of a user-defined type that they know.
         CqlType::Set(_) | CqlType::Map(..) | CqlType::User(_) => true,
         CqlType::List(of) | CqlType::Vector(of, _) => has_order(of),
         CqlType::Tuple(of) => of.iter().any(has_order),
@@ -323,7 +324,7 @@ fn has_order(kind: &CqlType) -> bool {
     }
 }
 
-/// Writes valid bytes in canonical form. The depth is that of `kind`, which was checked.
+/// Writes a validated value in canonical form. Validation has bounded the recursion depth.
 fn put_normal(kind: &CqlType, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
     match kind.thawed() {
         CqlType::Set(of) => {
@@ -355,8 +356,8 @@ fn put_normal(kind: &CqlType, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Val
     }
 }
 
-/// Writes the fields of a user-defined type up to the last that is not null, and at least one: the bytes
-/// stay the same when the type is given more fields, so an element of a set is found again.
+/// Writes a user-defined type's fields up to the last non-null one, and at least one. The bytes
+/// therefore stay the same when the type gains fields, so set elements still compare equal.
 fn put_user(kind: &CqlType, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
     let (start, mut nulls) = (out.len(), 0);
     for field in fields(kind, bytes) {
@@ -373,7 +374,7 @@ fn put_user(kind: &CqlType, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Value
     Ok(())
 }
 
-/// Writes the fields that the bytes have in canonical form.
+/// Writes the fields that are present, each in canonical form.
 fn put_fields(kind: &CqlType, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
     for field in fields(kind, bytes) {
         match field? {
@@ -390,7 +391,7 @@ pub(crate) fn put_count(kind: &CqlType, count: usize, out: &mut Vec<u8>) -> Resu
     Ok(())
 }
 
-/// Writes one element of a collection of type `kind`: its length, and what `write` adds to `out`.
+/// Writes one length-prefixed element of a collection of type `kind`. `write` appends its bytes.
 pub(crate) fn put_element(
     kind: &CqlType,
     out: &mut Vec<u8>,
@@ -522,7 +523,7 @@ mod tests {
         assert_eq!(refused(&serial(&[&[0xFF]])), ValueError::NotUtf8 { at: 0 });
     }
 
-    /// The elements of a set of texts by another road.
+    /// Oracle: decodes the elements of a `set<text>` through [`Value`].
     fn members(set: Option<&[u8]>) -> BTreeSet<String> {
         let Some(set) = set else { return BTreeSet::new() };
         let Value::Set(values) = Value::decode(&texts(), set).unwrap() else { panic!("no set") };
@@ -626,7 +627,7 @@ mod tests {
             prop_assert_eq!(members(joined.as_deref()), &left | &right);
             let parted = difference(&CqlType::Text, Some(&a), Some(&b)).unwrap();
             prop_assert_eq!(members(parted.as_deref()), &left - &right);
-            // What comes out is canonical.
+            // The results are canonical.
             for set in [joined, parted].into_iter().flatten() {
                 prop_assert_eq!(normalise(&texts(), &set).unwrap().into_owned(), set);
             }

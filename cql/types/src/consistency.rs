@@ -1,4 +1,4 @@
-//! How many replicas an operation waits for.
+//! Consistency levels: how many replicas an operation waits for.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use std::str::FromStr;
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
 )]
 pub enum Consistency {
-    /// Writes only: one node, a stand-in included.
+    /// For writes only: any one node, including a stand-in.
     Any,
     /// One replica.
     One,
@@ -68,7 +68,7 @@ impl Consistency {
         LEVELS.iter().map(|row| row.0)
     }
 
-    /// Whether the level belongs to conditional operations.
+    /// Whether the level applies to conditional operations.
     pub fn is_serial(self) -> bool {
         matches!(self, Self::Serial | Self::LocalSerial)
     }
@@ -85,18 +85,18 @@ impl fmt::Display for Consistency {
     }
 }
 
-/// A word that names no consistency level.
+/// The error for an unknown consistency level name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown consistency level {word}")]
 pub struct UnknownConsistency {
-    /// The word as it was given.
+    /// The unknown name.
     pub word: String,
 }
 
 impl FromStr for Consistency {
     type Err = UnknownConsistency;
 
-    /// Reads a level's name in any case.
+    /// Parses a level's name, ignoring case.
     fn from_str(word: &str) -> Result<Self, Self::Err> {
         LEVELS
             .iter()

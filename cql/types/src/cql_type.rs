@@ -6,7 +6,7 @@ use std::str::FromStr;
 use crate::native::{NATIVES, Native};
 use crate::user::{UserType, write_name};
 
-/// The type of a column or of an element, as CQL writes it.
+/// The CQL type of a column or an element.
 #[derive(
     Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
 )]
@@ -35,22 +35,22 @@ pub enum CqlType {
     Text,
     /// A UUID of any version.
     Uuid,
-    /// Values in the order in which they were put.
+    /// A sequence of values in insertion order.
     List(Box<CqlType>),
-    /// Different values in the order of their type.
+    /// Distinct values, sorted by their type's order.
     Set(Box<CqlType>),
-    /// Values under different keys, in the order of the keys' type.
+    /// Values under distinct keys, sorted by the key type's order.
     Map(Box<CqlType>, Box<CqlType>),
     /// A collection or tuple that is written and read as one value.
     Frozen(Box<CqlType>),
-    // Types are stored by their place in this list: new ones go to its end.
+    // Variants are serialized by position, so add new ones at the end.
     /// A signed 8-bit integer.
     Tinyint,
     /// A signed 16-bit integer.
     Smallint,
     /// A signed integer of any size.
     Varint,
-    /// A number with a point, of any size.
+    /// An arbitrary-precision decimal number.
     Decimal,
     /// A day without time or zone.
     Date,
@@ -58,28 +58,28 @@ pub enum CqlType {
     Time,
     /// Months, days and nanoseconds.
     Duration,
-    /// One value for each of some types, or null; always written and read as one value.
+    /// A fixed sequence of typed, nullable fields. It is always written and read as one value.
     Tuple(Vec<CqlType>),
-    /// This many values, from 1 to [`CqlType::DIMENSIONS_MAX`], none of them null; always written and
-    /// read as one value.
+    /// A fixed number of non-null values, from 1 to [`CqlType::DIMENSIONS_MAX`]. It is always
+    /// written and read as one value.
     Vector(Box<CqlType>, u16),
-    /// A value or null for each of some named fields.
+    /// A user-defined type: named, nullable fields.
     User(Box<UserType>),
 }
 
 impl CqlType {
-    /// What is known of the type, if it has no parameters.
+    /// Returns the type's entry in the table of native types, if it has no parameters.
     pub fn native(&self) -> Option<&'static Native> {
         NATIVES.iter().find(|native| native.kind == *self)
     }
 
-    /// Whether these bytes are the [empty value](crate::Value::EMPTY) of the type. Those of a text
-    /// or blob without content are not: that is a proper value.
+    /// Returns whether `bytes` are the type's [empty value](crate::Value::EMPTY). A zero-length
+    /// text or blob is an ordinary value, so the result is `false` for these types.
     pub fn is_empty_value(&self, bytes: &[u8]) -> bool {
         bytes.is_empty() && self.thawed().native().is_some_and(|native| native.has_empty)
     }
 
-    /// Whether the type is one of numbers.
+    /// Returns whether the type is numeric.
     pub fn is_number(&self) -> bool {
         matches!(
             self,
@@ -94,12 +94,12 @@ impl CqlType {
         )
     }
 
-    /// How deep types may be nested: `list<frozen<set<int>>>` is three levels above `int`.
+    /// The maximum nesting depth of a type. `list<frozen<set<int>>>` has depth 3.
     pub const DEPTH_MAX: usize = 32;
-    /// How many fields a tuple may have.
+    /// The maximum number of fields in a tuple or user-defined type.
     pub const FIELDS_MAX: usize = 1_024;
 
-    /// How many elements a vector may have.
+    /// The maximum number of elements in a vector.
     pub const DIMENSIONS_MAX: u16 = 8_192;
 
     /// The type itself, without an outer `frozen<…>`.
@@ -110,15 +110,15 @@ impl CqlType {
         }
     }
 
-    /// The name with its article, as messages need it: `an int`, `a set<text>`.
+    /// Returns the name with its indefinite article, for messages: `an int`, `a set<text>`.
     pub fn with_article(&self) -> String {
         let name = self.to_string();
         let article = if name.starts_with(['a', 'i']) { "an" } else { "a" };
         format!("{article} {name}")
     }
 
-    /// Whether values of the type can be compared, so that they may be keys, elements of sets and
-    /// keys of maps. A `duration` cannot, nor can what holds one.
+    /// Returns whether values of the type have an order, which primary keys, set elements and map
+    /// keys require. `duration` and types that contain it have none.
     pub fn is_ordered(&self) -> bool {
         match self {
             Self::Duration => false,
@@ -158,21 +158,21 @@ impl fmt::Display for CqlType {
     }
 }
 
-/// Why a text names no type.
+/// Why a type could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TypeError {
-    /// A name that is not, or not yet, a type here.
+    /// The type name is unknown or unsupported.
     #[error("unknown type {name}")]
     Unknown {
         /// The name in lower case.
         name: String,
     },
-    /// The text is not built as a type is.
+    /// The text is not valid type syntax.
     #[error("malformed type: expected {expected} at byte {at}")]
     Malformed {
-        /// What should stand there.
+        /// What the parser expected.
         expected: &'static str,
-        /// Where, counted from 0.
+        /// The zero-based byte offset.
         at: usize,
     },
     /// More levels than [`CqlType::DEPTH_MAX`].
@@ -181,7 +181,7 @@ pub enum TypeError {
     /// A tuple of more fields than [`CqlType::FIELDS_MAX`].
     #[error("tuple with more than {} fields", CqlType::FIELDS_MAX)]
     TooManyFields,
-    /// A vector of no elements.
+    /// A vector with zero or negative dimensions.
     #[error("vectors may only have positive dimensions; given {given}")]
     NoDimensions {
         /// The number given.
@@ -195,14 +195,14 @@ pub enum TypeError {
     },
 }
 
-/// Gives the type of a name that is no native one; the keyspace comes first, if it is written.
+/// Looks up a user-defined type by its optional keyspace and its name.
 pub type UserTypes<'a> = &'a dyn Fn(Option<&str>, &str) -> Option<UserType>;
 
 impl CqlType {
-    /// Reads a type as CQL writes it, in which user-defined types may be named.
+    /// Parses a CQL type that may refer to user-defined types.
     ///
     /// # Errors
-    /// [`TypeError::Unknown`] for a name that neither is a type nor one that `user_types` knows.
+    /// [`TypeError::Unknown`] for a name that is neither built in nor known to `user_types`.
     pub fn parse_with(text: &str, user_types: UserTypes<'_>) -> Result<Self, TypeError> {
         let mut reader = Reader { text, at: 0, user_types };
         let kind = reader.kind(0)?;
@@ -214,13 +214,14 @@ impl CqlType {
 impl FromStr for CqlType {
     type Err = TypeError;
 
-    /// Reads a type as CQL and `system_schema.columns` write it, in any case; `varchar` is `text`.
+    /// Parses a type as written in CQL or `system_schema.columns`, ignoring case. `varchar` is an
+    /// alias of `text`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Self::parse_with(text, &|_, _| None)
     }
 }
 
-/// A place in the text of a type.
+/// A cursor over the text of a type.
 struct Reader<'a> {
     text: &'a str,
     at: usize,
@@ -253,7 +254,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A type by its class, in single quotes.
+    /// Parses a type given as a class name in single quotes.
     fn class(&mut self) -> Option<CqlType> {
         self.skip_space();
         let (class, _) = self.text[self.at..].strip_prefix('\'')?.split_once('\'')?;
@@ -262,13 +263,13 @@ impl Reader<'_> {
         Some(kind)
     }
 
-    /// A user-defined type, or why there is none of this name.
+    /// Looks up a user-defined type.
     fn user_type(&self, keyspace: Option<&str>, name: String) -> Result<CqlType, TypeError> {
         let found = (self.user_types)(keyspace, &name);
         found.map(|user| CqlType::User(Box::new(user))).ok_or(TypeError::Unknown { name })
     }
 
-    /// The rest of a type whose name is read and takes parameters.
+    /// Parses the parameters of a type whose name has been read.
     fn with_parameters(&mut self, name: &str, depth: usize) -> Result<CqlType, TypeError> {
         self.sign(b'<', "<")?;
         let first = Box::new(self.kind(depth + 1)?);
@@ -303,7 +304,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The types of a tuple's fields, whose first one is read.
+    /// Parses the remaining field types of a tuple.
     fn fields(&mut self, first: CqlType, depth: usize) -> Result<Vec<CqlType>, TypeError> {
         let mut fields = vec![first];
         while self.sign(b',', ",").is_ok() {
@@ -315,7 +316,7 @@ impl Reader<'_> {
         Ok(fields)
     }
 
-    /// A name, in lower case unless it stands in quotes, and whether it does.
+    /// Parses a name and returns whether it was quoted. An unquoted name is lowercased.
     fn name(&mut self) -> Result<(String, bool), TypeError> {
         self.skip_space();
         if self.text[self.at..].starts_with('"') {
@@ -330,7 +331,7 @@ impl Reader<'_> {
         Ok((rest[..len].to_ascii_lowercase(), false))
     }
 
-    /// A name in quotes, in which two quotes are one.
+    /// Parses a quoted name, in which a doubled quote is an escaped quote.
     fn quoted(&mut self) -> Result<String, TypeError> {
         let mut name = String::new();
         let mut rest = self.text[self.at + 1..].char_indices().peekable();
@@ -363,7 +364,7 @@ impl Reader<'_> {
     }
 }
 
-/// The type without parameters that has this name.
+/// Looks up a native type by name.
 fn simple(name: &str) -> Option<CqlType> {
     let name = if name == "varchar" { "text" } else { name };
     NATIVES.iter().find(|native| native.name == name).map(|native| native.kind.clone())

@@ -1,12 +1,10 @@
-//! Dates and times of day as people write them: `2011-02-03`, `04:05:06.789`.
-//!
-//! Callers: [`literal`](crate::literal). Pure.
+//! Parses and formats dates and times of day: `2011-02-03`, `04:05:06.789`.
 
 use std::fmt;
 
 use crate::calendar::{civil, days_to};
 
-/// The nanoseconds of a day: a time of day is below it.
+/// Nanoseconds per day, the exclusive upper bound of a time of day.
 pub(crate) const NANOS_PER_DAY: i64 = 24 * 3_600 * NANOS_PER_SECOND;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
@@ -21,7 +19,7 @@ pub(crate) fn parse(text: &str) -> Option<i32> {
     let month = digits(parts.next()?, 2..=2)?;
     let day = digits(parts.next()?, 2..=2)?;
     let days = days_to(year, month, day);
-    // A month or day that does not exist comes back as another one.
+    // An invalid month or day does not survive the round trip.
     let exists = (1..=12).contains(&month) && civil(days) == (year, month, day);
     if exists { i32::try_from(days).ok() } else { None }
 }
@@ -70,7 +68,7 @@ impl fmt::Display for ShownTime {
     }
 }
 
-/// A number of this many digits.
+/// Parses a number whose digit count is in `lengths`.
 fn digits(text: &str, lengths: std::ops::RangeInclusive<usize>) -> Option<i64> {
     let is_number = lengths.contains(&text.len()) && text.bytes().all(|it| it.is_ascii_digit());
     if is_number { text.parse().ok() } else { None }

@@ -1,15 +1,17 @@
-//! Numbers of any size: `varint`, and `decimal` with a power of ten beside it.
+//! Arbitrary-precision numbers: `varint` and `decimal`.
 //!
-//! A decimal is an integer and how many of its digits stand behind the point. Values that are equal
-//! as numbers may be written differently, as 1.0 and 1.00. Nothing here writes out a power of ten
-//! that a scale merely claims, and no number has more than [`NUMBER_BYTES_MAX`].
+//! A decimal is an unscaled integer with a scale, which is the number of digits after the point.
+//! Numerically equal values can have different representations, such as 1.0 and 1.00.
+//!
+//! Invariant: a scale is never expanded into a power of ten, and no number exceeds
+//! [`NUMBER_BYTES_MAX`].
 //!
 //! ```text
 //! varint -1      FF
 //! decimal 1.50   00 00 00 02 | 00 96         scale, then the digits 150
 //! ```
 //!
-//! Source: native protocol v4, §6. Callers: [`value`](crate::Value), [`key`](crate::key). Pure.
+//! Specification: native protocol v4, §6.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,19 +20,19 @@ use num_bigint::{BigInt, Sign};
 
 use crate::{CqlType, ValueError};
 
-/// How many bytes the digits of a `varint` or `decimal` may take: the work of writing a number in
-/// decimal grows with their square.
+/// The maximum size in bytes of a `varint` or of a `decimal`'s unscaled value. It is limited
+/// because formatting a number in base 10 takes quadratic time.
 pub const NUMBER_BYTES_MAX: usize = 1 << 16;
 
 /// How many decimal digits always fit into [`NUMBER_BYTES_MAX`].
 const DIGITS_MAX: usize = 157_000;
 
-/// A number with a point: `unscaled` / 10^`scale`. Equal are those written alike.
+/// The decimal number `unscaled` / 10^`scale`. Equality compares representations: 1.0 ≠ 1.00.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Decimal {
     /// The digits.
     pub unscaled: BigInt,
-    /// How many of them stand behind the point; below zero, how many zeros follow.
+    /// The number of digits after the point. A negative scale is the number of trailing zeros.
     pub scale: i32,
 }
 
@@ -51,7 +53,7 @@ impl Decimal {
     }
 }
 
-/// Checks the bytes of a `decimal`: its scale, and the bytes of its digits.
+/// Validates a `decimal`, and returns its scale and the bytes of its unscaled value.
 pub(crate) fn parts(bytes: &[u8]) -> Result<(i32, &[u8]), ValueError> {
     let wrong =
         || ValueError::Length { kind: CqlType::Decimal, expected: "5 or more", len: bytes.len() };
@@ -80,12 +82,12 @@ fn check_digits(kind: &CqlType, bytes: &[u8]) -> Result<(), ValueError> {
     Ok(())
 }
 
-/// Why a text is no number.
+/// Why a number could not be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NumberError {
-    /// It is not written as one.
+    /// The syntax is invalid.
     Malformed,
-    /// It has too many digits, or its point stands too far away.
+    /// The number has too many digits, or its scale is out of range.
     OutOfRange,
 }
 
@@ -123,9 +125,10 @@ fn parse_exponent(text: &str) -> Result<i64, NumberError> {
 }
 
 impl fmt::Display for Decimal {
-    /// Without an exponent while that takes few zeros, as Java and Python have it: `1.50`, `1E+9`.
+    /// Formats like Java and Python, with an exponent only if plain notation would need padding
+    /// with many zeros: `1.50`, `1E+9`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// The most zeros that are written in front of the digits.
+        /// The maximum number of leading zeros in plain notation.
         const ZEROS_MAX: i64 = 6;
         if self.unscaled.sign() == Sign::Minus {
             f.write_str("-")?;
@@ -220,7 +223,7 @@ mod tests {
         ) {
             for scale in [scale, near] {
                 let number = Decimal { unscaled: BigInt::from_signed_bytes_be(&digits), scale };
-                // The exponent that is shown may lie outside of what a scale can be read from.
+                // The displayed exponent can be outside the range that the parser accepts.
                 if let Ok(read) = parse_decimal(&number.to_string()) {
                     prop_assert_eq!(read, number);
                 } else {

@@ -1,20 +1,20 @@
-//! Durations: months, days and nanoseconds, which do not add up to each other.
+//! The `duration` type: months, days and nanoseconds, which are not convertible into each other.
 //!
-//! Three numbers as signed variable-length integers: zigzag, then big endian behind as many leading
-//! ones as there are further bytes. They have no order, for a month has no length.
+//! The encoding is three signed variable-length integers. Each is zigzag-encoded and big-endian,
+//! and its number of leading one bits is the number of extra bytes. Durations have no order,
+//! because a month has no fixed length.
 //!
 //! ```text
 //! 1mo2d3ns    02 04 06
 //! ```
 //!
-//! Source: native protocol v5, §3 and §6. Callers: [`value`](crate::Value),
-//! [`literal`](crate::literal). Pure.
+//! Specification: native protocol v5, §3 and §6.
 
 use std::fmt;
 
 use crate::ValueError;
 
-/// A span of time. The three parts have one sign; the private fields keep it so.
+/// A span of time. The private fields guarantee that all three components have the same sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Duration {
     months: i32,
@@ -25,10 +25,10 @@ pub struct Duration {
 const NANOS_PER_HOUR: i128 = 3_600 * 1_000_000_000;
 const NANOS_PER_MINUTE: i128 = 60 * 1_000_000_000;
 
-/// This many ones in front of zeros.
+/// `ONES[n]` is a byte with `n` leading one bits.
 const ONES: [u8; 9] = [0, 0x80, 0xC0, 0xE0, 0xF0, 0xF8, 0xFC, 0xFE, 0xFF];
 
-/// The units of a text with its amounts, greatest first: name, months, days, nanoseconds.
+/// The units of a duration literal, largest first: name, months, days, nanoseconds.
 const UNITS: [(&str, i128, i128, i128); 11] = [
     ("y", 12, 0, 0),
     ("mo", 1, 0, 0),
@@ -44,24 +44,24 @@ const UNITS: [(&str, i128, i128, i128); 11] = [
 ];
 
 impl Duration {
-    /// A duration of these parts; `None` where one is above zero and another below.
+    /// Creates a duration. Returns `None` if the components have mixed signs.
     pub fn new(months: i32, days: i32, nanos: i64) -> Option<Self> {
         let signs = [i64::from(months), i64::from(days), nanos];
         let is_mixed = signs.iter().any(|it| *it > 0) && signs.iter().any(|it| *it < 0);
         (!is_mixed).then_some(Self { months, days, nanos })
     }
 
-    /// Whole months.
+    /// The months component.
     pub fn months(&self) -> i32 {
         self.months
     }
 
-    /// Whole days beside the months.
+    /// The days component.
     pub fn days(&self) -> i32 {
         self.days
     }
 
-    /// Nanoseconds beside the days.
+    /// The nanoseconds component.
     pub fn nanos(&self) -> i64 {
         self.nanos
     }
@@ -103,7 +103,7 @@ impl Duration {
 }
 
 impl fmt::Display for Duration {
-    /// In CQL's units, without those of nothing: `1y2mo3d4h5m6s7ms8us9ns`.
+    /// Formats in CQL's units, omitting those that are zero: `1y2mo3d4h5m6s7ms8us9ns`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if *self == Self::default() {
             return f.write_str("0s");
@@ -118,7 +118,7 @@ impl fmt::Display for Duration {
         ];
         for (unit, months, days, nanos) in UNITS {
             if matches!(unit, "w" | "µs") {
-                continue; // Weeks are shown as days, and a microsecond has two spellings.
+                continue; // Show weeks as days, and microseconds as `us`.
             }
             for (left, size) in left.iter_mut().zip([months, days, nanos]) {
                 let Some(size) = u64::try_from(size).ok().filter(|size| *size > 0) else {
@@ -136,7 +136,7 @@ impl fmt::Display for Duration {
 
 type Parts = [i128; 3];
 
-/// Amounts with units in their order, each at most once; one at least.
+/// Parses one or more amounts with units. Units must be in order and must not repeat.
 fn of_units(text: &str, units: &[(&str, i128, i128, i128)]) -> Option<Parts> {
     let mut parts = Parts::default();
     let (mut rest, mut units) = (text, units);
@@ -193,7 +193,7 @@ fn of_fields(text: &str) -> Option<Parts> {
 
 fn add(parts: &mut Parts, amount: &str, unit: (&str, i128, i128, i128)) -> Option<()> {
     let is_number = !amount.is_empty() && amount.bytes().all(|it| it.is_ascii_digit());
-    // No part can hold more, so what does not fit here is out of range anyway.
+    // An amount that overflows `u64` is out of range for every component.
     let amount: u64 = if is_number { amount.parse().ok()? } else { return None };
     for (part, size) in parts.iter_mut().zip([unit.1, unit.2, unit.3]) {
         *part += i128::from(amount) * size;
@@ -201,7 +201,7 @@ fn add(parts: &mut Parts, amount: &str, unit: (&str, i128, i128, i128)) -> Optio
     Some(())
 }
 
-/// The text up to the first character that does not fit, and the rest.
+/// Splits `text` before the first character that `fits` rejects.
 fn split(text: &str, fits: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(|it| !fits(it)).unwrap_or(text.len()))
 }
@@ -209,10 +209,10 @@ fn split(text: &str, fits: impl Fn(char) -> bool) -> (&str, &str) {
 fn put(number: i64, out: &mut Vec<u8>) {
     let zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
     let bits = (64 - zigzag.leading_zeros()).max(1);
-    // Each further byte costs a bit of the first one; the ninth has eight bits like the others.
+    // Each extra byte uses one bit of the first byte, up to eight extra bytes.
     let further = ((bits - 1) / 7).min(8) as usize;
     let bytes = zigzag.to_be_bytes();
-    // Of nine bytes the first is all ones.
+    // In the nine-byte form, the first byte is all ones.
     let first = if further == 8 { 0 } else { bytes[7 - further] };
     out.push(ONES[further] | first);
     out.extend_from_slice(&bytes[8 - further..]);

@@ -1,9 +1,7 @@
-//! Instants and durations: what lies a duration later, and the span that an instant lies in.
+//! Timestamp arithmetic: adding and subtracting durations, and `floor()`.
 //!
-//! Months are counted on the calendar, in UTC: the 31st of January and a month is the last of
-//! February. Days have 24 hours. What is below a millisecond is dropped.
-//!
-//! Callers: the planner, for arithmetic and `floor()`. Pure.
+//! Months are calendar months in UTC, so January 31 plus one month is the last day of February.
+//! Days have 24 hours. Fractions of a millisecond are dropped.
 
 use crate::Duration;
 use crate::calendar::{civil, days_to};
@@ -11,23 +9,22 @@ use crate::calendar::{civil, days_to};
 const MS_PER_DAY: i64 = 86_400_000;
 const NANOS_PER_MS: i64 = 1_000_000;
 const MONTHS_PER_YEAR: i64 = 12;
-/// The fewest days that a month has.
+/// The length of the shortest month.
 const DAYS_PER_MONTH_MIN: i64 = 28;
 
 impl Duration {
-    /// The instant this duration after another, both in milliseconds since 1970; `None` outside of what
-    /// these can count.
+    /// Adds this duration to a timestamp in milliseconds since 1970. Returns `None` on overflow.
     pub fn after(&self, ms: i64) -> Option<i64> {
         self.times_after(1, ms)
     }
 
-    /// The instant this duration before another.
+    /// Like [`Self::after`], but subtracts the duration.
     pub fn before(&self, ms: i64) -> Option<i64> {
         self.times_after(-1, ms)
     }
 
-    /// The beginning of the span that an instant lies in, where spans as long as this duration follow one
-    /// another before and after `start`. A duration of nothing gives the instant itself.
+    /// Rounds a timestamp down to `start` plus a whole (possibly negative) multiple of this
+    /// duration. A zero duration returns the timestamp unchanged.
     pub fn floor(&self, ms: i64, start: i64) -> Option<i64> {
         let distance = i128::from(ms) - i128::from(start);
         if self.months() == 0 {
@@ -37,7 +34,7 @@ impl Duration {
         }
         let reach = distance.abs() / i128::from(DAYS_PER_MONTH_MIN * MS_PER_DAY) + 2;
         let reach = i64::try_from(reach).ok()?;
-        // The span with the number `low` begins at the instant or before it, that with `high` behind it.
+        // Binary search: interval `low` starts at or before the timestamp, and `high` after it.
         let (mut low, mut high) = if distance < 0 { (-reach, 0) } else { (0, reach) };
         while high - low > 1 {
             let middle = low + (high - low) / 2;
@@ -68,7 +65,7 @@ fn months_after(months: i64, ms: i64) -> Option<i128> {
     let first = |month: i64| {
         days_to(month.div_euclid(MONTHS_PER_YEAR), month.rem_euclid(MONTHS_PER_YEAR) + 1, 1)
     };
-    // No instant lies so many months away, and the calendar counts no further.
+    // No timestamp is this many months away, and the calendar arithmetic could overflow.
     if month.unsigned_abs() > 1 << 40 {
         return None;
     }

@@ -5,9 +5,11 @@ use serde_json::{Map, Number, Value as Json};
 use super::Value;
 
 impl Value {
-    /// The value as JSON: numbers and booleans as such, collections and tuples as arrays and objects,
-    /// everything else as text. What is no number to JSON, such as NaN, is text too, and so are
-    /// numbers of any size, of which readers of JSON would keep some digits only.
+    /// Converts the value to JSON. Numbers and booleans keep their type, collections and tuples
+    /// become arrays or objects, and everything else becomes a string.
+    ///
+    /// Numbers that JSON cannot represent, such as NaN, become strings. So do `varint` and
+    /// `decimal` values, because JSON parsers would lose precision.
     pub fn to_json(&self) -> Json {
         match self {
             Self::Boolean(claim) => Json::Bool(*claim),
@@ -18,7 +20,8 @@ impl Value {
             Self::Double(number) => {
                 Number::from_f64(*number).map_or_else(|| self.as_json_text(), Json::Number)
             }
-            // By way of its own shortest digits, so that 0.1 does not become 0.10000000149011612.
+            // Convert via the shortest decimal form, so that 0.1 does not become
+            // 0.10000000149011612.
             Self::Float(number) => {
                 let shortest = number.to_string().parse().ok().and_then(Number::from_f64);
                 shortest.map_or_else(|| self.as_json_text(), Json::Number)

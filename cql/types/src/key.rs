@@ -1,31 +1,32 @@
-//! The bytes that sort as values do: the keys of stored rows.
+//! Order-preserving (memcomparable) encoding of values, for the keys of stored rows.
 //!
-//! The encodings compare, byte by byte, as Cassandra compares values of the type; bitwise inverted
-//! they compare the other way round, for `DESC`. No encoding is a prefix of another of the same type
-//! and order, so components may stand one after the other and be read back. Null has no encoding.
+//! Invariant: encodings compare bytewise in the order in which Cassandra compares the values.
+//! `DESC` inverts all bits, which reverses the order. No encoding is a prefix of another of the
+//! same type and order, so components can be concatenated and decoded again. Null has no encoding.
 //!
 //! ```text
-//! int, bigint, timestamp   big endian, sign flipped
-//! text, ascii, blob, inet  each 00 becomes 00 FF; then 00 01
+//! int, bigint, timestamp   big-endian, sign bit flipped
+//! text, ascii, blob, inet  each 00 becomes 00 FF; then the terminator 00 01
 //! boolean                  00 or 01
-//! tinyint, smallint        as int; date and time as they are
-//! varint                   length and sign, then the fewest bytes
-//! decimal                  sign, power of ten, then two digits a byte
+//! tinyint, smallint        like int
+//! date, time               unchanged
+//! varint                   length and sign, then the minimal two's complement bytes
+//! decimal                  sign, power of ten, then two digits per byte
 //! float, double            IEEE bits in numeric order; every NaN after infinity
-//! uuid                     version, then (version 1) time or (others) the bits in order, then node
+//! uuid                     version, then the time (version 1) or the other bits, then node
 //! timeuuid                 time, then the last 8 bytes, each as a signed number
 //! frozen collections       01 before each element, 00 at the end
 //! tuples                   01 before each field, 00 for null
-//! user-defined types       02 before each field, 01 for null, 00 behind the last that is not null
-//! vectors                  their elements
-//! an empty value           03 in the place of an element or field with its mark; alone it has no key
+//! user-defined types       02 before each field, 01 for null, 00 after the last non-null field
+//! vectors                  the elements, concatenated
+//! the empty value          03 instead of an element or field and its marker; no key on its own
 //! ```
 //!
-//! Values that compare as equal have one key, and what is read back is one form of them: of numbers
-//! the shortest (1.50 comes back as 1.5), of tuples the one with all fields.
+//! Values that compare as equal have the same key, and decoding returns one canonical form. For
+//! numbers this is the shortest form (1.50 decodes as 1.5), and for tuples the one with all fields.
 //!
-//! Source: the comparators of Cassandra's `db.marshal` types. Callers: `schema::keys`, the order of
-//! sets and maps in [`collection`](crate::collection).
+//! The order follows the comparators of Cassandra's `db.marshal` types.
+//! [`collection`](crate::collection) also uses it to sort sets and maps.
 
 mod number;
 
@@ -36,7 +37,7 @@ use crate::tuple::{fields, put_null};
 use crate::value::fixed;
 use crate::{CqlType, ValueError, vector};
 
-/// Which way a clustering column sorts.
+/// The sort order of a clustering column.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, Debug, Default, serde::Serialize, serde::Deserialize,
 )]
@@ -48,7 +49,7 @@ pub enum Order {
     Descending,
 }
 
-/// Why bytes are no key that this module wrote.
+/// Why a key could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The key ends inside a component.
@@ -60,21 +61,21 @@ pub enum KeyError {
         /// The byte that follows.
         byte: u8,
     },
-    /// A byte that stands for nothing where it stands.
-    #[error("byte {byte:#04x} begins no {kind} in a key")]
+    /// A marker byte that is invalid at its position.
+    #[error("invalid marker byte {byte:#04x} for {kind} in a key")]
     Mark {
         /// The type read.
         kind: CqlType,
         /// The byte found.
         byte: u8,
     },
-    /// A value that is written as this module does not write it.
-    #[error("a {kind} in a key is not in its only form")]
+    /// A value that is not in its canonical encoding.
+    #[error("a {kind} in a key is not in canonical form")]
     Form {
         /// The type read.
         kind: CqlType,
     },
-    /// A type whose values are no keys.
+    /// The type has no order, so it cannot be part of a key.
     #[error("{kind} has no order")]
     NoOrder {
         /// The type.
@@ -85,25 +86,26 @@ pub enum KeyError {
     TooDeep,
 }
 
-/// The byte that stands for a zero byte after a zero byte.
+/// Follows 00 to encode a literal zero byte.
 const ZERO: u8 = 0xFF;
-/// The byte that ends a string of bytes after a zero byte.
+/// Follows 00 to terminate a byte string.
 const END: u8 = 0x01;
-/// The byte before an element of a collection or a field; a zero byte ends the collection, and
-/// stands for a field that is null.
+/// Precedes a collection element or a tuple field. A zero byte instead ends the collection or marks
+/// a null field.
 const ELEMENT: u8 = 0x01;
-/// The byte for a field of a user-defined type that is null while a later one is not; a zero byte ends the value.
+/// Marks a null field of a user-defined type that precedes a non-null field. A zero byte ends the
+/// value.
 const NULL_FIELD: u8 = 0x01;
 /// The byte before a field of a user-defined type.
 const FIELD: u8 = 0x02;
-/// The byte for an element or field that is the empty value. Cassandra sorts that before all others,
-/// but no byte is free between the marks above.
+/// Marks an element or field that is the empty value. Cassandra sorts it before all other values,
+/// but no byte is free between the markers above.
 const EMPTY: u8 = 0x03;
 
-/// Appends the key bytes of `value`, a value of `kind`, to `out`.
+/// Appends the key encoding of `value`, a value of `kind`, to `out`.
 ///
 /// # Errors
-/// As [`validate`](crate::validate) for lengths; `out` is then as it was.
+/// The same length errors as [`validate`](crate::validate). `out` is then unchanged.
 pub fn encode_component(
     kind: &CqlType,
     value: &[u8],
@@ -121,11 +123,11 @@ pub fn encode_component(
     Ok(())
 }
 
-/// Appends bytes that compare as `value` does, the empty value before all others. They are for
-/// comparisons in memory, and never stored.
+/// Appends bytes that sort like `value`, with the empty value first. They are only for comparisons
+/// in memory and are never stored.
 ///
 /// # Errors
-/// As [`encode_component`].
+/// The same as [`encode_component`].
 pub fn encode_comparable(
     kind: &CqlType,
     value: &[u8],
@@ -136,7 +138,7 @@ pub fn encode_comparable(
     if is_proper { encode_component(kind, value, Order::Ascending, out) } else { Ok(()) }
 }
 
-/// Reads back one component of `kind` from the front of `input`: the value's bytes.
+/// Decodes one component of `kind` from the front of `input`, and returns the value's bytes.
 pub fn decode_component(
     kind: &CqlType,
     order: Order,
@@ -149,7 +151,7 @@ pub fn decode_component(
     Ok(value)
 }
 
-/// Appends `bytes`, escaped and terminated, to `out`: the form of a whole partition key.
+/// Appends `bytes`, escaped and terminated, to `out`. Partition keys are stored in this form.
 pub fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     let mut pieces = bytes.split(|byte| *byte == 0);
     out.extend_from_slice(pieces.next().unwrap_or_default());
@@ -160,7 +162,7 @@ pub fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&[0, END]);
 }
 
-/// Reads back what [`encode_bytes`] wrote from the front of `input`.
+/// Decodes the output of [`encode_bytes`] from the front of `input`.
 pub fn decode_bytes(input: &mut &[u8]) -> Result<Vec<u8>, KeyError> {
     let mut value = Vec::new();
     Reader { input, inverted: 0 }.take_bytes(&mut value)?;
@@ -227,7 +229,7 @@ fn put(kind: &CqlType, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Result<
     Ok(())
 }
 
-/// Writes all fields of a tuple, be they missing in its bytes.
+/// Writes all fields of a tuple. Missing trailing fields are written as null.
 fn put_fields(
     kind: &CqlType,
     len: usize,
@@ -247,8 +249,8 @@ fn put_fields(
     Ok(())
 }
 
-/// Writes the fields of a value of a user-defined type up to the last that is not null: a type may be given
-/// more fields, and the keys stay what they are.
+/// Writes a user-defined type's fields up to the last non-null one, so that keys stay the same when
+/// the type gains fields.
 fn put_user(
     kind: &CqlType,
     value: &[u8],
@@ -268,8 +270,7 @@ fn put_user(
     Ok(())
 }
 
-/// Writes the elements of a collection: those at even places are of the first type, the others of
-/// the second.
+/// Writes the elements of a collection, alternating between the types `even` and `odd`.
 fn put_elements(
     kind: &CqlType,
     (even, odd): (&CqlType, &CqlType),
@@ -284,7 +285,7 @@ fn put_elements(
     Ok(())
 }
 
-/// Writes an element or a field behind its mark.
+/// Writes a marker byte followed by an element or field.
 fn put_part(
     mark: u8,
     of: &CqlType,
@@ -379,7 +380,7 @@ fn take(
     Ok(())
 }
 
-/// Reads the fields of a value of a user-defined type, at least one; those behind its last are null.
+/// Reads at least one field of a user-defined type. Fields after the last encoded one are null.
 fn take_user(
     kind: &CqlType,
     of: &[CqlType],
@@ -432,7 +433,8 @@ fn take_elements(
     Ok(())
 }
 
-/// Reads a mark of a collection or tuple, and what it stands before; whether there was anything.
+/// Reads a marker of a collection or tuple and the value after it. Returns whether there was a
+/// value.
 fn take_marked(
     kind: &CqlType,
     of: &CqlType,
@@ -463,7 +465,7 @@ fn take_element(
     Ok(())
 }
 
-/// The front of a key, seen through the inversion of its order.
+/// A cursor over a key that undoes the bit inversion of `DESC`.
 struct Reader<'a, 'b> {
     input: &'a mut &'b [u8],
     inverted: u8,
@@ -476,7 +478,7 @@ impl Reader<'_, '_> {
         Ok(front.map(|byte| byte ^ self.inverted))
     }
 
-    /// Reads this many bytes as they stand, if they are there.
+    /// Reads `len` bytes without unescaping them.
     fn take_len(&mut self, len: usize, out: &mut Vec<u8>) -> Result<(), KeyError> {
         let (front, rest) = self.input.split_at_checked(len).ok_or(KeyError::Truncated)?;
         *self.input = rest;
@@ -484,7 +486,7 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// Reads escaped bytes up to and with their end.
+    /// Reads an escaped byte string, including its terminator.
     fn take_bytes(&mut self, out: &mut Vec<u8>) -> Result<(), KeyError> {
         loop {
             match self.take()? {
@@ -503,10 +505,10 @@ const SIGN_8: u8 = 1 << 7;
 const SIGN_16: u16 = 1 << 15;
 const SIGN_32: u32 = 1 << 31;
 const SIGN_64: u64 = 1 << 63;
-/// The sign of each of eight bytes.
+/// The sign bit of each of eight bytes.
 const SIGN_8X8: u64 = 0x8080_8080_8080_8080;
-/// How many NaNs of a sign there are. Those with the sign bit would come before everything; taking
-/// away their number moves them behind everything, and leaves the rest in order.
+/// The number of NaN bit patterns per sign. NaNs with the sign bit set would sort first. A wrapping
+/// subtraction of this count moves them to the end and keeps all other values in order.
 const NANS_32: u32 = (1 << 23) - 1;
 const NANS_64: u64 = (1 << 52) - 1;
 /// The version of a UUID, the 13th of its hexadecimal digits.
@@ -516,8 +518,8 @@ fn halves(bytes: [u8; 16]) -> (u64, u64) {
     Uuid::from_bytes(bytes).as_u64_pair()
 }
 
-/// The high half of a UUID with its version in front, and behind it what orders that version: of 1
-/// the time, its greatest part first, of others the remaining bits as they stand.
+/// Reorders a UUID's high half so that the version comes first. For version 1 the time follows,
+/// most significant part first. For other versions the remaining bits follow unchanged.
 fn version_first(high: u64) -> u64 {
     if high & VERSION == 0x1000 {
         return time_first(high);
@@ -532,7 +534,7 @@ fn version_back(key: u64) -> u64 {
     (key >> 48) & VERSION | (key >> 12 << 16) | (key & 0x0FFF)
 }
 
-/// `low-mid-version_and_high` of a time based UUID as `version_and_high, mid, low`.
+/// Reorders a time-based UUID's `low-mid-version_and_high` to `version_and_high, mid, low`.
 fn time_first(high: u64) -> u64 {
     high << 48 | (high & 0xFFFF_0000) << 16 | high >> 32
 }

@@ -1,10 +1,11 @@
-//! What a value is: CQL types, the bytes and the order of values, consistency levels.
+//! CQL types, value encodings, sort orders and consistency levels.
 //!
-//! A value travels and is stored as the native protocol's bytes of its [`CqlType`]. [`Value`] is its
-//! decoded form, [`Value::parse`] and `Display` lead from and to CQL literals, [`Value::to_json`] to
-//! JSON, [`key`] gives the bytes that sort as the values do, [`collection`] changes serialized lists, sets and maps.
+//! Values are sent and stored in the native protocol's encoding of their [`CqlType`]. [`Value`] is
+//! the decoded form. [`Value::parse`] and `Display` convert from and to CQL literals, and
+//! [`Value::to_json`] converts to JSON. [`key`] provides an order-preserving encoding, and
+//! [`collection`] modifies serialized lists, sets and maps.
 //!
-//! Everything here is pure: no async, no clock, no randomness, no I/O.
+//! The crate is pure: it has no async code, clock, randomness or I/O.
 
 mod calendar;
 mod class;

@@ -1,7 +1,4 @@
-//! Values as CQL writes them, and back.
-//!
-//! Source: CQL's constants. Callers: the binder for the literals of statements, the shell for what it
-//! shows, the tests.
+//! Parses and formats values as CQL literals.
 
 use std::fmt::{self, Write};
 use std::net::IpAddr;
@@ -15,34 +12,34 @@ use crate::timestamp::{self, Shown};
 use crate::user::write_name;
 use crate::{CqlType, Duration, Value, date};
 
-/// Why a text is no literal of a type.
+/// Why a literal could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LiteralError {
-    /// The text is not written as values of the type are.
+    /// The text does not match the type's literal syntax.
     #[error("'{text}' is not {}{}", kind.with_article(), example(kind))]
     Malformed {
-        /// The type wanted.
+        /// The expected type.
         kind: CqlType,
-        /// The text, or its beginning.
+        /// The text, truncated if it is long.
         text: String,
     },
     /// A number that the type cannot hold.
     #[error("{text} is out of the range of {kind}")]
     OutOfRange {
-        /// The type wanted.
+        /// The expected type.
         kind: CqlType,
-        /// The number, or its beginning.
+        /// The number, truncated if it is long.
         text: String,
     },
-    /// Collections and tuples are made of literals, not one themselves.
-    #[error("{kind} is written with its elements")]
+    /// A collection or tuple cannot be parsed from a single literal.
+    #[error("{kind} cannot be parsed from a single literal")]
     Collection {
-        /// The type wanted.
+        /// The expected type.
         kind: CqlType,
     },
 }
 
-/// What to write instead, for types whose names do not say it.
+/// Returns an example for error messages, for types whose format is not obvious.
 fn example(kind: &CqlType) -> &'static str {
     match kind {
         CqlType::Date => "; write 1815-12-10",
@@ -53,15 +50,15 @@ fn example(kind: &CqlType) -> &'static str {
     }
 }
 
-/// How much of a wrong text an error repeats, in characters.
+/// The maximum number of characters of invalid input that an error quotes.
 const SHOWN_MAX: usize = 64;
 
 impl Value {
-    /// Reads the text of a constant of `kind`, without the quotes that some types wear in CQL.
+    /// Parses a constant of `kind`. The text excludes the quotes that CQL requires for some types.
     ///
-    /// A timestamp may be a number of milliseconds or a date with time and zone; without a zone it is
-    /// in UTC. A date may be the number of days since 2³¹ days before 1970, a time the nanoseconds
-    /// since midnight. Floats know `NaN`, `Infinity` and `-Infinity`.
+    /// A timestamp is a number of milliseconds, or a date with time and zone (UTC by default). A
+    /// date can also be a day number, where 2³¹ is 1970-01-01. A time can also be nanoseconds since
+    /// midnight. Floats accept `NaN`, `Infinity` and `-Infinity`.
     pub fn parse(kind: &CqlType, text: &str) -> Result<Self, LiteralError> {
         let malformed = || LiteralError::Malformed { kind: kind.clone(), text: shortened(text) };
         let value = match kind {
@@ -119,7 +116,7 @@ impl Value {
         value.ok_or_else(malformed)
     }
 
-    /// The value as a table shows it: a text, timestamp or address that stands alone without quotes.
+    /// Formats the value for a result table: a top-level text, timestamp or address has no quotes.
     pub fn plain(&self) -> Plain<'_> {
         Plain(self)
     }
@@ -163,7 +160,7 @@ impl fmt::Display for Value {
             Self::Inet(address) => write!(f, "'{address}'"),
             Self::Timestamp(ms) => match Shown::new(*ms) {
                 Some(shown) => write!(f, "'{shown}'"),
-                None => write!(f, "{ms}"), // Years of more than four digits have no other literal.
+                None => write!(f, "{ms}"), // Only years 0 to 9999 have a date form.
             },
             Self::List(values) => {
                 write_listed(f, ('[', ']'), values, |f, value| write!(f, "{value}"))
@@ -196,7 +193,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A float in the fewest digits that lead back to it, NaN and infinity by CQL's names.
+/// Writes the shortest form of a float that round-trips, with CQL's names for NaN and infinity.
 fn write_float(
     f: &mut fmt::Formatter<'_>,
     number: &(impl fmt::Debug + PartialOrd + Default),
@@ -206,7 +203,7 @@ fn write_float(
         Some(side) if is_infinite => {
             f.write_str(if side.is_gt() { "Infinity" } else { "-Infinity" })
         }
-        _ => write!(f, "{number:?}"), // Of NaN this is `NaN`.
+        _ => write!(f, "{number:?}"), // This prints NaN as `NaN`.
     }
 }
 
@@ -241,7 +238,7 @@ fn parse_boolean(text: &str) -> Option<bool> {
     text.eq_ignore_ascii_case("false").then_some(false)
 }
 
-/// An integer: `None` if the text is none, an error if it is one that the type cannot hold.
+/// Parses an integer. Returns `None` if the text is malformed, and an error if it is out of range.
 fn parse_number<N: std::str::FromStr>(
     kind: &CqlType,
     text: &str,
@@ -253,7 +250,7 @@ fn parse_number<N: std::str::FromStr>(
     text.parse().map(Some).map_err(|_| out_of_range(kind, text))
 }
 
-/// A number of any size: as [`parse_number`] has it.
+/// Like [`parse_number`], but for the result of parsing an arbitrary-precision number.
 fn large<N>(
     kind: &CqlType,
     text: &str,
@@ -270,7 +267,7 @@ fn out_of_range(kind: &CqlType, text: &str) -> LiteralError {
     LiteralError::OutOfRange { kind: kind.clone(), text: shortened(text) }
 }
 
-/// Refuses digits that only an infinity would stand for.
+/// Rejects a numeric literal that overflows to infinity.
 fn finite(kind: &CqlType, text: &str, number: Option<f64>) -> Result<Option<f64>, LiteralError> {
     let has_digits = text.bytes().any(|byte| byte.is_ascii_digit());
     let is_too_great = has_digits && number.is_some_and(f64::is_infinite);
@@ -293,7 +290,7 @@ fn parse_double(text: &str) -> Option<f64> {
 }
 
 fn parse_uuid(text: &str) -> Option<Uuid> {
-    // Of all the forms that the crate reads only the one with hyphens has this length.
+    // Only the hyphenated form has this length, among the forms that the `uuid` crate accepts.
     if text.len() == 36 { Uuid::try_parse(text).ok() } else { None }
 }
 
@@ -371,7 +368,11 @@ mod tests {
             (CqlType::Time, "-1", "-1 is out of the range of time"),
             (CqlType::Time, "24:00:00", "'24:00:00' is not a time; write 08:30:00"),
             (CqlType::Duration, "1d1y", "'1d1y' is not a duration; write 1h30m"),
-            (CqlType::Tuple(vec![CqlType::Int]), "(1)", "tuple<int> is written with its elements"),
+            (
+                CqlType::Tuple(vec![CqlType::Int]),
+                "(1)",
+                "tuple<int> cannot be parsed from a single literal",
+            ),
             (CqlType::Int, "1.0", "'1.0' is not an int"),
             (CqlType::Double, "inf", "'inf' is not a double"),
             (CqlType::Double, "-1e309", "-1e309 is out of the range of double"),
@@ -395,7 +396,11 @@ mod tests {
                 "550e8400-e29b-41d4-a716-446655440000",
                 "'550e8400-e29b-41d4-a716-446655440000' is not a timeuuid",
             ),
-            (CqlType::Set(Box::new(CqlType::Int)), "{}", "set<int> is written with its elements"),
+            (
+                CqlType::Set(Box::new(CqlType::Int)),
+                "{}",
+                "set<int> cannot be parsed from a single literal",
+            ),
         ] {
             assert_eq!(Value::parse(&kind, text).unwrap_err().to_string(), refusal);
         }

@@ -1,7 +1,7 @@
-//! The types without parameters: one line for each, which everything that names types reads.
+//! The table of native types, which are the types without parameters.
 //!
-//! Callers: [`CqlType`] for names, the codec of the protocol, the completion of the shell, the functions that are
-//! named after types. Pure.
+//! Type parsing, the protocol codec, shell completion and the conversion functions all read this
+//! table.
 
 use crate::CqlType;
 
@@ -12,15 +12,15 @@ pub struct Native {
     pub kind: CqlType,
     /// Its name in CQL.
     pub name: &'static str,
-    /// Its number in the native protocol (v5, §4.2.5.2).
+    /// Its type code in the native protocol (v5, §4.2.5.2).
     pub code: u16,
-    /// The class that Cassandra's drivers know it by inside of types that have no number.
+    /// Cassandra's class name, which drivers expect inside types that have no type code.
     pub class: &'static str,
-    /// Which constants make a value of it.
+    /// The kinds of literal that the type accepts.
     pub literals: &'static [LiteralForm],
-    /// How many bytes its values have inside a vector, where all have as many and Cassandra writes no lengths.
+    /// The fixed size of a value inside a vector, if Cassandra writes it without a length prefix.
     pub vector_bytes: Option<usize>,
-    /// Whether it has the [empty value](crate::Value::EMPTY) beside its proper ones.
+    /// Whether the type also allows the [empty value](crate::Value::EMPTY).
     pub has_empty: bool,
 }
 
@@ -70,7 +70,7 @@ pub static NATIVES: [Native; 19] = [
     native(CqlType::Varint, "varint", 0x0E, "IntegerType", &[Integer]).or_empty(),
 ];
 
-/// Names of types that are not those of [`NATIVES`]: another one of `text`, and those that take parameters.
+/// Type names that are not in [`NATIVES`]: the alias of `text`, and the types with parameters.
 pub const OTHER_NAMES: [&str; 7] =
     ["frozen<", "list<", "map<", "set<", "tuple<", "varchar", "vector<"];
 

@@ -1,6 +1,6 @@
-//! Timestamps as people write them: `2011-02-03 04:05:06.789+0100`.
+//! Parses and formats timestamps: `2011-02-03 04:05:06.789+0100`.
 //!
-//! The clock knows no leap seconds, and a text without a zone is in UTC. Callers: [`literal`](crate::literal).
+//! There are no leap seconds. A timestamp without a zone is in UTC.
 
 use std::fmt;
 
@@ -11,11 +11,11 @@ const MS_PER_MINUTE: i64 = 60 * MS_PER_SECOND;
 const MS_PER_HOUR: i64 = 60 * MS_PER_MINUTE;
 const MS_PER_DAY: i64 = 24 * MS_PER_HOUR;
 
-/// Reads `YYYY-MM-DD[( |T)HH:MM[:SS[.f…]]][[ ]zone]` as milliseconds since 1970-01-01T00:00:00Z.
+/// Parses `YYYY-MM-DD[( |T)HH:MM[:SS[.f…]]][[ ]zone]` as milliseconds since 1970-01-01T00:00:00Z.
 ///
-/// Months, days and times may have one digit, and midnight may be the 24th hour of the day before.
-/// The zone is `Z`, `UTC`, `GMT`, `±HH`, `±HHMM` or `±HH:MM`; a fraction has up to nine digits, of
-/// which three count.
+/// Month, day and time fields may have one digit, and hour 24 means midnight at the end of the day.
+/// The zone is `Z`, `UTC`, `GMT`, `±HH`, `±HHMM` or `±HH:MM`. A fraction has up to nine digits and
+/// is truncated to three.
 pub(crate) fn parse(text: &str) -> Option<i64> {
     let mut reader = Reader(text.as_bytes());
     let mut ms = reader.date()?.checked_mul(MS_PER_DAY)?;
@@ -30,7 +30,7 @@ pub(crate) fn parse(text: &str) -> Option<i64> {
 pub(crate) struct Shown(i64);
 
 impl Shown {
-    /// `None` outside the years 0000 to 9999, which four digits can write.
+    /// Returns `None` outside the four-digit years 0000 to 9999.
     pub(crate) fn new(ms: i64) -> Option<Self> {
         let (year, ..) = civil(ms.div_euclid(MS_PER_DAY));
         (0..=9_999).contains(&year).then_some(Self(ms))
@@ -47,21 +47,21 @@ impl fmt::Display for Shown {
     }
 }
 
-/// What is left of a text.
+/// The unparsed rest of the text.
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
-    /// A day that exists, as days since 1970-01-01.
+    /// Parses a valid date as days since 1970-01-01.
     fn date(&mut self) -> Option<i64> {
         let year = self.digits(4)?;
         let month = self.after(b'-')?;
         let day = self.after(b'-')?;
         let days = days_to(year, month, day);
-        // A month or day that does not exist comes back as another one.
+        // An invalid month or day does not survive the round trip.
         ((1..=12).contains(&month) && civil(days) == (year, month, day)).then_some(days)
     }
 
-    /// Whether a space and a digit come next; takes the space.
+    /// If a space and a digit come next, consumes the space and returns `true`.
     fn begins_time(&mut self) -> bool {
         matches!(self.0, [b' ', b'0'..=b'9', ..]) && self.takes(b' ')
     }

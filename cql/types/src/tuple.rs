@@ -1,13 +1,12 @@
-//! Tuples and values of user-defined types as bytes: a value or null for each field.
+//! The encoding of tuples and user-defined types: one nullable value per field.
 //!
-//! Fields that are missing at the end are null.
+//! Missing trailing fields are null.
 //!
 //! ```text
 //! tuple<int, text> (7, null)    00 00 00 04 | 00 00 00 07 | FF FF FF FF
 //! ```
 //!
-//! Source: native protocol v4, §6. Callers: [`value`](crate::Value), [`key`](crate::key),
-//! [`collection`](crate::collection). Pure.
+//! Specification: native protocol v4, §6.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +15,10 @@ use bytes::Bytes;
 use crate::collection::put_element;
 use crate::{CqlType, ValueError, validate};
 
-/// The fields of a serialized tuple with their types, `None` for null; a tuple that ends early has
-/// fewer.
+/// Iterates over the fields of a serialized tuple with their types; `None` is null. Missing
+/// trailing fields are not returned.
 ///
-/// After an error there is no more field.
+/// Iteration ends after the first error.
 pub fn fields<'a>(kind: &'a CqlType, bytes: &'a [u8]) -> Fields<'a> {
     let of = match kind.thawed() {
         CqlType::Tuple(of) => of.as_slice(),
@@ -29,7 +28,7 @@ pub fn fields<'a>(kind: &'a CqlType, bytes: &'a [u8]) -> Fields<'a> {
     Fields { kind, of, rest: bytes }
 }
 
-/// A walk over the fields of a tuple; see [`fields`].
+/// An iterator over the fields of a tuple; see [`fields`].
 #[derive(Debug, Clone)]
 pub struct Fields<'a> {
     kind: &'a CqlType,
@@ -73,10 +72,11 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A value of a user-defined type with other fields at some places, `None` for null; none where all are null.
+/// Replaces fields of a user-defined type's value by index; a `None` change sets the field to null.
+/// Returns `None` if all fields are then null.
 ///
 /// # Errors
-/// [`ValueError`] where the value or a field is none of its type.
+/// [`ValueError`] if the value or a field is invalid for its type.
 pub fn with_fields(
     kind: &CqlType,
     value: Option<&[u8]>,
@@ -112,7 +112,7 @@ pub fn with_fields(
     Ok(Some(out))
 }
 
-/// Appends null in the place of a field.
+/// Appends a null field.
 pub(crate) fn put_null(out: &mut Vec<u8>) {
     out.extend_from_slice(&(-1_i32).to_be_bytes());
 }

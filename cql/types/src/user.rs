@@ -1,7 +1,7 @@
-//! Types that users define: named fields, each of a type of its own.
+//! User-defined types: named, typed fields.
 //!
-//! A type is a part of every type that uses it, so that a value can be read without the schema. Its bytes are
-//! those of a tuple of its fields.
+//! A definition is inlined in every type that uses it, so values can be decoded without the schema.
+//! A value is encoded like a tuple of its fields.
 
 use std::fmt;
 
@@ -19,12 +19,12 @@ pub struct UserType {
     pub name: String,
     /// The names of its fields, in order.
     pub names: Vec<String>,
-    /// Their types: as many as names.
+    /// The field types, in the same order as `names`.
     pub kinds: Vec<CqlType>,
 }
 
 impl UserType {
-    /// The place of the field of this name.
+    /// Returns the index of the field with this name.
     pub fn place_of(&self, field: &str) -> Option<usize> {
         self.names.iter().position(|name| name == field)
     }
@@ -34,8 +34,11 @@ impl UserType {
         self.kinds.iter().any(|kind| kind.has(other))
     }
 
-    /// Whether values of `earlier` mean the same in this type: it has that name, in whichever keyspace, and its
-    /// fields begin with those. They may have been renamed, but a name in another place is another meaning.
+    /// Returns whether values of `earlier` mean the same in this type.
+    ///
+    /// The type names must match, in any keyspace, and this type's fields must begin with those of
+    /// `earlier`. A field may have been renamed, but a name must not have moved to another
+    /// position.
     pub fn takes_values_of(&self, earlier: &Self) -> bool {
         let own = self.kinds.get(..earlier.kinds.len());
         let stays = |(place, name): (usize, &String)| {
@@ -57,8 +60,8 @@ fn take_values_of(own: &[CqlType], earlier: &[CqlType]) -> bool {
 }
 
 impl CqlType {
-    /// Whether values of `earlier` mean the same in this type: the two are equal, but for
-    /// [user-defined types](UserType::takes_values_of) in them.
+    /// Returns whether values of `earlier` mean the same in this type. The types must be equal,
+    /// except for compatible [user-defined types](UserType::takes_values_of) inside them.
     pub fn takes_values_of(&self, earlier: &Self) -> bool {
         match (self, earlier) {
             (Self::User(own), Self::User(earlier)) => own.takes_values_of(earlier),
@@ -76,7 +79,7 @@ impl CqlType {
         }
     }
 
-    /// The types that stand directly in this one.
+    /// Returns the types that are directly nested in this one.
     pub fn parts_mut(&mut self) -> Vec<&mut Self> {
         match self {
             Self::List(of) | Self::Set(of) | Self::Frozen(of) | Self::Vector(of, _) => vec![of],
@@ -87,7 +90,7 @@ impl CqlType {
         }
     }
 
-    /// Whether values of the type are, or hold, values of a user-defined one.
+    /// Returns whether this type is `user` or contains it.
     pub fn has(&self, user: &UserType) -> bool {
         match self {
             Self::User(own) => {
@@ -101,7 +104,7 @@ impl CqlType {
     }
 }
 
-/// Writes a name as CQL takes it: in quotes unless it is of small letters, digits and underscores.
+/// Writes a CQL identifier, quoting it unless it is a lowercase word that is safe without quotes.
 pub(crate) fn write_name(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
     let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase())
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_')

@@ -1,8 +1,9 @@
-//! A value in memory, and the native protocol's bytes of it.
+//! Decoded values, and their encoding in the native protocol.
 //!
-//! The bytes carry no type of their own, so every function here takes the [`CqlType`] beside them.
-//! All of them are total: bytes come from clients and disks, and wrong ones end in a [`ValueError`].
-//! Null is the absence of a value and stays outside; [`Value::EMPTY`] is a value.
+//! The encoding does not include the type, so every function here also takes the [`CqlType`]. Null
+//! is the absence of a value and is not represented here, whereas [`Value::EMPTY`] is a value.
+//!
+//! Invariant: no input causes a panic. Invalid bytes from a client or a disk give a [`ValueError`].
 //!
 //! ```text
 //! int 7              00 00 00 07
@@ -10,7 +11,7 @@
 //! date 1970-01-01    80 00 00 00
 //! ```
 //!
-//! Source: native protocol v4, §6. Callers: the binder, the shell, the tests.
+//! Specification: native protocol v4, §6.
 
 use std::net::IpAddr;
 
@@ -24,7 +25,7 @@ use crate::date::NANOS_PER_DAY;
 use crate::tuple::{fields, put_null};
 use crate::{CqlType, Decimal, Duration, decimal, vector};
 
-/// A value of some type. `text` and `ascii` share a form, and so do `uuid` and `timeuuid`.
+/// A decoded CQL value. `text` and `ascii` share a variant, and so do `uuid` and `timeuuid`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
     /// A `bigint`.
@@ -41,7 +42,7 @@ pub enum Value {
     Int(i32),
     /// An `inet`.
     Inet(IpAddr),
-    /// A `text` or an `ascii`; of other types [`Value::EMPTY`].
+    /// A `text` or an `ascii`. For other types, an empty string is [`Value::EMPTY`].
     Text(String),
     /// A `timestamp`: milliseconds since 1970-01-01T00:00:00Z.
     Timestamp(i64),
@@ -49,9 +50,9 @@ pub enum Value {
     Uuid(Uuid),
     /// A `list`.
     List(Vec<Value>),
-    /// A `set`: in the order of the element type and without doubles when it was read from a table.
+    /// A `set`. If read from a table, it is sorted and has no duplicates.
     Set(Vec<Value>),
-    /// A `map`: in the order of the key type and without doubles when it was read from a table.
+    /// A `map`. If read from a table, it is sorted by key and has no duplicate keys.
     Map(Vec<(Value, Value)>),
     /// A `tinyint`.
     Tinyint(i8),
@@ -63,25 +64,25 @@ pub enum Value {
     Decimal(Decimal),
     /// A `date`: days since 1970-01-01.
     Date(i32),
-    /// A `time`: nanoseconds since midnight, less than a day's.
+    /// A `time`: nanoseconds since midnight, less than 24 hours.
     Time(i64),
     /// A `duration`.
     Duration(Duration),
-    /// A `tuple`: one for each field, `None` for null.
+    /// A `tuple`: one entry per field, `None` for null.
     Tuple(Vec<Option<Value>>),
     /// A value of a user-defined type: fields by name, `None` for null.
     User(Vec<(String, Option<Value>)>),
 }
 
-/// Why bytes are no value of a type, or a value is not of a type.
+/// Why a value could not be validated, decoded or encoded as a given type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// A value of fixed size has another.
+    /// The value has an invalid length for its type.
     #[error("{kind} takes {expected} bytes, not {len}")]
     Length {
         /// The type.
         kind: CqlType,
-        /// The lengths it may have.
+        /// The valid lengths.
         expected: &'static str,
         /// The length given.
         len: usize,
@@ -89,13 +90,13 @@ pub enum ValueError {
     /// Bytes that are not UTF-8.
     #[error("text is not UTF-8 at byte {at}")]
     NotUtf8 {
-        /// The first wrong byte, counted from 0.
+        /// The offset of the first invalid byte.
         at: usize,
     },
     /// Bytes outside US-ASCII.
-    #[error("ascii text has another character at byte {at}")]
+    #[error("ascii text has a non-ASCII character at byte {at}")]
     NotAscii {
-        /// The first wrong byte, counted from 0.
+        /// The offset of the first invalid byte.
         at: usize,
     },
     /// A boolean that is neither 0 nor 1.
@@ -104,42 +105,42 @@ pub enum ValueError {
         /// The byte given.
         byte: u8,
     },
-    /// A timeuuid of another version than 1.
+    /// A `timeuuid` whose version is not 1.
     #[error("timeuuid takes a uuid of version 1, not {version}")]
     NotTimeBased {
         /// The version given.
         version: u8,
     },
-    /// A time that lies on no day.
+    /// A `time` outside the range of one day.
     #[error("time is 0 to {} nanoseconds, not {nanos}", NANOS_PER_DAY - 1)]
     NotTimeOfDay {
         /// The time given.
         nanos: i64,
     },
-    /// Bytes that are no duration: three numbers of one sign.
-    #[error("duration takes months, days and nanoseconds of one sign")]
+    /// An invalid `duration`, which must be three numbers with the same sign.
+    #[error("invalid duration: expected months, days and nanoseconds with the same sign")]
     Duration,
-    /// A number that is too long to be written in decimal.
+    /// A number that exceeds the size limit.
     #[error("{kind} of more than {max} bytes")]
     TooManyDigits {
         /// The type.
         kind: CqlType,
-        /// The most there may be.
+        /// The limit in bytes.
         max: usize,
     },
-    /// Values that have no order where they need one.
+    /// A type without an order, used where an order is required.
     #[error("{kind} has no order")]
     NoOrder {
         /// The type.
         kind: CqlType,
     },
-    /// The empty value where values are stored in their order, or side by side.
+    /// The empty value, used where values are sorted or stored without length prefixes.
     #[error("an empty {kind} cannot be a clustering value, a key of a map, or in a set or vector")]
     Empty {
         /// The type.
         kind: CqlType,
     },
-    /// A collection or tuple that ends before all its elements were there.
+    /// A collection or tuple that ends before its last element is complete.
     #[error("{kind} ends inside an element")]
     Truncated {
         /// The type of the collection.
@@ -175,12 +176,12 @@ pub enum ValueError {
         /// The type of the collection.
         kind: CqlType,
     },
-    /// A value of another type.
+    /// A value of the wrong type.
     #[error("{value} is not {}", kind.with_article())]
     Mismatch {
-        /// The type wanted.
+        /// The expected type.
         kind: CqlType,
-        /// The value's own form: `int`, `a set`…
+        /// A description of the actual value, such as `an int` or `a set`.
         value: &'static str,
     },
     /// A collection or an element of more than 2³¹ - 1 elements or bytes.
@@ -194,7 +195,7 @@ pub enum ValueError {
     TooDeep,
 }
 
-/// Checks that `bytes` are a value of `kind`, as a bound value must be.
+/// Checks that `bytes` are a valid value of `kind`. Every bound value must pass this check.
 pub fn validate(kind: &CqlType, bytes: &[u8]) -> Result<(), ValueError> {
     validate_at(kind, bytes, 0)
 }
@@ -241,18 +242,19 @@ fn validate_scalar(kind: &CqlType, bytes: &[u8]) -> Result<(), ValueError> {
         CqlType::Varint => decimal::varint(bytes).map(drop),
         CqlType::Decimal => decimal::parts(bytes).map(drop),
         CqlType::Duration => Duration::decode(bytes).map(drop),
-        _ => Ok(()), // A blob may be anything; collections do not come here.
+        _ => Ok(()), // Any blob is valid; collections were handled earlier.
     }
 }
 
 impl Value {
-    /// The value of no bytes that Cassandra's older types have: `int`, `timestamp`, `uuid` and others.
+    /// The zero-length value that Cassandra's older types allow: `int`, `timestamp`, `uuid` and
+    /// others.
     ///
-    /// It is not null, and less than every other value. Go's drivers send it for a zero time. CQL
-    /// and JSON write it as an empty text.
+    /// It is not null, and sorts before every other value. Go drivers send it for a zero time. CQL
+    /// and JSON show it as an empty string.
     pub const EMPTY: Self = Self::Text(String::new());
 
-    /// Reads the bytes of a value of `kind`.
+    /// Decodes a value of `kind`.
     pub fn decode(kind: &CqlType, bytes: &[u8]) -> Result<Self, ValueError> {
         Self::decode_at(kind, bytes, 0)
     }
@@ -302,7 +304,7 @@ impl Value {
         })
     }
 
-    /// The fields of a tuple; those that are missing at its end are null.
+    /// Decodes the fields of a tuple. Missing trailing fields are null.
     fn decode_fields(
         kind: &CqlType,
         len: usize,
@@ -344,8 +346,8 @@ impl Value {
         Ok(pairs)
     }
 
-    /// The bytes of the value as one of `kind`, sets and maps in order and without doubles (of two
-    /// equal keys of a map the later value stays).
+    /// Encodes the value as `kind`. Sets and maps are sorted and deduplicated; for duplicate map
+    /// keys, the later value wins.
     pub fn encode(&self, kind: &CqlType) -> Result<Vec<u8>, ValueError> {
         let mut out = Vec::new();
         self.encode_at(kind, 0, &mut out)?;
@@ -471,7 +473,7 @@ impl Value {
         collection::put_element(kind, out, |out| self.encode_at(of, depth + 1, out))
     }
 
-    /// What errors call the value.
+    /// Describes the kind of value, for error messages.
     fn form(&self) -> &'static str {
         match self {
             Self::Bigint(_) => "a bigint",
@@ -500,7 +502,7 @@ impl Value {
     }
 }
 
-/// The bytes of the day 1970-01-01: days are counted from the first that can be written.
+/// The encoding of 1970-01-01. Dates are unsigned, so day 0 is the earliest representable date.
 const EPOCH_DAY: u32 = 1 << 31;
 
 fn text(bytes: &[u8]) -> Result<&str, ValueError> {
@@ -551,7 +553,7 @@ fn uuid(kind: &CqlType, bytes: &[u8]) -> Result<Uuid, ValueError> {
     Ok(id)
 }
 
-/// The bytes of a type whose values all have `N` of them.
+/// Checks that a value of a fixed-size type has exactly `N` bytes.
 pub(crate) fn fixed<const N: usize>(kind: &CqlType, bytes: &[u8]) -> Result<[u8; N], ValueError> {
     bytes.try_into().map_err(|_| ValueError::Length {
         kind: kind.clone(),

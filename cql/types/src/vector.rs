@@ -1,19 +1,18 @@
-//! Vectors as bytes: their elements, one after the other.
+//! The encoding of vectors.
 //!
-//! Elements of types whose values all have one length stand side by side; before any other stands its length, as
-//! an unsigned variable integer.
+//! Elements of a fixed-size type are concatenated. Any other element is preceded by its length as
+//! an unsigned variable-length integer.
 //!
 //! ```text
 //! vector<int, 2>  [1, 2]        00 00 00 01 | 00 00 00 02
 //! vector<text, 2> ['a', 'bcd']  01 61 | 03 62 63 64
 //! ```
 //!
-//! Source: Cassandra 5's `VectorType` and `VIntCoding`. Callers: [`value`](crate::Value), [`key`](crate::key),
-//! [`collection`](crate::collection), functions of vectors. Pure.
+//! This follows Cassandra 5's `VectorType` and `VIntCoding`.
 
 use crate::{CqlType, ValueError};
 
-/// The elements of a serialized vector; the first error is the last item.
+/// Iterates over the elements of a serialized vector. Iteration ends after the first error.
 pub fn elements<'a>(kind: &'a CqlType, bytes: &'a [u8]) -> Elements<'a> {
     let (of, left) = match kind.thawed() {
         CqlType::Vector(of, len) => (of.as_ref(), *len),
@@ -22,7 +21,7 @@ pub fn elements<'a>(kind: &'a CqlType, bytes: &'a [u8]) -> Elements<'a> {
     Elements { kind, of, fixed: fixed_len(of), left, rest: bytes }
 }
 
-/// A walk over the elements of a vector; see [`elements`].
+/// An iterator over the elements of a vector; see [`elements`].
 #[derive(Debug, Clone)]
 pub struct Elements<'a> {
     kind: &'a CqlType,
@@ -66,10 +65,10 @@ impl<'a> Elements<'a> {
     }
 }
 
-/// The bytes of a vector of these elements, each a value of type `of`.
+/// Serializes a vector from elements of type `of`.
 ///
 /// # Errors
-/// [`ValueError::Empty`] for an element that is the empty value.
+/// [`ValueError::Empty`] if an element is the empty value.
 pub fn joined<'a>(
     of: &CqlType,
     elements: impl Iterator<Item = &'a [u8]>,
@@ -108,7 +107,7 @@ pub(crate) fn put_element(
     Ok(())
 }
 
-/// How many bytes each value of a type has, where vectors write no lengths.
+/// Returns the fixed size of a type's values, if vectors store them without length prefixes.
 fn fixed_len(of: &CqlType) -> Option<usize> {
     match of {
         CqlType::Frozen(inner) => fixed_len(inner),
@@ -117,7 +116,8 @@ fn fixed_len(of: &CqlType) -> Option<usize> {
     }
 }
 
-/// A number in as many bytes as it needs: as many ones as bytes follow lead the first.
+/// Writes an unsigned variable-length integer. The number of leading one bits is the number of
+/// extra bytes.
 fn put_length(number: u64, out: &mut Vec<u8>) {
     let bits = u64::BITS - (number | 1).leading_zeros();
     let extra = (bits.saturating_sub(1) / 7).min(8);

@@ -1,9 +1,9 @@
-//! The words that name nothing unless they are in quotes.
+//! Reserved words, which are identifiers only if quoted.
 
 use crate::{CqlType, Value};
 
-/// Cassandra's reserved words in lower case, in order. All others — `key`, `ttl`, `values`, `context` —
-/// are names wherever a name may stand.
+/// Cassandra's reserved words, in lower case and sorted. All other keywords, such as `key`, `ttl`,
+/// `values` and `context`, are valid identifiers.
 const RESERVED: [&str; 59] = [
     "add",
     "allow",
@@ -66,14 +66,15 @@ const RESERVED: [&str; 59] = [
     "with",
 ];
 
-/// Whether an unquoted word, in any case, is no name.
+/// Returns whether a word is reserved, ignoring case.
 pub fn is_reserved(word: &str) -> bool {
     RESERVED.binary_search(&&*word.to_ascii_lowercase()).is_ok()
 }
 
-/// Whether a name of one word in lower case is printed in quotes: a reserved one, one that is a duration
-/// where a value may stand, and two that are names where nothing else may stand, but that quotes keep
-/// from being `distinct AS a` or `CAST(a AS b)`.
+/// Returns whether a lowercase identifier must be printed in quotes.
+///
+/// This applies to reserved words and to words that parse as a duration. It also applies to `as`
+/// and `cast`, which could otherwise be misread in `distinct AS a` or `CAST(a AS b)`.
 pub fn needs_quotes(word: &str) -> bool {
     matches!(word, "as" | "cast") || is_reserved(word) || is_duration(word)
 }

@@ -1,13 +1,14 @@
-//! The bytes that sort as `varint` and `decimal` values do.
+//! Order-preserving encodings of `varint` and `decimal`.
 //!
 //! ```text
-//! varint    80 + n (n bytes; FF and n in four bytes from 120 on), then the fewest bytes of two's
-//!           complement; of a negative number 80 + n is inverted, so that longer ones come first
-//! decimal   00 negative, 01 zero, 02 positive; then, inverted if negative, the power of ten of
-//!           0.ddd… in five bytes, two digits a byte (01 for 00, 64 for 99), and 00
+//! varint    80 + n for a length of n bytes (from 120 on: FF, then n in four bytes), then the
+//!           minimal two's complement; the length is inverted for negative numbers, so that
+//!           longer ones sort first
+//! decimal   00 negative, 01 zero, 02 positive; then, inverted if negative: the exponent of
+//!           0.ddd… in five bytes, two digits per byte (01 for 00, 64 for 99), and 00
 //! ```
 //!
-//! A decimal keeps its digits, not how many of them are zeros at the end.
+//! A decimal's key preserves its value, but not its trailing zeros.
 
 use num_bigint::{BigInt, BigUint, Sign};
 
@@ -15,18 +16,18 @@ use super::{KeyError, Reader};
 use crate::decimal::{NUMBER_BYTES_MAX, parts, varint};
 use crate::{CqlType, Decimal, ValueError};
 
-/// From this length on a number's length takes bytes of its own.
+/// Lengths from this value on are encoded in four extra bytes.
 const LONG: usize = 0x78;
-/// What stands for such a length.
+/// The marker byte of such a length.
 const LONG_MARK: u8 = 0xFF;
 
-/// How many digits a decimal in a key may have besides zeros at its end, and how many zeros.
+/// The limit on the significant digits of a decimal in a key, and separately on its trailing zeros.
 pub(super) const DIGITS_MAX: usize = 10_000;
-/// The bytes of a decimal that has no more digits.
+/// The size in bytes of a decimal at both of those limits.
 pub(super) const DECIMAL_BYTES_MAX: usize = 8_305;
-/// Up to this many zeros at its end a decimal comes back as an integer.
+/// A decimal with at most this many trailing zeros is decoded with scale 0.
 const ZEROS_MAX: i64 = 64;
-/// Makes a power of ten a number that is not negative.
+/// Added to an exponent to make it non-negative.
 const EXPONENT_BIAS: i64 = 1 << 39;
 
 const NEGATIVE: u8 = 0;
@@ -73,7 +74,7 @@ pub(super) fn take_varint(reader: &mut Reader<'_, '_>, out: &mut Vec<u8>) -> Res
     Ok(())
 }
 
-/// A number of two's complement without the bytes in front that say nothing.
+/// Strips the redundant leading bytes from a two's complement number.
 fn fewest(number: &[u8]) -> &[u8] {
     let needless = number
         .windows(2)
@@ -135,7 +136,7 @@ pub(super) fn take_decimal(reader: &mut Reader<'_, '_>, out: &mut Vec<u8>) -> Re
     number.encode(out).map_err(|_| KeyError::Form { kind: CqlType::Decimal })
 }
 
-/// The digits up to and with their end; the first and the last are not zero.
+/// Reads the digits and their terminator. The first and last digits must not be zero.
 fn take_digits(reader: &mut Reader<'_, '_>, inverted: u8) -> Result<Vec<u8>, KeyError> {
     let form = || KeyError::Form { kind: CqlType::Decimal };
     let mut digits = Vec::new();
@@ -157,7 +158,7 @@ fn take_digits(reader: &mut Reader<'_, '_>, inverted: u8) -> Result<Vec<u8>, Key
     Ok(digits)
 }
 
-/// 0.ddd… × 10^exponent with few zeros at its end; `None` where no decimal can be that.
+/// Builds 0.ddd… × 10^exponent with few trailing zeros. Returns `None` if it is out of range.
 fn shortest(sign: Sign, mut digits: Vec<u8>, exponent: i64) -> Option<Decimal> {
     let least = i64::try_from(digits.len()).ok()? - exponent;
     let scale = if (-ZEROS_MAX..0).contains(&least) { 0 } else { least.max(i32::MIN.into()) };

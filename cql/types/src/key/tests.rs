@@ -13,7 +13,7 @@ fn key_of(kind: &CqlType, bytes: &[u8], order: Order) -> Vec<u8> {
     out
 }
 
-/// Cassandra's order of two decoded values, written as its comparators say it.
+/// Oracle: compares two decoded values by following Cassandra's comparators.
 fn slow_order(kind: &CqlType, left: &Value, right: &Value) -> Ordering {
     match (left, right) {
         (Value::Bigint(a), Value::Bigint(b))
@@ -78,7 +78,7 @@ fn slow_order(kind: &CqlType, left: &Value, right: &Value) -> Ordering {
     }
 }
 
-/// By value: both are brought to as many digits behind the point.
+/// Compares numerically, after converting both to the same scale.
 fn slow_decimal_order(a: &Decimal, b: &Decimal) -> Ordering {
     let scale = a.scale.max(b.scale);
     let aligned = |it: &Decimal| {
@@ -160,7 +160,7 @@ proptest! {
             let mut input = &stored[..];
             let read = decode_component(&kind, order, &mut input).unwrap();
             prop_assert_eq!(input, &rest);
-            // Of decimals that are equal as numbers one comes back.
+            // Numerically equal decimals decode to one representation.
             let decode = |bytes| Value::decode(&kind, bytes).unwrap();
             prop_assert!(slow_order(&kind, &decode(&read), &decode(bytes)).is_eq());
             prop_assert!(&read == bytes || kind.to_string().contains("decimal"));
@@ -179,7 +179,7 @@ proptest! {
         for order in [Order::Ascending, Order::Descending] {
             let mut input = &bytes[..];
             if let Ok(value) = decode_component(&kind, order, &mut input) {
-                // What was read leads back to the same bytes.
+                // Re-encoding the decoded value gives the same bytes.
                 let key = &bytes[..bytes.len() - input.len()];
                 prop_assert_eq!(key_of(&kind, &value, order), key);
             }
@@ -300,7 +300,7 @@ fn floats_sort_from_minus_infinity_to_nan() {
     }
 }
 
-/// The bytes are stored: they may never change.
+/// These bytes are stored on disk, so they must never change.
 #[test]
 fn stored_keys_are_these() {
     let id = Uuid::parse_str("123e4567-e89b-12d3-a456-426614174000").unwrap();
@@ -386,8 +386,8 @@ fn broken_keys_are_refused_by_name() {
     assert_eq!(read(map, &[1, 0, 0]), Err(KeyError::Truncated));
     let form = |kind| Err(KeyError::Form { kind });
     assert_eq!(read(CqlType::Varint, &[0x82, 0, 1]), form(CqlType::Varint)); // One byte too long.
-    assert_eq!(read(CqlType::Varint, &[0x81, 0xFF]), form(CqlType::Varint)); // Of the other sign.
-    assert_eq!(read(CqlType::Varint, &[0xFF, 0xFF, 0, 0, 0]), form(CqlType::Varint)); // Longer than any.
+    assert_eq!(read(CqlType::Varint, &[0x81, 0xFF]), form(CqlType::Varint)); // Wrong sign.
+    assert_eq!(read(CqlType::Varint, &[0xFF, 0xFF, 0, 0, 0]), form(CqlType::Varint)); // Too long.
     assert_eq!(read(CqlType::Varint, &[0xFF, 0, 0, 1, 0]), Err(KeyError::Truncated));
     let one = [2, 0x80, 0, 0, 0, 1];
     for digits in [&[0][..], &[2, 0], &[11, 1, 0]] {

@@ -60,7 +60,8 @@ pub(crate) fn user_types(kind: &CqlType) -> BTreeMap<String, UserType> {
     }
 }
 
-/// A user-defined type of these fields, one of whose names needs quotes. Others have other names.
+/// A user-defined type with these field types. One field name needs quotes. Different field types
+/// give a different type name.
 fn user(kinds: Vec<CqlType>) -> CqlType {
     let names = ["street", "Zip", "x_1"].into_iter().take(kinds.len()).map(str::to_owned);
     let (keyspace, name) = ("ks".to_owned(), format!("of {kinds:?}").to_lowercase());

@@ -148,7 +148,7 @@ proptest! {
         let bytes = value.encode(&kind).unwrap();
         prop_assert_eq!(validate(&kind, &bytes), Ok(()));
         let read = Value::decode(&kind, &bytes).unwrap();
-        // Sets and maps come back in order, so the second round must change nothing.
+        // Encoding sorts sets and maps, so a second round trip must change nothing.
         prop_assert_eq!(read.encode(&kind).unwrap(), bytes);
     }
 
