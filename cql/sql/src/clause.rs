@@ -1,4 +1,5 @@
-//! What statements are made of: selections, attributes, relations, assignments, orders.
+//! Syntax tree nodes for clauses: selections, USING attributes, relations, assignments and ORDER
+//! BY.
 
 use types::{Consistency, Order};
 
@@ -7,7 +8,7 @@ use crate::{At, Literal, Marker, Name, Operator, Qualified, Term, TypeName};
 /// One item of a list after SELECT or RETURNING.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selection {
-    /// What is selected.
+    /// The selected expression.
     pub selector: Selector,
     /// The name after AS.
     pub alias: Option<Name>,
@@ -19,10 +20,10 @@ impl From<Selector> for Selection {
     }
 }
 
-/// What is selected.
+/// An expression in a selection list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Selector {
-    /// `*`: all columns. It may stand beside others, as in `*, context()`.
+    /// `*`: all columns. It can be combined with other selectors, as in `*, context()`.
     All,
     /// A column.
     Column(Name),
@@ -32,14 +33,14 @@ pub enum Selector {
     Call {
         /// The function.
         function: Qualified,
-        /// What it is given.
+        /// The arguments.
         arguments: Vec<Selector>,
     },
     /// `CAST(a AS type)`.
     Cast {
-        /// What is cast.
+        /// The operand.
         selector: Box<Selector>,
-        /// To what.
+        /// The target type.
         kind: TypeName,
     },
     /// `a.field`.
@@ -58,7 +59,7 @@ pub enum Selector {
     },
     /// A literal or a marker.
     Term(Term),
-    /// `a[from..to]`: the elements from one key to another, one of which may be missing.
+    /// `a[from..to]`: the elements in a range of keys. One of the bounds can be omitted.
     Slice {
         /// The collection.
         of: Box<Selector>,
@@ -75,24 +76,24 @@ pub enum Selector {
     Map(Vec<(Selector, Selector)>),
     /// `{a: b}` with names for keys; not empty.
     Fields(Vec<(Name, Selector)>),
-    /// `(a, b)`, or one in brackets; not empty.
+    /// `(a, b)`, or one selector in parentheses; not empty.
     Tuple(Vec<Selector>),
     /// `(type) a`.
     Hinted {
-        /// The type that it is said to be of.
+        /// The type hint.
         kind: TypeName,
-        /// What is selected.
+        /// The operand.
         selector: Box<Selector>,
     },
     /// `-a`; a number with a minus is a constant.
     Negated(Box<Selector>),
     /// `a + b`.
     Arithmetic {
-        /// What stands before the operator.
+        /// The left operand.
         left: Box<Selector>,
         /// The operator.
         operator: Operator,
-        /// What stands behind it.
+        /// The right operand.
         right: Box<Selector>,
     },
 }
@@ -103,8 +104,8 @@ impl Selector {
         Self::Call { function: function.into(), arguments: Vec::new() }
     }
 
-    /// Whether this, or something that it is made of, is one of those; keys of elements are not
-    /// looked at.
+    /// Returns whether this selector or a nested one satisfies `is_it`. Element keys are not
+    /// searched.
     pub fn has(&self, is_it: &impl Fn(&Self) -> bool) -> bool {
         let any = |of: &[Self]| of.iter().any(|one| one.has(is_it));
         is_it(self)
@@ -127,10 +128,10 @@ impl Selector {
     }
 }
 
-/// The attributes after USING, in the order of the text; without any there is no USING.
+/// The attributes after USING, in source order. Empty if there is no USING clause.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Using {
-    /// The attributes, no two alike.
+    /// The attributes, at most one of each kind.
     pub attributes: Vec<Attribute>,
 }
 
@@ -177,7 +178,7 @@ impl Using {
         })
     }
 
-    /// The level that CONSISTENCY asks for.
+    /// The operand of CONSISTENCY.
     pub fn consistency(&self) -> Option<Consistency> {
         self.find(|attribute| match attribute {
             Attribute::Consistency(level, _) => Some(*level),
@@ -193,15 +194,15 @@ impl Using {
 /// One condition of a WHERE or an IF.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relation {
-    /// What is tested.
+    /// The left-hand side.
     pub subject: Subject,
-    /// How.
+    /// The operator and its right-hand side.
     pub test: Test,
-    /// Where the relation stands.
+    /// The source position.
     pub at: At,
 }
 
-/// What a relation tests.
+/// The left-hand side of a relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
     /// A column.
@@ -226,7 +227,7 @@ pub enum Subject {
     },
 }
 
-/// How a relation tests its subject.
+/// The operator of a relation and its right-hand side.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Test {
     /// `= a`, `< a`…
@@ -243,7 +244,7 @@ pub enum Test {
     IsNotNull,
 }
 
-/// The operators of order.
+/// A comparison operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Comparison {
     /// `=`.
@@ -260,16 +261,16 @@ pub enum Comparison {
     GreaterOrEqual,
 }
 
-/// What follows IN.
+/// The operand of IN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InList {
     /// `IN ?`: one marker for the whole list.
     Marker(Marker),
-    /// `IN (a, b)`, possibly without any.
+    /// `IN (a, b)`; may be empty.
     Terms(Vec<Term>),
 }
 
-/// What UPDATE and DELETE ask for after IF.
+/// The IF clause of an UPDATE or DELETE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
     /// `IF EXISTS`.
@@ -278,7 +279,7 @@ pub enum Condition {
     All(Vec<Relation>),
 }
 
-/// What an assignment sets and what DELETE removes from a row.
+/// The part of a row that an assignment sets or a DELETE removes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     /// A column.
@@ -300,7 +301,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// The column that the target is, or is in.
+    /// Returns the column that the target refers to or is part of.
     pub fn column(&self) -> &Name {
         match self {
             Self::Column(column) | Self::Element { column, .. } | Self::Field { column, .. } => {
@@ -313,9 +314,9 @@ impl Target {
 /// One assignment of UPDATE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
-    /// What is set; anything but a column takes no change but [`Change::Set`].
+    /// The target. Elements and fields allow only [`Change::Set`].
     pub target: Target,
-    /// To what.
+    /// The operation and its operand.
     pub change: Change,
 }
 
@@ -339,14 +340,14 @@ pub enum OrderBy {
     Column {
         /// The column.
         column: Name,
-        /// Which way.
+        /// The sort direction.
         order: Order,
     },
     /// `c ANN OF v`.
     Nearest {
         /// The column of vectors.
         column: Name,
-        /// The vector to be near to.
+        /// The query vector.
         to: Term,
     },
 }

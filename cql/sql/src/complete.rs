@@ -1,16 +1,15 @@
-//! What may stand at a place of a statement that is being written: keywords, names, types, levels.
+//! Tab completion for the shell: keywords, names, types and consistency levels.
 //!
-//! The text before the place is taken as words and signs, however little of it makes sense yet; the
-//! rules of [`wanted`] say what the grammar lets follow, [`Names`] which names there are. Where a
-//! statement is read whose table stands behind the place, as in `SELECT | FROM t`, the rest of the
-//! statement is looked at too.
+//! The text before the cursor is tokenized, even if it does not parse. The rules in [`wanted`]
+//! decide what the grammar allows next, and [`Names`] supplies the schema's names. If the table is
+//! named after the cursor, as in `SELECT | FROM t`, the rest of the statement is examined too.
 //!
 //! ```text
 //! SELECT v FROM shop.ca|    keyspace shop, its tables that begin with `ca`    shop.carts
 //! ```
 //!
-//! Callers: the shell. Pure. What is offered need not be all that the grammar allows; whether a
-//! statement is right says [`parse`](crate::parse).
+//! The candidates need not cover everything that the grammar allows. Only [`parse`](crate::parse)
+//! decides whether a statement is valid.
 
 mod wanted;
 
@@ -24,35 +23,35 @@ use crate::{FUNCTIONS, Form, FunctionId, Name, Open, split};
 
 use wanted::{Wanted, wanted};
 
-/// The names that statements may use.
+/// The schema names that completion can offer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Names {
-    /// The keyspace of tables that are named without one.
+    /// The current keyspace, used for unqualified table names.
     pub keyspace: Option<String>,
-    /// Of each keyspace its tables, and of each table its columns.
+    /// The column names, by keyspace and table.
     pub keyspaces: BTreeMap<String, BTreeMap<String, Vec<String>>>,
 }
 
-/// What may stand at a place.
+/// The completions at a cursor position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Completion {
-    /// Where the word begins that is being written, in bytes; the place itself if there is none.
+    /// The byte offset of the word being typed, or of the cursor if there is no such word.
     pub start: usize,
-    /// What may stand instead of it.
+    /// The possible replacements for that word.
     pub candidates: Vec<String>,
 }
 
-/// The types of columns by name; behind those that take parameters stands `<`.
+/// Returns the sorted type names. Types that take parameters end in `<`.
 pub(crate) fn type_names() -> Vec<&'static str> {
     let mut names: Vec<_> = NATIVES.iter().map(|native| native.name).chain(OTHER_NAMES).collect();
     names.sort_unstable();
     names
 }
 
-/// What may stand at the byte `at` of a text, which may hold several statements.
+/// Returns the completions at byte offset `at` of `text`, which may contain several statements.
 ///
 /// # Panics
-/// If `at` is not between two characters of the text.
+/// If `at` is not on a character boundary.
 pub fn complete(text: &str, at: usize, names: &Names) -> Completion {
     let before = Line::before(&text[..at]);
     if before.is_closed_to_words {
@@ -74,26 +73,26 @@ pub fn complete(text: &str, at: usize, names: &Names) -> Completion {
     Completion { start: at - before.word.len(), candidates: offer.candidates }
 }
 
-/// A part of a statement that is being written.
+/// A token of an incomplete statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Token<'a> {
     /// A word that may be a keyword or a name.
     Word(&'a str),
-    /// A name in quotes, with them.
+    /// A quoted name, including its quotes.
     Quoted(&'a str),
-    /// A sign.
+    /// A punctuation or operator character.
     Sign(char),
     /// A constant.
     Value,
 }
 
 impl Token<'_> {
-    /// Whether this is a keyword, given in capitals.
+    /// Returns whether the token is `keyword`, which is given in upper case.
     fn is(self, keyword: &str) -> bool {
         matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
 
-    /// The name that this may be.
+    /// Returns the token as an identifier, if it can be one.
     fn name(self) -> Option<String> {
         match self {
             Self::Word(word) => Some(word.to_ascii_lowercase()),
@@ -107,13 +106,13 @@ impl Token<'_> {
     }
 }
 
-/// The statement before a place.
+/// The part of the current statement before the cursor.
 struct Line<'a> {
-    /// Its words and signs, without the one that is being written.
+    /// The tokens, excluding the word being typed.
     tokens: Vec<Token<'a>>,
-    /// The word that is being written.
+    /// The word being typed.
     word: &'a str,
-    /// Whether the place is inside a constant or a comment.
+    /// Whether the cursor is inside a constant or a comment.
     is_closed_to_words: bool,
 }
 
@@ -136,7 +135,7 @@ impl<'a> Line<'a> {
         line
     }
 
-    /// Takes the word that is being written out of the tokens.
+    /// Moves the word being typed out of `tokens`.
     fn end_at(&mut self, last: Piece<'a>) {
         let is_line_comment = last.kind == PieceKind::Comment && !last.text.starts_with("/*");
         match last.kind {
@@ -158,7 +157,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// The words and signs of a text.
+/// Tokenizes `text`.
 fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut found = Vec::new();
     pieces(text).for_each(|piece| push(piece, &mut found));
@@ -208,7 +207,7 @@ fn rest_of_statement(text: &str) -> &str {
     &text[..end]
 }
 
-/// Whether the person writes keywords in lower case.
+/// Returns whether the user types keywords in lower case.
 fn is_lower(line: &Line<'_>) -> bool {
     let first = match line.tokens.first() {
         Some(Token::Word(word)) => word,
@@ -217,7 +216,7 @@ fn is_lower(line: &Line<'_>) -> bool {
     first.contains(|char: char| char.is_ascii_lowercase())
 }
 
-/// The table that a statement reads or writes: its keyspace, if it is named, and its name.
+/// Returns the optional keyspace and the name of the table that a statement reads or writes.
 fn table_of(statement: &[Token<'_>]) -> Option<(Option<String>, String)> {
     let is_before_table = |token: &Token<'_>| {
         ["FROM", "INTO", "UPDATE", "TABLE"].iter().any(|keyword| token.is(keyword))
@@ -231,7 +230,7 @@ fn table_of(statement: &[Token<'_>]) -> Option<(Option<String>, String)> {
     }
 }
 
-/// What is offered for the word that is being written.
+/// Collects the candidates for the word being typed.
 struct Offer<'a> {
     names: &'a Names,
     table: Option<(Option<String>, String)>,
@@ -263,13 +262,13 @@ impl Offer<'_> {
         }
     }
 
-    /// Offers a keyword, in the case in which the person writes.
+    /// Offers a keyword in the letter case that the user types.
     fn add_word(&mut self, word: &str) {
         let word = if self.is_lower { word.to_ascii_lowercase() } else { word.to_owned() };
         self.add_one(word);
     }
 
-    /// Offers functions with what follows their names.
+    /// Offers function names, including their parentheses.
     fn add_functions(&mut self) {
         self.add_one("cast(".to_owned());
         for function in FUNCTIONS {
@@ -295,7 +294,7 @@ impl Offer<'_> {
         }
     }
 
-    /// Offers the columns of the table; before it is known, those of all tables of the keyspace.
+    /// Offers the table's columns, or those of all tables in the keyspace if it is not known yet.
     fn add_columns(&mut self) {
         let (keyspace, table) = match &self.table {
             Some((keyspace, table)) => (keyspace.as_ref(), Some(table)),

@@ -1,25 +1,25 @@
-//! What constants are worth for a type.
+//! Evaluates constant terms as values of a given type.
 //!
-//! The rule is Cassandra's: a kind of literal fits some types whatever its digits are; then the type
-//! reads the text. Callers: the binder, the shell when it looks for the key of a statement's row.
+//! As in Cassandra, the kind of literal alone decides which types accept it. The type then parses
+//! the literal's text.
 
 use types::native::LiteralForm;
 use types::{CqlType, LiteralError, Value};
 
 use crate::{Literal, Term, TermKind, TypeName};
 
-/// Why a term is no constant of a type.
+/// Why a term could not be evaluated as a constant of a type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConstantError {
-    /// A constant of another kind than the type takes.
+    /// The type does not accept this kind of constant.
     #[error("{given} is not {}{}", kind.with_article(), notation(kind))]
     WrongKind {
-        /// The type wanted.
+        /// The expected type.
         kind: CqlType,
-        /// What stands there: `an integer`, `a list`…
+        /// The kind that was found, such as `an integer` or `a list`.
         given: &'static str,
     },
-    /// A constant of the right kind that the type cannot read.
+    /// The kind of constant is right, but its text is invalid for the type.
     #[error(transparent)]
     Literal(#[from] LiteralError),
     /// Null inside a collection.
@@ -59,12 +59,12 @@ pub enum ConstantError {
     /// A bind marker or a function call, whose value is not in the text.
     #[error("{given} is not a constant")]
     NotConstant {
-        /// What stands there.
+        /// The kind of term that was found.
         given: &'static str,
     },
 }
 
-/// How collections and tuples are written, which their brackets tell apart.
+/// Returns a syntax hint for collections and tuples, whose literals differ in their brackets.
 fn notation(kind: &CqlType) -> &'static str {
     match kind {
         CqlType::List(_) | CqlType::Vector(..) => "; write [a, b]",
@@ -77,7 +77,7 @@ fn notation(kind: &CqlType) -> &'static str {
 }
 
 impl Literal {
-    /// The value of the literal as one of `kind`; `None` for null.
+    /// Evaluates the literal as a value of `kind`. Returns `None` for null.
     pub fn value(&self, kind: &CqlType) -> Result<Option<Value>, ConstantError> {
         let Some(form) = self.literal_form() else { return Ok(None) };
         let kind = kind.thawed();
@@ -97,13 +97,13 @@ impl Literal {
             Self::Uuid(id) => &id.to_string(),
         };
         Ok(Some(match Value::parse(kind, text)? {
-            // An IPv4 address is one however a statement writes it, as in Java: both forms are one key.
+            // As in Java, an IPv4-mapped address becomes IPv4, so that both forms are the same key.
             Value::Inet(address) => Value::Inet(address.to_canonical()),
             value => value,
         }))
     }
 
-    /// How the constant is written; null is written like none.
+    /// Returns the kind of literal, or `None` for null.
     fn literal_form(&self) -> Option<LiteralForm> {
         Some(match self {
             Self::Null => return None,
@@ -132,7 +132,7 @@ impl Literal {
 }
 
 impl Term {
-    /// The value of a term without markers and calls as one of `kind`; `None` for null.
+    /// Evaluates a term without markers or calls as a value of `kind`. Returns `None` for null.
     pub fn constant(&self, kind: &CqlType) -> Result<Option<Value>, ConstantError> {
         let each = |of: &CqlType, terms: &[Self]| {
             terms.iter().map(|term| term.element(kind, of)).collect::<Result<Vec<_>, _>>()
@@ -189,7 +189,7 @@ impl Term {
                 Value::User(values)
             }
             (TermKind::Set(terms), CqlType::User(_)) if terms.is_empty() => Value::User(Vec::new()),
-            // Brackets around one value, for a type that is no tuple.
+            // For a type other than a tuple, this is just a value in parentheses.
             (TermKind::Tuple(terms), _) if terms.len() == 1 => return terms[0].constant(kind),
             (other, kind) => {
                 let given = other.form();

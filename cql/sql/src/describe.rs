@@ -1,49 +1,49 @@
-//! DESCRIBE: what is to be described, and its text.
+//! The syntax tree of DESCRIBE, and its `Display`.
 
 use std::fmt::{self, Display, Formatter};
 
 use crate::{Name, Qualified};
 
-/// `DESCRIBE … [WITH INTERNALS]`; DESC is the same word.
+/// `DESCRIBE … [WITH INTERNALS]`. DESC is a synonym.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Describe {
-    /// What is described.
+    /// The object to describe.
     pub subject: DescribeSubject,
-    /// Whether WITH INTERNALS is there.
+    /// Whether WITH INTERNALS is present.
     pub with_internals: bool,
 }
 
-/// What is described.
+/// The object of a DESCRIBE statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DescribeSubject {
     /// `CLUSTER`.
     Cluster,
-    /// `[FULL] SCHEMA`: all that users have made; FULL, and what is the server's own.
+    /// `[FULL] SCHEMA`: all user-created objects. FULL adds the system keyspaces.
     Schema {
-        /// Whether FULL is there.
+        /// Whether FULL is present.
         is_full: bool,
     },
-    /// `KEYSPACES`, `TABLES`…: the names of all of a kind.
+    /// `KEYSPACES`, `TABLES`…: lists the names of all objects of one kind.
     All(DescribeKind),
     /// `[ONLY] KEYSPACE [ks]`.
     Keyspace {
-        /// Whether ONLY is there: without what is in it.
+        /// Whether ONLY is present, which omits the keyspace's contents.
         is_only: bool,
-        /// The keyspace; none: that of the session.
+        /// The keyspace, or `None` for the session's keyspace.
         keyspace: Option<Name>,
     },
     /// `TABLE t`, `TYPE t`…
     One {
-        /// What it is.
+        /// The kind of object.
         kind: DescribeKind,
         /// Its name.
         name: Qualified,
     },
-    /// A name alone: of a keyspace, or of something in one.
+    /// A bare name, of a keyspace or of an object in one.
     Any(Qualified),
 }
 
-/// Kinds of what a schema has.
+/// A kind of schema object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DescribeKind {
     /// Keyspaces; only as a list.
@@ -62,7 +62,7 @@ pub enum DescribeKind {
     View,
 }
 
-/// The words that ask for a list, and for a list of what.
+/// The keywords that list all objects of a kind.
 pub(crate) const LISTS: [(&str, DescribeKind); 6] = [
     ("KEYSPACES", DescribeKind::Keyspace),
     ("TABLES", DescribeKind::Table),
@@ -72,7 +72,7 @@ pub(crate) const LISTS: [(&str, DescribeKind); 6] = [
     ("AGGREGATES", DescribeKind::Aggregate),
 ];
 
-/// The words before a name, and what it is the name of.
+/// The keywords that precede the name of an object of each kind.
 pub(crate) const KINDS: [(&[&str], DescribeKind); 7] = [
     (&["TABLE"], DescribeKind::Table),
     (&["COLUMNFAMILY"], DescribeKind::Table),
@@ -114,13 +114,13 @@ impl Display for DescribeSubject {
     }
 }
 
-/// A name alone, which must not pass for one of the words that may stand in its place.
+/// Prints a bare name, in quotes if it could be mistaken for a keyword of DESCRIBE.
 fn fmt_any(f: &mut Formatter<'_>, name: &Qualified) -> fmt::Result {
     let is_word = name.keyspace.is_none() && is_subject(&name.name.text);
     if is_word { write!(f, "\"{}\"", name.name.text) } else { name.fmt(f) }
 }
 
-/// Whether a word in lower case says what to describe, where it is not in quotes.
+/// Returns whether an unquoted lowercase word is a keyword after DESCRIBE.
 fn is_subject(word: &str) -> bool {
     let lists = LISTS.iter().map(|(word, _)| *word);
     let kinds = KINDS.iter().map(|(words, _)| words[0]);

@@ -1,8 +1,8 @@
-//! What is wrong with a text.
+//! Syntax errors.
 
 use crate::Position;
 
-/// Why a text is not one statement: where, what should stand there, and what does.
+/// Why a statement could not be parsed: the position, what was expected and what was found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}:{column}: expected {expected}, found {found}")]
 pub struct SyntaxError {
@@ -10,21 +10,21 @@ pub struct SyntaxError {
     pub line: u32,
     /// The column, counted from 1 in characters.
     pub column: u32,
-    /// What the grammar asks for.
+    /// What the grammar expects.
     pub expected: String,
-    /// What stands there, or its beginning.
+    /// What was found, truncated if it is long.
     pub found: String,
 }
 
 impl SyntaxError {
-    /// The error as one of a greater text, of which the faulty one begins at `start`.
+    /// Makes the position relative to an enclosing script in which the statement begins at `start`.
     #[must_use]
     pub fn within(self, start: Position) -> Self {
         let Position { line, column } = start.outward(self.position());
         Self { line, column, ..self }
     }
 
-    /// Where the text stops making sense.
+    /// Returns the position of the error.
     pub fn position(&self) -> Position {
         Position { line: self.line, column: self.column }
     }

@@ -1,11 +1,9 @@
-//! The functions of CQL: their names, what they take and what they give.
+//! The table of built-in CQL functions: names, parameters and return types.
 //!
-//! A function stands here and nowhere else. The planner finds it in this table and computes it by its
-//! [`FunctionId`]; completion, HELP and the colours of the shell read the names. Names are those of
-//! Cassandra 5, with the older ones beside them. Conversions between blobs and other types, such as
-//! `int_as_blob`, follow from the names of the types.
-//!
-//! Callers: the planner, the shell. Pure.
+//! Each function is declared only here. The planner looks it up in this table and evaluates it by
+//! its [`FunctionId`]. The shell reads the names for completion, HELP and syntax highlighting. The
+//! names are those of Cassandra 5, with the older names as aliases. Blob conversions such as
+//! `int_as_blob` are derived from the type names.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -14,30 +12,30 @@ use types::CqlType;
 /// A function.
 #[derive(Debug)]
 pub struct Function {
-    /// Which one it is.
+    /// The id by which the planner evaluates the function.
     pub id: FunctionId,
     /// Its name.
     pub name: &'static str,
-    /// What else it is called, in lower case.
+    /// Its aliases, in lower case.
     pub others: &'static [&'static str],
-    /// The ways to call it; the first that fits counts.
+    /// Its overloads. The first one that matches is used.
     pub forms: &'static [Form],
-    /// What it is for.
+    /// A short description for HELP.
     pub text: &'static str,
 }
 
-/// One way to call a function.
+/// One overload of a function.
 #[derive(Debug)]
 pub struct Form {
-    /// What it takes.
+    /// The parameters.
     pub takes: &'static [Parameter],
-    /// How many of these, at the end, may be left out.
+    /// How many trailing parameters are optional.
     pub optional: usize,
-    /// The type of what it gives.
+    /// The return type.
     pub gives: Gives,
 }
 
-/// What a function takes in one place.
+/// The values that a parameter accepts.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Parameter {
     /// A value of this type.
@@ -66,26 +64,26 @@ pub enum Parameter {
     Key,
 }
 
-/// The type of what a function gives.
+/// The return type of a function.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Gives {
-    /// This.
+    /// A fixed type.
     Is(CqlType),
-    /// That of the first argument.
+    /// The type of the first argument.
     Same,
-    /// That of the first argument's elements.
+    /// The element type of the first argument.
     Element,
     /// A set of the keys of the first argument.
     Keys,
     /// A list of the values of the first argument.
     Values,
-    /// Whatever is wanted in its place.
+    /// The type that the context requires.
     Wanted,
 }
 
-/// What a function computes.
+/// Identifies a built-in function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the table says what each of them is")]
+#[expect(missing_docs, reason = "`FUNCTIONS` describes each variant")]
 pub enum FunctionId {
     Abs,
     Avg,
@@ -143,7 +141,8 @@ use Parameter::{
     Any, Collection, Column, Elements, Key, Map, Number, Numbers, Of, Same, Text, Vector,
 };
 
-/// A form that needs all of its arguments. No function: what one returns cannot be referred to here.
+/// An overload without optional parameters. This is a macro because the constant table cannot
+/// borrow a function's result.
 macro_rules! form {
     ($takes:expr, $gives:expr) => {
         Form { takes: $takes, optional: 0, gives: $gives }
@@ -174,7 +173,7 @@ const SIMILARITY: &[Form] = &[form!(&[Vector, Vector], Gives::Is(CqlType::Float)
 
 /// All functions, by name.
 pub const FUNCTIONS: &[Function] = &[
-    function!(FunctionId::Abs, "abs", &[], NUMBER, "a number without its sign"),
+    function!(FunctionId::Abs, "abs", &[], NUMBER, "the absolute value of a number"),
     function!(FunctionId::Avg, "avg", &[], NUMBER, "the mean of all rows"),
     function!(
         FunctionId::CollectionAvg,
@@ -216,7 +215,7 @@ pub const FUNCTIONS: &[Function] = &[
         "context",
         &[],
         &[form!(&[], Gives::Is(CqlType::Blob))],
-        "what to write the row again with, so that it replaces what was read",
+        "the row's causal context; a write USING CONTEXT replaces the siblings that were read",
     ),
     function!(
         FunctionId::Count,
@@ -231,21 +230,21 @@ pub const FUNCTIONS: &[Function] = &[
         "current_time",
         &["currenttime"],
         TIME,
-        "the time of day now, in UTC",
+        "the current time of day, in UTC",
     ),
     function!(
         FunctionId::CurrentTimestamp,
         "current_timestamp",
         &["currenttimestamp"],
         TIMESTAMP,
-        "the time now",
+        "the current timestamp",
     ),
     function!(
         FunctionId::Now,
         "current_timeuuid",
         &["currenttimeuuid"],
         TIMEUUID,
-        "a new id of the time now",
+        "a new timeuuid for the current time",
     ),
     function!(FunctionId::Exp, "exp", &[], NUMBER, "e to the power of a number"),
     function!(
@@ -265,14 +264,14 @@ pub const FUNCTIONS: &[Function] = &[
             },
             form!(&[Of(CqlType::Time), Of(CqlType::Duration)], Gives::Same),
         ],
-        "the beginning of the span that a time lies in, counted from 1970 or from the third argument",
+        "a time rounded down to a multiple of a duration, counted from 1970 or the third argument",
     ),
     function!(
         FunctionId::FromJson,
         "from_json",
         &["fromjson"],
         &[form!(&[Of(CqlType::Text)], Gives::Wanted)],
-        "the value that a text of JSON stands for, in values only",
+        "parses a JSON string as a value; not allowed in selections",
     ),
     function!(FunctionId::Log, "log", &[], NUMBER, "the natural logarithm of a number"),
     function!(FunctionId::Log10, "log10", &[], NUMBER, "the logarithm of a number to the base 10"),
@@ -295,21 +294,21 @@ pub const FUNCTIONS: &[Function] = &[
         "mask_default",
         &[],
         ANY,
-        "instead of a value one that is the same for all: **** or 0",
+        "masks a value with a fixed default, such as **** or 0",
     ),
     function!(
         FunctionId::MaskHash,
         "mask_hash",
         &[],
         &[Form { takes: &[Any, Of(CqlType::Text)], optional: 1, gives: Gives::Is(CqlType::Blob) }],
-        "instead of a value its hash: SHA-256, or SHA-224, SHA-384 or SHA-512",
+        "masks a value with its hash: SHA-256 (default), SHA-224, SHA-384 or SHA-512",
     ),
     function!(
         FunctionId::MaskInner,
         "mask_inner",
         &[],
         PART_OF_TEXT,
-        "a text with * for all but so many characters at its beginning and end",
+        "masks a text with *, except for the given number of leading and trailing characters",
     ),
     function!(FunctionId::MaskNull, "mask_null", &[], ANY, "null instead of a value"),
     function!(
@@ -317,14 +316,14 @@ pub const FUNCTIONS: &[Function] = &[
         "mask_outer",
         &[],
         PART_OF_TEXT,
-        "a text with * for so many characters at its beginning and end",
+        "masks the given number of leading and trailing characters of a text with *",
     ),
     function!(
         FunctionId::MaskReplace,
         "mask_replace",
         &[],
         &[form!(&[Any, Same], Gives::Same)],
-        "the second value instead of the first",
+        "masks the first argument with the second",
     ),
     function!(FunctionId::Max, "max", &[], ANY, "the greatest value of all rows"),
     function!(
@@ -332,7 +331,7 @@ pub const FUNCTIONS: &[Function] = &[
         "max_timeuuid",
         &["maxtimeuuid"],
         BOUND_OF_TIMEUUIDS,
-        "the greatest id of a time",
+        "the largest timeuuid for a timestamp",
     ),
     function!(
         FunctionId::MaxWriteTime,
@@ -347,37 +346,37 @@ pub const FUNCTIONS: &[Function] = &[
         "min_timeuuid",
         &["mintimeuuid"],
         BOUND_OF_TIMEUUIDS,
-        "the least id of a time",
+        "the smallest timeuuid for a timestamp",
     ),
-    function!(FunctionId::Now, "now", &[], TIMEUUID, "a new id of the time now"),
+    function!(FunctionId::Now, "now", &[], TIMEUUID, "a new timeuuid for the current time"),
     function!(FunctionId::Round, "round", &[], NUMBER, "the nearest whole number"),
     function!(
         FunctionId::SiblingCount,
         "sibling_count",
         &[],
         &[form!(&[], Gives::Is(CqlType::Int))],
-        "how many versions the row has",
+        "the number of siblings in the row",
     ),
     function!(
         FunctionId::SimilarityCosine,
         "similarity_cosine",
         &[],
         SIMILARITY,
-        "how much two vectors point the same way, from 0 to 1",
+        "the cosine similarity of two vectors, from 0 to 1",
     ),
     function!(
         FunctionId::SimilarityDotProduct,
         "similarity_dot_product",
         &[],
         SIMILARITY,
-        "the same of vectors whose length is 1, in less time",
+        "the dot product similarity; like cosine for unit vectors, but faster",
     ),
     function!(
         FunctionId::SimilarityEuclidean,
         "similarity_euclidean",
         &[],
         SIMILARITY,
-        "how near two vectors lie to each other, from 0 to 1",
+        "the Euclidean similarity of two vectors, from 0 to 1",
     ),
     function!(FunctionId::Sum, "sum", &[], NUMBER, "the sum of all rows"),
     function!(
@@ -390,7 +389,7 @@ pub const FUNCTIONS: &[Function] = &[
             form!(&[Of(CqlType::Date)], Gives::Is(CqlType::Date)),
             form!(&[Of(CqlType::Bigint)], Gives::Is(CqlType::Date)),
         ],
-        "the day of a time",
+        "the date of a timestamp or timeuuid",
     ),
     function!(
         FunctionId::ToJson,
@@ -408,7 +407,7 @@ pub const FUNCTIONS: &[Function] = &[
             form!(&[Of(CqlType::Timeuuid)], Gives::Is(CqlType::Timestamp)),
             form!(&[Of(CqlType::Date)], Gives::Is(CqlType::Timestamp)),
         ],
-        "the time of an id, or the beginning of a day",
+        "the timestamp of a timeuuid, or midnight of a date",
     ),
     function!(
         FunctionId::ToUnixTimestamp,
@@ -420,52 +419,52 @@ pub const FUNCTIONS: &[Function] = &[
             form!(&[Of(CqlType::Date)], Gives::Is(CqlType::Bigint)),
             form!(&[Of(CqlType::Bigint)], Gives::Is(CqlType::Bigint)),
         ],
-        "the milliseconds of a time since 1970",
+        "a time as milliseconds since 1970",
     ),
     function!(
         FunctionId::Token,
         "token",
         &[],
         &[form!(&[Key], Gives::Is(CqlType::Bigint))],
-        "where a partition key lies on the ring",
+        "the token of a partition key: its position on the ring",
     ),
     function!(
         FunctionId::Ttl,
         "ttl",
         &[],
         &[form!(&[Column], Gives::Is(CqlType::Int))],
-        "how many seconds a column has left",
+        "the remaining TTL of a column, in seconds",
     ),
     function!(
         FunctionId::Uuid,
         "uuid",
         &[],
         &[form!(&[], Gives::Is(CqlType::Uuid))],
-        "a new random id",
+        "a new random uuid",
     ),
     function!(
         FunctionId::WriteNode,
         "writenode",
         &[],
         &[form!(&[], Gives::Is(CqlType::Text))],
-        "the node that wrote a version",
+        "the node that wrote a sibling",
     ),
     function!(
         FunctionId::WriteTime,
         "writetime",
         &[],
         WRITE_TIME,
-        "when a column was written, in microseconds; writetime() that of a version",
+        "a column's write time in microseconds; without an argument, the sibling's write time",
     ),
 ];
 
 impl Function {
-    /// The function that has this name, in lower case.
+    /// Looks up a function by its lowercase name or alias.
     pub fn find(name: &str) -> Option<&'static Self> {
         FUNCTIONS.iter().find(|function| function.name == name || function.others.contains(&name))
     }
 
-    /// What it takes, in words: `one number`, `(timestamp, duration [, timestamp])`.
+    /// Describes the parameters for messages: `one number`, `(timestamp, duration [, timestamp])`.
     pub fn takes(&self) -> String {
         let forms: Vec<String> = match self.forms {
             [Form { takes: [], .. }] => return "nothing".to_owned(),
@@ -483,7 +482,7 @@ impl Function {
 }
 
 impl Display for Form {
-    /// What stands behind the name: `(timestamp, duration [, timestamp])`.
+    /// Formats the parameter list: `(timestamp, duration [, timestamp])`.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let needed = self.takes.len() - self.optional;
         f.write_str("(")?;

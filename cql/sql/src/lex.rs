@@ -1,7 +1,8 @@
-//! Texts as tokens of sqlparser, without space and comments.
+//! The lexer: converts text to sqlparser tokens, dropping whitespace and comments.
 //!
-//! The tokenizer of sqlparser, under a dialect of our own, reads words, numbers and signs. What it
-//! would misread is cut out before ([`scan`](crate::scan)) and becomes a token here:
+//! sqlparser's tokenizer reads words, numbers and symbols under a custom dialect.
+//! [`scan`](crate::scan) first extracts what that tokenizer would misread, and this module converts
+//! those pieces to tokens:
 //!
 //! ```text
 //! 'a', $$a$$   SingleQuotedString     "A"    Word, with its quote
@@ -9,7 +10,7 @@
 //! P0001-02-03T04:05:06                DollarQuotedString, tagged
 //! ```
 //!
-//! Callers: [`parser`](crate::parser). The last token is always `EOF`, at the end of the text.
+//! The last token is always `EOF`, positioned at the end of the text.
 
 use sqlparser::ast::DollarQuotedString;
 use sqlparser::dialect::Dialect;
@@ -18,17 +19,18 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, Word};
 use crate::scan::{Piece, PieceKind, pieces};
 use crate::{Position, STATEMENT_BYTES_MAX, SyntaxError};
 
-/// How many tokens one statement may have: enough for the most markers that the protocol can count, each
-/// with a comma. A token takes about a hundred bytes of memory.
+/// The maximum number of tokens in a statement. It allows the protocol's maximum number of markers,
+/// each with a comma. A token takes about 100 bytes of memory.
 const TOKENS_MAX: usize = 1 << 18;
-/// How long one run of words, numbers and signs without a space, bracket or comma may be.
+/// The maximum length of a run of code without a space, bracket or comma.
 const CODE_BYTES_MAX: usize = 1 << 16;
-/// The tag of a UUID. Code never holds a `$` that could make another token with a tag.
+/// The tag of a UUID token. Input cannot forge it, because code never contains a `$` that could
+/// start a tagged string.
 const UUID_TAG: &str = "uuid";
-/// The tag of a duration that the tokenizer would take apart.
+/// The tag of a duration that the tokenizer would otherwise split.
 const DURATION_TAG: &str = "duration";
 
-/// What CQL calls a word. Everything else that dialects may vary stays at sqlparser's defaults.
+/// Defines CQL's identifier characters. All other dialect settings keep sqlparser's defaults.
 #[derive(Debug)]
 pub(crate) struct Cql;
 
@@ -60,7 +62,7 @@ pub(crate) fn lex(text: &str) -> Result<Vec<TokenWithSpan>, SyntaxError> {
         }
         push(piece, end, &mut tokens)?;
         if tokens.len() > TOKENS_MAX {
-            let expected = format!("a statement of at most {TOKENS_MAX} words and signs");
+            let expected = format!("a statement of at most {TOKENS_MAX} tokens");
             return Err(SyntaxError::new(end, expected, "more"));
         }
     }
@@ -68,12 +70,12 @@ pub(crate) fn lex(text: &str) -> Result<Vec<TokenWithSpan>, SyntaxError> {
     Ok(tokens)
 }
 
-/// The text of a token that stands for a UUID.
+/// Returns the text of a UUID token.
 pub(crate) fn uuid_of(token: &Token) -> Option<&str> {
     tagged(token, UUID_TAG)
 }
 
-/// The text of a token that stands for a duration of the form `P0001-02-03T04:05:06`.
+/// Returns the text of a duration token of the form `P0001-02-03T04:05:06`.
 pub(crate) fn duration_of(token: &Token) -> Option<&str> {
     tagged(token, DURATION_TAG)
 }
@@ -117,7 +119,7 @@ fn with_tag(text: &str, tag: &str) -> Token {
     })
 }
 
-/// Of `1..2` the tokenizer would make the numbers `1.` and `.2`.
+/// Tokenizes code, splitting at `..` first. The tokenizer would read `1..2` as `1.` and `.2`.
 fn push_code(mut piece: Piece<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<(), SyntaxError> {
     while let Some((before, behind)) = piece.text.split_once("..") {
         push_between(Piece { text: before, ..piece }, tokens)?;
@@ -141,19 +143,23 @@ fn push_between(piece: Piece<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<(),
     Tokenizer::new(&Cql, piece.text).tokenize_with_location_into_buf(&mut code).map_err(
         |error| {
             let at = position(outward(error.location));
-            SyntaxError::new(at, "a word, a number or a sign", error.message)
+            SyntaxError::new(at, "a word, a number or a symbol", error.message)
         },
     )?;
     for TokenWithSpan { token, span } in code {
         let (start, end) = (outward(span.start), outward(span.end));
-        // Two signs that no grammar of ours joins.
+        // CQL has no `>>` or `::`, so split them into two tokens.
         let (token, count) = match token {
             Token::ShiftRight => (Token::Gt, 2),
             Token::DoubleColon => (Token::Colon, 2),
-            // The tokenizer takes other scripts' white space for ours.
+            // The tokenizer accepts non-ASCII whitespace, but CQL does not.
             Token::Whitespace(space) => {
                 let found = format!("{:?}", space.to_string());
-                return Err(SyntaxError::new(position(start), "a word, a number or a sign", found));
+                return Err(SyntaxError::new(
+                    position(start),
+                    "a word, a number or a symbol",
+                    found,
+                ));
             }
             token => (token, 1),
         };
@@ -180,7 +186,7 @@ fn blob(piece: Piece<'_>) -> Result<Token, SyntaxError> {
     Ok(Token::HexStringLiteral(digits.to_owned()))
 }
 
-/// A quotation without its quotes, doubled ones made single.
+/// Removes the enclosing quotes and unescapes doubled ones.
 fn unquoted(text: &str, quote: char) -> String {
     let quote = String::from(quote);
     text[1..text.len() - 1].replace(&quote.repeat(2), &quote)
@@ -195,7 +201,7 @@ fn quotation(kind: PieceKind) -> &'static str {
     }
 }
 
-/// What an error shows of a text: its beginning.
+/// Truncates text for an error message.
 pub(crate) fn shown(text: &str) -> String {
     const SHOWN_MAX: usize = 40;
     let mut begin: String = text.chars().take(SHOWN_MAX).collect();
@@ -205,9 +211,9 @@ pub(crate) fn shown(text: &str) -> String {
     format!("`{begin}`")
 }
 
-/// sqlparser's place as ours.
+/// Converts a sqlparser location to a [`Position`].
 pub(crate) fn position(Location { line, column }: Location) -> Position {
-    // A text of at most a mebibyte has fewer lines and columns.
+    // The statement size limit keeps lines and columns within `u32`.
     let bounded = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
     Position { line: bounded(line), column: bounded(column) }
 }
@@ -279,11 +285,11 @@ mod tests {
                 "line 1:1: expected an even number of hexadecimal digits after 0x, found `0xfg`",
             ),
             ("\"\"", "line 1:1: expected a name between the quotes, found `\"\"`"),
-            ("a\u{A0}b", "line 1:2: expected a word, a number or a sign, found \" \""),
+            ("a\u{A0}b", "line 1:2: expected a word, a number or a symbol, found \" \""),
         ] {
             assert_eq!(refusal(text), error);
         }
-        assert!(refusal(&"(".repeat(1_000_000)).contains("at most 262144 words and signs"));
+        assert!(refusal(&"(".repeat(1_000_000)).contains("at most 262144 tokens"));
         assert!(refusal(&"1L".repeat(500_000)).contains("a word of at most 65536 bytes"));
         assert!(refusal(&" ".repeat(STATEMENT_BYTES_MAX + 1)).contains("at most 67108864 bytes"));
     }

@@ -1,18 +1,20 @@
-//! What a statement means: text to syntax tree and back.
+//! The CQL parser and printer: text to syntax tree and back.
 //!
-//! [`parse`] turns one statement of CQL, with our own clauses `USING CONTEXT`, `USING CONSISTENCY` and
-//! `RETURNING`, into a [`Statement`]; `Display` turns the tree into text again. [`split`] cuts a
-//! script into statements; [`complete`] says what may come next in one that is being written, and [`tones`]
-//! what its parts are. Statements that Cassandra has and Starling has not are recognised by their
-//! first words ([`Statement::Unsupported`]), so that a server can refuse them by name.
+//! [`parse`] turns one CQL statement into a [`Statement`], and `Display` turns the tree back into
+//! text. The grammar includes Starling's extensions `USING CONTEXT`, `USING CONSISTENCY` and
+//! `RETURNING`. Cassandra statements that Starling lacks are recognized by their first words
+//! ([`Statement::Unsupported`]), so that the server can reject them by name.
+//!
+//! For the shell, [`split`] divides a script into statements, [`complete`] provides tab completion,
+//! and [`tones`] provides syntax highlighting.
 //!
 //! ```text
 //! text -> scan (strings, comments, uuids) -> lex (sqlparser's tokenizer) -> parser -> Statement
 //! ```
 //!
-//! Nothing here knows a schema: whether a name or a type exists is for the binder to say. Callers:
-//! the server's sessions and the shell. Pure: no I/O, no clock; any text is parsed or refused, in
-//! bounded memory and stack.
+//! The crate knows no schema; the binder checks that names and types exist. It has no I/O or clock.
+//!
+//! Invariant: any input is parsed or rejected with bounded memory and stack.
 
 mod clause;
 mod complete;
@@ -53,6 +55,6 @@ pub use term::{Literal, Marker, Name, Operator, Qualified, Term, TermKind, TypeN
 pub use tone::{Tone, tones};
 pub use user_type::{AlterType, CreateType, DropType, TypeAlteration};
 
-/// How long one statement may be, in bytes: longer than a node takes in one request, unless it is told to.
-/// How many words and signs it may have is bounded by itself.
+/// The maximum length of a statement in bytes, which exceeds a node's default request size limit.
+/// The number of tokens has a separate limit.
 pub const STATEMENT_BYTES_MAX: usize = 64 << 20;

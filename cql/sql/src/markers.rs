@@ -1,6 +1,6 @@
-//! The bind markers of a statement.
+//! Collects a statement's bind markers.
 //!
-//! Callers: PREPARE, which tells the client how many values a statement takes and by what names.
+//! The response to PREPARE uses them to report the number and names of the statement's values.
 
 use crate::{
     Alteration, Assignment, Attribute, Batch, BatchStatement, Change, Condition, Delete, InList,
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Statement {
-    /// The statement's bind markers in the order of its text.
+    /// Returns the statement's bind markers in source order.
     pub fn markers(&self) -> Vec<&Marker> {
         let mut found = Found(Vec::new());
         match self {

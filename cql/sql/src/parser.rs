@@ -1,9 +1,9 @@
-//! The grammar: tokens to a tree, by recursive descent.
+//! A recursive descent parser from tokens to the syntax tree.
 //!
-//! The cursor over the tokens is sqlparser's; the rules are our own, for of CQL's statements it knows
-//! few. Words mean something only where the grammar asks for them, so nearly every word is a name.
-//! One file per group of rules: [`definition`] the schema, [`query`] the data, [`clause`] and [`term`]
-//! what they are made of.
+//! It uses sqlparser's token cursor but its own grammar rules, because sqlparser supports few CQL
+//! statements. Keywords are contextual, so nearly every word is a valid identifier. The rules are
+//! grouped by file: [`definition`] for schema statements, [`query`] for data statements, and
+//! [`clause`] and [`term`] for their parts.
 
 mod clause;
 mod definition;
@@ -26,16 +26,15 @@ use crate::lex::{Cql, lex, position, shown, uuid_of};
 use crate::{Name, Position, PropertyValue, Qualified, Statement, SyntaxError};
 use types::words::is_reserved;
 
-/// How deep terms, types and selectors may be nested.
+/// The maximum nesting depth of terms, types and selectors.
 pub const DEPTH_MAX: usize = 64;
 
-/// Reads one statement, with or without semicolons at its end.
+/// Parses one statement, with optional trailing semicolons.
 ///
-/// Cost: about five microseconds for a short one; memory grows with the text, some two hundred bytes
-/// for each word and sign.
+/// Cost: about 5 microseconds for a short statement, and about 200 bytes of memory per token.
 ///
 /// # Errors
-/// A [`SyntaxError`] at the first place where no statement continues.
+/// A [`SyntaxError`] at the first token that cannot continue a valid statement.
 pub fn parse(text: &str) -> Result<Statement, SyntaxError> {
     let mut parser = Parser::new(text)?;
     let statement = parser.statement(text)?;
@@ -46,7 +45,7 @@ pub fn parse(text: &str) -> Result<Statement, SyntaxError> {
     }
 }
 
-/// The value of an option, as it would stand after its `=`.
+/// Parses the value of an option, which is the text after its `=`.
 impl FromStr for PropertyValue {
     type Err = SyntaxError;
 
@@ -60,7 +59,7 @@ impl FromStr for PropertyValue {
     }
 }
 
-/// Statements that are known by their first words only, and what to call them. The first that fits counts.
+/// The leading keywords and names of unsupported statements. The first match is used.
 const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["DROP", "AGGREGATE", "IF", "EXISTS"], "DROP AGGREGATE IF EXISTS"),
     (&["DROP", "FUNCTION", "IF", "EXISTS"], "DROP FUNCTION IF EXISTS"),
@@ -85,7 +84,7 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["DROP", "TRIGGER"], "DROP TRIGGER"),
 ];
 
-/// Statements about roles, which are known by their first words, and what to call them.
+/// The leading keywords and names of role management statements.
 const ROLES: &[(&[&str], &str)] = &[
     (&["ADD", "IDENTITY"], "ADD IDENTITY"),
     (&["ALTER", "ROLE"], "ALTER ROLE"),
@@ -99,22 +98,22 @@ const ROLES: &[(&[&str], &str)] = &[
     (&["LIST", "ROLES"], "LIST ROLES"),
     (&["LIST", "SUPERUSERS"], "LIST SUPERUSERS"),
     (&["LIST", "USERS"], "LIST USERS"),
-    // All others list permissions, of all kinds or of one.
+    // Every other LIST statement lists permissions.
     (&["LIST"], "LIST PERMISSIONS"),
     (&["LOGIN"], "LOGIN"),
     (&["REVOKE"], "REVOKE"),
 ];
 
-/// A place in the tokens of a statement.
+/// The parser's state within one statement.
 struct Parser {
     tokens: Tokens<'static>,
-    /// How many markers were met.
+    /// The number of bind markers seen so far.
     markers: u16,
-    /// How deep the rules are nested now.
+    /// The current nesting depth.
     depth: usize,
-    /// How many operators the expression has that is being read; none outside of one.
+    /// The number of operators in the current expression, or `None` outside an expression.
     operators: Option<usize>,
-    /// Where the selection begins that is being read.
+    /// The token index at which the current selection begins.
     selection: usize,
 }
 
@@ -159,9 +158,10 @@ impl Parser {
         self.definition()
     }
 
-    /// Whether `MASKED WITH f(…)`, `MASKED WITH DEFAULT` or `ALTER c DROP MASKED` comes anywhere.
+    /// Returns whether the rest of the statement contains `MASKED WITH f(…)`, `MASKED WITH DEFAULT`
+    /// or `ALTER c DROP MASKED`.
     fn masks_columns(&mut self) -> bool {
-        // A look ahead costs as much as it is far: so this goes there, and comes back.
+        // The cost of a lookahead grows with its distance, so advance and then rewind instead.
         let mut steps = 0_usize;
         while *self.peek() != Token::EOF && !self.is_mask() {
             self.advance();
@@ -182,12 +182,12 @@ impl Parser {
         self.are_words(&["MASKED", "WITH"]) && (is_default || *self.peek_nth(3) == Token::LParen)
     }
 
-    /// What the statement is called if it is known by its first words, which are among these.
+    /// Returns the statement's name if its leading keywords match an entry of `names`.
     fn known_by(&self, names: &[(&[&str], &'static str)]) -> Option<&'static str> {
         names.iter().find(|(words, _)| self.are_words(words)).map(|(_, what)| *what)
     }
 
-    /// Takes the rest of a statement as it is.
+    /// Consumes the rest of an unsupported statement without parsing it.
     fn skip(&mut self, what: &'static str, text: &str) -> Statement {
         self.skip_rest();
         Statement::Unsupported { what, text: whole(text) }
@@ -207,27 +207,27 @@ impl Parser {
         &self.tokens.peek_nth_token_ref(n).token
     }
 
-    /// Where the next token stands.
+    /// Returns the position of the next token.
     fn position(&self) -> Position {
         position(self.tokens.peek_token_ref().span.start)
     }
 
-    /// Steps over the next token.
+    /// Consumes the next token.
     fn advance(&mut self) {
         self.tokens.advance_token();
     }
 
-    /// Steps over the next token if it is this one.
+    /// Consumes the next token if it equals `token`.
     fn takes(&mut self, token: &Token) -> bool {
         self.tokens.consume_token(token)
     }
 
-    /// Steps over the next token, which must be this one.
+    /// Consumes the next token, or fails if it is not `token`.
     fn expect(&mut self, token: &Token) -> Result<(), SyntaxError> {
         if self.takes(token) { Ok(()) } else { self.refuse(format!("`{token}`")) }
     }
 
-    /// Whether the `n`-th token from here is this word, given in capitals.
+    /// Returns whether the `n`-th token ahead is the keyword `word`, which is given in upper case.
     fn is_word(&self, n: usize, word: &str) -> bool {
         matches!(self.peek_nth(n), Token::Word(found)
             if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
@@ -238,7 +238,7 @@ impl Parser {
         (0..).zip(words).all(|(n, word)| self.is_word(n, word))
     }
 
-    /// Steps over the next token if it is this word.
+    /// Consumes the next token if it is the keyword `word`.
     fn takes_word(&mut self, word: &str) -> bool {
         let is_here = self.is_word(0, word);
         if is_here {
@@ -247,7 +247,7 @@ impl Parser {
         is_here
     }
 
-    /// Steps over the next tokens if they are these words.
+    /// Consumes the next tokens if they are the keywords `words`.
     fn takes_words(&mut self, words: &[&str]) -> bool {
         let are_here = self.are_words(words);
         if are_here {
@@ -258,7 +258,7 @@ impl Parser {
         are_here
     }
 
-    /// Steps over the next tokens, which must be these words.
+    /// Consumes the keywords `words`, or fails at the first mismatch.
     fn expect_words(&mut self, words: &[&str]) -> Result<(), SyntaxError> {
         for word in words {
             if !self.takes_word(word) {
@@ -268,8 +268,9 @@ impl Parser {
         Ok(())
     }
 
-    /// Whether the next word is this one and says how to read what follows, rather than being what is
-    /// selected: `SELECT json FROM t` selects a column, `SELECT json(a) FROM t` calls a function.
+    /// Returns whether the next token is `word` used as a modifier of SELECT rather than as a
+    /// selector. For example, `SELECT json FROM t` selects a column, and
+    /// `SELECT json(a) FROM t` calls a function.
     fn is_modifier(&self, word: &str) -> bool {
         let is_selected = match self.peek_nth(1) {
             Token::Comma | Token::Period | Token::EOF | Token::Plus | Token::Div | Token::Mod => {
@@ -285,13 +286,13 @@ impl Parser {
         self.is_word(0, word) && !is_selected
     }
 
-    /// Whether there is no space between the `n`-th token from here and the one behind it.
+    /// Returns whether the `n`-th token ahead and its successor have no space between them.
     fn is_joined(&self, n: usize) -> bool {
         let [first, second] = [n, n + 1].map(|n| self.tokens.peek_nth_token_ref(n).span);
         first.end == second.start
     }
 
-    /// A name, in quotes or not reserved.
+    /// Parses an identifier, which must be quoted if it is a reserved word.
     fn name(&mut self, expected: &str) -> Result<Name, SyntaxError> {
         let at = self.position().into();
         let text = match self.peek() {
@@ -303,7 +304,7 @@ impl Parser {
         Ok(Name { text, at })
     }
 
-    /// A name that may follow the name of its keyspace.
+    /// Parses a name with an optional keyspace.
     fn qualified(&mut self, expected: &str) -> Result<Qualified, SyntaxError> {
         let name = self.name(expected)?;
         if self.takes(&Token::Period) {
@@ -312,7 +313,7 @@ impl Parser {
         Ok(Qualified { keyspace: None, name })
     }
 
-    /// One or more items with commas between them.
+    /// Parses one or more comma-separated items.
     fn list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, SyntaxError>,
@@ -324,7 +325,7 @@ impl Parser {
         Ok(items)
     }
 
-    /// Items with commas between them up to a closing sign, possibly none.
+    /// Parses zero or more comma-separated items, up to `close`.
     fn list_until<T>(
         &mut self,
         close: &Token,
@@ -337,7 +338,7 @@ impl Parser {
         self.rest_until(close, first, item)
     }
 
-    /// One or more items in parentheses.
+    /// Parses one or more items in parentheses.
     fn parenthesised<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, SyntaxError>,
@@ -347,7 +348,7 @@ impl Parser {
         self.rest_until(&Token::RParen, first, item)
     }
 
-    /// The first item of a list and those behind it, up to a closing sign.
+    /// Parses the rest of a list that begins with `first`, up to `close`.
     fn rest_until<T>(
         &mut self,
         close: &Token,
@@ -361,7 +362,7 @@ impl Parser {
         if self.takes(close) { Ok(items) } else { self.refuse(format!("`,` or `{close}`")) }
     }
 
-    /// One or more items with AND between them.
+    /// Parses one or more items separated by AND.
     fn conjunction<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, SyntaxError>,
@@ -373,7 +374,7 @@ impl Parser {
         Ok(items)
     }
 
-    /// A rule one level deeper.
+    /// Runs `rule` one nesting level deeper.
     fn nested<T>(
         &mut self,
         rule: impl FnOnce(&mut Self) -> Result<T, SyntaxError>,
@@ -385,7 +386,7 @@ impl Parser {
         result
     }
 
-    /// Goes one level deeper, until the rule in [`nested`](Self::nested) ends.
+    /// Increases the nesting depth until the enclosing [`nested`](Self::nested) call returns.
     fn deepen(&mut self) -> Result<(), SyntaxError> {
         if self.depth == DEPTH_MAX {
             return self.refuse(format!("at most {DEPTH_MAX} levels of nesting"));
@@ -394,12 +395,12 @@ impl Parser {
         Ok(())
     }
 
-    /// Which token comes next, for [`refuse_since`](Self::refuse_since).
+    /// Returns the index of the next token, for [`refuse_since`](Self::refuse_since).
     fn index(&self) -> usize {
         self.tokens.index()
     }
 
-    /// The error at the next token.
+    /// Returns a syntax error at the next token.
     fn refuse<T>(&self, expected: impl Into<String>) -> Result<T, SyntaxError> {
         let found = match self.peek() {
             Token::EOF => "end of text".to_owned(),
@@ -410,7 +411,7 @@ impl Parser {
         Err(SyntaxError::new(self.position(), expected, found))
     }
 
-    /// The error at an earlier token, of which only what follows shows that it is wrong.
+    /// Returns a syntax error at an earlier token, which only later tokens showed to be wrong.
     fn refuse_since<T>(
         &mut self,
         index: usize,
@@ -423,7 +424,7 @@ impl Parser {
     }
 }
 
-/// The text of a statement that is kept as it is.
+/// Returns the text of an unparsed statement, without outer whitespace or trailing semicolons.
 fn whole(text: &str) -> String {
     let is_end = |char: char| char == ';' || char.is_whitespace();
     text.trim_start().trim_end_matches(is_end).to_owned()

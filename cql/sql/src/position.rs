@@ -1,8 +1,8 @@
-//! Places in a text.
+//! Source positions.
 
 use std::fmt;
 
-/// A place in a text: lines and columns count from 1, columns in characters.
+/// A position in a text. Lines and columns start at 1, and columns count characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Position {
     /// The line.
@@ -12,10 +12,10 @@ pub struct Position {
 }
 
 impl Position {
-    /// Where every text begins.
+    /// The position of the first character.
     pub const START: Self = Self { line: 1, column: 1 };
 
-    /// Where a text ends that begins here.
+    /// Returns the position after `text`, which begins at `self`.
     #[must_use]
     pub fn after(self, text: &str) -> Self {
         text.chars().fold(self, |at, char| match char {
@@ -24,7 +24,8 @@ impl Position {
         })
     }
 
-    /// Where a place in a text is in a greater text, of which the first is the part that begins here.
+    /// Converts `inner`, a position in a fragment that begins at `self`, to a position in the
+    /// enclosing text.
     #[must_use]
     pub fn outward(self, inner: Self) -> Self {
         let line = self.line.saturating_add(inner.line.saturating_sub(1));
@@ -41,9 +42,9 @@ impl fmt::Display for Position {
     }
 }
 
-/// Where a node of a tree stood in its text; `None` in a node that was made by hand.
+/// The source position of a syntax tree node, or `None` if the node was built in code.
 ///
-/// Any two are equal, so that trees are equal when they say the same.
+/// All values compare as equal, so positions do not affect the equality of trees.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct At(pub Option<Position>);
 

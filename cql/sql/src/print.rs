@@ -1,7 +1,7 @@
-//! Trees as text: `Display` of every part, the inverse of [`parse`](crate::parse).
+//! Prints syntax trees: `Display` for every node, the inverse of [`parse`](crate::parse).
 //!
-//! The text is one line of canonical CQL: keywords in capitals, names in quotes only where they need
-//! them, clauses in the order of the grammar.
+//! The output is one line of canonical CQL. Keywords are in upper case, names are quoted only if
+//! necessary, and clauses are in the grammar's order.
 
 mod definition;
 mod user_type;
@@ -204,14 +204,14 @@ fn write_slice(
     to: Option<&Term>,
 ) -> fmt::Result {
     let from = from.map(ToString::to_string).unwrap_or_default();
-    // The point of `5.` must not be taken for one of the two.
+    // Keep the point of `5.` apart from the `..` that follows.
     let space = if from.ends_with('.') { " " } else { "" };
     write!(f, "{of}[{from}{space}..")?;
     to.map_or(Ok(()), |to| to.fmt(f))?;
     f.write_str("]")
 }
 
-/// Two signs in a row would begin a comment.
+/// Writes a negation. A space separates two minus signs, because `--` begins a comment.
 fn write_negated(f: &mut Formatter<'_>, of: &impl ToString) -> fmt::Result {
     let of = of.to_string();
     let space = if of.starts_with('-') { " " } else { "" };
@@ -371,7 +371,7 @@ impl Display for Qualified {
 }
 
 impl Display for Name {
-    /// The name, in quotes where it would mean something else without.
+    /// Prints the name, in quotes if it would be misread without them.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if is_plain(&self.text) && !needs_quotes(&self.text) {
             return f.write_str(&self.text);
@@ -405,7 +405,7 @@ fn direction(order: Order) -> &'static str {
     }
 }
 
-/// The word or words if they are said.
+/// Returns `words` if `is_said`, and otherwise an empty string.
 fn if_some(is_said: bool, words: &'static str) -> &'static str {
     if is_said { words } else { "" }
 }

@@ -1,15 +1,15 @@
-//! A text in pieces: what is quoted, what is comment, and the code between.
+//! Divides text into pieces: quoted strings, comments and the code between them.
 //!
-//! Cutting these out first lets a splitter find the semicolons that count, and keeps from the
-//! tokenizer what it would take for something else: `--` and `//` comments, `$$` strings, prefixed
-//! strings (`X'..'`), blobs with a capital X, UUIDs and dates behind a P, of which it would make
-//! subtractions.
+//! This first pass lets [`split`](mod@crate::split) find the semicolons that end statements. It
+//! also lets [`lex`](mod@crate::lex) bypass sqlparser's tokenizer for input that it would misread:
+//! `--` and `//` comments, `$$` strings, prefixed strings (`X'..'`), `0X` blobs, and UUIDs and ISO
+//! 8601 durations, which look like subtractions.
 //!
-//! Callers: [`lex`](mod@crate::lex), [`split`](mod@crate::split). The pieces, joined, are the text.
+//! Invariant: concatenating the pieces gives the original text.
 
 use crate::Position;
 
-/// What a [`Piece`] is.
+/// The kind of a [`Piece`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PieceKind {
     /// White space.
@@ -30,7 +30,7 @@ pub(crate) enum PieceKind {
     Blob,
     /// `;`.
     Semicolon,
-    /// Words, numbers and signs.
+    /// Words, numbers and symbols.
     Code,
 }
 
@@ -39,9 +39,9 @@ pub(crate) enum PieceKind {
 pub(crate) struct Piece<'a> {
     pub(crate) kind: PieceKind,
     pub(crate) text: &'a str,
-    /// Where it begins.
+    /// The start position.
     pub(crate) at: Position,
-    /// Whether the end that the piece needs was there.
+    /// Whether the closing delimiter was found, if the piece needs one.
     pub(crate) is_closed: bool,
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn pieces(text: &str) -> Pieces<'_> {
     Pieces { rest: text, at: Position::START, is_in_word: false }
 }
 
-/// A walk over the pieces of a text; see [`pieces`].
+/// An iterator over the pieces of a text; see [`pieces`].
 #[derive(Debug)]
 pub(crate) struct Pieces<'a> {
     rest: &'a str,
@@ -59,8 +59,7 @@ pub(crate) struct Pieces<'a> {
     is_in_word: bool,
 }
 
-/// Code longer than this is cut before the next bracket or comma, so that no piece of it makes many
-/// tokens at once.
+/// Longer code is split before the next bracket or comma, to bound the number of tokens per piece.
 const CODE_BYTES: usize = 4_096;
 const UUID_BYTES: usize = 36;
 
@@ -102,7 +101,7 @@ impl<'a> Iterator for Pieces<'a> {
 }
 
 impl Pieces<'_> {
-    /// Where code ends that stands at the front, at least one character of it.
+    /// Returns the length of the leading code, which is at least one character.
     fn code_end(&self) -> usize {
         let bytes = self.rest.as_bytes();
         let mut is_in_word = self.is_in_word;
@@ -125,7 +124,7 @@ impl Pieces<'_> {
     }
 }
 
-/// The end of a quotation that begins at the front; a doubled quote stands for one.
+/// Returns the end of the leading quoted string. A doubled quote is an escaped quote.
 fn quoted_end(bytes: &[u8], quote: u8) -> Option<usize> {
     let mut at = 1;
     loop {
@@ -137,7 +136,7 @@ fn quoted_end(bytes: &[u8], quote: u8) -> Option<usize> {
     }
 }
 
-/// The end of what begins with two characters and runs to `mark`.
+/// Returns the offset after the first `mark` that follows a two-character opening delimiter.
 fn end_after(text: &str, mark: &str) -> Option<usize> {
     Some(text[2..].find(mark)? + 2 + mark.len())
 }
@@ -145,7 +144,7 @@ fn end_after(text: &str, mark: &str) -> Option<usize> {
 fn is_uuid(bytes: &[u8]) -> bool {
     let Some((uuid, rest)) = bytes.split_at_checked(UUID_BYTES) else { return false };
     let is_hyphen = |at: usize| matches!(at, 8 | 13 | 18 | 23);
-    // The first hyphen alone tells most words apart.
+    // Checking the first hyphen rules out most words quickly.
     uuid[8] == b'-'
         && !rest.first().copied().is_some_and(is_word)
         && uuid
@@ -154,7 +153,7 @@ fn is_uuid(bytes: &[u8]) -> bool {
             .all(|(at, byte)| if is_hyphen(at) { *byte == b'-' } else { byte.is_ascii_hexdigit() })
 }
 
-/// The form of a duration that is a date and a time; 0 stands for a digit.
+/// The pattern of a duration in ISO 8601's date-time form; 0 matches any digit.
 const DURATION: &[u8] = b"P0000-00-00T00:00:00";
 
 fn is_duration(bytes: &[u8]) -> bool {

@@ -1,18 +1,17 @@
-//! Scripts cut into statements.
+//! Splits a script into statements, for the shell.
 //!
-//! A statement ends at a semicolon outside quotations and comments; a batch, which holds semicolons of
-//! its own, ends at the one after `APPLY BATCH`. Callers: the shell, for what it reads from people,
-//! files and its command line.
+//! A statement ends at a semicolon outside quotes and comments. A batch contains semicolons of its
+//! own, and ends at the one after `APPLY BATCH`.
 
 use crate::Position;
 use crate::scan::{Piece, PieceKind, pieces};
 
-/// A script in statements.
+/// The result of splitting a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Split<'a> {
-    /// The statements that have their semicolon.
+    /// The statements that end with a semicolon.
     pub statements: Vec<Fragment<'a>>,
-    /// What comes after the last semicolon, if it is more than space and comments.
+    /// The text after the last statement, unless it is only whitespace and comments.
     pub rest: Option<Rest<'a>>,
 }
 
@@ -25,7 +24,7 @@ pub struct Fragment<'a> {
     pub position: Position,
 }
 
-/// The end of a script that has no semicolon.
+/// The unterminated end of a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rest<'a> {
     /// The text, from its first word to the end of the script.
@@ -36,7 +35,7 @@ pub struct Rest<'a> {
     pub open: Open,
 }
 
-/// What a text that was broken off stands inside of.
+/// The construct that is still open at the end of a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Open {
     /// A statement: a semicolon ends it.
@@ -53,7 +52,7 @@ pub enum Open {
     Comment,
 }
 
-/// Cuts a script into its statements.
+/// Splits a script into statements.
 pub fn split(script: &str) -> Split<'_> {
     let mut statements = Vec::new();
     let mut current = Current::default();
@@ -74,7 +73,7 @@ pub fn split(script: &str) -> Split<'_> {
         open = Open::Batch;
     }
     let begin = current.begin.or_else(|| {
-        // A comment that is open after the last statement is all that there is to say.
+        // With no statement begun, only an unclosed comment counts as a rest.
         let last = pieces(script).last().filter(|_| open == Open::Comment)?;
         Some((script.len() - last.text.len(), last.at))
     });
@@ -92,7 +91,7 @@ fn opened_by(kind: PieceKind) -> Open {
     }
 }
 
-/// The statement whose end is looked for.
+/// The statement being scanned.
 #[derive(Default)]
 struct Current<'a> {
     begin: Option<(usize, Position)>,
@@ -122,7 +121,7 @@ impl<'a> Current<'a> {
         }
     }
 
-    /// Whether the statement is a batch that has not come to its end.
+    /// Returns whether the statement is a batch that has not reached `APPLY BATCH`.
     fn needs_more(&self) -> bool {
         let is = |word: Option<&&str>, wanted: &str| {
             word.is_some_and(|word| word.eq_ignore_ascii_case(wanted))

@@ -1,7 +1,7 @@
-//! The statements.
+//! Syntax tree nodes for statements.
 //!
-//! Trees may be made and changed by hand; what their fields say must stay true for their text to be
-//! read back ("not empty", "no two alike").
+//! Code may build and modify trees. For the printed text to parse again, it must keep the
+//! constraints that the fields document, such as "not empty".
 
 use types::Order;
 
@@ -13,7 +13,7 @@ use crate::{Describe, Name, Qualified, Term, TypeName};
 
 /// One statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "a statement is made once and then only looked at")]
+#[expect(clippy::large_enum_variant, reason = "a statement is built once and then only borrowed")]
 pub enum Statement {
     /// CREATE KEYSPACE.
     CreateKeyspace(CreateKeyspace),
@@ -33,7 +33,7 @@ pub enum Statement {
     AlterType(AlterType),
     /// `DROP TYPE`.
     DropType(DropType),
-    /// TRUNCATE: the table whose rows all go.
+    /// `TRUNCATE table`.
     Truncate(Qualified),
     /// `USE keyspace`.
     Use(Name),
@@ -47,19 +47,18 @@ pub enum Statement {
     Delete(Delete),
     /// BEGIN BATCH … APPLY BATCH.
     Batch(Batch),
-    /// A statement of Cassandra's that is known by its first words only.
+    /// An unsupported Cassandra statement, recognized only by its leading keywords.
     Unsupported {
-        /// Those words: `CREATE INDEX`, `GRANT`…
+        /// The statement's name, such as `CREATE INDEX`.
         what: &'static str,
         /// The whole text.
         text: String,
     },
     /// DESCRIBE.
     Describe(Describe),
-    /// A statement about roles, of which there are none: who says what must not matter, it is refused
-    /// by its name.
+    /// A role management statement. Starling has no roles, so it is rejected by name, unparsed.
     Roles {
-        /// Its first words: `LIST ROLES`, `GRANT`…
+        /// The statement's name, such as `LIST ROLES` or `GRANT`.
         what: &'static str,
         /// The whole text.
         text: String,
@@ -67,7 +66,7 @@ pub enum Statement {
 }
 
 impl Statement {
-    /// The attributes after USING, of statements that may have them.
+    /// Returns the USING clause, if this kind of statement can have one.
     pub fn using(&self) -> Option<&Using> {
         match self {
             Self::Select(select) => Some(&select.using),
@@ -83,7 +82,7 @@ impl Statement {
 /// `CREATE KEYSPACE [IF NOT EXISTS] ks WITH …`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateKeyspace {
-    /// Whether IF NOT EXISTS is there.
+    /// Whether IF NOT EXISTS is present.
     pub if_not_exists: bool,
     /// The keyspace.
     pub keyspace: Name,
@@ -94,7 +93,7 @@ pub struct CreateKeyspace {
 /// `ALTER KEYSPACE [IF EXISTS] ks WITH …`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterKeyspace {
-    /// Whether IF EXISTS is there.
+    /// Whether IF EXISTS is present.
     pub if_exists: bool,
     /// The keyspace.
     pub keyspace: Name,
@@ -105,21 +104,21 @@ pub struct AlterKeyspace {
 /// `DROP KEYSPACE [IF EXISTS] ks`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DropKeyspace {
-    /// Whether IF EXISTS is there.
+    /// Whether IF EXISTS is present.
     pub if_exists: bool,
     /// The keyspace.
     pub keyspace: Name,
 }
 
-/// The options after WITH, in the order of the text.
+/// The options after WITH, in source order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Properties {
-    /// The options, no two of one name.
+    /// The options, with distinct names.
     pub properties: Vec<Property>,
 }
 
 impl Properties {
-    /// The option of this name, given in lower case.
+    /// Looks up an option by its lowercase name.
     pub fn find(&self, name: &str) -> Option<&Property> {
         self.properties.iter().find(|property| property.name.text == name)
     }
@@ -137,19 +136,19 @@ pub struct Property {
 /// `CREATE TABLE [IF NOT EXISTS] t (…) [WITH …]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTable {
-    /// Whether IF NOT EXISTS is there.
+    /// Whether IF NOT EXISTS is present.
     pub if_not_exists: bool,
     /// The table.
     pub table: Qualified,
     /// The columns; not empty.
     pub columns: Vec<ColumnDefinition>,
-    /// The key, wherever the text names it. A table without one is for the binder to refuse.
+    /// The primary key, declared inline or separately. The binder rejects a table without one.
     pub primary_key: Option<PrimaryKey>,
-    /// Further keys, for the binder to refuse.
+    /// Any further PRIMARY KEY declarations, which the binder rejects.
     pub excess_keys: Vec<PrimaryKey>,
-    /// `CLUSTERING ORDER BY (…)`, empty if it is not there.
+    /// `CLUSTERING ORDER BY (…)`, empty if absent.
     pub clustering_order: Vec<(Name, Order)>,
-    /// Whether COMPACT STORAGE is there.
+    /// Whether COMPACT STORAGE is present.
     pub compact_storage: bool,
     /// The other options.
     pub properties: Properties,
@@ -162,7 +161,7 @@ pub struct ColumnDefinition {
     pub name: Name,
     /// Its type.
     pub kind: TypeName,
-    /// Whether STATIC is there.
+    /// Whether STATIC is present.
     pub is_static: bool,
 }
 
@@ -178,27 +177,27 @@ pub struct PrimaryKey {
 /// `ALTER TABLE [IF EXISTS] t …`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterTable {
-    /// Whether IF EXISTS is there.
+    /// Whether IF EXISTS is present.
     pub if_exists: bool,
     /// The table.
     pub table: Qualified,
-    /// What is to be different.
+    /// The change to make.
     pub alteration: Alteration,
 }
 
-/// What ALTER TABLE makes different.
+/// The change that an ALTER TABLE statement makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Alteration {
     /// `ADD [IF NOT EXISTS] c type`, `ADD (c type, d type)`.
     Add {
-        /// Whether IF NOT EXISTS is there.
+        /// Whether IF NOT EXISTS is present.
         if_not_exists: bool,
         /// The columns; not empty.
         columns: Vec<ColumnDefinition>,
     },
     /// `DROP [IF EXISTS] c`, `DROP (c, d)`.
     Drop {
-        /// Whether IF EXISTS is there.
+        /// Whether IF EXISTS is present.
         if_exists: bool,
         /// The columns; not empty.
         columns: Vec<Name>,
@@ -209,7 +208,7 @@ pub enum Alteration {
     DropCompactStorage,
     /// `RENAME [IF EXISTS] a TO b AND c TO d`.
     Rename {
-        /// Whether IF EXISTS is there.
+        /// Whether IF EXISTS is present.
         if_exists: bool,
         /// Old and new names; not empty.
         columns: Vec<(Name, Name)>,
@@ -218,7 +217,7 @@ pub enum Alteration {
     Retype {
         /// The column.
         column: Name,
-        /// The type that it should have.
+        /// The new type.
         kind: TypeName,
     },
     /// `WITH …`: the options; not empty.
@@ -228,39 +227,39 @@ pub enum Alteration {
 /// `DROP TABLE [IF EXISTS] t`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DropTable {
-    /// Whether IF EXISTS is there.
+    /// Whether IF EXISTS is present.
     pub if_exists: bool,
     /// The table.
     pub table: Qualified,
 }
 
-/// `SELECT … FROM t …`, clause by clause in the order of the text.
+/// `SELECT … FROM t …`, with the clauses in source order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a word that is there or not")]
+#[expect(clippy::struct_excessive_bools, reason = "each one records an optional keyword")]
 pub struct Select {
-    /// Whether JSON is there: each row is one object.
+    /// Whether JSON is present: each row is one object.
     pub is_json: bool,
-    /// Whether DISTINCT is there.
+    /// Whether DISTINCT is present.
     pub is_distinct: bool,
-    /// What is selected; not empty.
+    /// The selection list; not empty.
     pub selections: Vec<Selection>,
     /// The table.
     pub table: Qualified,
     /// The attributes after USING.
     pub using: Using,
-    /// Whether USING stands at the end, with other clauses between it and the table.
+    /// Whether USING comes last, with other clauses between it and the table.
     pub is_using_last: bool,
     /// The relations after WHERE.
     pub relations: Vec<Relation>,
-    /// What follows GROUP BY: columns or calls.
+    /// The GROUP BY items: columns or calls.
     pub group_by: Vec<Selector>,
-    /// What follows ORDER BY.
+    /// The ORDER BY items.
     pub order_by: Vec<OrderBy>,
     /// The operand of PER PARTITION LIMIT: an integer or a marker.
     pub per_partition_limit: Option<Term>,
     /// The operand of LIMIT: an integer or a marker.
     pub limit: Option<Term>,
-    /// Whether ALLOW FILTERING is there.
+    /// Whether ALLOW FILTERING is present.
     pub allow_filtering: bool,
 }
 
@@ -289,26 +288,26 @@ impl Select {
 pub struct Insert {
     /// The table.
     pub table: Qualified,
-    /// The columns; empty only where `json` says so.
+    /// The columns; empty only if `json` is set.
     pub columns: Vec<Name>,
-    /// The values; not empty. That there are as many as columns is for the binder to see.
+    /// The values; not empty. The binder checks that their number matches the columns.
     pub values: Vec<Term>,
-    /// Of `JSON '{…}'`, whose text is the only value, what becomes of columns that it leaves out.
+    /// Set for `INSERT … JSON '{…}'`, whose text is the only value: how to treat omitted columns.
     pub json: Option<Missing>,
-    /// Whether IF NOT EXISTS is there.
+    /// Whether IF NOT EXISTS is present.
     pub if_not_exists: bool,
     /// The attributes after USING.
     pub using: Using,
-    /// What follows RETURNING; empty if it is not there.
+    /// The RETURNING list; empty if there is none.
     pub returning: Vec<Selection>,
 }
 
-/// What INSERT JSON does with the columns that its text does not name.
+/// How INSERT JSON treats columns that the JSON object omits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missing {
-    /// `DEFAULT NULL`, as without a word: they are null.
+    /// `DEFAULT NULL`, the default: they are set to null.
     Null,
-    /// `DEFAULT UNSET`: they stay as they are.
+    /// `DEFAULT UNSET`: they are left unchanged.
     Unset,
 }
 
@@ -325,14 +324,14 @@ pub struct Update {
     pub relations: Vec<Relation>,
     /// The condition after IF.
     pub condition: Option<Condition>,
-    /// What follows RETURNING; empty if it is not there.
+    /// The RETURNING list; empty if there is none.
     pub returning: Vec<Selection>,
 }
 
 /// `DELETE … FROM t WHERE …`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delete {
-    /// What is removed from the rows; empty for whole rows.
+    /// The columns, elements or fields to delete; empty to delete whole rows.
     pub targets: Vec<Target>,
     /// The table.
     pub table: Qualified,
@@ -342,14 +341,14 @@ pub struct Delete {
     pub relations: Vec<Relation>,
     /// The condition after IF.
     pub condition: Option<Condition>,
-    /// What follows RETURNING; empty if it is not there.
+    /// The RETURNING list; empty if there is none.
     pub returning: Vec<Selection>,
 }
 
 /// `BEGIN … BATCH … APPLY BATCH`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// What is promised of its statements as a whole.
+    /// The batch type.
     pub kind: BatchKind,
     /// The attributes after USING.
     pub using: Using,
@@ -357,12 +356,12 @@ pub struct Batch {
     pub statements: Vec<BatchStatement>,
 }
 
-/// What a batch promises of its statements as a whole.
+/// The type of a batch, which determines its atomicity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BatchKind {
-    /// `BEGIN BATCH`, `BEGIN LOGGED BATCH`: all are done in the end, or none.
+    /// `BEGIN BATCH`, `BEGIN LOGGED BATCH`: all statements are eventually applied, or none is.
     Logged,
-    /// `BEGIN UNLOGGED BATCH`: what is of one partition is done as a whole.
+    /// `BEGIN UNLOGGED BATCH`: atomic only within each CQL partition.
     Unlogged,
     /// `BEGIN COUNTER BATCH`.
     Counter,

@@ -6,17 +6,17 @@ use uuid::Uuid;
 
 use crate::At;
 
-/// A name as it is meant: without its quotes, in lower case if it had none.
+/// An identifier without its quotes. An unquoted one is lowercased.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Name {
     /// The name.
     pub text: String,
-    /// Where it stands.
+    /// The source position.
     pub at: At,
 }
 
 impl Name {
-    /// A name that stands nowhere.
+    /// Creates a name without a source position.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), at: At::default() }
     }
@@ -43,7 +43,7 @@ impl From<&str> for Qualified {
     }
 }
 
-/// A constant as it is written: only a type makes a value of it.
+/// An untyped constant. It becomes a value only once its type is known.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Literal {
     /// `null`.
@@ -60,19 +60,19 @@ pub enum Literal {
     Blob(Bytes),
     /// A UUID without quotes.
     Uuid(Uuid),
-    /// Amounts with units, or ISO 8601 behind a P, with or without a minus.
+    /// Amounts with units, or ISO 8601 starting with P, with or without a minus.
     Duration(String),
 }
 
-/// A place for a value that comes with the request: `?` or `:name`.
+/// A bind marker, whose value is sent with the request: `?` or `:name`.
 ///
-/// Two markers are equal when they are written alike: their index follows from where they stand.
+/// Equality ignores the index, because that follows from the marker's position.
 #[derive(Debug, Clone)]
 pub struct Marker {
-    /// The name, of `:name`.
+    /// The name of a `:name` marker.
     pub name: Option<Name>,
-    /// Which of the statement's markers it is, counted from 0 in the order of the text. A tree that
-    /// was changed by hand is numbered again by parsing its text.
+    /// The zero-based index among the statement's markers, in source order. To renumber a modified
+    /// tree, print it and parse it again.
     pub index: u16,
 }
 
@@ -84,16 +84,16 @@ impl PartialEq for Marker {
 
 impl Eq for Marker {}
 
-/// What gives a value.
+/// An expression that evaluates to a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Term {
-    /// What it is.
+    /// The kind of term.
     pub kind: TermKind,
-    /// Where it stands.
+    /// The source position.
     pub at: At,
 }
 
-/// What a [`Term`] is.
+/// The kind of a [`Term`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TermKind {
     /// A constant.
@@ -114,32 +114,32 @@ pub enum TermKind {
     Call {
         /// The function.
         function: Qualified,
-        /// What it is given.
+        /// The arguments.
         arguments: Vec<Term>,
     },
     /// `CAST(a AS type)`.
     Cast {
         /// The term.
         term: Box<Term>,
-        /// The type that it is made one of.
+        /// The target type.
         kind: TypeName,
     },
     /// `(type) a`.
     Hinted {
-        /// The type that the term is said to be of.
+        /// The type hint.
         kind: TypeName,
         /// The term.
         term: Box<Term>,
     },
     /// `-a`; a number with a minus is a constant.
     Negated(Box<Term>),
-    /// `a + b`. What stands in brackets is a [`Tuple`](Self::Tuple) of one.
+    /// `a + b`. A parenthesized operand is a [`Tuple`](Self::Tuple) with one element.
     Arithmetic {
-        /// The term before the operator.
+        /// The left operand.
         left: Box<Term>,
         /// The operator.
         operator: Operator,
-        /// The term behind it.
+        /// The right operand.
         right: Box<Term>,
     },
 }
@@ -172,7 +172,7 @@ impl From<Literal> for Term {
 }
 
 impl Term {
-    /// The term without brackets around it, which may also make a tuple of one value of it.
+    /// Strips enclosing parentheses, which the parser cannot tell from a one-element tuple.
     pub fn bare(&self) -> &Self {
         match &self.kind {
             TermKind::Tuple(terms) if terms.len() == 1 => terms[0].bare(),
@@ -192,13 +192,13 @@ impl Term {
 /// A type as a statement names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TypeName {
-    /// A type that values can have here.
+    /// A type that can be resolved without the schema.
     Known(CqlType),
-    /// Any other: `counter`, `vector<float, 3>`, a user-defined type, a class in quotes.
+    /// Any other type, such as `counter` or a user-defined type.
     Other {
         /// The type as CQL writes it.
         text: String,
-        /// Where it stands.
+        /// The source position.
         at: At,
     },
 }

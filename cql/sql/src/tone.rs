@@ -1,23 +1,24 @@
-//! What the parts of a text are, for a shell that shows it in colours.
+//! Classifies text for the shell's syntax highlighting.
 //!
-//! Callers: the shell, with each key that is pressed; the text need not make sense yet. Law: the parts,
-//! joined, are the text. Pure; cost: one walk over the text.
+//! It runs on every keystroke, takes one pass over the text, and accepts incomplete statements.
+//!
+//! Invariant: concatenating the parts gives the original text.
 
 use crate::Function;
 use crate::complete::type_names;
 use crate::scan::{Piece, PieceKind, pieces};
 use types::words::is_reserved;
 
-/// What a part of a text is.
+/// The highlighting class of a part of a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tone {
-    /// A word of the grammar.
+    /// A keyword.
     Keyword,
-    /// A type of columns.
+    /// A type name.
     Type,
     /// The name of a function before its arguments.
     Function,
-    /// A text between quotes.
+    /// A string literal.
     Text,
     /// A number, blob, uuid or duration, or a constant that is a word.
     Constant,
@@ -25,11 +26,11 @@ pub enum Tone {
     Quoted,
     /// A comment.
     Comment,
-    /// Everything else: names, signs, space.
+    /// Everything else: names, symbols and whitespace.
     Plain,
 }
 
-/// Words of the grammar that may be names too, in order.
+/// The non-reserved keywords, sorted.
 const KEYWORDS: [&str; 38] = [
     "aggregate",
     "all",
@@ -71,7 +72,7 @@ const KEYWORDS: [&str; 38] = [
     "values",
 ];
 
-/// The parts of a text.
+/// Divides `text` into parts, each with its highlighting class.
 pub fn tones(text: &str) -> Vec<(Tone, &str)> {
     let mut parts = Vec::new();
     pieces(text).for_each(|piece| push(piece, &mut parts));

@@ -5,7 +5,7 @@ use crate::{Name, Qualified, TypeName};
 /// `CREATE TYPE [IF NOT EXISTS] t (f type, …)`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateType {
-    /// Whether IF NOT EXISTS is there.
+    /// Whether IF NOT EXISTS is present.
     pub if_not_exists: bool,
     /// The type.
     pub name: Qualified,
@@ -16,20 +16,20 @@ pub struct CreateType {
 /// `ALTER TYPE [IF EXISTS] t …`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterType {
-    /// Whether IF EXISTS is there.
+    /// Whether IF EXISTS is present.
     pub if_exists: bool,
     /// The type.
     pub name: Qualified,
-    /// What is to be different.
+    /// The change to make.
     pub alteration: TypeAlteration,
 }
 
-/// What ALTER TYPE makes different.
+/// The change that an ALTER TYPE statement makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TypeAlteration {
     /// `ADD [IF NOT EXISTS] f type`.
     Add {
-        /// Whether IF NOT EXISTS is there.
+        /// Whether IF NOT EXISTS is present.
         if_not_exists: bool,
         /// The field.
         field: Name,
@@ -38,7 +38,7 @@ pub enum TypeAlteration {
     },
     /// `RENAME [IF EXISTS] a TO b AND c TO d`.
     Rename {
-        /// Whether IF EXISTS is there.
+        /// Whether IF EXISTS is present.
         if_exists: bool,
         /// Old and new names; not empty.
         fields: Vec<(Name, Name)>,
@@ -47,7 +47,7 @@ pub enum TypeAlteration {
     Retype {
         /// The field.
         field: Name,
-        /// The type that it should have.
+        /// The new type.
         kind: TypeName,
     },
 }
@@ -55,7 +55,7 @@ pub enum TypeAlteration {
 /// `DROP TYPE [IF EXISTS] t`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DropType {
-    /// Whether IF EXISTS is there.
+    /// Whether IF EXISTS is present.
     pub if_exists: bool,
     /// The type.
     pub name: Qualified,

@@ -13,7 +13,7 @@ fn names() -> Names {
     }
 }
 
-/// What is offered at the bar.
+/// Returns the candidates at the cursor, which `|` marks.
 fn offered(text: &str) -> Vec<String> {
     let at = text.find('|').unwrap();
     complete(&text.replacen('|', "", 1), at, &names()).candidates
@@ -124,7 +124,7 @@ fn taking_the_first_offer_again_and_again_comes_to_an_end() {
 
 #[test]
 fn a_long_statement_takes_one_walk() {
-    // With a walk for each word this would take minutes.
+    // Rescanning the statement for each word would take minutes.
     let text = format!("SELECT * FROM carts WHERE who IN ({}) A", "a, ".repeat(500_000));
     assert_eq!(complete(&text, text.len(), &names()).candidates, ["AND", "ALLOW FILTERING"]);
 }

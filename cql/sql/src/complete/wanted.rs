@@ -1,16 +1,16 @@
-//! What the grammar lets follow the words of a statement.
+//! Completion rules: what the grammar allows after the tokens typed so far.
 
 use super::Token;
 
-/// A sort of word.
+/// A category of completion candidates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Wanted {
     /// A keyword, or several that belong together.
     Word(&'static str),
-    /// A sign or a constant as it stands.
+    /// Punctuation or other text that is inserted verbatim.
     Sign(&'static str),
     Keyspaces,
-    /// The tables of a keyspace; of the one in use, and all keyspaces, if none is named.
+    /// The tables of a keyspace. For `None`, the current keyspace's tables and all keyspaces.
     Tables(Option<String>),
     /// The columns of the statement's table.
     Columns,
@@ -37,11 +37,11 @@ const STATEMENTS: [&str; 12] = [
     "LIST ROLES",
 ];
 
-/// What may follow the table of a SELECT.
+/// The clauses that can follow the table of a SELECT.
 const TAIL: [&str; 7] =
     ["WHERE", "GROUP BY", "ORDER BY", "PER PARTITION LIMIT", "LIMIT", "ALLOW FILTERING", "USING"];
 
-/// What DESCRIBE takes.
+/// The subjects of DESCRIBE.
 const DESCRIBED: [&str; 12] = [
     "AGGREGATES",
     "CLUSTER",
@@ -57,7 +57,7 @@ const DESCRIBED: [&str; 12] = [
     "TYPES",
 ];
 
-/// What may follow these words; `in_batch` if they begin a statement of a batch.
+/// Returns what can follow `line`. `in_batch` is set if the statement is inside a batch.
 pub(super) fn wanted(line: &[Token<'_>], in_batch: bool) -> Vec<Wanted> {
     let Some((first, rest)) = line.split_first() else {
         return if in_batch { in_a_batch() } else { words(&STATEMENTS) };
@@ -109,12 +109,12 @@ fn in_a_batch() -> Vec<Wanted> {
     words(&["INSERT INTO", "UPDATE", "DELETE", "APPLY BATCH"])
 }
 
-/// How many brackets of the line are open.
+/// Returns the number of unclosed parentheses in `line`.
 fn depth(line: &[Token<'_>]) -> usize {
     line.iter().fold(0, depth_behind)
 }
 
-/// How many brackets are open behind a token before which there were this many.
+/// Returns the parenthesis depth after `token`, given the depth before it.
 fn depth_behind(depth: usize, token: &Token<'_>) -> usize {
     match token {
         Token::Sign('(') => depth + 1,
@@ -123,7 +123,7 @@ fn depth_behind(depth: usize, token: &Token<'_>) -> usize {
     }
 }
 
-/// The last of these keywords that stands outside brackets, and what follows it.
+/// Returns the last of `keywords` that occurs outside parentheses, and the tokens after it.
 fn clause<'a>(line: &'a [Token<'a>], keywords: &[&'static str]) -> (&'static str, &'a [Token<'a>]) {
     let (mut found, mut depth) = (("", line), 0);
     for (place, token) in line.iter().enumerate() {
@@ -141,7 +141,7 @@ fn begins_item(rest: &[Token<'_>]) -> bool {
         || rest.last().is_some_and(|last| last.is("DISTINCT"))
 }
 
-/// A table, and what may follow it.
+/// Completes a table name, and then offers `then`.
 fn table(rest: &[Token<'_>], then: Vec<Wanted>) -> Vec<Wanted> {
     match rest {
         [] => vec![Tables(None)],
@@ -152,7 +152,7 @@ fn table(rest: &[Token<'_>], then: Vec<Wanted>) -> Vec<Wanted> {
     }
 }
 
-/// The relations after WHERE, and what may follow them.
+/// Completes the relations after WHERE, and then offers `then`.
 fn relations(rest: &[Token<'_>], then: &[&'static str]) -> Vec<Wanted> {
     if depth(rest) > 0 {
         let open = rest.iter().rposition(|token| *token == Token::Sign('('));
@@ -173,7 +173,7 @@ fn relations(rest: &[Token<'_>], then: &[&'static str]) -> Vec<Wanted> {
     }
 }
 
-/// The attributes after USING, and what may follow them.
+/// Completes the attributes after USING, and then offers `then`.
 fn using(rest: &[Token<'_>], attributes: &[&'static str], then: &[&'static str]) -> Vec<Wanted> {
     match rest.last() {
         None => words(attributes),
@@ -184,7 +184,7 @@ fn using(rest: &[Token<'_>], attributes: &[&'static str], then: &[&'static str])
     }
 }
 
-/// The attributes that writes have.
+/// The USING attributes of writes.
 const ATTRIBUTES: [&str; 4] = ["CONTEXT", "CONSISTENCY", "TTL", "TIMESTAMP"];
 
 fn select(line: &[Token<'_>]) -> Vec<Wanted> {
@@ -219,7 +219,7 @@ fn select(line: &[Token<'_>]) -> Vec<Wanted> {
     }
 }
 
-/// What RETURNING may show.
+/// Completes the list after RETURNING.
 fn returning(rest: &[Token<'_>]) -> Vec<Wanted> {
     if begins_item(rest) { vec![Columns, Sign("*"), Functions] } else { Vec::new() }
 }
@@ -311,7 +311,7 @@ const TABLE_PROPERTIES: &[&str] = &[
     "sloppy_quorum = ",
 ];
 
-/// What follows the name of what is made or changed: IF NOT EXISTS before it, options behind it.
+/// Completes IF NOT EXISTS before the name of a created or altered object, and options after it.
 fn properties(rest: &[Token<'_>], options: &[&'static str]) -> Vec<Wanted> {
     let (keyword, behind) = clause(rest, &["WITH", "AND"]);
     let named = rest.iter().any(|token| !["IF", "NOT", "EXISTS"].iter().any(|it| token.is(it)));

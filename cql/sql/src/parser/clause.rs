@@ -23,12 +23,12 @@ impl Parser {
         })
     }
 
-    /// RETURNING, if it is there.
+    /// Parses an optional RETURNING clause.
     pub(super) fn returning(&mut self) -> Result<Vec<Selection>, SyntaxError> {
         if self.takes_word("RETURNING") { self.selections() } else { Ok(Vec::new()) }
     }
 
-    /// What is selected, whole.
+    /// Parses a complete selector.
     pub(super) fn selector(&mut self) -> Result<Selector, SyntaxError> {
         self.selection = self.index();
         self.sum()
@@ -39,7 +39,7 @@ impl Parser {
         if self.is_call() {
             return self.selector_call();
         }
-        // A word that is a duration is a column only where nothing but a column makes sense.
+        // A word that parses as a duration is a column only at the start of a selection.
         let is_duration = matches!(self.peek(), Token::Word(word)
             if word.quote_style.is_none() && is_duration(&word.value));
         if self.is_name() && (!is_duration || self.index() == self.selection) {
@@ -55,7 +55,7 @@ impl Parser {
         }
     }
 
-    /// The fields and elements that are selected of something; constants have none.
+    /// Parses the field and element accesses after a selector. Constants cannot have any.
     pub(super) fn selector_steps(
         &mut self,
         mut selector: Selector,
@@ -138,7 +138,7 @@ impl Parser {
         Ok(key)
     }
 
-    /// The attributes after USING, if it is there.
+    /// Parses an optional USING clause.
     pub(super) fn using(&mut self) -> Result<Using, SyntaxError> {
         if !self.takes_word("USING") {
             return Ok(Using::default());
@@ -149,7 +149,7 @@ impl Parser {
             let attribute = self.attribute()?;
             let kind = std::mem::discriminant(&attribute);
             if using.attributes.iter().any(|other| std::mem::discriminant(other) == kind) {
-                return self.refuse_since(start, "an attribute that was not there before");
+                return self.refuse_since(start, "each attribute at most once");
             }
             using.attributes.push(attribute);
             if !self.takes_word("AND") {
@@ -196,13 +196,13 @@ impl Parser {
         Ok(Attribute::Consistency(level, at))
     }
 
-    /// The relations after WHERE, which must be there.
+    /// Parses a required WHERE clause.
     pub(super) fn relations(&mut self) -> Result<Vec<Relation>, SyntaxError> {
         self.expect_words(&["WHERE"])?;
         self.conjunction(Self::relation)
     }
 
-    /// IF, if it is there.
+    /// Parses an optional IF clause.
     pub(super) fn condition(&mut self) -> Result<Option<Condition>, SyntaxError> {
         if !self.takes_word("IF") {
             return Ok(None);
@@ -214,7 +214,7 @@ impl Parser {
         self.conjunction(Self::relation).map(Condition::All).map(Some)
     }
 
-    /// Whether the `n`-th token from here continues with a relation, so that the word before it is
+    /// Returns whether the `n`-th token ahead continues a relation, which makes the word before it
     /// a column.
     fn is_comparison(&self, n: usize) -> bool {
         let is_sign = matches!(
@@ -342,7 +342,7 @@ impl Parser {
         Ok(Assignment { target, change })
     }
 
-    /// What stands after `column =`.
+    /// Parses the right-hand side of `column =`.
     fn change(&mut self, column: &Name) -> Result<Change, SyntaxError> {
         if self.is_name() && matches!(self.peek_nth(1), Token::Plus | Token::Minus) {
             self.same(column)?;
@@ -368,7 +368,7 @@ impl Parser {
         *self.peek() == Token::Plus && is_column && !is_call
     }
 
-    /// The column that is set, once more.
+    /// Parses the repeated name of the assigned column, as in `c = c + 1`.
     fn same(&mut self, column: &Name) -> Result<(), SyntaxError> {
         let start = self.index();
         match self.name("the column that is set") {
@@ -386,7 +386,7 @@ impl Parser {
         Ok(OrderBy::Column { column, order: self.order() })
     }
 
-    /// ASC or DESC; without either it is ASC.
+    /// Parses ASC or DESC. The default is ASC.
     pub(super) fn order(&mut self) -> Order {
         if self.takes_word("DESC") {
             return Order::Descending;
@@ -395,7 +395,7 @@ impl Parser {
         Order::Ascending
     }
 
-    /// A constant that must be there.
+    /// Parses a required constant.
     pub(super) fn constant(&mut self) -> Result<Literal, SyntaxError> {
         match self.literal()? {
             Some(literal) => Ok(literal),

@@ -1,4 +1,4 @@
-//! The statements that make, change, empty and drop keyspaces and tables.
+//! Parses CREATE, ALTER, TRUNCATE and DROP for keyspaces and tables.
 
 use sqlparser::tokenizer::Token;
 use types::Order;
@@ -10,15 +10,15 @@ use crate::{
     Qualified, Statement, SyntaxError,
 };
 
-/// The words that each mean the same.
+/// Synonymous keywords.
 const KEYSPACE: [&str; 2] = ["KEYSPACE", "SCHEMA"];
 const TABLE: [&str; 2] = ["TABLE", "COLUMNFAMILY"];
 
-/// More options than any definition has: each is compared with those before it.
+/// More options than any valid definition has. The limit bounds the quadratic check for duplicates.
 const OPTIONS_MAX: usize = 100;
 
 impl Parser {
-    /// A statement about the schema, from its first word on.
+    /// Parses a schema statement, starting at its first keyword.
     pub(super) fn definition(&mut self) -> Result<Statement, SyntaxError> {
         if self.takes_word("CREATE") {
             return self.create();
@@ -151,7 +151,7 @@ impl Parser {
         words.iter().any(|word| self.takes_word(word))
     }
 
-    /// WITH, which must be there, and its options.
+    /// Parses a required WITH clause and its options.
     fn properties(&mut self) -> Result<Properties, SyntaxError> {
         self.expect_words(&["WITH"])?;
         let mut properties = Properties::default();
@@ -170,7 +170,7 @@ impl Parser {
         let start = self.index();
         let name = self.name("an option")?;
         if properties.find(&name.text).is_some() {
-            return self.refuse_since(start, "an option that was not there before");
+            return self.refuse_since(start, "each option at most once");
         }
         self.expect(&Token::Eq)?;
         let value = self.property_value()?;
@@ -214,8 +214,7 @@ impl Parser {
         Ok(create)
     }
 
-    /// One or more definitions with commas between them. More commas may stand there and at the end: people leave
-    /// them behind.
+    /// Parses one or more comma-separated definitions. Repeated and trailing commas are accepted.
     pub(super) fn definitions(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<(), SyntaxError>,
@@ -244,7 +243,7 @@ impl Parser {
         Ok(())
     }
 
-    /// A column, and the key if PRIMARY KEY stands behind it.
+    /// Parses a column definition. Returns the key if PRIMARY KEY follows it.
     fn column(&mut self, create: &mut CreateTable) -> Result<Option<PrimaryKey>, SyntaxError> {
         let name = self.name("a column or PRIMARY KEY")?;
         let kind = self.type_name()?;

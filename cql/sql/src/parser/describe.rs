@@ -7,7 +7,7 @@ use crate::describe::{KINDS, LISTS};
 use crate::{Describe, DescribeKind, DescribeSubject, SyntaxError};
 
 impl Parser {
-    /// What follows DESCRIBE.
+    /// Parses the statement after the keyword DESCRIBE.
     pub(super) fn describe(&mut self) -> Result<Describe, SyntaxError> {
         let subject = self.described()?;
         let with_internals = self.takes_word("WITH");

@@ -1,13 +1,14 @@
-//! Arithmetic and what stands in brackets: one grammar for values and for what is selected.
+//! Parses arithmetic and bracketed expressions, with one grammar for terms and selectors.
 //!
 //! ```text
-//! sum      product, then + or - and another, any number of times
-//! product  factor, then *, / or % and another
-//! factor   -factor, or an operand; -5 is a constant
+//! sum      product (("+" | "-") product)*
+//! product  factor (("*" | "/" | "%") factor)*
+//! factor   "-" factor | operand                 -5 is a constant
 //! ```
 //!
-//! The left side of an operator is a level deeper than the whole, and only what follows shows it. So
-//! operators are counted by themselves, and a tree has no more levels than both bounds together.
+//! Each operator puts its left operand one level deeper in the tree after that operand has been
+//! parsed, so the nesting limit cannot account for it. Operators therefore have their own limit,
+//! and the depth of a tree is at most the sum of both limits.
 
 use sqlparser::tokenizer::Token;
 
@@ -16,27 +17,27 @@ use super::term::constant;
 use crate::{At, Literal, Name, Operator, Selector, SyntaxError, Term, TermKind, TypeName};
 use types::words::is_duration;
 
-/// How many operators one expression may have, with those inside its brackets.
+/// The maximum number of operators in one expression, including those inside brackets.
 const OPERATORS_MAX: usize = 128;
 
-/// What an expression makes: a [`Term`], or a [`Selector`], which may name columns too.
+/// The node type of an expression: a [`Term`], or a [`Selector`], which can also refer to columns.
 pub(super) trait Operand: Sized {
     /// Whether a name is a column, so that `(a) - b` is a subtraction.
     const HAS_COLUMNS: bool;
 
-    /// One operand that begins neither with a bracket nor with a sign.
+    /// Parses an operand that does not begin with a bracket or a sign.
     fn plain(parser: &mut Parser) -> Result<Self, SyntaxError>;
 
-    /// What is made of others.
+    /// Builds a compound expression.
     fn made(form: Form<Self>, at: At) -> Self;
 
-    /// The operand with what may follow it: elements and fields.
+    /// Parses any element and field accesses after the operand.
     fn continued(self, _: &mut Parser) -> Result<Self, SyntaxError> {
         Ok(self)
     }
 }
 
-/// How an expression is made of others.
+/// The kinds of compound expression.
 pub(super) enum Form<T> {
     List(Vec<T>),
     Set(Vec<T>),
@@ -106,7 +107,7 @@ impl Parser {
         self.sum_until(|_| false)
     }
 
-    /// An expression up to an operator that does not belong to it.
+    /// Parses an expression, stopping at an operator for which `is_end` returns `true`.
     pub(super) fn sum_until<T: Operand>(
         &mut self,
         is_end: fn(&Self) -> bool,
@@ -142,7 +143,7 @@ impl Parser {
         Ok(left)
     }
 
-    /// Steps over an operator, if one of these comes next.
+    /// Consumes the next token if it is one of the `wanted` operators.
     fn operator(&mut self, wanted: &[Operator]) -> Result<Option<Operator>, SyntaxError> {
         let operator = match self.peek() {
             Token::Plus => Operator::Add,
@@ -241,8 +242,8 @@ impl Parser {
         Ok(Form::Map(pairs))
     }
 
-    /// Whether a type in parentheses comes next, rather than something in brackets. Where columns may
-    /// stand, `(a)` is a type only if it is one of CQL's or a value follows.
+    /// Returns whether a type hint comes next rather than a parenthesized expression. If columns
+    /// are allowed, `(a)` is a hint only if `a` is a built-in type or a value follows.
     fn is_hint(&self, has_columns: bool) -> bool {
         let Token::Word(word) = self.peek_nth(1) else { return false };
         if word.quote_style.is_none()
@@ -260,8 +261,8 @@ impl Parser {
         !has_columns || is_native && self.begins_value(end, true) || self.begins_value(end, false)
     }
 
-    /// Whether the `n`-th token from here begins a value; a minus and an opening bracket do, and may
-    /// continue what stands before them as well.
+    /// Returns whether the `n`-th token ahead begins a value. A minus or `[` could also continue
+    /// the preceding expression, so the result for these is `or_continues`.
     fn begins_value(&self, n: usize, or_continues: bool) -> bool {
         match self.peek_nth(n) {
             Token::Minus | Token::LBracket => or_continues,

@@ -74,7 +74,7 @@ impl Parser {
         if is_one { self.plain_term() } else { self.refuse("a text or a bind marker") }
     }
 
-    /// DEFAULT NULL or DEFAULT UNSET; without either it is the first.
+    /// Parses DEFAULT NULL or DEFAULT UNSET. The default is NULL.
     fn missing(&mut self) -> Result<Missing, SyntaxError> {
         if !self.takes_word("DEFAULT") || self.takes_word("NULL") {
             return Ok(Missing::Null);

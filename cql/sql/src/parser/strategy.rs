@@ -1,4 +1,4 @@
-//! Trees for property tests: any that some text makes.
+//! Property test strategies that generate syntax trees which the parser can produce.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -17,7 +17,7 @@ use crate::{
     Target, Term, TermKind, Test, TypeAlteration, TypeName, Update, Using,
 };
 
-/// Any statement but those that are known by their first words only.
+/// Any statement except those that are recognized only by their leading keywords.
 pub(crate) fn statement() -> impl Strategy<Value = Statement> {
     prop_oneof![
         1 => definition(),
@@ -467,7 +467,7 @@ fn literal() -> impl Strategy<Value = Literal> {
         "-?[0-9]{1,20}".prop_map(Literal::Integer),
         "-?[0-9]{1,5}\\.[0-9]{0,4}([eE][+-]?[0-9]{1,3})?".prop_map(Literal::Float),
         "-?(NaN|Infinity)".prop_map(Literal::Float),
-        // Other forms of ISO 8601 are words, which before a colon are names of fields.
+        // The other ISO 8601 forms lex as words, which parse as field names before a colon.
         "-?([0-9]{1,4}(mo|h|µs)|P0001-02-03T04:05:06)".prop_map(Literal::Duration),
         any::<String>().prop_map(Literal::Text),
         blob(),

@@ -13,7 +13,7 @@ use crate::{Literal, Marker, Name, Qualified, SyntaxError, Term, TermKind, TypeN
 use types::words::{is_duration, is_reserved};
 
 impl Parser {
-    /// What gives a value.
+    /// Parses a term.
     pub(super) fn term(&mut self) -> Result<Term, SyntaxError> {
         self.sum()
     }
@@ -102,7 +102,7 @@ impl Parser {
                 }
                 _ => return self.refuse("a number after `-`"),
             },
-            // A unit at once after the digits makes a duration.
+            // A unit directly after the digits makes a duration.
             Token::Number(digits, is_long) if *is_long || self.has_unit() => {
                 let suffix = if *is_long { "L" } else { "" };
                 let (at, mut text) = (self.position(), format!("{digits}{suffix}"));
@@ -168,7 +168,7 @@ impl Parser {
                 && *self.peek_nth(3) == Token::LParen
     }
 
-    /// The name of a function; `token` is one although the word is reserved.
+    /// Parses a function name. `token` is allowed although it is reserved.
     pub(super) fn function(&mut self) -> Result<Qualified, SyntaxError> {
         let at = self.position().into();
         if self.takes_word("TOKEN") {
@@ -221,7 +221,7 @@ impl Parser {
         })
     }
 
-    /// The name of a type; `set` is one although the word is reserved.
+    /// Parses a type name. `set` is allowed although it is reserved.
     fn type_word(&mut self) -> Result<String, SyntaxError> {
         if self.takes_word("SET") {
             return Ok("set".to_owned());
@@ -241,7 +241,7 @@ impl Parser {
     }
 }
 
-/// The constant that a word is.
+/// Returns the constant that a word such as `null` or `true` denotes.
 pub(super) fn constant(word: &str) -> Option<Literal> {
     Some(match &*word.to_ascii_lowercase() {
         "null" => Literal::Null,

@@ -4,7 +4,7 @@ use types::CqlType;
 use super::*;
 use crate::{Literal, Selector, TermKind, Test, TypeName};
 
-/// What unmodified clients send of their own accord.
+/// Statements that unmodified clients send by themselves.
 const OF_CLIENTS: &[&str] = &[
     "SELECT * FROM system.peers_v2",
     "SELECT * FROM system.peers",
@@ -73,7 +73,7 @@ const OF_CLIENTS: &[&str] = &[
 
 /// Statements and how they are printed.
 const ACCEPTED: &[(&str, &str)] = &[
-    // A word that is a duration names a column; a function's keyspace has to stand in quotes.
+    // A word that parses as a duration can name a column, but a function's keyspace needs quotes.
     ("SELECT p1d FROM t WHERE a = \"p1d\".f()", "SELECT \"p1d\" FROM t WHERE a = \"p1d\".f()"),
     ("use Ks;;", "USE ks"),
     ("USE \"Ks\"", "USE \"Ks\""),
@@ -180,7 +180,7 @@ const ACCEPTED: &[(&str, &str)] = &[
     ),
 ];
 
-/// Expressions as they are selected, and how they are printed.
+/// Selector expressions, and how they are printed.
 const SELECTED: &[(&str, &str)] = &[
     ("i+j*2, (i+j)*2, -j, i - -j, i*-1", "i + j * 2, (i + j) * 2, -j, i - -j, i * -1"),
     ("i-1, i -1, - -1, -(-j)", "i - 1, i - 1, - -1, -(-j)"),
@@ -239,7 +239,7 @@ fn operators_are_bounded() {
     assert!(parse(&signs).unwrap_err().expected.contains("at most 64 levels"));
 }
 
-/// Statements about tables that are there, and how they are printed.
+/// Statements on existing tables, and how they are printed.
 const ALTERED: &[(&str, &str)] = &[
     ("truncate t", "TRUNCATE t"),
     ("TRUNCATE TABLE ks.\"T\";", "TRUNCATE ks.\"T\""),
@@ -292,7 +292,7 @@ const BATCHES: &[(&str, &str)] = &[
     ),
 ];
 
-/// Statements that are known by their first words only.
+/// Statements that are recognized only by their leading keywords.
 const UNSUPPORTED_ONES: &[(&str, &str)] = &[
     (
         "CREATE CUSTOM INDEX IF NOT EXISTS i ON t (v) USING 'sai' WITH OPTIONS = {'a': 'b'}",
@@ -316,7 +316,7 @@ const UNSUPPORTED_ONES: &[(&str, &str)] = &[
     ("CREATE AGGREGATE a (int) SFUNC f STYPE int INITCOND 0", "CREATE AGGREGATE"),
 ];
 
-/// Texts that are no statement, and the whole error.
+/// Invalid statements, with their complete error messages.
 const REFUSED: &[(&str, &str)] = &[
     (
         "",
@@ -378,7 +378,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "SELECT a FROM t USING CONTEXT ? AND CONTEXT ?",
-        "line 1:37: expected an attribute that was not there before, found `CONTEXT`",
+        "line 1:37: expected each attribute at most once, found `CONTEXT`",
     ),
     (
         "SELECT a FROM t USING CONTEXT ? LIMIT 1 USING TTL 1",
@@ -444,7 +444,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("CREATE KEYSPACE ks", "line 1:19: expected WITH, found end of text"),
     (
         "CREATE KEYSPACE ks WITH a = 1 AND A = 2",
-        "line 1:35: expected an option that was not there before, found `A`",
+        "line 1:35: expected each option at most once, found `A`",
     ),
     ("CREATE KEYSPACE ks WITH a = {'b': c}", "line 1:35: expected a constant, found `c`"),
     ("CREATE TABLE t ()", "line 1:17: expected a column or PRIMARY KEY, found `)`"),
@@ -526,7 +526,7 @@ fn statements_are_printed_in_canonical_form() {
     }
 }
 
-/// Statements about roles, and how they are called.
+/// Role management statements, with their names.
 const ABOUT_ROLES: &[(&str, &str)] = &[
     ("CREATE ROLE r WITH PASSWORD = 'x' AND LOGIN = true", "CREATE ROLE"),
     ("DROP USER u", "DROP USER"),
@@ -538,7 +538,7 @@ const ABOUT_ROLES: &[(&str, &str)] = &[
     ("LOGIN alice 'secret'", "LOGIN"),
 ];
 
-/// What can be described, and how that is printed.
+/// DESCRIBE statements, and how they are printed.
 const DESCRIBED: &[(&str, &str)] = &[
     ("DESC TABLE ks.t;", "DESCRIBE TABLE ks.t"),
     ("describe cluster", "DESCRIBE CLUSTER"),
@@ -760,7 +760,8 @@ fn any_bytes_are_read_or_refused() {
     bolero::check!().for_each(|bytes: &[u8]| check(&String::from_utf8_lossy(bytes)));
 }
 
-/// What holds for every text: it is read or refused within its bounds, and what was read comes back.
+/// Checks that any text is parsed or rejected within the limits, and that a parsed tree
+/// round-trips.
 fn check(text: &str) {
     let pieces = crate::split(text);
     assert!(pieces.statements.iter().all(|fragment| text.contains(fragment.text)));

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP TYPE, from behind the word TYPE on.
+//! Parses CREATE, ALTER and DROP TYPE, starting after the keyword TYPE.
 
 use sqlparser::tokenizer::Token;
 

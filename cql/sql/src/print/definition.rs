@@ -1,4 +1,4 @@
-//! The statements about the schema as text.
+//! Prints schema statements.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -59,7 +59,7 @@ impl Display for CreateTable {
     }
 }
 
-/// A column and which way it sorts.
+/// A column with its sort direction.
 struct Ordered<'a>(&'a (Name, Order));
 
 impl Display for Ordered<'_> {
@@ -148,7 +148,7 @@ impl Display for Renaming<'_> {
     }
 }
 
-/// One item as it is, several in parentheses.
+/// Writes a single item bare, and several items in parentheses.
 fn write_listed(f: &mut Formatter<'_>, items: &[impl Display]) -> fmt::Result {
     match items {
         [one] => one.fmt(f),

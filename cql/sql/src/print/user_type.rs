@@ -1,4 +1,4 @@
-//! The statements about user-defined types as text.
+//! Prints CREATE, ALTER and DROP TYPE.
 
 use std::fmt::{self, Display, Formatter};
 
