@@ -271,7 +271,7 @@ pub const FUNCTIONS: &[Function] = &[
         "from_json",
         &["fromjson"],
         &[form!(&[Of(CqlType::Text)], Gives::Wanted)],
-        "parses a JSON string as a value; not allowed in selections",
+        "parses a JSON string as a value of the type that the context requires",
     ),
     function!(FunctionId::Log, "log", &[], NUMBER, "the natural logarithm of a number"),
     function!(FunctionId::Log10, "log10", &[], NUMBER, "the logarithm of a number to the base 10"),
