@@ -488,7 +488,7 @@ impl Expression {
         if let Some(value) = values.called.borrow().get(&number) {
             return Ok(value.clone());
         }
-        let here = || PlanError::unsupported("a function as a value in this place");
+        let here = || PlanError::unsupported("a function call in this position");
         let calls = values.calls.as_ref().ok_or_else(here)?;
         let arguments = arguments.iter().map(|argument| match argument.bind_whole(values)? {
             Bound::Value(value) => Ok(Some(value.into_owned())),

@@ -190,7 +190,7 @@ impl CellBuilder<'_> {
 }
 
 impl ListEdits {
-    /// Whether there are no edits.
+    /// Whether the list of edits is empty.
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

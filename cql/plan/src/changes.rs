@@ -152,7 +152,7 @@ impl ChangesOp {
         &mut self.warnings
     }
 
-    /// Whether there are no changes.
+    /// Whether the request changes nothing.
     pub(super) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
@@ -388,7 +388,7 @@ impl Item {
                 let (token, operand) = (key.token(), written.row.encode().into());
                 (token, RowChange::cells(table, key, operand))
             }
-            Self::Ranges { .. } | Self::Removal { .. } => unreachable!("these are of more rows"),
+            Self::Ranges { .. } | Self::Removal { .. } => unreachable!("not a single-row item"),
         }
     }
 }

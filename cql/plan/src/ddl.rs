@@ -100,7 +100,7 @@ fn idle_option(change: &MetadataChange) -> Option<String> {
         _ => return None,
     };
     let has_log = options.get("cdc").is_some_and(|claim| claim == "true");
-    has_log.then(|| "cdc = true is kept, but no log of changes is written".to_owned())
+    has_log.then(|| "cdc = true is stored, but no change log is written".to_owned())
 }
 
 fn created(schema: wire::Schema, change: MetadataChange) -> SchemaPlan {

@@ -255,7 +255,7 @@ impl<'a> Schema<'a> {
         if let Some(current) = self.current {
             self.check(current)?;
             let encoded = self.ownership(current).encode(&ownership_type());
-            row.push(Some(encoded.expect("texts are encoded as texts").into()));
+            row.push(Some(encoded.expect("the map matches its type").into()));
         }
         Ok(row)
     }

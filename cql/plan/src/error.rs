@@ -28,7 +28,7 @@ use super::seal::SealError;
 
 /// A stored key that cannot be decoded with its table's schema.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a stored key of {len} bytes does not fit its table")]
+#[error("a stored key of {len} bytes does not match its table's schema")]
 pub struct DamagedKey {
     /// The key's length in bytes.
     pub len: usize,
@@ -349,11 +349,11 @@ pub enum PlanError {
     #[error("The token function cannot be used in WHERE clauses of writes")]
     TokenInWrite,
     /// `token(k) IN (…)`.
-    #[error("token() is compared by =, <, <=, > or >=")]
+    #[error("token() can only be compared with =, <, <=, > or >=")]
     TokenRelation,
     /// IN lists whose Cartesian product is too large.
     #[error(
-        "the IN relations select more than {max} rows or ranges of rows, or very long ones: split \
+        "the IN relations select more than {max} rows or ranges of rows, or very long keys: split \
          the statement"
     )]
     TooManyCombinations {
@@ -468,7 +468,7 @@ pub enum PlanError {
     },
     /// A timestamp too far in the future. It would win over all writes until that time.
     #[error(
-        "timestamp {timestamp} lies {ahead:?} ahead of the server's clock; clock.future_max allows \
+        "timestamp {timestamp} is {ahead:?} ahead of the server's clock; clock.future_max allows \
          {ahead_max:?}"
     )]
     Future {
@@ -499,7 +499,7 @@ pub enum PlanError {
     #[error("Global TTL on the BATCH statement is not supported.")]
     BatchTtl,
     /// USING CONTEXT on a whole BATCH.
-    #[error("USING CONTEXT belongs to one statement of the BATCH: a context is of one row")]
+    #[error("USING CONTEXT belongs to one statement of the BATCH: a context covers one row")]
     BatchContext,
     /// Both a BATCH and one of its statements specify a timestamp.
     #[error("Timestamp must be set either on BATCH or individual statements")]
@@ -527,7 +527,7 @@ pub enum PlanError {
         max: usize,
     },
     /// A single-row clause in a statement that may address several rows.
-    #[error("{clause} needs the whole primary key: a context is of one row")]
+    #[error("{clause} needs the whole primary key: a context covers only one row")]
     NeedsRow {
         /// The clause.
         clause: &'static str,
@@ -555,8 +555,8 @@ pub enum PlanError {
     ReadAtAny,
     /// A serial consistency level, which applies only to conditional writes.
     #[error(
-        "{level} is not supported as the consistency of a request: it belongs to conditional \
-         writes, which do not exist yet"
+        "{level} is not supported as the consistency of a request: it applies to conditional \
+         writes, which are not supported yet"
     )]
     SerialLevel {
         /// The level.
@@ -688,7 +688,7 @@ impl PlanError {
                  in the application"
             }
             Some((_, "TRIGGER")) => {
-                "there are no triggers: let the application write what should follow, in one BATCH"
+                "there are no triggers: let the application add the dependent writes to a BATCH"
             }
             _ => return Self::unsupported(what),
         };

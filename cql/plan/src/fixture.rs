@@ -410,7 +410,7 @@ pub(super) struct OneWrite {
 pub(super) fn changes_of(plan: Result<Plan, PlanError>) -> Changes {
     match plan {
         Ok(Plan::Write(mut plan)) => {
-            assert!(plan.changes.next_read().is_none(), "it reads first: {plan:?}");
+            assert!(plan.changes.next_read().is_none(), "unexpected read: {plan:?}");
             plan.changes.finish()
         }
         other => panic!("{other:?}"),
@@ -433,7 +433,7 @@ pub(super) fn one_write(plan: Result<Plan, PlanError>) -> OneWrite {
             assert_eq!(key.token(), partition.token);
             OneWrite { table, key, write, reads_first, level: partition.level, returning }
         }
-        CopyChange::Cells { .. } => panic!("cells of a table of last-write-wins"),
+        CopyChange::Cells { .. } => panic!("expected a write to a siblings table"),
     }
 }
 

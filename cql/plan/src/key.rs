@@ -511,7 +511,7 @@ impl RowRange {
                 let start = partition.row(clustering.start());
                 let end = clustering.end().map(|end| Bytes::from(partition.row(end)));
                 let end = end.or_else(|| whole.end().cloned());
-                KeyRange::between(start, end.expect("a partition's keys hold a byte below FF"))
+                KeyRange::between(start, end.expect("a partition's key range has an end"))
             }
             Self::Scan { table_epoch, tokens } => table_epoch.range_of_tokens(tokens),
         }

@@ -270,7 +270,7 @@ impl Prepared {
             Kind::Batch(_) => "BATCH",
             Kind::Use(_) => "USE",
             Kind::Describe(_) => "DESCRIBE",
-            Kind::Nothing | Kind::Definition(_) => "a change of the schema",
+            Kind::Nothing | Kind::Definition(_) => "a schema change",
         };
         Err(PlanError::InBatch { what })
     }

@@ -460,7 +460,7 @@ impl Resolver<'_, '_> {
     ) -> Result<Named, PlanError> {
         let by = key_of(column, called)?;
         if self.table.conflict != Conflict::Lww || !is_collection(&column.ty) {
-            let takes = format!("all of {}, whose elements are written together", column.name);
+            let takes = format!("no slice of {}, because it is stored as one value", column.name);
             return Err(PlanError::Arguments { function: called.to_owned(), takes });
         }
         let [from, to] = ends.map(|end| end.map(ToString::to_string).unwrap_or_default());

@@ -50,7 +50,7 @@ pub enum SealError {
     #[error("expired")]
     Expired,
     /// The creation time is so far in the future that the value's age is unknown.
-    #[error("made in the future: check the clocks of the cluster's nodes")]
+    #[error("created in the future: check the clocks of the cluster's nodes")]
     FromTheFuture,
 }
 
@@ -173,7 +173,7 @@ mod tests {
         assert_eq!(open(&sealed(3), b"row", 0), Err(SealError::Forged));
         let stranger = Secret { id: 2, key: [9; 32] };
         let foreign = seal(&stranger, Purpose::Context, b"row", 0, b"seen");
-        assert_eq!(open(&foreign, b"row", 0), Err(SealError::Forged), "another cluster's");
+        assert_eq!(open(&foreign, b"row", 0), Err(SealError::Forged), "another cluster's key");
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(
             open(&sealed, b"other", i64::MAX),
             Err(SealError::Forged),
-            "first who, then when"
+            "the MAC is checked before the age"
         );
     }
 

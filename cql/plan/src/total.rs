@@ -168,7 +168,7 @@ impl Running {
         added.map_err(|source| self.refused(source))
     }
 
-    #[expect(clippy::cast_possible_truncation, reason = "a sum of floats is one")]
+    #[expect(clippy::cast_possible_truncation, reason = "a sum of floats is a float")]
     fn encode(&self, sum: Sum) -> Result<Vec<u8>, PlanError> {
         let overflow =
             || PlanError::Overflow { function: self.total.name(), kind: self.kind.clone() };
@@ -248,7 +248,7 @@ impl Sum {
     }
 
     /// Divides the sum by `count`.
-    #[expect(clippy::cast_precision_loss, reason = "a mean of floats is as exact as they are")]
+    #[expect(clippy::cast_precision_loss, reason = "a mean of floats is approximate")]
     fn over(self, count: i64, is_decimal: bool) -> Self {
         match self {
             Self::Integers(sum) => Self::Integers(sum / i128::from(count)),
@@ -359,10 +359,10 @@ mod tests {
         assert_eq!(of(Total::Avg, &decimals), "-332.08");
         let halves =
             ["0.5", "0.2"].map(|text| Some(Value::parse(&CqlType::Decimal, text).unwrap()));
-        assert_eq!(of(Total::Avg, &halves), "0.4", "0.35 lies between two, of which 0.4 is even");
+        assert_eq!(of(Total::Avg, &halves), "0.4", "0.35 rounds half to even");
         let whole = ["1", "2", "3", "5"];
         let whole = whole.map(|text| Some(Value::parse(&CqlType::Decimal, text).unwrap()));
-        assert_eq!(of(Total::Avg, &whole), "3", "2.75, without a digit behind the point");
+        assert_eq!(of(Total::Avg, &whole), "3", "2.75 rounded to scale 0");
         let great = Value::parse(&CqlType::Varint, "100000000000000000000").unwrap();
         let varints = [Some(great), Some(Value::parse(&CqlType::Varint, "-1").unwrap())];
         let of = |total| over(total, &CqlType::Varint, &varints).unwrap();
@@ -370,7 +370,7 @@ mod tests {
         assert_eq!(of(Total::Avg), "49999999999999999999");
         let far =
             ["1", "1e-2000000000"].map(|text| Some(Value::parse(&CqlType::Decimal, text).unwrap()));
-        assert!(over(Total::Sum, &CqlType::Decimal, &far).is_err(), "the sum would be endless");
+        assert!(over(Total::Sum, &CqlType::Decimal, &far).is_err(), "the sum is too long");
     }
 
     #[test]

@@ -280,7 +280,7 @@ impl Line<'_> {
 
     /// Looks up an element of a map or set that is stored as one cell per element, without
     /// assembling the collection. Returns `None` for any other kind of value.
-    #[expect(clippy::option_option, reason = "there may be no such element")]
+    #[expect(clippy::option_option, reason = "the inner None is a missing element")]
     fn own_element(&self, shown: &Shown, key: &[u8]) -> Option<Option<&[u8]>> {
         let Of::Regular(id) = shown.of else { return None };
         let View::Cells(row) = self.view_of(id) else { return None };

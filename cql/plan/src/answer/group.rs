@@ -147,7 +147,7 @@ fn put_value(value: Option<&[u8]>, out: &mut Vec<u8>) {
 }
 
 /// Consumes one value from the front of `input`. Returns `None` if the input is truncated.
-#[expect(clippy::option_option, reason = "null is a value here")]
+#[expect(clippy::option_option, reason = "the inner None is a null value")]
 fn take_value(input: &mut &[u8]) -> Option<Option<Vec<u8>>> {
     let (len, rest) = input.split_first_chunk()?;
     let Ok(len) = usize::try_from(i32::from_be_bytes(*len)) else {

@@ -87,7 +87,7 @@ fn options_of_storage_are_kept_and_change_nothing_else() {
          conflict = 'siblings' AND extensions = {} AND memtable = 'default'",
     );
     let logged = change(&Fixture::new(), "ALTER TABLE t WITH cdc = true").warnings;
-    assert_eq!(logged, ["cdc = true is kept, but no log of changes is written"]);
+    assert_eq!(logged, ["cdc = true is stored, but no change log is written"]);
     let plain = spec("CREATE TABLE x (k int PRIMARY KEY)");
     assert_eq!(plain.speculative_retry, SpeculativeRetry::DEFAULT);
     assert_eq!(tuned.options.len(), 10);
@@ -120,7 +120,7 @@ fn statements_become_changes_and_events() {
         MetadataChange::DropTable { keyspace: "app".to_owned(), name: name(), if_exists: false };
     assert_eq!((dropped.change, dropped.event), (wanted, SchemaChange::Dropped(table("x"))));
     let created = change(&fixture, "CREATE TABLE IF NOT EXISTS t (k int PRIMARY KEY)");
-    assert_eq!(created.event, SchemaChange::Created(table("t")), "whether it exists is not said");
+    assert_eq!(created.event, SchemaChange::Created(table("t")), "existence is not checked");
     assert!(matches!(created.change, MetadataChange::CreateTable { if_not_exists: true, .. }));
     let altered = change(&fixture, "ALTER KEYSPACE app WITH durable_writes = false");
     let wanted = MetadataChange::AlterKeyspace {

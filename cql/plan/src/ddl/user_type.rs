@@ -78,7 +78,7 @@ fn schema_of(change: &MetadataChange) -> wire::Schema {
         MetadataChange::CreateType { user, .. } => (&user.keyspace, &user.name),
         MetadataChange::AlterType { keyspace, name, .. }
         | MetadataChange::DropType { keyspace, name, .. } => (keyspace, name),
-        _ => unreachable!("the change of a type"),
+        _ => unreachable!("not a type change"),
     };
     wire::Schema::Type { keyspace: keyspace.clone(), name: name.clone() }
 }

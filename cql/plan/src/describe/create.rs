@@ -124,7 +124,7 @@ fn literal(text: &str) -> Literal {
 
 fn within_comment(kind: &str, name: &str, create: &str) -> String {
     format!(
-        "/*\nWarning: {kind} {name} is the server's own and cannot be made with CQL.\n\
+        "/*\nWarning: {kind} {name} is a system object and cannot be created with CQL.\n\
          Structure, for reference:\n{create}\n*/"
     )
 }

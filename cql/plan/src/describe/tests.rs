@@ -71,7 +71,7 @@ fn the_cluster_is_shown_with_its_ranges_where_a_keyspace_is_used() {
     let shown = ask_in(&fixture, Some("app"), "DESCRIBE CLUSTER").unwrap();
     assert_eq!(shown.names(), ["cluster", "partitioner", "snitch", "range_ownership"]);
     let text = shown.texts().remove(0);
-    assert_eq!(text.matches("127.0.0.1:7000").count(), 8, "all own all of 8 partitions: {text}");
+    assert_eq!(text.matches("127.0.0.1:7000").count(), 8, "a replica of all 8 partitions: {text}");
 }
 
 #[test]

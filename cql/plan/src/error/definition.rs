@@ -299,7 +299,7 @@ pub enum DefinitionError {
         of: String,
     },
     /// A UDT with the name of a native type.
-    #[error("{name} is a native type: give the new one another name")]
+    #[error("{name} is a native type: choose another name for the new type")]
     NativeType {
         /// The name.
         name: String,

@@ -30,8 +30,9 @@ pub enum StaticError {
     },
     /// A write to only static columns has a causal context that does not cover the static row.
     #[error(
-        "context not accepted: it is not of the static columns of this partition, or they had \
-         siblings that it does not show: take that of SELECT DISTINCT …, context()"
+        "context not accepted: it does not cover the static columns of this partition, or they \
+         had siblings that the read did not return: use the context of SELECT DISTINCT …, \
+         context()"
     )]
     Context,
 }

@@ -155,7 +155,7 @@ fn small(value: &Value) -> Option<i128> {
     })
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "an operation on floats gives one")]
+#[expect(clippy::cast_possible_truncation, reason = "float operands give a float result")]
 fn numbers(
     operator: Operator,
     gives: &CqlType,

@@ -58,7 +58,7 @@ pub(crate) fn cast(from: &CqlType, to: &CqlType, value: &[u8]) -> Result<Vec<u8>
         CqlType::Timestamp => Value::Timestamp(instant_ms(from, value)),
         CqlType::Date => Value::Date(day_of_ms(instant_ms(from, value))),
         to => {
-            let value = "a value without a number";
+            let value = "a non-numeric value";
             let mismatch = || refused(ValueError::Mismatch { kind: to.clone(), value });
             Number::of(decoded).ok_or_else(mismatch)?.value(to).map_err(refused)?
         }
@@ -81,7 +81,7 @@ impl Number {
         })
     }
 
-    #[expect(clippy::cast_possible_truncation, reason = "a cast loses what the type cannot hold")]
+    #[expect(clippy::cast_possible_truncation, reason = "CAST truncates by definition")]
     fn value(self, to: &CqlType) -> Result<Value, ValueError> {
         Ok(match to {
             CqlType::Tinyint => Value::Tinyint(self.bits(to)? as i8),
@@ -96,7 +96,7 @@ impl Number {
     }
 
     /// Returns the low bits of the integer part.
-    #[expect(clippy::cast_possible_truncation, reason = "floats stop at the ends of the type")]
+    #[expect(clippy::cast_possible_truncation, reason = "float casts saturate")]
     fn bits(self, to: &CqlType) -> Result<i64, ValueError> {
         match self {
             Self::Float(number) if *to == CqlType::Bigint => Ok(number as i64),

@@ -201,7 +201,7 @@ impl<'a> Reader<'a> {
         let mut text = String::new();
         loop {
             let length = self.rest().find(['"', '\\']);
-            let length = length.ok_or_else(|| self.expected("the end of a text"))?;
+            let length = length.ok_or_else(|| self.expected("a closing quote"))?;
             text.push_str(&self.rest()[..length]);
             self.at += length + 1;
             if self.text.as_bytes()[self.at - 1] == b'"' {
@@ -243,7 +243,7 @@ impl<'a> Reader<'a> {
         };
         let text = String::from_utf16(&units).ok();
         let char = text.and_then(|text| text.chars().next());
-        char.ok_or_else(|| self.expected("a character of Unicode"))
+        char.ok_or_else(|| self.expected("a Unicode character"))
     }
 
     fn unit(&mut self) -> Result<u16, JsonError> {
@@ -317,7 +317,7 @@ mod tests {
             ("{\"a\": 1", "map<text, int>", "expected `,` or `}` at character 8"),
             ("", "int", "expected a value at character 1"),
             ("1 2", "int", "expected the end at character 3"),
-            ("\"\\ud800\"", "text", "expected a character of Unicode at character 8"),
+            ("\"\\ud800\"", "text", "expected a Unicode character at character 8"),
         ] {
             let read = read(text, kind).unwrap_or_else(|error| error);
             assert_eq!(read, wanted, "{text} as {kind}");

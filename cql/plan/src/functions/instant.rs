@@ -35,7 +35,7 @@ pub(super) fn day_of_ms(ms: i64) -> i32 {
 }
 
 pub(super) fn date(ms: i64) -> Vec<u8> {
-    Value::Date(day_of_ms(ms)).encode(&CqlType::Date).expect("a day is a date")
+    Value::Date(day_of_ms(ms)).encode(&CqlType::Date).expect("every i32 is a valid date")
 }
 
 pub(super) fn ticks_of_ms(ms: i64) -> i64 {
@@ -97,7 +97,7 @@ pub(super) fn floor(
 /// Like [`floor`], but for a time of day.
 fn floor_of_day(nanos: i64, span: Duration) -> Result<Vec<u8>, String> {
     if span.months() != 0 || span.days() != 0 {
-        return Err(format!("less than a day for a time, not {span}"));
+        return Err(format!("a duration under one day for a time, not {span}"));
     }
     let past = nanos.checked_rem(span.nanos()).unwrap_or_default();
     Ok((nanos - past).to_be_bytes().to_vec())

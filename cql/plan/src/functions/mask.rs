@@ -73,7 +73,7 @@ pub(super) fn part(
     let count = |at: usize| {
         let count = arguments.get(at).and_then(Option::as_deref).and_then(|it| it.try_into().ok());
         usize::try_from(count.map_or(0, i32::from_be_bytes))
-            .map_err(|_| refused("no negative numbers of characters"))
+            .map_err(|_| refused("only non-negative character counts"))
     };
     let (begin, end) = (count(1)?, count(2)?);
     let padding = match arguments.get(3).and_then(Option::as_deref).map(std::str::from_utf8) {

@@ -56,7 +56,7 @@ fn out_of_range() -> ArithmeticError {
 }
 
 fn ln_10() -> BigInt {
-    LN_10.parse().expect("digits are a number")
+    LN_10.parse().expect("LN_10 is a valid integer")
 }
 
 /// Converts a decimal to fixed point with [`PLACES`] fractional digits.

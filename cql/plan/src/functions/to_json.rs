@@ -104,7 +104,8 @@ fn quote(text: &str, out: &mut String) {
             '\u{8}' => out.push_str("\\b"),
             '\u{c}' => out.push_str("\\f"),
             control if control < ' ' => {
-                write!(out, "\\u{:04X}", u32::from(control)).expect("a string takes everything");
+                write!(out, "\\u{:04X}", u32::from(control))
+                    .expect("writing to a String cannot fail");
             }
             other => out.push(other),
         }

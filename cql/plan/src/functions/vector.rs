@@ -33,7 +33,7 @@ pub(super) fn similarity(
         FunctionId::SimilarityCosine => {
             let lengths = (dot(&left, &left) * dot(&right, &right)).sqrt();
             if lengths == 0.0 {
-                return Err(refused("no vector of nothing but zeros"));
+                return Err(refused("only non-zero vectors"));
             }
             f64::midpoint(1.0, dot(&left, &right) / lengths)
         }

@@ -59,17 +59,17 @@ fn a_statement_writes_so_much_into_a_collection() {
         let set = |set: &str| format!("INSERT INTO bags (k, s) VALUES (1, {set})");
         assert!(warnings(&fixture, &set("{'a', 'b'}")).is_empty());
         let wanted =
-            "3 elements are written into s of app.bags; guardrails.collection_items_warn is 2";
+            "3 elements are written to s of app.bags; guardrails.collection_items_warn is 2";
         assert_eq!(warnings(&fixture, &set("{'a', 'b', 'c'}")), [wanted]);
         let frozen = "INSERT INTO bags (k, f) VALUES (1, {'a', 'b', 'c', 'd', 'e'})";
         assert!(refusal(&fixture, frozen).contains("collection_items_max is 4"));
         let added = "UPDATE bags SET m = m + {'a': 1, 'b': 2, 'c': 3, 'd': 4, 'e': 5} WHERE k = 1";
-        assert!(refusal(&fixture, added).starts_with("5 elements are written into m"));
+        assert!(refusal(&fixture, added).starts_with("5 elements are written to m"));
         assert!(
             warnings(&fixture, "UPDATE bags SET s = s - {'a', 'b', 'c'} WHERE k = 1").is_empty()
         );
         let fixture = table_of(guarded(|all| &mut all.collection_bytes), "bags");
-        assert!(refusal(&fixture, &set("{'a'}")).starts_with("9 bytes are written into s"));
+        assert!(refusal(&fixture, &set("{'a'}")).starts_with("9 bytes are written to s"));
     }
 }
 

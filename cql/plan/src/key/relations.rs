@@ -87,9 +87,9 @@ impl<'t, 'm> Reader<'t, 'm> {
             Subject::Tuple(names) => self.of_tuple(names, relation),
             Subject::Token(names) => self.of_token(names, relation),
             Subject::Element { .. } => {
-                Err(PlanError::unsupported("a relation of a collection's element"))
+                Err(PlanError::unsupported("a relation on a collection element"))
             }
-            Subject::Field { .. } => Err(PlanError::unsupported("a relation of a field")),
+            Subject::Field { .. } => Err(PlanError::unsupported("a relation on a field")),
         }
     }
 

@@ -36,8 +36,8 @@ mod tests {
     #[test]
     fn two_contexts_have_their_bytes_for_ever() {
         assert_eq!(joined(b"ab", b"c"), b"\x02\0\0\0\x02abc");
-        assert_eq!(split(b"\x01ab"), (&b"\x01ab"[..], None), "one alone");
-        assert_eq!(split(b"\x02\0\0\0\x09ab"), (&b"\x02\0\0\0\x09ab"[..], None), "a lying length");
+        assert_eq!(split(b"\x01ab"), (&b"\x01ab"[..], None), "a single context");
+        assert_eq!(split(b"\x02\0\0\0\x09ab"), (&b"\x02\0\0\0\x09ab"[..], None), "a wrong length");
     }
 
     proptest! {

@@ -12,7 +12,7 @@ pub(super) const TABLES: &[SystemTable] = &[
     SystemTable {
         keyspace: "system_views",
         name: "disk_usage",
-        comment: "what the rows of each table take of this node's disk, about",
+        comment: "approximate disk usage of each table on this node",
         columns: &[
             partition("keyspace_name", "text"),
             partition("table_name", "text"),
@@ -23,7 +23,7 @@ pub(super) const TABLES: &[SystemTable] = &[
     SystemTable {
         keyspace: "system_views",
         name: "requests",
-        comment: "requests of this node's clients: all since its start, and the last minute",
+        comment: "client requests on this node: totals since startup, rates for the last minute",
         columns: &[
             partition("operation", "text"),
             clustering("level", "text"),
@@ -45,7 +45,7 @@ pub(super) const TABLES: &[SystemTable] = &[
     SystemTable {
         keyspace: "system_views",
         name: "slow_queries",
-        comment: "the last requests of this node's clients that took longer than traces.slow",
+        comment: "recent client requests on this node that took longer than traces.slow",
         columns: &[
             partition("number", "bigint"),
             regular("client", "inet"),

@@ -120,7 +120,7 @@ fn cells(table: &'static SystemTable, records: Vec<Record>) -> impl Iterator<Ite
     records.into_iter().map(move |record| {
         let cell = |(name, kind): &(&str, CqlType)| {
             let (_, value) = record.iter().find(|(column, _)| column == name)?;
-            let bytes = value.encode(kind).expect("the values of a system table are of its types");
+            let bytes = value.encode(kind).expect("system table values match their types");
             // An empty non-frozen collection is null.
             let is_null = matches!(kind, CqlType::Set(_) | CqlType::Map(..)) && bytes == [0; 4];
             (!is_null).then_some(bytes)

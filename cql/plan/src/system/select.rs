@@ -161,7 +161,7 @@ fn group_by(
 ) -> Result<Vec<usize>, PlanError> {
     let column = |selector: &Selector| match selector {
         Selector::Column(name) => position(table, name),
-        other => Err(PlanError::unsupported(format!("a group of {other} on a system table"))),
+        other => Err(PlanError::unsupported(format!("grouping by {other} on a system table"))),
     };
     if !select.group_by.is_empty() {
         groups(select, &computed::as_stored(table), markers)?;

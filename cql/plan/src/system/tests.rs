@@ -512,7 +512,7 @@ fn what_the_node_tells_of_itself_has_the_columns_of_its_table() {
         let table = tables().find(|table| is_it(&table.rows)).unwrap();
         for column in table.columns {
             let is_told = records.iter().flatten().any(|(name, _)| *name == column.name);
-            assert!(is_told, "nothing is told of {node_table:?}.{}", column.name);
+            assert!(is_told, "no value for {node_table:?}.{}", column.name);
         }
         for (name, _) in records.iter().flatten() {
             let is_column = table.columns.iter().any(|column| column.name == *name);

@@ -18,7 +18,7 @@ pub(super) const TABLES: &[SystemTable] = &[
     SystemTable {
         keyspace: "system_views",
         name: "conflicts",
-        comment: "rows of siblings tables that have several versions in this node's own copy",
+        comment: "rows of siblings tables that have several versions on this node",
         columns: &[
             partition("keyspace_name", "text"),
             clustering("table_name", "text"),
@@ -34,7 +34,7 @@ pub(super) const TABLES: &[SystemTable] = &[
     SystemTable {
         keyspace: "system_views",
         name: "hints",
-        comment: "nodes that have missed rows, by the hints that this node keeps for them",
+        comment: "hints that this node stores, by target node",
         columns: &[
             partition("host_id", "uuid"),
             regular("address", "inet"),

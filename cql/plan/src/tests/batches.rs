@@ -163,7 +163,7 @@ fn a_batch_request_gives_each_statement_its_own_values() {
         ("SELECT v FROM t WHERE k = 1", "SELECT"),
         ("BEGIN BATCH APPLY BATCH", "BATCH"),
         ("USE app", "USE"),
-        ("DROP TABLE t", "a change of the schema"),
+        ("DROP TABLE t", "a schema change"),
     ] {
         let refusal = request(&fixture, wire::BatchKind::Logged, &[(text, &[])]).unwrap_err();
         assert_eq!(refusal, PlanError::InBatch { what }, "{text}");
@@ -185,7 +185,7 @@ fn a_batch_is_bounded_in_statements_and_bytes() {
     assert!(matches!(refusal, PlanError::BatchTooLarge { max: 1_000, .. }), "{refusal:?}");
     assert!(of(1, 2_000).is_err());
     let alone = format!("INSERT INTO t (k, v) VALUES (1, '{}')", "x".repeat(2_000));
-    assert!(fixture.plan(&alone).is_ok(), "a statement alone is no batch");
+    assert!(fixture.plan(&alone).is_ok(), "batch limits skip single statements");
 }
 
 #[test]

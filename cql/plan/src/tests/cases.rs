@@ -370,7 +370,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "SELECT v FROM t WHERE token(k) IN (1, 2)",
         ErrorCode::Invalid,
-        "token() is compared by =, <, <=, > or >=",
+        "token() can only be compared with =, <, <=, > or >=",
     ),
     (
         "SELECT v FROM t WHERE token(k) > token(1, 2)",

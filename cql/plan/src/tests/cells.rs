@@ -66,7 +66,7 @@ fn a_row_lives_by_its_marker_or_by_any_cell() {
     let count = |row: &Row| bags.show("count(*)", row).texts();
     let mut row = Row::default();
     row.mark(stamp(1), Expiry::At(NOW_US));
-    assert_eq!(bags.show("k", &row).texts(), [""; 0], "an expired marker is no row");
+    assert_eq!(bags.show("k", &row).texts(), [""; 0], "the row marker has expired");
     assert_eq!(count(&row), ["0"]);
     row.set_element(bags.id("s"), bytes(1), stamp(2), NEVER, Some(Bytes::new()));
     assert_eq!(bags.show("k, v", &row).texts(), ["1 | null"]);
@@ -74,7 +74,7 @@ fn a_row_lives_by_its_marker_or_by_any_cell() {
     row.delete(2);
     assert_eq!(bags.show("k", &row).texts(), [""; 0]);
     let context = bags.show("sibling_count(), k, context()", &row);
-    assert_eq!(context.texts(), ["0 | 1 | null"], "one row tells that there is none");
+    assert_eq!(context.texts(), ["0 | 1 | null"], "aggregates always yield a row");
 }
 
 #[test]

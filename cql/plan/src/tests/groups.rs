@@ -122,7 +122,7 @@ fn page(
             stored.answer(&round.range, order, round_max.min(round.rows_max as usize));
         page.on_rows(rows, resume_after).unwrap();
         rounds += 1;
-        assert!(rounds < 2_000, "rounds without end");
+        assert!(rounds < 2_000, "too many rounds");
         if pauses {
             page.on_late();
         }
@@ -136,7 +136,7 @@ fn pages(stored: &Stored, text: &str, size: u32, how: (usize, bool)) -> Vec<Vec<
     loop {
         let page = page(stored, text, size, state.as_deref(), how);
         pages.push(shown(page.columns(), |out| page.write(out).unwrap()).texts());
-        assert!(pages.len() < 2_000, "pages without end");
+        assert!(pages.len() < 2_000, "too many pages");
         state = page.paging_state().map(<[u8]>::to_vec);
         if state.is_none() {
             return pages;

@@ -132,7 +132,7 @@ fn timestamps_from_the_far_future_are_refused_from_whomever_they_come() {
     let siblings = Fixture::new();
     let of_client = BindContext { client_timestamp_us: Some(i64::MAX), ..siblings.request() };
     let plan = siblings.plan_of("INSERT INTO t (k) VALUES (1)", &[], &of_client);
-    assert!(plan.is_ok(), "time decides nothing there: {plan:?}");
+    assert!(plan.is_ok(), "the timestamp is ignored: {plan:?}");
 }
 
 #[test]

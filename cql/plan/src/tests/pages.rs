@@ -71,7 +71,7 @@ impl Stored {
             let (rows, resume_after) = self.answer(&round.range, order, most);
             page.on_rows(rows, resume_after).unwrap();
             rounds += 1;
-            assert!(rounds < 1_000, "rounds without end");
+            assert!(rounds < 1_000, "too many rounds");
         }
         (page.finish(), rounds)
     }
@@ -83,7 +83,7 @@ impl Stored {
         loop {
             let (page, _) = self.page(text, size, state.as_deref(), round_max);
             pages.push(texts(&page));
-            assert!(pages.len() < 1_000, "pages without end");
+            assert!(pages.len() < 1_000, "too many pages");
             state = page.paging_state().map(<[u8]>::to_vec);
             if state.is_none() {
                 return pages;
@@ -234,7 +234,7 @@ fn a_page_whose_time_is_over_is_what_it_has_unless_that_is_nothing() {
     round(&mut whole, 1);
     assert!(
         whole.earns_time() && !whole.on_late(),
-        "a part is no answer where no pages are asked for"
+        "an unpaged read cannot return a partial result"
     );
     round(&mut whole, 2);
     assert!(!whole.earns_time(), "it found nothing more");

@@ -258,7 +258,7 @@ proptest! {
         while let Some(round) = page.next_round() {
             prop_assert!(!round.range.is_empty());
             if let Some(before) = ranges.last() {
-                prop_assert!(before.end() <= Some(round.range.start()), "in order and apart");
+                prop_assert!(before.end() <= Some(round.range.start()), "sorted and disjoint");
             }
             ranges.push(round.range);
             page.on_rows(Vec::new(), None).unwrap();
@@ -283,7 +283,7 @@ fn combinations_are_bounded() {
     assert!(fixture.plan(&text("1, 2", "1, 2, 3, 4, 5")).is_ok());
     let refusal = fixture.plan(&text("1, 2, 3", "1, 2, 3, 4")).unwrap_err();
     assert_eq!(refusal, crate::PlanError::TooManyCombinations { max: 10 });
-    assert!(fixture.plan(&text("1, 1, 1, 1", "1, 1, 1, 1")).is_ok(), "no two alike count");
+    assert!(fixture.plan(&text("1, 1, 1, 1", "1, 1, 1, 1")).is_ok(), "duplicates count once");
     let refusal = fixture.plan("SELECT v FROM t WHERE k IN (1,2,3,4,5,6,7,8,9,10,11)").unwrap_err();
     assert_eq!(refusal, crate::PlanError::TooManyCombinations { max: 10 });
 }

@@ -229,5 +229,5 @@ fn the_context_of_static_columns_is_had_by_select_distinct() {
     let foreign = fixture.plan_with(foreign, &[Sent::Bytes(&context)]);
     assert!(matches!(foreign, Err(PlanError::BadContext { .. })), "{foreign:?}");
     let none = show(&fixture, text, &RowCopy::Siblings(row(0, vec![])), &statics(&fixture, &[]));
-    assert!(none.texts()[0].ends_with(" | null | 0"), "who has seen nothing can write too");
+    assert!(none.texts()[0].ends_with(" | null | 0"), "an absent row has a context too");
 }

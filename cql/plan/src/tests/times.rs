@@ -25,7 +25,7 @@ fn a_time_to_live_begins_when_the_client_says() {
         let row = Row::decode(operand).unwrap();
         let cell = row.cell(cell_id, 0).unwrap();
         assert_eq!(cell.expiry, end, "{text}");
-        assert_eq!(cell.stamp.timestamp, NOW_US + 1, "the write is of its own time");
+        assert_eq!(cell.stamp.timestamp, NOW_US + 1, "the write time is unaffected");
     }
     let siblings = Fixture::new();
     let request = BindContext { now_us, ..siblings.request() };

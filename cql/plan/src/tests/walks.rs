@@ -102,12 +102,12 @@ impl Stored {
             let (rows, resume_after) = self.answer(&round.range, order, most);
             for (key, _) in &rows {
                 let token = schema::RowKey::read(key.clone()).unwrap().token();
-                assert!(round.tokens.contains(&token), "rows lie where the round says");
+                assert!(round.tokens.contains(&token), "the row is in the round's token range");
             }
             read += rows.len();
             page.on_rows(rows, resume_after).unwrap();
             rounds += 1;
-            assert!(rounds < 2_000, "rounds without end");
+            assert!(rounds < 2_000, "too many rounds");
         }
         (page.finish(), read)
     }
@@ -125,7 +125,7 @@ impl Stored {
             let (page, rows) = self.page(text, size, state.as_deref(), round_max);
             read += rows;
             pages.push(shown(page.columns(), |out| page.write(out).unwrap()).texts());
-            assert!(pages.len() < 2_000, "pages without end");
+            assert!(pages.len() < 2_000, "too many pages");
             state = page.paging_state().map(<[u8]>::to_vec);
             if state.is_none() {
                 return (pages, read);
@@ -366,5 +366,5 @@ fn a_state_names_its_values_and_outlives_a_truncate() {
     };
     table(&mut stored);
     let (page, read) = stored.page(behind, 3, Some(&state), usize::MAX);
-    assert_eq!((read, page.paging_state()), (0, None), "the rows of the ended life are gone");
+    assert_eq!((read, page.paging_state()), (0, None), "the truncated rows are gone");
 }

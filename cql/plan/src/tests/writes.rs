@@ -199,7 +199,7 @@ fn an_update_that_changes_nothing_writes_nothing() {
     }
     let text = "UPDATE t SET v = ?, w = 1 WHERE k = 1";
     let changes = updated(&write(fixture.plan_with(text, &[Sent::Unset])));
-    assert_eq!(changes.keys().collect::<Vec<_>>(), ["w"], "what is not set is left alone");
+    assert_eq!(changes.keys().collect::<Vec<_>>(), ["w"], "unset columns stay unchanged");
 }
 
 #[test]
@@ -324,7 +324,7 @@ fn the_context_of_a_row_never_seen_is_a_context() {
     assert!(plan.write.context.is_empty());
     let delete = "DELETE FROM t USING CONTEXT ? WHERE k = 1";
     let plan = write(fixture.plan_with(delete, &[Sent::Bytes(&empty)]));
-    assert!(!plan.reads_first, "it removes what its client saw: nothing");
+    assert!(!plan.reads_first, "an empty context needs no read");
 }
 
 #[test]

@@ -38,7 +38,7 @@ impl ValueGuard<'_> {
         let (items, bytes) = (usize::try_from(items).unwrap_or(0), value.len());
         let written = |amount: usize, unit: &str| {
             let (column, table) = (&column.name, self.table.full_name());
-            format!("{amount} {unit} are written into {column} of {table}")
+            format!("{amount} {unit} are written to {column} of {table}")
         };
         let Guardrails { collection_items, collection_bytes, .. } = self.guardrails;
         collection_items.check(items, self.warnings, || written(items, "elements"))?;
