@@ -1,7 +1,7 @@
-//! Tells the program its version and the commit that it is built from.
+//! Embeds the version and the git commit in the binary.
 //!
-//! The commit comes from `STARLING_COMMIT` where that is set, else from git where there is one;
-//! without either the version stands alone.
+//! The commit comes from `STARLING_COMMIT` if that is set, or else from git. Without either, only
+//! the version is embedded.
 
 use std::path::Path;
 use std::process::Command;
@@ -27,7 +27,7 @@ fn commit() -> Option<String> {
     git(&["rev-parse", "--short=10", "HEAD"])
 }
 
-/// Has cargo run this again when the file of git's changes.
+/// Makes Cargo rerun this script when the given git file changes.
 fn watch(name: &str) {
     // A path that does not exist would count as changed each time.
     if let Some(path) = git(&["rev-parse", "--git-path", name]).filter(|it| Path::new(it).exists())
@@ -36,7 +36,7 @@ fn watch(name: &str) {
     }
 }
 
-/// What git answers, if it is there and answers.
+/// Runs git and returns its output, or `None` if it fails or prints nothing.
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?.trim().to_owned();

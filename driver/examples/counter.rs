@@ -1,10 +1,10 @@
-//! A counter that counts every visit, although nobody asks a leader.
+//! A leaderless counter that never loses an increment (a grow-only counter CRDT).
 //!
-//! Each writer counts for itself, in its own place of a map. Of two versions the greater count of each
-//! writer is right, and the sum is the count. A writer must not read a state that lacks its own last
-//! write, or it would count from there again: that is what a `CausalSession` is for.
+//! Each writer increments only its own entry in a map. Siblings are merged by taking the larger
+//! count for each writer, and the total is the sum of the entries. A writer must always read its
+//! own last write, or it would increment a stale count. `CausalSession` guarantees that.
 //!
-//! `cargo run --release --example counter [HOST]`, with a playground running.
+//! With a playground running: `cargo run --release --example counter [HOST]`.
 
 #![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
 
@@ -57,7 +57,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Counts some visits.
+/// Records `VISITS_EACH` visits for one writer.
 async fn count(session: Arc<Session>, writer: String) -> Result<(), TableError> {
     let session = CausalSession::new(session);
     let page = session.table("examples.visits").at(Consistency::One).key(("/",));
@@ -70,7 +70,7 @@ async fn count(session: Arc<Session>, writer: String) -> Result<(), TableError> 
     Ok(())
 }
 
-/// How two counts become one.
+/// Merges two versions of the counter.
 fn joined() -> impl resolve::Resolve<Visits> {
     let greatest_of_each = resolve::each_key(resolve::greatest);
     resolve::columns().column(|visits: &mut Visits| &mut visits.by_writer, greatest_of_each)

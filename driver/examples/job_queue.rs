@@ -1,14 +1,15 @@
-//! A queue whose jobs are each done by one worker, without a leader.
+//! A leaderless job queue in which each job is run by one worker.
 //!
-//! A worker raises its flag, then looks: it puts a claim into the job at QUORUM, and reads the job at
-//! QUORUM. If it sees nobody else's claim, whoever claims later will see this one, and gives way. Two who
-//! see each other both give way, and try again after a random rest. Claims are a set that can be joined,
-//! so nobody takes back another's.
+//! A worker adds its claim to the job at QUORUM and then reads the job at QUORUM. If it sees no
+//! other claim, it owns the job: a worker that claims later will see this claim and back off. Two
+//! workers that see each other both back off and retry after a random delay. Claims are a mergeable
+//! set, so one worker never overwrites another's claim.
 //!
-//! A claim lasts for a while, so that a job is not lost with its worker. A worker that outlives its claim
-//! may meet a second one: jobs are done *at least* once, and once as a rule.
+//! Claims expire, so that a job is not lost when its worker crashes. If a worker outlives its
+//! claim, a second worker may take the job. Jobs therefore run *at least* once, and normally
+//! exactly once.
 //!
-//! `cargo run --release --example job_queue [HOST]`, with a playground running.
+//! With a playground running: `cargo run --release --example job_queue [HOST]`.
 
 #![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
 
@@ -27,7 +28,7 @@ use uuid::Uuid;
 const JOBS: i32 = 20;
 /// How long a claim lasts.
 const CLAIM_MS: i64 = 10_000;
-/// How long a worker rests at most where there is nothing to claim.
+/// The longest that a worker sleeps when there is nothing to claim.
 const REST_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default, DeserializeRow, SerializeRow)]
@@ -37,7 +38,7 @@ struct Job {
     claims: CausalSet<Claim>,
 }
 
-/// When it ends, in milliseconds since 1970, and a name that nobody else has.
+/// The expiry time in milliseconds since the Unix epoch, and a unique id.
 type Claim = (i64, Uuid);
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -50,7 +51,7 @@ async fn main() -> Outcome<()> {
     for statement in [
         "CREATE KEYSPACE IF NOT EXISTS examples WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        // Two quorums of replicas have one in common; of stand-ins nobody knows.
+        // Strict quorums always overlap; sloppy quorums may not.
         "CREATE TABLE IF NOT EXISTS examples.jobs (queue text, id int, is_done boolean, \
          claims map<frozen<tuple<bigint, uuid>>, int>, PRIMARY KEY (queue, id)) \
          WITH sloppy_quorum = false",
@@ -75,7 +76,7 @@ async fn main() -> Outcome<()> {
     Ok(())
 }
 
-/// Does jobs until there are none, and returns how many.
+/// Runs jobs until none are left, and returns how many it ran.
 async fn work(session: Arc<Session>, me: &str) -> Outcome<i32> {
     let mut done = 0;
     loop {
@@ -107,7 +108,7 @@ enum Claimed {
     Done,
 }
 
-/// Tries to get a job.
+/// Tries to claim a job.
 async fn claim(job: &RowRef<'_, (&str, i32)>) -> Result<Claimed, TableError> {
     let now_ms = now_ms();
     let mine = (now_ms + CLAIM_MS, Uuid::new_v4());
@@ -138,14 +139,14 @@ fn job(session: &Session, id: i32) -> RowRef<'_, (&'static str, i32)> {
     session.table("examples.jobs").key(("mail", id))
 }
 
-/// How two versions of a job become one.
+/// Merges two versions of a job.
 fn joined() -> impl resolve::Resolve<Job> {
     resolve::columns()
         .column(|job: &mut Job| &mut job.is_done, resolve::greatest)
         .column(|job: &mut Job| &mut job.claims, resolve::union)
 }
 
-/// All jobs of the queue. One with siblings comes more than once.
+/// Returns the ids of all jobs. The query returns one row per sibling, so a set removes duplicates.
 async fn ids(session: &Session) -> Outcome<BTreeSet<i32>> {
     let answer = session.execute("SELECT id FROM examples.jobs WHERE queue = 'mail'").await?;
     let mut ids = BTreeSet::new();

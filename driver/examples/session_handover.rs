@@ -1,10 +1,10 @@
-//! Two processes, one session: the second reads what the first has written, at ONE, whichever replica
-//! answers.
+//! Moves a causal session between two processes. The second process reads the writes of the first
+//! at ONE, whichever replica responds.
 //!
-//! The first process writes, hands the session's token to the second and ends; so a web server may give
-//! the token to its client, and any other server go on from there.
+//! The first process writes and then passes the session's token to the second. In the same way, a
+//! web server can give the token to its client, and any other server can resume the session.
 //!
-//! `cargo run --release --example session_handover [HOST]`, with a playground running.
+//! With a playground running: `cargo run --release --example session_handover [HOST]`.
 
 #![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
 

@@ -1,11 +1,11 @@
-//! A shopping cart that never loses an item, although four people fill it at the same time and no node
+//! A shopping cart that never loses an item, even when four people fill it concurrently and no node
 //! waits for another.
 //!
-//! Each of them writes at ONE over what they have read. Who writes at the same time leaves a sibling,
-//! and whoever comes next joins the siblings: what anybody has put in is there, and what somebody has
-//! taken out stays out.
+//! Each shopper writes at ONE, with the context of their last read. Concurrent writes create
+//! siblings, which the next writer merges. Every added item is kept, and a removed item stays
+//! removed.
 //!
-//! `cargo run --release --example shopping_cart [HOST]`, with a playground running.
+//! With a playground running: `cargo run --release --example shopping_cart [HOST]`.
 
 #![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
 
@@ -56,7 +56,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Puts items into the cart, one after the other, and the first one back.
+/// Adds items to the cart one by one, then removes the first.
 async fn shop(session: Arc<Session>, name: &str) -> Result<(), TableError> {
     let session = CausalSession::new(session);
     let cart = session.table("examples.carts").at(Consistency::One).key(("family",));
@@ -72,7 +72,7 @@ async fn shop(session: Arc<Session>, name: &str) -> Result<(), TableError> {
     Ok(())
 }
 
-/// How two carts become one.
+/// Merges two versions of a cart.
 fn joined() -> impl resolve::Resolve<Cart> {
     resolve::union_of(|cart: &mut Cart| &mut cart.items)
 }

@@ -1,7 +1,7 @@
-//! What a statement is answered with: rows whose types are found out only now.
+//! Statement results: rows whose types are known only at run time.
 //!
-//! A value stays the bytes that the server sent until somebody asks for it, so a type that is not
-//! known here hinders nobody who does not look at it.
+//! Values are kept as the bytes that the server sent and are decoded on access. A column of an
+//! unsupported type therefore causes an error only if the caller reads it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use uuid::Uuid;
 use crate::ExecuteError;
 use crate::kind;
 
-/// The answer to a statement, or one page of it.
+/// The result of a statement, or one page of it.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -31,22 +31,21 @@ use crate::kind;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// The columns of the rows; none if the answer is not of rows.
+    /// The result columns. Empty if the statement returns no result set.
     pub columns: Arc<[Column]>,
     /// The rows.
     pub rows: Vec<Row>,
-    /// Whether the answer is of rows, be it without one: that of a SELECT or of RETURNING.
+    /// Whether this is a result set (from SELECT or RETURNING), even an empty one.
     pub is_rows: bool,
-    /// What the server wants to be known.
+    /// Warnings from the server.
     pub warnings: Vec<String>,
-    /// Who answered; of several pages, who answered the first.
+    /// The node that responded. For several pages, the node that served the first.
     pub coordinator: Coordinator,
-    /// The name of the record of what was done, of a request that is
-    /// [traced](crate::Request::traced).
+    /// The trace id, if the request was [traced](crate::Request::traced).
     pub trace: Option<Uuid>,
 }
 
-/// The node that carried a statement out.
+/// The node that coordinated a statement.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -59,13 +58,13 @@ pub struct Answer {
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Coordinator {
-    /// Its permanent name.
+    /// The node's permanent host id.
     pub host: Uuid,
-    /// Where it was asked.
+    /// The address that the request was sent to.
     pub address: SocketAddr,
 }
 
-/// A column of an answer or a bind marker.
+/// A result column or a bind marker.
 ///
 /// ```
 /// use starling_driver::Column;
@@ -80,13 +79,13 @@ pub struct Coordinator {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
-    /// The name: of what was selected without AS, its text, such as `context()`.
+    /// The name. For a selector without AS, this is its text, such as `context()`.
     pub name: String,
-    /// The type, `None` for one that no column of ours can have.
+    /// The type, or `None` if Starling does not support it.
     pub kind: Option<CqlType>,
 }
 
-/// One row of an answer.
+/// One row of a result.
 ///
 /// ```
 /// use starling_driver::{Column, Row};
@@ -114,30 +113,30 @@ pub struct Row {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The answer has no such column.
+    /// The result has no such column.
     #[error("the answer has no column {name}")]
     NoColumn {
-        /// The name, or the place counted from 0.
+        /// The name or the zero-based index.
         name: String,
     },
-    /// The column is of a type that is not known here; its bytes can be had.
+    /// The column's type is not supported. [`Row::raw`] still returns its bytes.
     #[error("column {column} is of a type that is not known")]
     UnknownType {
         /// The column.
         column: String,
     },
-    /// The bytes are no value of the column's type.
+    /// The bytes are not a valid value of the column's type.
     #[error("column {column}: {source}")]
     Malformed {
         /// The column.
         column: String,
-        /// Why not.
+        /// The decoding error.
         source: ValueError,
     },
 }
 
 impl Row {
-    /// A row of these values; those that are missing at the end are null.
+    /// Creates a row. Missing trailing values are null.
     ///
     /// ```
     /// # use starling_driver::{Column, Row};
@@ -167,7 +166,8 @@ impl Row {
         &self.columns
     }
 
-    /// The bytes at a place, counted from 0; `None` for null and where there is no column.
+    /// Returns the bytes at a zero-based index, or `None` if the value is null or the index is out
+    /// of range.
     ///
     /// ```
     /// # use starling_driver::{Column, Row};
@@ -182,7 +182,7 @@ impl Row {
         self.values.get(place)?.as_ref()
     }
 
-    /// The value at a place, counted from 0; `None` for null.
+    /// Returns the value at a zero-based index, or `None` if it is null.
     ///
     /// ```
     /// # use starling_driver::{Column, Row};
@@ -203,7 +203,7 @@ impl Row {
         Value::decode(kind, bytes).map(Some).map_err(malformed)
     }
 
-    /// The value of the first column of this name; `None` for null.
+    /// Returns the value of the first column with this name, or `None` if it is null.
     ///
     /// ```
     /// # use starling_driver::{Column, Row};
@@ -221,7 +221,7 @@ impl Row {
 }
 
 impl Answer {
-    /// Reads the answer of the driver below.
+    /// Converts a result of the `scylla` crate.
     pub(crate) fn read(theirs: QueryResult) -> Result<Self, ExecuteError> {
         let coordinator = Coordinator {
             host: theirs.request_coordinator().node().host_id,
@@ -261,7 +261,7 @@ impl Answer {
         Ok(())
     }
 
-    /// Puts the next page behind this one.
+    /// Appends the next page.
     pub(crate) fn append(&mut self, mut page: Self) {
         self.rows.append(&mut page.rows);
         self.warnings.append(&mut page.warnings);

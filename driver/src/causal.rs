@@ -1,13 +1,14 @@
-//! A session that never sees the past again.
+//! Causal sessions: per-row session guarantees at any consistency level.
 //!
 //! ```text
-//! write  ──> context ──┐                        the newest context of each row
-//! read   ──> context ──┼──> memory ──> SELECT … USING CONTEXT ?    nothing older answers
+//! write  ──> context ──┐                        the latest context of each row
+//! read   ──> context ──┼──> memory ──> SELECT … USING CONTEXT ?    never returns an older state
 //! token  ──────────────┘       └────> token, for another process
 //! ```
 //!
-//! Law: of one row the session's requests follow one another, and each is sent with the context of the
-//! last, so each answer includes all before it. Contexts cannot be joined here: they are sealed.
+//! Invariant: a session's requests for one row run one at a time, and each carries the context of
+//! the previous one. Each response therefore includes all earlier ones. The client cannot merge
+//! contexts instead, because they are opaque and sealed by the cluster.
 
 mod memory;
 mod token;
@@ -19,19 +20,19 @@ pub use token::{Token, TokenError};
 
 use crate::{Session, TableRef};
 
-/// How many rows a session remembers unless told otherwise.
+/// The default number of rows whose contexts a session keeps.
 const ROWS_MAX: usize = 10_000;
 
-/// A session with guarantees, on every row that it touches, at any level, even at ONE:
+/// A session that gives these guarantees for every row that it touches, even at consistency ONE:
 ///
-/// - *read your writes*: what it has written is part of all that it reads later;
-/// - *monotonic reads*: what it has read is part of all that it reads later;
-/// - *writes follow reads*, and *monotonic writes*: whoever reads what it has written, reads no state
-///   that lacks what it had read or written of that row before.
+/// - *read your writes*: later reads include the session's earlier writes;
+/// - *monotonic reads*: later reads include everything that earlier reads returned;
+/// - *writes follow reads* and *monotonic writes*: any client that reads one of the session's
+///   writes also sees everything that the session had read or written in that row before.
 ///
-/// They are of each row by itself, and of this value: it is for one user, or one thread of work, and
-/// costs little. A read that no live node can answer so fails (`ReadFailure`) instead of showing the
-/// past.
+/// The guarantees hold per row and per `CausalSession` value. Sessions are cheap: create one for
+/// each user or unit of work. If no live node can satisfy the guarantees, a read fails with
+/// `ReadFailure` instead of returning stale data.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -58,7 +59,7 @@ pub struct CausalSession {
 }
 
 impl CausalSession {
-    /// A session that has seen nothing yet.
+    /// Creates a session with an empty history.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -71,7 +72,7 @@ impl CausalSession {
         Self { session, memory: Memory::new(ROWS_MAX) }
     }
 
-    /// A session that has seen what another had seen when its token was made.
+    /// Creates a session that continues from another session's token.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -88,9 +89,9 @@ impl CausalSession {
         Self { session, memory }
     }
 
-    /// The session with another bound on how many rows it remembers (10 000 otherwise). Past it, the
-    /// row that was used least recently is forgotten, and its guarantees with it;
-    /// [`CausalSession::forgotten`] counts.
+    /// Sets how many rows the session tracks (default 10 000). Beyond that, it evicts the least
+    /// recently used row, which loses its guarantees. [`CausalSession::forgotten`] counts the
+    /// evictions.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -104,7 +105,7 @@ impl CausalSession {
         self
     }
 
-    /// A table by its name, whose rows are read and written with the guarantees.
+    /// Returns a handle to a table whose reads and writes have the session's guarantees.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -121,8 +122,8 @@ impl CausalSession {
         TableRef::new(&self.session, name.into(), Some(&self.memory))
     }
 
-    /// All that the session has seen, for another process to go on from:
-    /// [`CausalSession::resume`]. It holds keys and contexts, no values.
+    /// Exports the session's history, so that another process can pass it to
+    /// [`CausalSession::resume`]. The token contains keys and contexts, but no values.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -135,7 +136,7 @@ impl CausalSession {
         self.memory.token()
     }
 
-    /// Of how many rows the session has forgotten what it had seen, because there were too many.
+    /// Returns how many rows were evicted because the session exceeded its row limit.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -149,8 +150,8 @@ impl CausalSession {
         self.memory.forgotten()
     }
 
-    /// Forgets all that it has seen: the guarantees begin again. Helps where the nodes take what it has
-    /// seen for too old (`expired context`).
+    /// Clears the session's history, so the guarantees restart from now. Use this to recover from
+    /// an `expired context` error.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -171,7 +172,7 @@ impl CausalSession {
         self.memory.clear();
     }
 
-    /// The session below, without guarantees.
+    /// Returns the underlying session, which has no causal guarantees.
     ///
     /// ```no_run
     /// # use starling_driver as driver;

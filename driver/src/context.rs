@@ -1,14 +1,14 @@
-//! What somebody has seen of a row, as the cluster wrote it down.
+//! Causal contexts: opaque records of which versions of a row a client has seen.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// What somebody has seen of one row: handed out with every read and write, sent back with a later
-/// write, which then replaces exactly that and nothing else.
+/// The causal context of one row. Every read and write returns one. A later write that sends it
+/// back replaces exactly the versions that it covers.
 ///
-/// Its bytes are sealed by the cluster and mean nothing here. It is good for one row, and for as long
-/// as the nodes' `gc.age` / 2 (five days unless configured otherwise).
+/// The bytes are sealed by the cluster and are opaque to the client. A context is valid for one
+/// row, and for half of the nodes' `gc.age` (five days by default).
 ///
 /// ```
 /// use starling_driver::Context;
@@ -23,7 +23,7 @@ use bytes::Bytes;
 pub struct Context(Bytes);
 
 impl Context {
-    /// The context of somebody who has read nothing.
+    /// Returns the empty context, which covers no versions.
     ///
     /// ```
     /// # use starling_driver::Context;
@@ -33,7 +33,7 @@ impl Context {
         Self::default()
     }
 
-    /// The context whose bytes these are: those of [`Context::as_bytes`], or of a column `context()`.
+    /// Creates a context from the bytes of [`Context::as_bytes`] or of a `context()` column.
     ///
     /// ```
     /// # use starling_driver::Context;
@@ -44,7 +44,7 @@ impl Context {
         Self(bytes.into())
     }
 
-    /// Its bytes; none of a context of nothing.
+    /// Returns the bytes. The empty context has none.
     ///
     /// ```
     /// # use starling_driver::Context;
@@ -55,7 +55,7 @@ impl Context {
         &self.0
     }
 
-    /// Whether nothing was read.
+    /// Whether this is the empty context.
     ///
     /// ```
     /// # use starling_driver::Context;
@@ -73,7 +73,7 @@ impl Context {
 }
 
 impl fmt::Debug for Context {
-    /// The first bytes: enough to tell two contexts apart in a log.
+    /// Shows only the first bytes, which is enough to tell two contexts apart in a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 8;
         write!(f, "Context(0x")?;

@@ -1,4 +1,5 @@
-//! Why something failed: what the server said, which node said it, and whether a write may live on.
+//! Driver errors. They report the server's message, the node, and whether a write may have been
+//! applied.
 
 mod facts;
 
@@ -14,7 +15,7 @@ use types::{Consistency, ValueError};
 
 use crate::request::ours;
 
-/// Why no session came about.
+/// Why a session could not connect.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -30,32 +31,32 @@ use crate::request::ours;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// No contact point was named.
+    /// No contact point was given.
     #[error("no node to connect to was named")]
     NoContact,
-    /// No contact point has an address.
+    /// No contact point resolves to an address.
     #[error("{hosts}: no such host")]
     Unresolved {
         /// The contact points.
         hosts: String,
     },
-    /// No contact point listens, or the connection broke before it was ready.
+    /// No contact point accepts connections, or the connection broke during setup.
     #[error("cannot reach {hosts}: {why}")]
     Unreachable {
         /// The contact points.
         hosts: String,
-        /// What went wrong at the last one.
+        /// The error from the last contact point.
         why: String,
     },
-    /// A node answered that it takes no clients, or not this one.
+    /// A node rejected this client, or is not accepting clients.
     #[error("{hosts}: {error}")]
     Refused {
         /// The contact points.
         hosts: String,
-        /// What it said.
+        /// The node's error.
         error: Box<ServerError>,
     },
-    /// A node was reached, but what it tells of its cluster cannot be understood.
+    /// A node was reached, but its cluster metadata could not be read.
     #[error("{hosts}: cannot learn of the cluster: {why}")]
     Metadata {
         /// The contact points.
@@ -66,7 +67,7 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// Whether trying again later may help: nothing that was asked is wrong.
+    /// Whether the cluster is unreachable or not ready, so that a later attempt may succeed.
     ///
     /// ```
     /// # use starling_driver::ConnectError;
@@ -102,7 +103,7 @@ impl ConnectError {
     }
 }
 
-/// What a node answered to the start of a connection, if it answered.
+/// Returns the error that a node sent during connection setup, if any.
 fn refusal(theirs: &ConnectionPoolError) -> Option<ServerError> {
     let ConnectionPoolError::Broken {
         last_connection_error: ConnectionError::ConnectionSetupRequestError(setup),
@@ -137,31 +138,31 @@ fn refusal(theirs: &ConnectionPoolError) -> Option<ServerError> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BindError {
-    /// There are more or fewer values than bind markers.
+    /// The number of values differs from the number of bind markers.
     #[error("{given} values for {wanted} bind markers")]
     Count {
         /// How many markers there are.
         wanted: usize,
-        /// How many values came.
+        /// How many values were given.
         given: usize,
     },
-    /// A marker's type is not known here; only bytes can be bound to it.
+    /// The marker's type is not supported, so only raw bytes can be bound to it.
     #[error("the type of bind marker {marker} is not known")]
     UnknownType {
         /// The marker's name.
         marker: String,
     },
-    /// A value is not of its marker's type.
+    /// A value does not match its marker's type.
     #[error("bind marker {marker}: {source}")]
     Value {
         /// The marker's name.
         marker: String,
-        /// Why not.
+        /// The encoding error.
         source: ValueError,
     },
 }
 
-/// Why a statement has no answer.
+/// Why a statement failed.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -178,59 +179,60 @@ pub enum BindError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExecuteError {
-    /// A node answered with an error.
+    /// A node returned an error.
     #[error(transparent)]
     Server(#[from] Box<ServerError>),
-    /// No node is connected: nothing was sent.
+    /// No node is connected. Nothing was sent.
     #[error("no node is reachable: {why}")]
     NotConnected {
-        /// What went wrong at the last one.
+        /// The error from the last node that was tried.
         why: String,
     },
-    /// The connection broke before the answer: a write may live on.
+    /// The connection broke before the response arrived. A write may have been applied.
     #[error("connection{} lost before the answer: {why}", shown_node(*.node, " to "))]
     Lost {
-        /// The node that was asked.
+        /// The node that the request was sent to.
         node: Option<SocketAddr>,
-        /// How.
+        /// The connection error.
         why: String,
     },
-    /// No answer in the time that the client waits: a write may live on.
+    /// The client timed out waiting for the response. A write may have been applied.
     #[error("no answer{} within {waited:?}", shown_node(*.node, " from "))]
     Silent {
-        /// The node that was asked last.
+        /// The last node that was tried.
         node: Option<SocketAddr>,
         /// How long the client waited.
         waited: Duration,
     },
-    /// An answer that cannot be understood: a write may live on.
+    /// The response could not be decoded. A write may have been applied.
     #[error("malformed answer: {why}")]
     Malformed {
         /// What is wrong.
         why: String,
     },
-    /// The request could not be written down: nothing was sent.
+    /// The request could not be serialized. Nothing was sent.
     #[error("the request cannot be sent: {why}")]
     Unsent {
         /// What is wrong.
         why: String,
     },
-    /// The keyspace cannot be used by this client: nothing was changed.
+    /// The client could not switch to the keyspace. Nothing was changed.
     #[error("{why}")]
     Keyspace {
         /// What is wrong.
         why: String,
     },
-    /// The schema was changed, but not all nodes showed the change in time.
+    /// The schema change was applied, but the wait for schema agreement failed.
     #[error("the change is made, but not all nodes show it yet: {why}")]
     NotAgreed {
-        /// What the client saw last.
+        /// The last error that the client saw.
         why: String,
     },
 }
 
 impl ExecuteError {
-    /// Whether a write that was answered like this may live on: the one thing a caller must know.
+    /// Whether a write that failed with this error may still have been applied. Check this before
+    /// retrying a write.
     ///
     /// ```
     /// use std::time::Duration;
@@ -315,7 +317,7 @@ fn shown_node(node: Option<SocketAddr>, before: &str) -> String {
     node.map(|node| format!("{before}{node}")).unwrap_or_default()
 }
 
-/// An error that a node answered with.
+/// An error returned by a node.
 ///
 /// ```
 /// use starling_driver::{ServerError, ServerErrorKind};
@@ -326,15 +328,15 @@ fn shown_node(node: Option<SocketAddr>, before: &str) -> String {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerError {
-    /// The node that was asked, where it is known.
+    /// The node that the request was sent to, if known.
     pub node: Option<SocketAddr>,
-    /// The kind of error and its counts.
+    /// The kind of error, with its replica counts.
     pub kind: ServerErrorKind,
-    /// The node's own words.
+    /// The node's error message.
     pub message: String,
 }
 
-/// The kinds of errors that the protocol knows.
+/// The error kinds of the native protocol.
 ///
 /// ```
 /// use starling_driver::ServerErrorKind;
@@ -346,108 +348,108 @@ pub struct ServerError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServerErrorKind {
-    /// The text is no statement.
+    /// The statement has a syntax error.
     #[error("Syntax error")]
     Syntax,
-    /// A statement that cannot be carried out as it is.
+    /// The statement parses but is invalid.
     #[error("Invalid")]
     Invalid,
-    /// An option that cannot work.
+    /// The statement has an invalid option.
     #[error("Configuration error")]
     Config,
-    /// The user may not do this.
+    /// The user lacks permission.
     #[error("Unauthorized")]
     Unauthorized,
     /// The user is not known, or the password is wrong.
     #[error("Authentication failed")]
     Authentication,
-    /// The keyspace, or the table in it, is there already.
+    /// The keyspace or table already exists.
     #[error("Already exists")]
     AlreadyExists {
         /// The keyspace.
         keyspace: String,
-        /// The table; empty if the keyspace itself is meant.
+        /// The table. Empty if the error is about the keyspace.
         table: String,
     },
-    /// The node or its cluster does not serve yet.
+    /// The node or its cluster is not ready to serve requests.
     #[error("Not ready")]
     Bootstrapping,
-    /// The node has too much to do.
+    /// The node is overloaded.
     #[error("Overloaded")]
     Overloaded,
-    /// Too few replicas are alive: none was asked.
+    /// Too few replicas are live. The request was not sent to any of them.
     #[error("Unavailable")]
     Unavailable {
-        /// The level of the request.
+        /// The consistency level of the request.
         level: Consistency,
-        /// How many replicas it needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// How many are alive.
+        /// How many are live.
         alive: u32,
     },
-    /// Too few replicas answered a read in time.
+    /// Too few replicas responded to a read in time.
     #[error("Read timeout")]
     ReadTimeout {
-        /// The level of the request.
+        /// The consistency level of the request.
         level: Consistency,
-        /// How many replicas it needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// How many answered.
+        /// How many responded.
         received: u32,
     },
-    /// Too few replicas acknowledged a write in time; it may live on.
+    /// Too few replicas acknowledged a write in time. It may have been applied.
     #[error("Write timeout")]
     WriteTimeout {
-        /// The level of the request.
+        /// The consistency level of the request.
         level: Consistency,
-        /// How many replicas it needs.
+        /// How many replicas the level requires.
         required: u32,
         /// How many acknowledged.
         received: u32,
     },
-    /// Replicas could not carry out a read.
+    /// The read failed on one or more replicas.
     #[error("Read failure")]
     ReadFailure {
-        /// The level of the request.
+        /// The consistency level of the request.
         level: Consistency,
-        /// How many replicas it needs.
+        /// How many replicas the level requires.
         required: u32,
-        /// How many answered.
+        /// How many responded.
         received: u32,
         /// How many failed.
         failed: u32,
     },
-    /// Replicas could not carry out a write; it may live on at others.
+    /// The write failed on one or more replicas. It may have been applied on others.
     #[error("Write failure")]
     WriteFailure {
-        /// The level of the request.
+        /// The consistency level of the request.
         level: Consistency,
-        /// How many replicas it needs.
+        /// How many replicas the level requires.
         required: u32,
         /// How many acknowledged.
         received: u32,
         /// How many failed.
         failed: u32,
     },
-    /// A table could not be emptied everywhere.
+    /// A table could not be truncated on all nodes.
     #[error("Truncate error")]
     Truncate,
-    /// The node did not understand the client.
+    /// The client violated the protocol.
     #[error("Protocol error")]
     Protocol,
-    /// The node failed.
+    /// An internal server error.
     #[error("Server error")]
     Server,
-    /// An error that has no name here.
+    /// An error that has no variant here.
     #[error("Error {code:#06x}")]
     Other {
-        /// Its code in the protocol.
+        /// The protocol's error code.
         code: i32,
     },
 }
 
 impl ServerErrorKind {
-    /// Whether a write that was answered like this may live on.
+    /// Whether a write that failed with this error may still have been applied.
     ///
     /// ```
     /// # use starling_driver::ServerErrorKind;
@@ -468,7 +470,7 @@ impl ServerErrorKind {
         )
     }
 
-    /// The counts of replicas, if the error has some.
+    /// Formats the replica counts, if the error has any.
     fn counts(&self) -> Option<String> {
         Some(match self {
             Self::Unavailable { level, required, alive } => {
@@ -490,7 +492,7 @@ impl ServerErrorKind {
 impl std::error::Error for ServerError {}
 
 impl fmt::Display for ServerError {
-    /// The kind and the node's words, and of an error that is about replicas their counts.
+    /// Shows the kind, the node's message and any replica counts.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.kind, self.message)?;
         let Some(counts) = self.kind.counts() else { return Ok(()) };

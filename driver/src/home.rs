@@ -1,8 +1,9 @@
-//! One node that answers everything as long as it is there.
+//! A sticky load-balancing policy: one coordinator serves all requests while it is reachable.
 //!
-//! An application spreads its requests; a person at a shell wants to know whom the shell talks to. Law:
-//! requests go to the node that answered last; only when it is not connected, or fails a request that
-//! may be sent again, another one is asked, which answers from then on.
+//! Applications spread their requests, but a shell user wants to know which node the shell uses.
+//!
+//! Invariant: requests go to the node that responded last. The policy switches only if that node is
+//! disconnected or fails a retryable request, and it then stays with the new node.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,7 +18,7 @@ use uuid::Uuid;
 
 use crate::Coordinator;
 
-/// Prefers the node that answered last.
+/// Prefers the node that responded last.
 #[derive(Debug)]
 pub(crate) struct Home {
     node: Mutex<Option<Uuid>>,
@@ -31,15 +32,15 @@ impl Default for Home {
 }
 
 impl Home {
-    /// Begins at the node that says that it listens at a contact point. Where the contact is a name, or
-    /// no node says so, the first answer decides.
+    /// Starts with the node whose advertised address is the contact point. If the contact is a host
+    /// name or matches no node, the first response decides.
     pub(crate) fn begin_at(&self, contact: &str, cluster: &ClusterState) {
         let Ok(wanted) = contact.parse::<SocketAddr>() else { return };
         let found = cluster.get_nodes_info().iter().find(|node| address(node) == wanted);
         *self.node() = found.map(|node| node.host_id);
     }
 
-    /// The node, if it is one of the cluster.
+    /// Returns the preferred node, if it is a member of the cluster.
     pub(crate) fn coordinator(&self, cluster: &ClusterState) -> Option<Coordinator> {
         let node = cluster.get_node_by_host_id((*self.node())?)?;
         Some(Coordinator { host: node.host_id, address: address(node) })
@@ -50,7 +51,7 @@ impl Home {
     }
 }
 
-/// Where a node listens.
+/// Returns the address that a node listens on.
 pub(crate) fn address(node: &Node) -> SocketAddr {
     SocketAddr::new(node.address.ip(), node.address.port())
 }
@@ -64,7 +65,7 @@ impl LoadBalancingPolicy for Home {
         let home = self.node().and_then(|node| cluster.get_node_by_host_id(node));
         let connected = home.filter(|node| node.is_connected());
         connected.map(|node| (node, None)).or_else(|| {
-            // The policy of applications knows who is worth asking.
+            // Fall back to the default policy to pick a node.
             self.others.pick(request, cluster)
         })
     }

@@ -1,9 +1,9 @@
-//! The types that results and the schema name, in our words and in those of `scylla`.
+//! Converts the `scylla` crate's column types to [`CqlType`].
 
 use scylla::cluster::metadata::{CollectionType, ColumnType, NativeType, UserDefinedType};
 use types::{CqlType, UserType};
 
-/// Our name of a type, `None` for one that no column of ours can have.
+/// Converts a type. Returns `None` if Starling does not support it.
 pub(crate) fn known(theirs: &ColumnType<'_>) -> Option<CqlType> {
     match theirs {
         ColumnType::Native(native) => simple(native),

@@ -1,15 +1,16 @@
-//! The client library for Rust; the shell stands on it too.
+//! The Rust client library for Starling. The shell is built on it too.
 //!
-//! A [`Session`] stands on one of the `scylla` crate, which pools connections, routes by token,
-//! prepares and pages. On top of it there are two ways to rows:
+//! A [`Session`] wraps a session of the `scylla` crate, which provides connection pooling,
+//! token-aware routing, prepared statements and paging. There are two ways to access rows:
 //!
-//! - *as values of Rust types*: [`Session::table`], whose rows come as [`Versions`], are merged by a
-//!   [`Resolve`]r and written back over what was seen; [`CausalSession`] does the same and never sees
-//!   the past again, at any level;
-//! - *as statements*: [`Session::execute`], with [`Value`] and [`CqlType`] for data.
+//! - *As Rust values*: [`Session::table`] returns a row's siblings as [`Versions`]. A [`Resolve`]r
+//!   merges them, and the result is written back with the causal context of the read.
+//!   [`CausalSession`] adds read-your-writes and monotonic reads at any consistency level.
+//! - *With statements*: [`Session::execute`], using [`Value`] and [`CqlType`] for data.
 //!
-//! Levels are [`Consistency`]. Errors say which node was asked, how many replicas answered and
-//! had to, whether a write may live on although it failed, and whether it may be sent again.
+//! Consistency levels are [`Consistency`] values. Errors report the coordinator, how many replicas
+//! responded and how many were required, whether a failed write may have been applied, and whether
+//! it is safe to retry.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -35,7 +36,7 @@
 //! # }
 //! ```
 //!
-//! Statements, for what has no type:
+//! Use statements for data that has no Rust type:
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -50,8 +51,6 @@
 //! # Ok(())
 //! # }
 //! ```
-//!
-//! Callers: applications, the shell, the tests.
 
 mod answer;
 mod causal;
@@ -68,14 +67,14 @@ mod session;
 mod table;
 mod versions;
 
-/// The driver below, for its derive macros, policies and types of values. The derives look for a crate
-/// of this name; where an application has none, `#[scylla(crate = starling_driver::scylla)]` on its type
-/// leads them here.
+/// The underlying driver, re-exported for its derive macros, policies and value types. The derives
+/// expect a crate named `scylla`. If your application does not depend on it, add
+/// `#[scylla(crate = starling_driver::scylla)]` to your type.
 pub use scylla;
 pub use scylla::deserialize::row::DeserializeRow;
 pub use scylla::serialize::row::SerializeRow;
 pub use scylla::{DeserializeRow, SerializeRow};
-/// Values, types and levels.
+/// Values, types and consistency levels.
 pub use types;
 pub use types::{Consistency, CqlType, Value};
 

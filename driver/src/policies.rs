@@ -1,8 +1,8 @@
-//! How a session reaches nodes, and what it does when one fails or is slow: handed to the `scylla`
-//! crate.
+//! Connection, retry and load-balancing policies, which are passed to the `scylla` crate.
 //!
-//! Unless told otherwise a request goes to a replica of its key, is sent to another node only where
-//! that can do no harm (`retry`), and is not sent twice for being slow: the nodes do that themselves.
+//! By default a request goes to a replica of its key and is retried on another node only if that is
+//! safe (see `retry`). Speculative execution is off, because the coordinators already do
+//! speculative retries.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use scylla::policies::speculative_execution::SpeculativeExecutionPolicy;
 use crate::Builder;
 use crate::retry::Retry;
 
-/// What a session hands to the driver below.
+/// The policies that a session passes to the `scylla` crate.
 #[derive(Clone, Default)]
 pub(crate) struct Policies {
     tls: Option<TlsContext>,
@@ -56,11 +56,11 @@ impl fmt::Debug for Policies {
     }
 }
 
-/// What is handed to the `scylla` crate, whose documentation says what there is. It is re-exported as
-/// `starling_driver::scylla`.
+/// Options that are passed to the `scylla` crate; see its documentation for the choices. The crate
+/// is re-exported as `starling_driver::scylla`.
 impl Builder {
-    /// Connections are encrypted in this way. A context can be made where the application turns on one
-    /// of `scylla`'s features in its own manifest: `rustls-023` or `openssl-010`.
+    /// Encrypts connections with this TLS context. To create one, enable the `rustls-023` or
+    /// `openssl-010` feature of `scylla` in your application's manifest.
     ///
     /// ```text
     /// [dependencies]
@@ -77,7 +77,7 @@ impl Builder {
         self
     }
 
-    /// Where nodes are found that advertise addresses which this client cannot reach.
+    /// Translates advertised node addresses that this client cannot reach directly.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -92,9 +92,8 @@ impl Builder {
         self
     }
 
-    /// When a failed request is sent again. Writes are never marked idempotent, so the policies of
-    /// `scylla` leave them alone where they may have been carried out; one that does not would leave
-    /// siblings of equal content.
+    /// Sets the retry policy. Writes are not marked idempotent, so the policies of `scylla` do not
+    /// retry a write that may have been applied. A policy that did would create duplicate siblings.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -108,7 +107,8 @@ impl Builder {
         self
     }
 
-    /// When another node is asked too because the first is slow. Only of reads.
+    /// Sets the speculative execution policy, which also sends a slow request to another node. It
+    /// applies only to reads.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -126,7 +126,7 @@ impl Builder {
         self
     }
 
-    /// Which nodes are asked first: replicas of the key, unless told otherwise.
+    /// Sets the load-balancing policy. The default prefers the replicas of the key.
     ///
     /// ```
     /// use starling_driver::scylla::policies::load_balancing::DefaultPolicy;

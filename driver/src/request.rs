@@ -1,4 +1,4 @@
-//! What is asked of a session: a text or a prepared statement with its values, and how.
+//! Requests: statement text or a prepared statement with its values, plus execution options.
 
 use std::num::NonZeroU16;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use types::{Consistency, Value};
 
 use crate::{BindError, Column, kind};
 
-/// A statement to be carried out once; see [`Session::execute`](crate::Session::execute).
+/// A statement to execute once; see [`Session::execute`](crate::Session::execute).
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -35,16 +35,16 @@ pub struct Request {
     pub(crate) serial: Option<Consistency>,
 }
 
-/// What is carried out.
+/// The statement to execute.
 #[derive(Debug, Clone)]
 pub(crate) enum What {
-    /// A text without bind markers.
+    /// Statement text without bind markers.
     Text(String),
     /// A prepared statement with a value for each of its markers.
     Prepared(Box<PreparedStatement>, Values),
 }
 
-/// How many rows a page has unless the request says otherwise.
+/// The default page size in rows.
 const PAGE_ROWS: NonZeroU16 = NonZeroU16::new(1_000).expect("it is not 0");
 
 impl Request {
@@ -59,7 +59,7 @@ impl Request {
         }
     }
 
-    /// The request at a level of its own instead of the session's.
+    /// Overrides the session's consistency level for this request.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -75,7 +75,7 @@ impl Request {
         Self { level: Some(level), ..self }
     }
 
-    /// The request with pages of this many rows.
+    /// Sets the page size in rows.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -91,7 +91,7 @@ impl Request {
         Self { page_rows: rows, ..self }
     }
 
-    /// The request with a record of what every node did for it, kept in `system_traces` under
+    /// Enables tracing. The trace is stored in `system_traces` under the id
     /// [`Answer::trace`](crate::Answer::trace).
     ///
     /// ```no_run
@@ -109,7 +109,7 @@ impl Request {
         Self { is_traced: true, ..self }
     }
 
-    /// The request with this level of conditional operations; one that is none of those says nothing.
+    /// Sets the serial consistency level for conditional statements. Non-serial levels are ignored.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -126,8 +126,9 @@ impl Request {
         Self { serial: Some(level), ..self }
     }
 
-    /// The request as one that may be sent again after a failure: a SELECT. A write is none, for
-    /// without a context that covers it a write sent twice leaves two siblings.
+    /// Marks the request as safe to retry after a failure. Use this for SELECT. Writes are not
+    /// idempotent: a write that is sent twice leaves two siblings, unless the context of the second
+    /// covers the first.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -155,7 +156,7 @@ impl From<String> for Request {
     }
 }
 
-/// A statement that the nodes know already; see [`Session::prepare`](crate::Session::prepare).
+/// A prepared statement; see [`Session::prepare`](crate::Session::prepare).
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -185,7 +186,8 @@ impl Prepared {
         Self { statement, markers }
     }
 
-    /// The statement sent to a replica of its row, whatever else its session does with requests.
+    /// Routes the statement to a replica of its row, overriding the session's load-balancing
+    /// policy.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -200,7 +202,7 @@ impl Prepared {
         self
     }
 
-    /// The bind markers in the order of the text.
+    /// Returns the bind markers in statement order.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -214,7 +216,7 @@ impl Prepared {
         &self.markers
     }
 
-    /// The statement with a value for each marker; `None` binds null.
+    /// Binds one value to each marker. `None` binds null.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -239,7 +241,7 @@ impl Prepared {
         self.bind_raw(values)
     }
 
-    /// The statement with the bytes of a value for each marker; `None` binds null.
+    /// Binds one serialized value to each marker. `None` binds null.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -260,7 +262,7 @@ impl Prepared {
     }
 }
 
-/// Values that are bytes already, one for each marker.
+/// Serialized values, one for each marker.
 #[derive(Debug, Clone)]
 pub(crate) struct Values(Vec<Option<Bytes>>);
 
@@ -285,7 +287,7 @@ impl SerializeRow for Values {
     }
 }
 
-/// The level in the words of `scylla`.
+/// Converts a consistency level to the `scylla` type.
 pub(crate) fn theirs(level: Consistency) -> Theirs {
     match level {
         Consistency::Any => Theirs::Any,
@@ -302,7 +304,7 @@ pub(crate) fn theirs(level: Consistency) -> Theirs {
     }
 }
 
-/// The level of conditional operations in the words of `scylla`, `None` for another level.
+/// Converts a serial consistency level to the `scylla` type. Returns `None` for other levels.
 pub(crate) fn serial(level: Consistency) -> Option<SerialConsistency> {
     match level {
         Consistency::Serial => Some(SerialConsistency::Serial),
@@ -311,7 +313,7 @@ pub(crate) fn serial(level: Consistency) -> Option<SerialConsistency> {
     }
 }
 
-/// The level in our words.
+/// Converts a consistency level from the `scylla` type.
 pub(crate) fn ours(level: Theirs) -> Consistency {
     Consistency::from_code(level as u16).expect("both name the levels of the protocol")
 }

@@ -1,18 +1,19 @@
-//! How siblings become one value.
+//! Resolvers, which merge siblings into one value.
 //!
 //! ```text
-//! Newest        the version written last                       loses what the others say
+//! Newest        the version written last                       discards the others
 //! Maximum       the greatest version
-//! Columns       each column by a rule of its own: union, greatest, each_key
+//! Columns       one merge rule per column: union, greatest, each_key
 //! a closure     |newest, others| …
 //! ```
 //!
-//! Law: a resolver should be a join. Different clients resolve different siblings in any order, and the
-//! outcome of one is a sibling of the outcome of another; they agree in the end only if resolving in
-//! any order, and any number of times, comes to the same. [`union`], [`greatest`], [`maximum`],
-//! [`each_key`] and [`CausalSet`] are joins. "The newest" is one where clocks never tie, and it forgets.
+//! A resolver should be a join: commutative, associative and idempotent. Clients resolve different
+//! siblings in any order, and their results become siblings of each other. They converge only if
+//! order and repetition do not affect the result. [`union`], [`greatest`], [`maximum`],
+//! [`each_key`] and [`CausalSet`] are joins. [`Newest`] is a join only if timestamps never tie, and
+//! it discards data.
 //!
-//! Pure: no I/O, no clock.
+//! This module is pure: no I/O and no clock.
 
 mod causal_set;
 mod columns;
@@ -20,7 +21,7 @@ mod columns;
 pub use causal_set::CausalSet;
 pub use columns::{Columns, Union, each_key, greatest, union};
 
-/// Makes one value out of siblings.
+/// Merges siblings into one value.
 ///
 /// A closure is a resolver:
 ///
@@ -35,8 +36,8 @@ pub use columns::{Columns, Union, each_key, greatest, union};
 /// assert_eq!(versions.resolve(&longest).as_deref(), Some("bread"));
 /// ```
 pub trait Resolve<T> {
-    /// One value out of the newest version and the others, newer before older. There is at least one
-    /// other.
+    /// Merges the newest version with the others, which are sorted newest first. `others` is never
+    /// empty.
     fn resolve(&self, newest: T, others: Vec<T>) -> T;
 }
 
@@ -57,8 +58,8 @@ impl<T, F: Fn(T, Vec<T>) -> T> Resolve<T> for F {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Newest;
 
-/// A resolver that takes the version written last, by the clocks of the nodes, and forgets the others:
-/// last-write-wins, by choice.
+/// Returns a last-write-wins resolver. It takes the version written last, according to the nodes'
+/// clocks, and discards the others.
 ///
 /// ```
 /// use starling_driver::{Context, Versions, resolve};
@@ -105,7 +106,7 @@ impl<T: Ord> Resolve<T> for Maximum {
     }
 }
 
-/// A resolver that resolves each column by a rule of its own; a column without one is taken from the
+/// Returns a resolver with one merge rule per column. A column without a rule is taken from the
 /// newest version. See [`Columns`].
 ///
 /// ```
@@ -121,11 +122,11 @@ pub fn columns<T>() -> Columns<T> {
     Columns::new()
 }
 
-/// A resolver that takes the union of one column of sets, and all else from the newest version:
-/// `columns().column(get, union)`.
+/// Returns a resolver that takes the union of one set column, and all other columns from the newest
+/// version. Short for `columns().column(get, union)`.
 ///
-/// An element that one client removes comes back if another wrote the set without having seen the
-/// removal: a plain set cannot tell "not yet added" from "removed". [`CausalSet`] can.
+/// A removed element reappears if another client wrote the set without having seen the removal,
+/// because a plain set cannot distinguish "not yet added" from "removed". [`CausalSet`] can.
 ///
 /// ```
 /// use std::collections::BTreeSet;

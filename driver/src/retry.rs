@@ -1,13 +1,13 @@
-//! When a failed request is sent again, to another node: only if that can do no harm and may help.
+//! The default retry policy: retry on another node only if that is safe and may help.
 //!
-//! What a coordinator says of its replicas — unavailable, too few answers — is an answer, and another
-//! node would say the same. What may have been carried out is sent again only if it is idempotent:
-//! a write without the context that covers it would leave a sibling of itself.
+//! Unavailable and timeout errors are final, because another coordinator would report the same. A
+//! request that may have been executed is retried only if it is idempotent. A repeated write would
+//! create a duplicate sibling, because its context does not cover the first attempt.
 
 use scylla::errors::{DbError, RequestAttemptError};
 use scylla::policies::retry::{RequestInfo, RetryDecision, RetryPolicy, RetrySession};
 
-/// The rule, for every request the same.
+/// The policy. It keeps no per-request state.
 #[derive(Debug)]
 pub(crate) struct Retry;
 
@@ -31,10 +31,10 @@ impl RetrySession for Retry {
 
 fn is_helped_by_another_node(error: &RequestAttemptError, is_idempotent: bool) -> bool {
     match error {
-        // The node did nothing at all.
+        // The request was not executed.
         RequestAttemptError::UnableToAllocStreamId
         | RequestAttemptError::DbError(DbError::IsBootstrapping, _) => true,
-        // It may have done everything.
+        // The request may have been executed.
         RequestAttemptError::BrokenConnectionError(_)
         | RequestAttemptError::DbError(DbError::Overloaded | DbError::ServerError, _) => {
             is_idempotent

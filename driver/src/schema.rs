@@ -1,4 +1,4 @@
-//! What the cluster says of its keyspaces and tables.
+//! Schema metadata: keyspaces, tables and primary keys.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use types::CqlType;
 
 use crate::kind;
 
-/// The key of a table.
+/// The primary key of a table.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -26,7 +26,7 @@ pub struct Table {
     pub clustering_key: Vec<KeyColumn>,
 }
 
-/// The names in a cluster.
+/// The names of a cluster's keyspaces, tables and columns.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -40,8 +40,8 @@ pub struct Table {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Schema {
-    /// Of each keyspace its tables, and of each table its columns: those of the key in its order, then
-    /// the others in that of the alphabet.
+    /// Maps keyspace to table to column names. Key columns come first, in key order, followed by
+    /// the others in alphabetical order.
     pub keyspaces: BTreeMap<String, BTreeMap<String, Vec<String>>>,
 }
 
@@ -56,7 +56,7 @@ impl Schema {
     }
 }
 
-/// A column of a key.
+/// A primary key column.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -77,7 +77,7 @@ pub struct KeyColumn {
 }
 
 impl Table {
-    /// The columns that together name one row.
+    /// Returns the partition key columns, followed by the clustering columns.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -92,7 +92,7 @@ impl Table {
         self.partition_key.iter().chain(&self.clustering_key)
     }
 
-    /// The table, unless a column of its key is of a type that is not known here.
+    /// Returns `None` if a key column has an unsupported type.
     pub(crate) fn new(theirs: &metadata::Table) -> Option<Self> {
         let columns = |names: &[String]| -> Option<Vec<_>> {
             names.iter().map(|name| column(theirs, name)).collect()
@@ -104,7 +104,7 @@ impl Table {
     }
 }
 
-/// The columns of a table, those of the key first.
+/// Returns the column names of a table, key columns first.
 fn columns(table: &metadata::Table) -> Vec<String> {
     let key = table.partition_key.iter().chain(&table.clustering_key).cloned();
     let is_of_key = |kind: &metadata::ColumnKind| {

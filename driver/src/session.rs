@@ -1,4 +1,4 @@
-//! A session with a cluster: statements in, answers out, page by page.
+//! Sessions: statement execution, paging and cluster metadata.
 
 mod batch;
 mod builder;
@@ -26,7 +26,7 @@ use crate::request::{Values, What, serial, theirs};
 use crate::table::Remembered;
 use crate::{Answer, Coordinator, ExecuteError, Prepared, Request, Schema, Table, TableRef};
 
-/// A session with a cluster. Any number of tasks may use one at a time.
+/// A session with a cluster. Any number of tasks may use it concurrently.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -42,16 +42,16 @@ use crate::{Answer, Coordinator, ExecuteError, Prepared, Request, Schema, Table,
 #[derive(Debug)]
 pub struct Session {
     theirs: Theirs,
-    /// The node that answers everything, if one does.
+    /// The sticky coordinator policy, if enabled.
     home: Option<Arc<Home>>,
-    /// The code of the level of requests that name none.
+    /// The protocol code of the default consistency level.
     level: AtomicU16,
-    /// The statements of the types that rows are read and written as.
+    /// Cached statements for typed rows.
     remembered: Remembered,
 }
 
 impl Session {
-    /// A session to be described.
+    /// Returns a builder for a new session.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -64,10 +64,11 @@ impl Session {
         Builder::new()
     }
 
-    /// Carries out a statement and takes all its rows; [`Session::pages`] takes them by the page.
+    /// Executes a statement and fetches all its rows. Use [`Session::pages`] to fetch one page at a
+    /// time.
     ///
-    /// A text without bind markers is sent as it is, a prepared statement with its values. After
-    /// `USE` the whole session uses that keyspace.
+    /// Statement text is sent unprepared and must not have bind markers. A prepared statement is
+    /// sent with its values. `USE` changes the keyspace of the whole session.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -86,7 +87,7 @@ impl Session {
         Ok(answer)
     }
 
-    /// Carries out a statement whose rows are taken page by page.
+    /// Executes a statement and returns its rows page by page.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -126,7 +127,8 @@ impl Session {
         Pages { session: &self.theirs, statement, asked, place: Some(PagingState::start()) }
     }
 
-    /// Has the nodes parse a statement once, to be carried out many times with other values.
+    /// Prepares a statement, so that the nodes parse it once and can execute it with different
+    /// values.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -142,7 +144,7 @@ impl Session {
         prepared.map(Prepared::new).map_err(|error| ExecuteError::preparation(None, error))
     }
 
-    /// The level of requests that name none.
+    /// Returns the default consistency level.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -155,7 +157,7 @@ impl Session {
         Consistency::from_code(code).expect("only codes of levels are stored")
     }
 
-    /// Sets the level of requests that name none.
+    /// Sets the default consistency level.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -168,7 +170,7 @@ impl Session {
         self.level.store(level.code(), Ordering::Relaxed);
     }
 
-    /// The keyspace of tables that are named without one.
+    /// Returns the keyspace used for unqualified table names.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -182,8 +184,8 @@ impl Session {
         self.theirs.get_keyspace().map(|name| name.to_string())
     }
 
-    /// The key of a table as the session knows it: `None` for a table that it does not know (yet),
-    /// or whose key has a column of a type that is not known here.
+    /// Returns a table's primary key from the cached schema. Returns `None` if the session does not
+    /// know the table (yet), or if a key column has an unsupported type.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -198,8 +200,8 @@ impl Session {
         self.with_table(keyspace, table, Table::new)?
     }
 
-    /// A siblings table, whose rows are read and written as values of Rust types. The name is as CQL
-    /// writes it, with its keyspace or without: `shop.carts`, `"Shop".carts`, `carts`.
+    /// Returns a handle to a siblings table, whose rows are read and written as Rust values. The
+    /// name uses CQL syntax, with an optional keyspace: `shop.carts`, `"Shop".carts`, `carts`.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -219,7 +221,7 @@ impl Session {
         TableRef::new(self, name.into(), None)
     }
 
-    /// What the cluster is known to say of a table.
+    /// Calls `read` with the cached metadata of a table.
     pub(crate) fn with_table<T>(
         &self,
         keyspace: &str,
@@ -238,15 +240,14 @@ impl Session {
         &self.remembered
     }
 
-    /// Carries out a statement about one row, whose versions are on one page, for whoever reads the
-    /// answer by types of their own.
+    /// Executes a single-row statement, whose versions fit on one page. Returns the raw result for
+    /// typed deserialization.
     pub(crate) async fn ask(&self, request: Request) -> Result<QueryResult, ExecuteError> {
         self.pages(request).fetch_raw().await
     }
 
-    /// The keyspaces, tables and columns as the session knows them: changes of its own are in it as soon
-    /// as they are answered, those of others within a minute, and within seconds where it
-    /// [stays](Builder::stay).
+    /// Returns the cached schema. It includes this session's schema changes as soon as they return.
+    /// Changes by other clients appear within a minute, or within seconds with [`Builder::stay`].
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -260,7 +261,8 @@ impl Session {
         Schema::new(&self.theirs.get_cluster_state())
     }
 
-    /// The nodes that should hold the rows of a token, best first; none if there is no such keyspace.
+    /// Returns the replicas of a token in preference order, or an empty list if the keyspace does
+    /// not exist.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -273,16 +275,16 @@ impl Session {
     pub fn replicas(&self, keyspace: &str, token: i64) -> Vec<SocketAddr> {
         let state = self.theirs.get_cluster_state();
         if state.get_keyspace(keyspace).is_none() {
-            // Or one node would be named, as if the keyspace had one replica.
+            // Otherwise `scylla` would return one node, as if the replication factor were 1.
             return Vec::new();
         }
-        // The table matters to clusters that place tables one by one; here the keyspace decides.
+        // The table name matters only for per-table placement. Starling places by keyspace.
         let replicas = state.get_token_endpoints(keyspace, "", Token::new(token));
         replicas.iter().map(|(node, _)| home::address(node)).collect()
     }
 
-    /// Learns the schema and the members again, as the session also does by itself now and then and
-    /// after each change of its own.
+    /// Reloads the schema and the member list. The session also does this periodically and after
+    /// each of its own schema changes.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -298,8 +300,8 @@ impl Session {
         refreshed.map_err(|error| ExecuteError::NotConnected { why: error.to_string() })
     }
 
-    /// The node that answers, of a session that [stays](Builder::stay) at one; `None` before the first
-    /// answer of one that was not named by its address.
+    /// Returns the current coordinator of a session built with [`Builder::stay`]. If the contact
+    /// point was not the node's address, returns `None` until the first response.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -328,7 +330,7 @@ impl Session {
     }
 }
 
-/// The answer to a statement, page by page.
+/// The result of a statement, fetched page by page.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -344,11 +346,11 @@ pub struct Pages<'a> {
     session: &'a Theirs,
     statement: Planned,
     asked: Arc<Asked>,
-    /// Where the next page begins; none after the last one.
+    /// The paging state of the next page, or `None` after the last page.
     place: Option<PagingState>,
 }
 
-/// A statement with everything set that it is carried out with.
+/// A statement with all execution options applied.
 enum Planned {
     Text(Statement),
     Prepared(Box<PreparedStatement>, Values),
@@ -372,9 +374,10 @@ impl Pages<'_> {
         self.place.is_some()
     }
 
-    /// The next page, `None` after the last one. The first call carries the statement out.
+    /// Fetches the next page, or returns `None` after the last one. The first call executes the
+    /// statement.
     ///
-    /// After an error the next page is still the one that was not answered.
+    /// After an error, the next call retries the same page.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -413,7 +416,7 @@ impl Pages<'_> {
     }
 }
 
-/// Remembers which node was asked last and what it said, for the error that may follow.
+/// Records the last node that was tried and its error, for error reporting.
 #[derive(Debug, Default)]
 struct Asked(Mutex<Attempt>);
 
@@ -428,7 +431,8 @@ impl Asked {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The error in our words. What a node said goes before that no other node was there to ask.
+    /// Converts the error. A node's error takes precedence over a later failure to find another
+    /// node.
     fn explain(&self, error: ExecutionError) -> ExecuteError {
         let last = self.last();
         match (&error, &last.error) {

@@ -1,15 +1,15 @@
-//! Rows of siblings tables as values of Rust types.
+//! Typed access to siblings tables: rows as Rust values.
 //!
 //! ```text
-//! session.table("shop.carts")    a TableRef: a name, and perhaps a level
-//!        .key(("alice",))        a RowRef: one row of it, by its whole primary key
+//! session.table("shop.carts")    a TableRef: a name and an optional consistency level
+//!        .key(("alice",))        a RowRef: one row, by its full primary key
 //!        .read::<Cart>()         its Versions: siblings, newest first, and their context
-//!        .write(&cart, context)  replaces what was seen under the context, and nothing else
+//!        .write(&cart, context)  replaces exactly the versions that the context covers
 //!        .update(|versions| …)   reads, merges and writes until one version is left
 //! ```
 //!
-//! What a type names of the table is found out once (`shape`, `statements`): its SELECT reads nothing else, and what
-//! it does not name stays as it is when it is written. Callers: applications.
+//! The columns that a type maps are determined once (`shape`, `statements`). Reads select only
+//! those columns, and writes leave the other columns unchanged.
 
 mod cells;
 mod error;
@@ -32,13 +32,14 @@ pub(crate) use statements::Remembered;
 /// A Rust type that a row can be read into and written from: one that derives
 /// [`DeserializeRow`](macro@crate::DeserializeRow) and [`SerializeRow`](macro@crate::SerializeRow).
 ///
-/// Its fields are the columns of their names, or of those that `#[scylla(rename = "…")]` says. A field
-/// of a column that may be null is an `Option`, or has `#[scylla(default_when_null)]`. Columns that it
-/// does not name are left alone; those of the key may be named, and are then read too.
+/// Each field maps to the column of the same name, or to the one given by
+/// `#[scylla(rename = "…")]`. A field for a nullable column must be an `Option` or have
+/// `#[scylla(default_when_null)]`. Columns without a field are left unchanged. Key columns may have
+/// fields, and are then read too.
 ///
-/// Which columns there are the session learns [within a minute](crate::Session::schema). Until then a type
-/// that names all that it knows of replaces a column that somebody else has just added by null; who
-/// changes a table under running applications calls [`Session::refresh`](crate::Session::refresh) in them.
+/// The session learns of new columns [within a minute](crate::Session::schema). Until then, writing
+/// a type that covers all known columns sets a newly added column to null. If you alter a table
+/// while applications are running, call [`Session::refresh`](crate::Session::refresh) in them.
 ///
 /// ```
 /// use starling_driver::{DeserializeRow, SerializeRow, TypedRow, scylla};

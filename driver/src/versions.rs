@@ -1,14 +1,14 @@
-//! The siblings of a row, and what their reader has seen.
+//! The siblings of a row, with their causal context.
 
 use std::slice;
 use std::vec;
 
 use crate::{Context, Resolve};
 
-/// All living versions of one row, newest first, and the context of having seen them.
+/// All live versions of one row, newest first, and the causal context that covers them.
 ///
-/// No version: the row was never written, or removed. One: nobody disagrees. More: siblings, made by
-/// writers who had not seen each other.
+/// There are no versions if the row was never written or was deleted. Several versions are
+/// siblings, created by concurrent writes.
 ///
 /// ```
 /// use starling_driver::{Context, Versions, resolve};
@@ -26,8 +26,7 @@ pub struct Versions<T> {
 }
 
 impl<T> Versions<T> {
-    /// These versions, newest first, seen under this context: for tests of what a program does with
-    /// them.
+    /// Creates a value from versions (newest first) and a context. Intended for application tests.
     ///
     /// ```
     /// # use starling_driver::{Context, Versions};
@@ -42,7 +41,7 @@ impl<T> Versions<T> {
         Self { warnings, ..self }
     }
 
-    /// What was seen: a write over it replaces these versions and no others.
+    /// Returns the causal context. A write with it replaces exactly these versions.
     ///
     /// ```
     /// # use starling_driver::{Context, Versions};
@@ -53,7 +52,7 @@ impl<T> Versions<T> {
         &self.context
     }
 
-    /// How many versions live.
+    /// Returns the number of live versions.
     ///
     /// ```
     /// # use starling_driver::{Context, Versions};
@@ -64,7 +63,7 @@ impl<T> Versions<T> {
         self.siblings.len()
     }
 
-    /// Whether no version lives.
+    /// Whether the row has no live version.
     ///
     /// ```
     /// # use starling_driver::{Context, Versions};
@@ -75,7 +74,7 @@ impl<T> Versions<T> {
         self.siblings.is_empty()
     }
 
-    /// Whether writers disagree: more than one version lives.
+    /// Whether the row has more than one live version.
     ///
     /// ```
     /// # use starling_driver::{Context, Versions};
@@ -86,7 +85,7 @@ impl<T> Versions<T> {
         self.siblings.len() > 1
     }
 
-    /// The version that was written last, by the clocks of the nodes.
+    /// Returns the version that was written last, according to the nodes' clocks.
     ///
     /// ```
     /// # use starling_driver::{Context, Versions};
@@ -108,7 +107,8 @@ impl<T> Versions<T> {
         self.siblings.iter()
     }
 
-    /// What the cluster wants to be known, such as that stand-ins were needed.
+    /// Returns the server's warnings, for example that stand-ins were needed to meet the
+    /// consistency level.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -125,9 +125,10 @@ impl<T> Versions<T> {
         &self.warnings
     }
 
-    /// One value out of all versions; none where none lives. A single version needs no resolving.
+    /// Merges all versions into one value. Returns `None` if there is no version. The resolver is
+    /// not called for a single version.
     ///
-    /// Nothing is written: see [`RowRef::update`](crate::RowRef::update) for that.
+    /// This writes nothing; see [`RowRef::update`](crate::RowRef::update) for that.
     ///
     /// ```
     /// # use starling_driver::{Context, Versions, resolve};

@@ -1,7 +1,7 @@
-//! Commands for operators: what one node says and does over its admin port.
+//! Operator commands, which use the admin port of one node.
 //!
-//! Callers: the binary. Each command asks one node once; the node answers JSON, which `--json` prints
-//! as it came.
+//! Each command sends its requests to a single node. The node responds with JSON, which `--json`
+//! prints unchanged.
 
 mod backup;
 mod cpu;
@@ -34,18 +34,18 @@ pub use seed::{SeedArgs, seed};
 pub use status::{StatusArgs, status};
 pub use view::{ViewArgs, view};
 
-/// Which node is asked, and how its answer is printed.
+/// Options shared by all admin commands.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct AdminArgs {
-    /// The node to ask.
+    /// The node to contact.
     #[arg(long, value_name = "HOST[:PORT]", default_value = "127.0.0.1")]
     host: Host,
-    /// Print the node's answer as it came.
+    /// Print the node's JSON response.
     #[arg(long)]
     json: bool,
 }
 
-/// Prints an answer, or says why there is none.
+/// Prints a response or its error, and returns the exit status.
 fn ended(answer: Result<String, AdminError>) -> Exit {
     let text = match answer {
         Ok(text) => text,

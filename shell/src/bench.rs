@@ -1,11 +1,11 @@
-//! `starling bench`: how fast a cluster is, under workloads by name.
+//! `starling bench`: measures a cluster's performance under named workloads.
 //!
 //! ```text
-//! tables -> [fill] -> for each workload: CPU of the nodes, load, CPU of the nodes -> report
+//! create tables -> [fill] -> for each workload: sample CPU, run load, sample CPU -> report
 //! ```
 //!
-//! The rows lie in a keyspace of its own, which stays. Each operation is a prepared statement that goes to
-//! a replica of its row, as an application's driver would send it. Callers: the binary.
+//! The benchmark uses a dedicated keyspace and does not drop it. Each operation is a prepared
+//! statement routed to a replica of its row, as an application's driver would send it.
 
 mod load;
 mod report;
@@ -34,7 +34,7 @@ use crate::screen::{data, note};
 /// `starling bench`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct BenchArgs {
-    /// Nodes of the cluster; the others are found.
+    /// Contact points. The other nodes are discovered automatically.
     #[arg(value_name = "HOST[:PORT]", default_value = "127.0.0.1")]
     hosts: Vec<Host>,
     /// Workload to run; may be repeated.
@@ -43,56 +43,56 @@ pub struct BenchArgs {
     /// How long each workload runs.
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     seconds: u32,
-    /// How many operations run at once.
+    /// Maximum number of concurrent operations.
     #[arg(long, value_name = "N", default_value = "64")]
     in_flight: NonZeroU16,
-    /// Start N operations a second, whether or not earlier ones are answered; time spent waiting for a
-    /// turn counts as latency.
+    /// Start N operations per second, whether or not earlier ones have finished. Queueing time
+    /// counts as latency.
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
-    /// How many rows there are.
+    /// Number of rows.
     #[arg(long, value_name = "N", default_value = "100000")]
     keys: NonZeroU32,
-    /// How many bytes the value of a row has.
+    /// Size of each row's value in bytes.
     #[arg(long, value_name = "N", default_value = "200",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     value_bytes: u32,
     /// Consistency level.
     #[arg(long, default_value = "QUORUM")]
     level: Consistency,
-    /// The server is any that speaks CQL: no workloads with siblings, and no figures from its admin port.
+    /// Benchmark any CQL server: disallow sibling workloads and do not use the admin port.
     #[arg(long)]
     plain: bool,
-    /// Count the CPU of this local process instead of what the nodes report; may be repeated.
+    /// Measure the CPU time of this local process instead of using node metrics; may be repeated.
     #[arg(long, value_name = "PID")]
     pid: Vec<u32>,
-    /// How many copies there are of each row, where the keyspace has to be made.
+    /// Replication factor, used if the keyspace has to be created.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u8).range(1..=16))]
     copies: u8,
-    /// Write the figures to this file as JSON.
+    /// Write the results to this file as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Compare the figures with those in this file.
+    /// Compare the results with those in this file.
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
 }
 
-/// Why there are no figures.
+/// Why the benchmark failed.
 #[derive(Debug, thiserror::Error)]
 enum BenchError {
-    /// Nobody answers.
+    /// The cluster is unreachable.
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    /// The tables could not be made.
+    /// The tables could not be created.
     #[error("cannot make the tables: {0}")]
     Prepare(#[from] ExecuteError),
     /// The rows could not be written.
     #[error("cannot fill the tables: {why}")]
     Fill {
-        /// What the first failure said.
+        /// The first error.
         why: String,
     },
-    /// Only Starling has siblings.
+    /// A sibling workload was combined with `--plain`.
     #[error(
         "{workload}: needs a table of siblings, which --plain leaves out; choose others by --workload"
     )]
@@ -105,18 +105,18 @@ enum BenchError {
     AllFailed {
         /// The workload.
         workload: Workload,
-        /// What the first one said.
+        /// The first error.
         why: String,
     },
     /// A file cannot be read or written.
     #[error("{file}: {why}", file = file.display())]
     File {
-        /// Which.
+        /// The path.
         file: PathBuf,
-        /// Why not.
+        /// The cause.
         why: String,
     },
-    /// The threads of the load cannot be had.
+    /// The async runtime could not be started.
     #[error("cannot start the load: {0}")]
     Runtime(#[from] std::io::Error),
 }
@@ -195,12 +195,12 @@ fn read(file: &Path) -> Result<Report, BenchError> {
     serde_json::from_str(&text).map_err(|error| failed(error.to_string()))
 }
 
-/// The CPU that a process of this machine has taken; none where there is no such process.
+/// Returns the CPU time of a local process, or `None` if the process does not exist.
 fn process_cpu_seconds(pid: &str) -> Option<f64> {
-    /// What Linux counts in, whatever the machine.
+    /// The unit of CPU times in `/proc` (`USER_HZ`), which does not depend on the machine.
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name of the program may hold anything, and ends with the last parenthesis.
+    // The command name may contain any character, and ends at the last parenthesis.
     let (_, fields) = stat.rsplit_once(')')?;
     let ticks = fields.split_ascii_whitespace().skip(11).take(2).map(str::parse::<f64>);
     Some(ticks.sum::<Result<f64, _>>().ok()? / TICKS_PER_SECOND)

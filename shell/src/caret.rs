@@ -1,19 +1,19 @@
-//! Where in a statement an error is: its line, and a caret below the place.
+//! Shows the position of an error in a statement: its line, with a caret underneath.
 //!
 //! ```text
 //! SELECT * FORM t
 //!          ^
 //! ```
 //!
-//! Errors of the language begin with `line 1:10`, counted in characters from 1. Callers: `execute`.
-//! Pure.
+//! Syntax errors start with a position such as `line 1:10`. Columns count characters from 1.
 
 use sql::Position;
 
-/// How many characters of a line are shown on either side of the place.
+/// How many characters are shown on either side of the error position.
 const AROUND: usize = 50;
 
-/// The line of `text` that an error message names, with a caret below; `None` if it names none.
+/// Returns the line of `text` that the message refers to, with a caret underneath. Returns `None`
+/// if the message has no valid position.
 pub(crate) fn caret(text: &str, message: &str) -> Option<String> {
     let Position { line, column } = place(message)?;
     let line = text.lines().nth(usize::try_from(line.checked_sub(1)?).ok()?)?;
@@ -26,14 +26,14 @@ pub(crate) fn caret(text: &str, message: &str) -> Option<String> {
     let end = chars.len().min(at + AROUND);
     let before = if begin > 0 { "…" } else { "" };
     let behind = if end < chars.len() { "…" } else { "" };
-    // What would move the caret away is shown as a space.
+    // Show control characters as spaces, so that the caret stays aligned.
     let shown = |char: &char| if char.is_control() { ' ' } else { *char };
     let part: String = chars[begin..end].iter().map(shown).collect();
     let indent = " ".repeat(before.chars().count() + at - begin);
     Some(format!("  {before}{}{behind}\n  {indent}^", part.trim_end()))
 }
 
-/// The first `line L:C` of a message.
+/// Parses the first `line L:C` in a message.
 fn place(message: &str) -> Option<Position> {
     let (_, rest) = message.split_once("line ")?;
     let (line, rest) = rest.split_once(':')?;

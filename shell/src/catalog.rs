@@ -1,9 +1,9 @@
-//! Which tables keep siblings, and what their keys are.
+//! Caches which tables are siblings tables, and looks up their keys.
 //!
-//! The server tells in `system_views.tables`; a server that has no such table gets every statement
-//! as it is. What was read is kept until a table is missing or this shell changes the schema; that
-//! another client changed it meanwhile is found out by the refusal of a statement
-//! ([`Catalog::clear`]), for contexts hold for one table and one row only.
+//! The source is `system_views.tables`. If the server lacks that table, statements are sent
+//! unchanged. The cache is reloaded when a table is not in it or when this shell changes the
+//! schema. A schema change by another client is detected when the server rejects a statement
+//! ([`Catalog::clear`]). That is safe because a context is valid for only one table and row.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,25 @@ use types::Value;
 
 use crate::causal::{SiblingsTable, TableName};
 
-/// What is known of the tables.
+/// The cached conflict mode of each table.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog(State);
 
 #[derive(Debug, Default)]
 enum State {
-    /// Nothing was asked yet.
+    /// Not loaded yet.
     #[default]
     Unread,
-    /// The server does not tell.
+    /// The server has no `system_views.tables`.
     Untold,
-    /// Of each table, whether it keeps siblings.
+    /// Whether each table is a siblings table.
     Read(BTreeMap<TableName, bool>),
 }
 
 const TABLES: &str = "SELECT keyspace_name, table_name, conflict FROM system_views.tables";
 
 impl Catalog {
-    /// The table, if it keeps siblings.
+    /// Returns the table's name and key, if it is a siblings table.
     pub(crate) async fn siblings_table(
         &mut self,
         session: &Session,
@@ -55,7 +55,7 @@ impl Catalog {
         }))
     }
 
-    /// Knows nothing any more.
+    /// Invalidates the cache.
     pub(crate) fn clear(&mut self) {
         self.0 = State::Unread;
     }
@@ -78,7 +78,7 @@ impl Catalog {
     }
 }
 
-/// Whether a keyspace is one of the server's own, which keep no siblings.
+/// Whether this is a system keyspace. System tables have no siblings.
 fn is_of_the_server(keyspace: &str) -> bool {
     keyspace == "system" || keyspace.starts_with("system_")
 }

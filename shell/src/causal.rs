@@ -1,7 +1,9 @@
-//! The contexts of the rows that this shell has shown or written, sent with its later writes.
+//! Tracks the causal contexts of rows that the shell has shown or written, and sends them with
+//! later writes.
 //!
-//! A write says what its writer had seen: the context of the row. A program carries it from read to
-//! write; for a person the shell does, by changing the statement before it is sent:
+//! A write's context says which versions its writer has seen. An application passes the context
+//! from read to write itself. The shell does that for the user by rewriting statements before it
+//! sends them:
 //!
 //! ```text
 //! SELECT v FROM t WHERE k = 1    SELECT v, k, writetime(), writenode(), context(), sibling_count()
@@ -10,15 +12,15 @@
 //!                                  RETURNING writetime(), writenode(), context(), sibling_count()
 //! ```
 //!
-//! The statements of a BATCH get their contexts too, but a BATCH answers nothing: what is known of
-//! its rows is forgotten afterwards.
+//! The statements in a BATCH get contexts too. A BATCH returns no rows, so the shell then forgets
+//! the contexts of the rows that it wrote.
 //!
-//! Law: a context is remembered only if every version that it covers was shown here or is this
-//! shell's own write, so that no write of a person drops a version which that person had no chance to
-//! see. What was appended is not shown. Which statements can be changed so says [`rewrite`]; what
-//! their answers teach says [`observe`].
+//! Invariant: a context is kept only if every version that it covers was shown to the user or
+//! written by this shell. A write therefore never replaces a version that the user could not have
+//! seen.
 //!
-//! Callers: `execute`. Pure: no I/O.
+//! The appended columns are not shown. [`rewrite`] decides which statements can be rewritten, and
+//! [`observe`] extracts the contexts from their results. This module does no I/O.
 
 mod observe;
 mod recent;
@@ -32,14 +34,14 @@ use recent::Recent;
 pub(crate) use observe::{Read, Seen};
 pub(crate) use rewrite::{Reading, Writing, add_context, table_in_batch};
 
-/// A table whose rows have contexts.
+/// A siblings table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SiblingsTable {
     /// Its name.
     pub(crate) name: TableName,
     /// The columns of its primary key, in order.
     pub(crate) key: Vec<KeyColumn>,
-    /// How many of them are the partition key, which alone names the static columns.
+    /// How many of them form the partition key, which identifies the static columns.
     pub(crate) partition: usize,
 }
 
@@ -50,7 +52,7 @@ pub(crate) struct TableName {
     pub(crate) table: String,
 }
 
-/// What names one row: its table, and the bytes of its primary key; of static columns those of the
+/// Identifies a row by its table and serialized primary key. For static columns, the key is the
 /// partition key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RowName {
@@ -58,40 +60,40 @@ pub(crate) struct RowName {
     key: Vec<Bytes>,
 }
 
-/// How many rows are remembered unless told otherwise.
+/// The default number of rows whose contexts are kept.
 pub(crate) const CONTEXTS_MAX: usize = 10_000;
 
-/// The contexts of the rows that were shown or written last.
+/// The contexts of the most recently shown or written rows.
 #[derive(Debug)]
 pub(crate) struct Contexts {
     known: Recent<RowName, Seen>,
-    /// Rows that were known until others took their place.
+    /// Rows whose contexts were evicted.
     forgotten: Recent<RowName, ()>,
 }
 
-/// What the shell knows of a row.
+/// The result of looking up a row's context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Recall {
-    /// Its context.
+    /// The context is known.
     Known(Seen),
-    /// It knew the context, but remembers too many others since.
+    /// The context was evicted to make room for others.
     Forgotten,
-    /// Nothing.
+    /// The row has no known context.
     Unknown,
 }
 
 impl Contexts {
-    /// No contexts yet, and never more than `max`.
+    /// Creates an empty cache for at most `max` contexts.
     pub(crate) fn new(max: usize) -> Self {
         Self { known: Recent::new(max), forgotten: Recent::new(max) }
     }
 
-    /// How many rows are remembered at most.
+    /// Returns the capacity in rows.
     pub(crate) fn max(&self) -> usize {
         self.known.max()
     }
 
-    /// What is known of a row.
+    /// Looks up the context of a row.
     pub(crate) fn recall(&mut self, row: &RowName) -> Recall {
         match self.known.get(row) {
             Some(seen) => Recall::Known(seen.clone()),
@@ -100,7 +102,7 @@ impl Contexts {
         }
     }
 
-    /// Remembers what was seen of a row last.
+    /// Stores the latest context of a row.
     pub(crate) fn remember(&mut self, row: RowName, seen: Seen) {
         self.forgotten.remove(&row);
         if let Some((oldest, _)) = self.known.put(row, seen) {
@@ -108,20 +110,20 @@ impl Contexts {
         }
     }
 
-    /// Remembers nothing of a row: what is known of it must not be sent any more.
+    /// Discards the context of a row because it must no longer be sent.
     pub(crate) fn forget(&mut self, row: &RowName) {
         self.known.remove(row);
         self.forgotten.remove(row);
     }
 
-    /// The same of several.
+    /// Like [`Self::forget`], for several rows.
     pub(crate) fn forget_all(&mut self, rows: &[RowName]) {
         for row in rows {
             self.forget(row);
         }
     }
 
-    /// Remembers nothing at all.
+    /// Discards all contexts.
     pub(crate) fn clear(&mut self) {
         self.known.clear();
         self.forgotten.clear();

@@ -1,4 +1,4 @@
-//! Time, as the shell measures how long statements take.
+//! Measures and formats how long statements take.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// A time as people read it: three digits at least, in the unit that fits.
+/// Displays a duration in milliseconds or seconds, with a precision that suits its size.
 pub(crate) struct Spelled(pub(crate) Duration);
 
 impl fmt::Display for Spelled {

@@ -1,9 +1,8 @@
-//! What the shell itself understands; everything else is for the server.
+//! Parses the shell's own commands. All other input is sent to the server.
 //!
-//! The commands have the names and forms of cqlsh; those that begin with a backslash are psql's, and
-//! CAUSAL and some of SHOW our own. [`help`](crate::help) tells a person what each does.
-//!
-//! Callers: `input`, `execute`, `repl`. Pure.
+//! Most commands have cqlsh's names and syntax. Backslash commands follow psql. CAUSAL and some
+//! forms of SHOW are specific to Starling. [`help`](crate::help) describes each command to the
+//! user.
 
 mod pattern;
 mod words;
@@ -23,67 +22,67 @@ use words::words;
 pub(crate) use pattern::Pattern;
 pub(crate) use words::{terms, unquoted};
 
-/// A command to the shell.
+/// A shell command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Command {
-    /// Show or set the level of statements.
+    /// Show or set the consistency level.
     Consistency(Option<Consistency>),
-    /// Show or set the level of conditional statements.
+    /// Show or set the serial consistency level.
     SerialConsistency(Option<Consistency>),
-    /// Show, or set, whether the shell keeps causality.
+    /// Show or set whether writes carry causal contexts.
     Causal(Option<bool>),
-    /// Show, or set, whether statements are traced.
+    /// Show or set whether statements are traced.
     Tracing(Option<bool>),
-    /// Show or set when rows are printed a column a line.
+    /// Show or set when rows are printed vertically (one column per line).
     Expand(Option<Expand>),
-    /// Print them so from now on, or no longer.
+    /// Toggle vertical output.
     ToggleExpand,
-    /// Show or set how many rows come at a time.
+    /// Show or set the page size.
     Paging(Option<Paging>),
-    /// Turn over, or set, whether every statement says how long it took.
+    /// Toggle or set whether each statement reports its elapsed time.
     Timing(Option<bool>),
-    /// Have the server describe something: the whole statement.
+    /// Send this DESCRIBE statement to the server.
     Describe(String),
-    /// List or define what has such a name.
+    /// List or describe the objects whose names match a pattern.
     Find(Sought, Pattern),
-    /// Carry out a file.
+    /// Run a script file.
     Source(PathBuf),
-    /// Say, begin or end the writing of results to a file.
+    /// Show, start or stop the redirection of results to a file.
     Capture(Capture),
-    /// Show something that is no row of a table.
+    /// A SHOW command.
     Show(Show),
-    /// Carry the last statement out again and again.
+    /// Repeat the last statement at this interval.
     Watch(Duration),
-    /// Be another user.
+    /// Switch to another user.
     Login,
-    /// List what was entered last, this many entries.
+    /// List this many recent history entries.
     History(Option<usize>),
-    /// Say how text is encoded.
+    /// Show the text encoding.
     Unicode,
-    /// Empty the screen.
+    /// Clear the screen.
     Clear,
-    /// Say what there is, or what this is.
+    /// List the help topics, or explain one.
     Help(String),
-    /// Edit what is entered, or the last statement, in an editor.
+    /// Open the current input or the last statement in an editor.
     Edit,
-    /// Leave.
+    /// Exit the shell.
     Exit,
     /// Copy a table into a file, or a file into a table.
     Copy(Box<CopyCommand>),
 }
 
-/// What is looked for by a name with wildcards.
+/// What a name pattern searches for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sought {
     /// The names of keyspaces.
     Keyspaces,
     /// The names of tables.
     Tables,
-    /// The statements that make tables.
+    /// The CREATE statements of tables.
     Definitions,
 }
 
-/// How many rows come at a time, and whether a person is asked before the next ones.
+/// The argument of PAGING: the page size, or whether to prompt between pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Paging {
     On,
@@ -91,7 +90,7 @@ pub(crate) enum Paging {
     Rows(NonZeroU32),
 }
 
-/// What to do about the file that results are written to.
+/// The argument of CAPTURE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Capture {
     Say,
@@ -104,40 +103,40 @@ pub(crate) enum Capture {
 pub(crate) enum Show {
     /// The versions of the shell and the node.
     Version,
-    /// The node that answers.
+    /// The current coordinator.
     Host,
-    /// A traced request, by its name.
+    /// A trace, by its session id.
     Session(String),
     /// The replicas of a token in a keyspace.
     Replicas { token: i64, keyspace: Option<String> },
-    /// All versions of one row: the table and the values of the key as they were written.
+    /// All versions of one row. The table and the key values are kept as the user typed them.
     Siblings { table: String, key: String },
-    /// Which node owns which partition.
+    /// The owner of each ring partition.
     Ring,
-    /// Which nodes have missed rows.
+    /// The pending hints for each node.
     Hints,
-    /// How far replicas are compared.
+    /// The progress of anti-entropy.
     Repair,
 }
 
-/// Why a command is none after all.
+/// Why a command is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CommandError {
-    /// The level has no such name.
+    /// The consistency level is unknown.
     #[error("{0}; there are {levels}", levels = levels())]
     Level(#[from] UnknownConsistency),
-    /// The level is of another sort than the command's.
+    /// A serial level was given where a regular one is needed, or the reverse.
     #[error("{level} is not a level of {of} statements")]
     OtherLevel {
         /// The level.
         level: Consistency,
-        /// What it was given for.
+        /// The kind of statement that the command configures.
         of: &'static str,
     },
-    /// The command is written otherwise.
+    /// The command has the wrong syntax.
     #[error("expected {form}")]
     Form {
-        /// How it is written.
+        /// The expected syntax.
         form: &'static str,
     },
     /// There is no such command.
@@ -146,20 +145,20 @@ pub(crate) enum CommandError {
         /// What was entered.
         name: String,
     },
-    /// A COPY is written otherwise.
+    /// A COPY command is invalid.
     #[error(transparent)]
     Copy(#[from] FormError),
 }
 
 type Parsed = Result<Command, CommandError>;
 
-/// `\watch` waits this long unless told otherwise, as psql's does.
+/// The default interval of `\watch`, as in psql.
 const WATCH: Duration = Duration::from_secs(2);
-/// A day: nobody watches longer.
+/// The longest `\watch` interval: one day.
 const WATCH_MAX_S: f64 = 86_400.0;
 
 impl Command {
-    /// The command that a text is, with or without a semicolon; `None` if it is a statement.
+    /// Parses a command, with or without a semicolon. Returns `None` if the text is a statement.
     pub(crate) fn parse(text: &str) -> Option<Parsed> {
         if let Some(copy) = CopyCommand::parse(text) {
             return Some(copy.map(|copy| Self::Copy(Box::new(copy))).map_err(Into::into));
@@ -197,7 +196,7 @@ impl Command {
             "HELP" | "?" | "\\?" | "\\H" => Ok(Self::Help(rest.join(" "))),
             "\\E" => alone(rest, Self::Edit, "\\e"),
             "EXIT" | "QUIT" | "\\Q" => alone(rest, Self::Exit, "EXIT or QUIT"),
-            // No statement begins so.
+            // No CQL statement starts with a backslash.
             other if other.starts_with('\\') => {
                 Err(CommandError::Unknown { name: given[0].to_owned() })
             }
@@ -206,7 +205,7 @@ impl Command {
     }
 }
 
-/// Has the server describe what the shells of other databases list by names of their own.
+/// Translates a listing command from another database's shell into DESCRIBE.
 fn described(what: &str) -> Command {
     Command::Describe(format!("DESCRIBE {what}"))
 }
@@ -217,12 +216,12 @@ fn find(sought: Sought, arguments: &[&str]) -> Parsed {
         [] if sought == Sought::Keyspaces => return Ok(described("KEYSPACES")),
         [] => return Ok(described("TABLES")),
         [name] => Pattern::new(name),
-        // DESCRIBE has forms of several words.
+        // Some forms of DESCRIBE have several words.
         _ if sought == Sought::Definitions => return Ok(described(&arguments.join(" "))),
         _ => return form("one name, in which * stands for any text and ? for one character"),
     };
     if sought == Sought::Definitions && !pattern.is_wild() {
-        return Ok(described(arguments[0])); // Not only tables.
+        return Ok(described(arguments[0])); // The name need not be a table.
     }
     Ok(Command::Find(sought, pattern))
 }
@@ -235,7 +234,7 @@ fn alone(rest: &[&str], command: Command, named: &'static str) -> Parsed {
     if rest.is_empty() { Ok(command) } else { form(named) }
 }
 
-/// Nothing, ON or OFF.
+/// Parses an optional ON or OFF.
 fn switch(rest: &[&str], named: &'static str) -> Result<Option<bool>, CommandError> {
     match rest {
         [] => Ok(None),
@@ -305,7 +304,7 @@ fn capture(rest: &[&str], arguments: &[&str]) -> Result<Capture, CommandError> {
     }
 }
 
-/// A file's name, with or without quotes; `~/` is the person's own directory.
+/// Parses a file name, quoted or not, and expands a leading `~/` to the home directory.
 fn path(name: &str) -> PathBuf {
     let name = unquoted(name);
     match (name.strip_prefix("~/"), std::env::home_dir()) {
@@ -314,7 +313,7 @@ fn path(name: &str) -> PathBuf {
     }
 }
 
-/// What SHOW is written like.
+/// The syntax of SHOW.
 const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS token [keyspace], SIBLINGS table key, \
                     RING, HINTS, REPAIR, TABLES or KEYSPACES";
 
@@ -341,7 +340,7 @@ fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
     })
 }
 
-/// The keyspace that a word names, read as in a statement that takes nothing else.
+/// Parses a keyspace name using the grammar of USE.
 fn keyspace(word: &str) -> Option<String> {
     match sql::parse(&format!("USE {word}")) {
         Ok(Statement::Use(name)) => Some(name.text),
@@ -369,7 +368,7 @@ fn history(rest: &[&str]) -> Parsed {
     }))
 }
 
-/// The names of all levels that requests can have.
+/// Lists the names of all non-serial consistency levels.
 fn levels() -> String {
     let levels = Consistency::every().filter(|level| !level.is_serial());
     levels.map(Consistency::name).collect::<Vec<_>>().join(", ")

@@ -1,13 +1,11 @@
-//! What Tab offers and what is shown as a hint: commands here, statements by [`sql::complete`].
-//!
-//! Callers: `repl`, for the line that is being entered. Pure.
+//! Tab completion and inline hints for commands. Statements are delegated to [`sql::complete`].
 
 use sql::{Completion, Names};
 use types::Consistency;
 
 use crate::help::{COMMANDS, STATEMENTS};
 
-/// The words that may follow the words of a command, all in capitals.
+/// The keywords that may follow each command prefix, in upper case.
 const ARGUMENTS: &[(&str, &[&str])] = &[
     ("CAPTURE", &["OFF"]),
     ("CAUSAL", &["ON", "OFF"]),
@@ -34,7 +32,7 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
     ("TRACING", &["ON", "OFF"]),
 ];
 
-/// What may stand at the byte `at` of what is being entered.
+/// Returns the completions at byte offset `at` of the input.
 pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
     let before = &text[..at];
     let line = &before[before.rfind([';', '\n']).map_or(0, |end| end + 1)..];
@@ -50,7 +48,7 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
                 Some(_) => Completion { start, candidates: Vec::new() },
                 None => sql::complete(text, at, names),
             };
-            // Within a statement that spans lines no command begins.
+            // A command cannot start inside a multi-line statement.
             let is_fresh = before[..before.len() - line.len()].trim_end().ends_with(';')
                 || before.len() == line.len();
             if is_fresh && completion.start == start {
@@ -80,7 +78,7 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
     }
 }
 
-/// What could stand at the end of the text as a hint: the rest of the only word that fits.
+/// Returns an inline hint: the rest of the last word, if it has exactly one completion.
 pub(crate) fn hint(text: &str, names: &Names) -> Option<String> {
     let Completion { start, candidates } = complete(text, text.len(), names);
     let typed = text.len() - start;
@@ -90,14 +88,14 @@ pub(crate) fn hint(text: &str, names: &Names) -> Option<String> {
     }
 }
 
-/// What would stand behind other words, for the word that begins at `start`.
+/// Completes the word at `start` as if it followed `words`.
 fn as_if(text: &str, start: usize, at: usize, words: &str, names: &Names) -> Completion {
     let other = format!("{words}{}", &text[start..at]);
     let found = sql::complete(&other, other.len(), names);
     Completion { start: at - (other.len() - found.start), candidates: found.candidates }
 }
 
-/// The last word of a line, which may begin with a backslash, and may be empty.
+/// Returns the last word of a line. It may be empty or start with a backslash.
 fn word(line: &str) -> &str {
     let is_of_word = |char: char| !char.is_whitespace();
     let begin = line.char_indices().rev().take_while(|(_, char)| is_of_word(*char)).last();

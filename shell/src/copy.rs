@@ -1,16 +1,18 @@
-//! `COPY`: a table into a file, a file into a table, by the stream.
+//! `COPY`: streams a table into a file, or a file into a table.
 //!
 //! ```text
-//! TO    ranges of the ring, several at a time -> records -> dump     state: a token and a length
-//! FROM  input -> records -> units of one key -> writes, many at a time  state: a place in the file
+//! TO    token ranges, read concurrently -> records -> file       checkpoint: token, file length
+//! FROM  input -> records -> units (one key) -> concurrent writes   checkpoint: file position
 //! ```
 //!
-//! Laws: no more of the table or the file is in memory than some pages or rows. Whatever interrupts
-//! a COPY, the same COPY `WITH RESUME = true` ends with the same outcome: no row is lost, and none
-//! is there twice; where a late write makes two of one after all, that is said. On a siblings table
-//! a dump has every version, and restoring it into an empty table makes the conflicts again.
+//! Invariants:
 //!
-//! Callers: `execute`.
+//! - Only a bounded number of pages or rows is in memory.
+//! - After any interruption, the same COPY `WITH RESUME = true` gives the same result as an
+//!   uninterrupted one: no row is lost or duplicated. If a delayed write does create a duplicate,
+//!   COPY reports it.
+//! - An export of a siblings table has every version. Importing it into an empty table recreates
+//!   the conflicts.
 
 mod csv;
 mod dump;
@@ -57,16 +59,16 @@ use retry::Retries;
 use spelling::Spelling;
 use table::Table;
 
-/// Who carries a COPY out, and what it needs to know.
+/// Executes COPY commands.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Copier<'a> {
     pub(crate) session: &'a Session,
-    /// Whether standard input is what the shell takes its statements from.
+    /// Whether the shell is reading its statements from standard input.
     pub(crate) input_is_taken: bool,
 }
 
 impl CopyCommand {
-    /// Everything that must be the same for an interrupted COPY to go on.
+    /// Describes everything that must be unchanged for an interrupted COPY to resume.
     fn identity(&self, table: &Table, layout: &Layout) -> String {
         let Options { format, dialect, has_header, siblings, .. } = &self.options;
         let (from, to) = (self.options.begin_token, self.options.end_token);
@@ -89,7 +91,7 @@ impl CopyCommand {
 }
 
 impl Copier<'_> {
-    /// Carries a COPY out; what there is to say of it.
+    /// Executes a COPY and returns its summary.
     pub(crate) async fn run(self, copy: &CopyCommand) -> Result<String, CopyError> {
         if copy.way == Way::From && copy.file.is_none() && self.input_is_taken {
             return Err(CopyError::InputTaken);

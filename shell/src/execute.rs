@@ -1,9 +1,7 @@
-//! One command or statement at a time: sent, shown, remembered.
+//! Executes one command or statement at a time, prints its result, and keeps the shell's state.
 //!
-//! [`statement`] carries out what is for the server, [`show`], [`describe`] and [`trace`] what is asked
-//! of it in commands.
-//!
-//! Callers: `repl`, `playground`.
+//! [`statement`] executes CQL statements. [`show`], [`describe`] and [`trace`] implement the
+//! commands that query the server.
 
 mod describe;
 mod error;
@@ -45,59 +43,59 @@ pub(crate) struct Shell {
     is_traced: bool,
     expand: Expand,
     paging: PageSize,
-    /// Asks a person before the next page, where there is one.
+    /// Prompts the user between pages, in an interactive shell.
     pause: Option<Box<dyn Pause>>,
-    /// Whether statements say how long they took; unless told, those with rows do.
+    /// Whether statements report their elapsed time. If unset, they do so only on a terminal.
     timing: Option<bool>,
-    /// The level of conditional statements, if one was set.
+    /// The serial consistency level, if one was set.
     serial: Option<Consistency>,
-    /// The node that answered last.
+    /// The coordinator that responded last.
     home: Option<Coordinator>,
     catalog: Catalog,
     contexts: Contexts,
     /// The last statement.
     last: Option<String>,
-    /// Whether statements come over standard input.
+    /// Whether statements are read from standard input.
     input_is_taken: bool,
 }
 
-/// What a shell is made of.
+/// The shell's startup options.
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
     /// The version of this program.
     pub(crate) version: String,
     /// How results are printed.
     pub(crate) format: Format,
-    /// Whether they have colours, where the terminal has.
+    /// Whether to use colors, if the terminal supports them.
     pub(crate) has_colours: bool,
-    /// Who asks.
+    /// The user name and password.
     pub(crate) user: Option<(String, String)>,
-    /// The keyspace to begin with.
+    /// The initial keyspace.
     pub(crate) keyspace: Option<String>,
-    /// How many rows' contexts are remembered.
+    /// The maximum number of rows whose contexts are kept.
     pub(crate) contexts_max: usize,
 }
 
-/// What to do after something was done.
+/// What the caller should do after a command or statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Next {
     Go,
     Leave,
-    /// Carry out a file.
+    /// Run a script file.
     Source(PathBuf),
-    /// Carry this statement out again and again.
+    /// Repeat this statement at an interval.
     Watch {
         statement: String,
         every: Duration,
     },
-    /// List what was entered last.
+    /// List recent history entries.
     History(Option<usize>),
-    /// Have the person edit what is entered, or the last statement.
+    /// Open the current input or the last statement in an editor.
     Edit,
 }
 
 impl Shell {
-    /// Connects to the cluster of these nodes, named `host:port`.
+    /// Connects to a cluster through these contact points, given as `host:port`.
     pub(crate) async fn connect(hosts: &[String], options: Options) -> Result<Self, ShellError> {
         let builder = hosts.iter().fold(Session::builder().stay(), driver::Builder::contact);
         let builder = match options.user {
@@ -130,13 +128,13 @@ impl Shell {
         })
     }
 
-    /// Has a person turn the pages.
+    /// Enables interactive paging.
     pub(crate) fn pause_with(&mut self, pause: Box<dyn Pause>) {
         self.pause = Some(pause);
         self.paging = PageSize::ASKED;
     }
 
-    /// What to say to a person at the beginning.
+    /// Returns the startup banner.
     pub(crate) fn greeting(&self) -> String {
         let (cluster, level) = (self.session.cluster_name(), self.session.consistency());
         let at = self.home.map(|home| format!(" at {}", home.address)).unwrap_or_default();
@@ -146,7 +144,7 @@ impl Shell {
         )
     }
 
-    /// What to ask a person with: the keyspace, and the level where it is not the one to begin with.
+    /// Returns the prompt. It shows the keyspace, and the consistency level unless that is QUORUM.
     pub(crate) fn prompt(&self) -> String {
         let keyspace = self.session.keyspace().map(|it| format!(":{it}")).unwrap_or_default();
         let level = Some(self.session.consistency()).filter(|it| *it != Consistency::Quorum);
@@ -154,7 +152,7 @@ impl Shell {
         format!("starling{keyspace}{level}> ")
     }
 
-    /// The names that statements may use now.
+    /// Returns the keyspace, table and column names for completion.
     pub(crate) fn names(&self) -> Names {
         Names { keyspace: self.session.keyspace(), keyspaces: self.session.schema().keyspaces }
     }
@@ -169,7 +167,7 @@ impl Shell {
         self.last.as_deref()
     }
 
-    /// Does one thing.
+    /// Executes one command or statement.
     pub(crate) async fn run(&mut self, item: &str) -> Result<Next, ShellError> {
         match Command::parse(item) {
             Some(command) => self.command(command?).await,
@@ -203,7 +201,7 @@ impl Shell {
         Ok(Next::Go)
     }
 
-    /// Statements come over standard input, which is not to be read by anything else.
+    /// Reserves standard input for statements, so that nothing else reads it.
     pub(crate) fn take_input(&mut self) {
         self.input_is_taken = true;
     }

@@ -1,22 +1,22 @@
-//! How a command ends, and the code that says so.
+//! The exit statuses of commands.
 
 use std::process::ExitCode;
 
 /// How a command ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// It did what it was asked to.
+    /// Success (0).
     Done,
-    /// It did not.
+    /// Failure (1).
     Failed,
-    /// It was asked something that makes no sense.
+    /// Invalid usage (2).
     Usage,
-    /// Nobody was there to ask.
+    /// No node could be reached (3).
     Unreachable,
 }
 
 impl Exit {
-    /// The code of the process.
+    /// Returns the process exit status.
     pub fn code(self) -> u8 {
         match self {
             Self::Done => 0,

@@ -1,16 +1,14 @@
-//! What HELP says of each command and each statement.
-//!
-//! Callers: `execute`, `complete`. Pure.
+//! The HELP texts for commands and statements.
 
 use std::fmt::Write as _;
 
 use sql::{FUNCTIONS, Form, Function};
 
-/// What can be asked about.
+/// A help topic.
 pub(crate) struct Topic {
-    /// Its names, the first of them the one that is listed.
+    /// Its names. The overview lists the first one.
     pub(crate) names: &'static [&'static str],
-    /// How it is written.
+    /// Its syntax.
     pub(crate) form: &'static str,
     /// What it does.
     text: &'static str,
@@ -20,8 +18,8 @@ const fn topic(names: &'static [&'static str], form: &'static str, text: &'stati
     Topic { names, form, text }
 }
 
-/// The commands of the shell. They end with their line and need no semicolon; only COPY, which may
-/// span some, does.
+/// The shell's commands. They end at the end of the line and need no semicolon, except for COPY,
+/// which may span lines.
 pub(crate) const COMMANDS: &[Topic] = &[
     topic(
         &["CAPTURE"],
@@ -207,7 +205,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     topic(&["USE"], "USE keyspace;", "sets the keyspace of tables that are named without one"),
 ];
 
-/// Topics that are neither.
+/// Topics that are neither commands nor statements.
 const OTHERS: &[Topic] = &[
     topic(
         &["SIBLINGS", "CONTEXT", "CONTEXTS"],
@@ -231,7 +229,8 @@ const OTHERS: &[Topic] = &[
     ),
 ];
 
-/// The answer to HELP, or to HELP and a topic in capitals; `None` if there is no such topic.
+/// Returns the help for an upper-case topic, or the overview if `asked` is empty. Returns `None` if
+/// there is no such topic.
 pub(crate) fn help(asked: &str) -> Option<String> {
     if asked.is_empty() {
         return Some(overview());
@@ -247,7 +246,7 @@ pub(crate) fn help(asked: &str) -> Option<String> {
     if shown.is_empty() { functions(asked) } else { Some(shown.join("\n\n")) }
 }
 
-/// What FUNCTIONS, or the function of a name in capitals, says.
+/// Returns the help for FUNCTIONS, or for the function with this upper-case name.
 fn functions(asked: &str) -> Option<String> {
     if asked == "FUNCTIONS" {
         let mut text = String::from("Functions; HELP and a name says what it takes:\n");
@@ -275,10 +274,10 @@ fn overview() -> String {
     text
 }
 
-/// How wide the list of names is.
+/// The width of help text.
 const WIDTH: usize = 78;
 
-/// A text in lines of that width, of which the first and the others begin so far from the left.
+/// Wraps a text to `WIDTH`, indenting the first line by `first` and the rest by `others`.
 fn wrapped(text: &str, first: usize, others: usize) -> String {
     let mut lines = vec![" ".repeat(first)];
     for word in text.split(' ') {

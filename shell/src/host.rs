@@ -1,10 +1,10 @@
-//! `HOST[:PORT]`, as people name nodes.
+//! Parses `HOST[:PORT]` arguments.
 
 use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
-/// A node as it was named.
+/// A host with an optional port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Host {
     /// A name or an address, IPv6 without brackets.
@@ -12,25 +12,25 @@ pub(crate) struct Host {
     port: Option<u16>,
 }
 
-/// Why a text names no node.
+/// Why a `HOST[:PORT]` argument is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HostError {
     /// There is nothing before the port.
     #[error("no host before the port")]
     NoName,
-    /// What stands after the colon is no port.
+    /// The port is invalid.
     #[error("{port:?} is not a port")]
     Port {
-        /// What stands there.
+        /// The text after the colon.
         port: String,
     },
-    /// An IPv6 address in brackets does not end, or something other than a port follows.
+    /// A bracketed IPv6 address is not closed, or is followed by something other than a port.
     #[error("[address]:port is not closed")]
     Open,
 }
 
 impl Host {
-    /// The node with the port that it has where none is named.
+    /// Formats the host as `host:port`, using `port` as the default.
     pub(crate) fn at(&self, port: u16) -> String {
         let port = self.port.unwrap_or(port);
         let Self { name, .. } = self;

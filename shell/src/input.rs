@@ -1,34 +1,32 @@
-//! Lines as they come in, cut into commands and statements.
+//! Splits input lines into commands and statements.
 //!
-//! A statement ends with a semicolon, wherever that stands; a command ends with its line. The
-//! grammar's own [`split`] decides which semicolons count.
-//!
-//! Callers: `repl` for the terminal, for files and for standard input. Pure.
+//! A statement ends at a semicolon, anywhere in a line. A command ends at the end of its line. The
+//! CQL grammar's [`split`] decides which semicolons count.
 
 use sql::{Tone, split, tones};
 
 use crate::command::Command;
 use crate::copy::is_copy;
 
-/// One thing to do: a command or a statement, as it was written, without its semicolon.
+/// The text of one command or statement, without its semicolon.
 pub(crate) type Item = String;
 
-/// The text that is no whole statement yet.
+/// Buffered input that is not yet a complete statement.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pending {
     text: String,
 }
 
-/// A statement that does not end within the length that any statement may have.
+/// A statement exceeds the maximum length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("statement longer than {} bytes", sql::STATEMENT_BYTES_MAX)]
 pub(crate) struct TooLong;
 
 impl Pending {
-    /// Takes one line or several, and hands out what is whole by now.
+    /// Adds one or more lines, and returns the items that are now complete.
     pub(crate) fn push(&mut self, lines: &str) -> Result<Vec<Item>, TooLong> {
         let mut items = Vec::new();
-        // One by one, for commands end with their line.
+        // Process lines separately, because a command ends at the end of its line.
         for line in lines.split('\n') {
             items.append(&mut self.push_line(line)?);
         }
@@ -38,14 +36,14 @@ impl Pending {
     fn push_line(&mut self, line: &str) -> Result<Vec<Item>, TooLong> {
         let is_begun = !self.is_empty();
         if is_begun && line.trim_start().starts_with('\\') && self.ends_in_code() {
-            return Ok(vec![line.trim().to_owned()]); // As in psql, the statement continues behind it.
+            return Ok(vec![line.trim().to_owned()]); // As in psql, the statement stays open.
         }
         if is_begun {
             self.text.push('\n');
         }
         self.text.push_str(line);
         if is_begun && !line.contains(';') && self.text.len() <= sql::STATEMENT_BYTES_MAX {
-            return Ok(Vec::new()); // Nothing ends here, so there is no need to look.
+            return Ok(Vec::new()); // No statement can end on this line.
         }
         let text = std::mem::take(&mut self.text);
         let split = split(&text);
@@ -60,30 +58,30 @@ impl Pending {
         Ok(items)
     }
 
-    /// The text that waits for its end.
+    /// Returns the incomplete statement.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether neither quotes nor a comment are open at the end.
+    /// Whether the text ends outside any quotes or comment.
     fn ends_in_code(&self) -> bool {
         let next = format!("{}\n\\", self.text);
         let tone = tones(&next).last().map(|(tone, _)| *tone);
         !matches!(tone, Some(Tone::Text | Tone::Quoted | Tone::Comment))
     }
 
-    /// Whether nothing waits for its end.
+    /// Whether there is no incomplete statement.
     pub(crate) fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
 
-    /// Hands out what has no semicolon, at the end of a text that needs none.
+    /// Returns the remaining text at the end of the input, where the semicolon is optional.
     pub(crate) fn finish(self) -> Option<Item> {
         (!self.is_empty()).then_some(self.text)
     }
 }
 
-/// Whether a text without semicolon is a command of one line; COPY may span some.
+/// Whether a text without a semicolon is a one-line command. COPY is not, since it may span lines.
 fn is_command(text: &str) -> bool {
     !text.trim_end().contains('\n') && !is_copy(text) && Command::parse(text).is_some()
 }
@@ -92,7 +90,7 @@ fn is_command(text: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// What comes out line by line, and what is left.
+    /// Returns the items produced by these lines, and the remaining text.
     fn cut(lines: &[&str]) -> (Vec<Item>, String) {
         let mut pending = Pending::default();
         let items = lines.iter().flat_map(|line| pending.push(line).unwrap()).collect();

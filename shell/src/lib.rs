@@ -1,16 +1,14 @@
-//! The person's end: the statement shell, the playground, and the commands for operators.
+//! The command-line tools: the CQL shell, the playground and the operator commands.
 //!
-//! Each command has a struct of arguments and a function that carries it out and says how it ended;
-//! the binary does nothing but read the command line. Data goes to standard output, everything else
-//! to standard error wherever standard output is no terminal.
+//! Each command has an argument struct and a function that runs it and returns its exit status. The
+//! binary only parses the command line. Data goes to standard output. If that is not a terminal,
+//! all other messages go to standard error.
 //!
 //! ```text
 //! repl (terminal, files, -e) -> execute -> causal (contexts) -> driver -> cluster
 //!                                     \-> print (table, json, csv, vertical)
 //! playground = processes of `starling serve` + repl          admin -> HTTP of one node
 //! ```
-//!
-//! Callers: the binary.
 
 mod admin;
 mod bench;

@@ -1,11 +1,10 @@
-//! `starling playground`: a real cluster on one machine, and a shell on it.
+//! `starling playground`: runs a real cluster on one machine and opens a shell on it.
 //!
-//! The nodes are processes of this binary, one for each address 127.0.0.1, 127.0.0.2, …, in process
-//! groups of their own, so that Ctrl-C at the terminal reaches the shell and not them. Law: however
-//! the playground is left — the shell's end, an error, SIGTERM, SIGHUP — it takes its nodes along,
-//! unless it was told to leave them running.
+//! The nodes are child processes of this binary on 127.0.0.1, 127.0.0.2, and so on. Each has a
+//! separate process group, so that Ctrl-C at the terminal reaches only the shell.
 //!
-//! Callers: the binary.
+//! Invariant: unless `--detach` is given, the playground stops its nodes when it ends, whether by
+//! shell exit, error, SIGTERM or SIGHUP.
 
 mod node;
 mod place;
@@ -33,59 +32,60 @@ use place::PlaceError;
 /// `starling playground`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct PlaygroundArgs {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u8).range(1..=16))]
     nodes: u8,
-    /// Where the nodes keep everything; a directory of the user's own if it is not named.
+    /// Directory for the nodes' data and logs [default:
+    /// `~/.local/share/starling/playground-NODES`].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Statements to run instead of opening a shell; may be repeated.
     #[arg(short, value_name = "STATEMENT")]
     execute: Vec<String>,
-    /// Leave the nodes running and say how to stop them.
+    /// Leave the nodes running and print how to stop them.
     #[arg(long)]
     detach: bool,
-    /// What tables do with concurrent writes unless they say so themselves.
+    /// Default handling of concurrent writes for new tables.
     #[arg(long, value_enum, default_value = "siblings")]
     conflict: Conflict,
-    /// How results are printed.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     format: Format,
 }
 
-/// What a table does with concurrent writes.
+/// How a table handles concurrent writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Conflict {
-    /// Keep them until a client that has read them writes again.
+    /// Keep them as siblings until a client reads them and writes again.
     Siblings,
-    /// Keep the last.
+    /// Last write wins.
     Lww,
 }
 
-/// Why there is no playground.
+/// Why the playground failed.
 #[derive(Debug, thiserror::Error)]
 enum PlaygroundError {
-    /// There is no room for it.
+    /// Its directory or addresses cannot be used.
     #[error(transparent)]
     Place(#[from] PlaceError),
-    /// A node ended before it was ready.
+    /// A node exited before it was ready.
     #[error("{node} ended with {status}; the end of {log}:\n{tail}", log = log.display())]
     Ended {
         /// The node's address.
         node: String,
-        /// How it ended.
+        /// Its exit status.
         status: String,
-        /// Where it logged.
+        /// Its log file.
         log: PathBuf,
-        /// The last lines of it.
+        /// The last lines of the log.
         tail: String,
     },
-    /// The nodes are not ready in time.
+    /// The nodes did not become ready in time.
     #[error("not ready within {limit:?}: {why}; logs are in {dir}", dir = dir.display())]
     NotReady {
-        /// How long it took.
+        /// The timeout.
         limit: Duration,
-        /// What the nodes say.
+        /// The reason that a node gave.
         why: String,
         /// Where the logs are.
         dir: PathBuf,
@@ -93,14 +93,14 @@ enum PlaygroundError {
     /// The shell failed.
     #[error(transparent)]
     Shell(#[from] ShellError),
-    /// Processes or files failed.
+    /// A process or file operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// How long the nodes may take to be ready, on a machine with a lot to do.
+/// How long the nodes may take to become ready, allowing for a busy machine.
 const READY_LIMIT: Duration = Duration::from_mins(2);
-/// How long to rest between two looks.
+/// The polling interval.
 const REST: Duration = Duration::from_millis(100);
 
 /// Runs `starling playground`; `version` is that of this program.
@@ -154,7 +154,7 @@ fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
     Ok(outcome?)
 }
 
-/// Waits until every node serves.
+/// Waits until every node is ready.
 async fn wait_ready(
     nodes: &Mutex<Nodes>,
     plan: &Plan,
@@ -182,7 +182,7 @@ async fn wait_ready(
     }
 }
 
-/// A line on the terminal that says how far the nodes are; nothing where there is no terminal.
+/// Creates a startup progress line. It is hidden if there is no terminal.
 fn progress(nodes: usize) -> ProgressBar {
     let bar = ProgressBar::new(nodes as u64);
     let style = ProgressStyle::with_template("{spinner} {pos} of {len} nodes are ready  {msg}")
@@ -192,7 +192,7 @@ fn progress(nodes: usize) -> ProgressBar {
     bar
 }
 
-/// Takes the nodes along when this process is told to end.
+/// Stops the nodes and exits on SIGTERM or SIGHUP.
 async fn stop_on_signal(nodes: Arc<Mutex<Nodes>>) -> io::Result<()> {
     let mut end = signal(SignalKind::terminate())?;
     let mut hang_up = signal(SignalKind::hangup())?;

@@ -1,9 +1,9 @@
-//! Results as text: a table for people, JSON or CSV for programs, a line a column for wide rows.
+//! Formats results: as a table, as JSON or CSV for programs, or vertically for wide rows.
 //!
-//! A [`Printer`] is fed page by page and never holds more than one. Law: what is printed of a value
-//! cannot command the terminal: control characters are shown, not sent; colours are the printer's own.
+//! A [`Printer`] is fed page by page and never holds more than one.
 //!
-//! Callers: `execute`, `admin`. Pure.
+//! Invariant: in table and vertical output, values cannot inject terminal escape sequences. Control
+//! characters are escaped, and only the printer emits colors.
 
 mod csv;
 mod ink;
@@ -32,18 +32,18 @@ pub(crate) fn count_of_rows(count: u64) -> String {
 pub(crate) enum Format {
     /// Aligned columns.
     Table,
-    /// One object a row, one row a line.
+    /// One JSON object per row, one per line.
     Json,
-    /// Comma-separated values with a header, as RFC 4180 has them; null is nothing, an empty text "".
+    /// CSV with a header (RFC 4180). Null is an empty field, and an empty string is "".
     Csv,
-    /// One line a column.
+    /// One line per column.
     Vertical,
 }
 
-/// When tables are printed a column a line.
+/// When to print tables vertically (one line per column).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expand {
-    /// Where they are too wide for the screen.
+    /// When they are too wide for the screen.
     Auto,
     /// Always.
     On,
@@ -51,20 +51,20 @@ pub(crate) enum Expand {
     Off,
 }
 
-/// How results look.
+/// Display settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Look {
-    /// How many characters a line of the screen has, where there is one.
+    /// The screen width in characters, if there is a screen.
     pub(crate) width: Option<usize>,
-    /// Whether values have the colours of their types.
+    /// Whether values are colored by type.
     pub(crate) has_colours: bool,
-    /// When tables are printed a column a line.
+    /// When to print tables vertically.
     pub(crate) expand: Expand,
 }
 
 #[cfg(test)]
 impl Look {
-    /// Results that nobody watches.
+    /// The settings for non-terminal output.
     pub(crate) const PLAIN: Self = Self { width: None, has_colours: false, expand: Expand::Auto };
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Page {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Line {
     pub(crate) cells: Vec<Cell>,
-    /// Of a row with several versions, which one it is.
+    /// Which sibling this is, if the row has several versions.
     pub(crate) sibling: Option<Sibling>,
 }
 
@@ -114,14 +114,14 @@ impl fmt::Display for Sibling {
 pub(crate) enum Cell {
     Null,
     Value(Value),
-    /// A list some of whose elements are null, as a tuple of them: `ttl()` of a collection.
+    /// A list with null elements, represented as a tuple. `ttl()` of a collection returns these.
     Sparse(Value),
-    /// Bytes whose type is not known here, or that are no value of it.
+    /// Bytes that have an unsupported type or are invalid for their type.
     Raw(Bytes),
 }
 
 impl Page {
-    /// The first `width` columns of all rows of an answer.
+    /// Takes the first `width` columns of all rows of a result.
     pub(crate) fn of(answer: &Answer, width: usize) -> Self {
         let lines = answer.rows.iter().map(|row| Line::of(row, width, None)).collect();
         Self { columns: answer.columns.iter().take(width).cloned().collect(), lines }
@@ -138,7 +138,8 @@ impl Line {
         Self { cells: (0..width).map(|place| Cell::of(row, place)).collect(), sibling }
     }
 
-    /// Whether one of the values reads so. Capitals count only where the text has some.
+    /// Whether any value contains the text. The match is case-sensitive only if the text has upper
+    /// case.
     pub(crate) fn contains(&self, text: &str) -> bool {
         let is_exact = text.contains(char::is_uppercase);
         self.cells.iter().map(Cell::plain).any(|value| {
@@ -146,7 +147,7 @@ impl Line {
         })
     }
 
-    /// `sibling 1 of 2`, of a row with several versions.
+    /// Returns a label such as `sibling 1 of 2`, if the row has several versions.
     fn mark(&self) -> Option<String> {
         self.sibling.as_ref().map(Sibling::to_string)
     }
@@ -165,7 +166,7 @@ impl Cell {
         }
     }
 
-    /// The value as people read it, without anything that a terminal would obey.
+    /// Formats the value for display, with control characters escaped.
     fn plain(&self) -> String {
         match self {
             Self::Null => "null".to_owned(),
@@ -176,7 +177,7 @@ impl Cell {
     }
 }
 
-/// A list with nulls: behind its length it has the bytes of a tuple.
+/// Decodes a list with nulls. After its length prefix, it has the encoding of a tuple.
 fn sparse(kind: &CqlType, bytes: &[u8]) -> Option<Value> {
     let CqlType::List(of) = kind.thawed() else { return None };
     let (count, elements) = bytes.split_first_chunk::<4>()?;
@@ -186,19 +187,19 @@ fn sparse(kind: &CqlType, bytes: &[u8]) -> Option<Value> {
     Value::decode(&kind, elements).ok()
 }
 
-/// Such a list as CQL writes lists.
+/// Formats a sparse list in CQL list syntax.
 fn listed(tuple: &Value) -> String {
     let text = tuple.to_string();
     let elements = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
     format!("[{}]", elements.unwrap_or(&text))
 }
 
-/// The text with its control characters spelt out: a line feed as `\n`, an escape as `\u{1b}`.
+/// Escapes control characters, such as a line feed as `\n` and ESC as `\u{1b}`.
 fn harmless(text: &str) -> Cow<'_, str> {
     spelt(text, char::is_control)
 }
 
-/// The same of a text that has lines and tabs of its own.
+/// Escapes control characters other than line feeds and tabs.
 pub(crate) fn harmless_lines(text: &str) -> Cow<'_, str> {
     spelt(text, |char| char.is_control() && !matches!(char, '\n' | '\t'))
 }
@@ -213,7 +214,7 @@ fn spelt(text: &str, is_spelt: impl Fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(text.chars().map(spell).collect())
 }
 
-/// Whether people read values of the column as numbers, which stand to the right.
+/// Whether the column is numeric, and so is right-aligned.
 fn is_number(column: &Column) -> bool {
     column.kind.as_ref().is_some_and(CqlType::is_number)
 }
@@ -225,9 +226,9 @@ pub(crate) struct Printer {
     look: Look,
     /// Whether the rows turned out to be too wide for the screen.
     is_wide: bool,
-    /// How many pages are printed.
+    /// How many pages have been printed.
     pages: u64,
-    /// How many rows there were.
+    /// How many rows have been printed or skipped.
     rows: u64,
 }
 
@@ -237,7 +238,7 @@ impl Printer {
         Self { format, look, is_wide: false, pages: 0, rows: 0 }
     }
 
-    /// The text of the next page, whole lines.
+    /// Formats the next page as complete lines.
     pub(crate) fn page(&mut self, page: &Page) -> String {
         let text = match self.format {
             Format::Table => self.table(page),
@@ -250,14 +251,14 @@ impl Printer {
         text
     }
 
-    /// A table, or a column a line where a table has no room or is not wanted.
+    /// Formats a page as a table, or vertically if it does not fit or EXPAND is on.
     fn table(&mut self, page: &Page) -> String {
-        // Of an empty page after a full one there is nothing to tell.
+        // Print nothing for an empty page after the first.
         if self.pages > 0 && page.lines.is_empty() {
             return String::new();
         }
         let is_vertical = self.is_wide || self.look.expand == Expand::On;
-        // Without rows the names of the columns are all that there is to see.
+        // An empty result is always a table, so that it shows the column names.
         if !is_vertical || page.lines.is_empty() {
             match table::rows(page, self.look) {
                 Some(text) => return text,
@@ -272,12 +273,12 @@ impl Printer {
         self.pages > 0
     }
 
-    /// Counts rows that are not printed.
+    /// Counts rows that are skipped.
     pub(crate) fn pass(&mut self, rows: u64) {
         self.rows += rows;
     }
 
-    /// How many rows there were so far.
+    /// Returns the number of rows so far.
     pub(crate) fn rows(&self) -> u64 {
         self.rows
     }

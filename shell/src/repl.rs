@@ -1,10 +1,10 @@
-//! The statement shell: where items come from, and what happens when one fails.
+//! The shell's main loop: reads commands and statements from a terminal, file or standard input.
 //!
-//! At a terminal a person continues after an error; a script ends at its first one, for what follows
-//! may rest on what failed.
+//! An interactive shell continues after an error. A script stops at its first error, because later
+//! statements may depend on the one that failed.
 //!
-//! `rustyline` blocks, so the shell runs on a thread of its own choice and enters the runtime for
-//! each item; what the driver does in between runs on the runtime's threads.
+//! `rustyline` blocks, so the shell runs outside the async runtime and enters it for each item. The
+//! driver's background work runs on the runtime's threads.
 
 mod edit;
 mod helper;
@@ -34,47 +34,47 @@ use crate::screen::{data, note};
 use line::{Editor, Entry};
 use more::More;
 
-/// The port of the drivers.
+/// The default CQL port.
 pub(crate) const CQL_PORT: u16 = 9042;
 
 /// How many lines of standard input are read ahead.
 const LINES_MAX: usize = 64;
 
-/// How many files may carry out each other.
+/// The maximum nesting depth of SOURCE.
 const SOURCES_MAX: usize = 16;
 
-/// How many entries HISTORY lists unless told otherwise.
+/// How many entries HISTORY lists by default.
 const HISTORY: usize = 50;
 
 /// `starling shell`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ShellArgs {
-    /// The node to connect to; the others are found through it.
+    /// The node to connect to. The other nodes are discovered through it.
     #[arg(value_name = "HOST[:PORT]", default_value = "127.0.0.1")]
     host: Host,
     /// Statements to run instead of opening the shell; may be repeated.
     #[arg(short, value_name = "STATEMENT")]
     execute: Vec<String>,
-    /// A file of statements to run; ends at the first that fails.
+    /// Run the statements in this file, stopping at the first error.
     #[arg(short, value_name = "FILE", conflicts_with = "execute")]
     file: Option<PathBuf>,
-    /// How results are printed.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     format: Format,
-    /// User name; the password is asked for, or taken from the environment (`STARLING_PASSWORD`).
+    /// User name. The password is read from `STARLING_PASSWORD`, or else prompted for.
     #[arg(short, value_name = "USER")]
     user: Option<String>,
-    /// The keyspace to begin with.
+    /// The initial keyspace.
     #[arg(short, value_name = "KEYSPACE")]
     keyspace: Option<String>,
-    /// The file of the history; `/dev/null` keeps none. Default: `.local/share/starling/history` in
-    /// your home.
+    /// History file; `/dev/null` disables it [default: `~/.local/share/starling/history`].
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
-    /// How many rows' contexts are remembered; the least recently used go first.
+    /// Maximum number of rows whose causal contexts are kept. The least recently used are evicted
+    /// first.
     #[arg(long, value_name = "ROWS", default_value_t = CONTEXTS_MAX)]
     contexts_max: usize,
-    /// No colours, as with `NO_COLOR` or without a terminal.
+    /// Disable colors. They are also disabled by `NO_COLOR` or if the output is not a terminal.
     #[arg(short = 'C', long)]
     no_color: bool,
 }
@@ -107,7 +107,7 @@ fn run(args: &ShellArgs, version: &str) -> Result<(), ShellError> {
     }
 }
 
-/// Says why a command failed, and how it ended by that.
+/// Prints the error, if any, and returns the exit status.
 pub(crate) fn ended(outcome: Result<(), ShellError>) -> Exit {
     match outcome {
         Ok(()) => Exit::Done,
@@ -120,19 +120,19 @@ pub(crate) fn ended(outcome: Result<(), ShellError>) -> Exit {
     }
 }
 
-/// A shell and what it is run with.
+/// A shell together with its input state.
 pub(crate) struct Talk<'a> {
     runtime: &'a Runtime,
     shell: &'a mut Shell,
-    /// Where a person enters lines.
+    /// The line editor of an interactive shell.
     editor: Option<Editor>,
-    /// Where those lines are kept.
+    /// The history file.
     history: Option<PathBuf>,
-    /// The lines of the person's statement that has no end yet.
+    /// The lines of the incomplete statement.
     begun: Begun,
-    /// What the person has edited elsewhere, to be read as the next lines.
+    /// Text from the external editor, to be used as the next input.
     edited: Option<String>,
-    /// How many files are being carried out, each by the one before.
+    /// The current nesting depth of SOURCE.
     sources: usize,
 }
 
@@ -145,7 +145,7 @@ struct Begun {
 }
 
 impl<'a> Talk<'a> {
-    /// A shell with nobody at it yet.
+    /// Creates a loop that has not read any input yet.
     pub(crate) fn new(runtime: &'a Runtime, shell: &'a mut Shell) -> Self {
         Self {
             runtime,
@@ -158,7 +158,7 @@ impl<'a> Talk<'a> {
         }
     }
 
-    /// Carries out statements of the command line, or without any those of standard input.
+    /// Runs the statements from the command line or, if there are none, from standard input.
     pub(crate) fn statements_or_input(&mut self, statements: &[String]) -> Result<(), ShellError> {
         if !statements.is_empty() {
             return self.statements(statements);
@@ -190,7 +190,8 @@ impl<'a> Talk<'a> {
         self.script(&name, BufReader::new(file).lines().map(Ok))
     }
 
-    /// Carries out the statements of these lines; the outer error is no fault of theirs.
+    /// Runs the statements in these lines. An item's outer error, such as Ctrl-C, is not attributed
+    /// to the script.
     fn script(
         &mut self,
         name: &str,
@@ -218,7 +219,7 @@ impl<'a> Talk<'a> {
         Ok(())
     }
 
-    /// Asks a person, until that person leaves.
+    /// Runs the interactive loop until the user exits.
     fn terminal(&mut self) -> Result<(), ShellError> {
         let screen = self.shell.screen();
         self.editor = Some(Editor::new(screen, self.history.take())?);
@@ -251,7 +252,7 @@ impl<'a> Talk<'a> {
         }
     }
 
-    /// The next lines of the person. Ctrl-D ends the statement that has begun before it ends the shell.
+    /// Reads the next input. Ctrl-D cancels an incomplete statement, and otherwise exits the shell.
     fn read(&mut self) -> Result<Entry, ShellError> {
         if let Some(edited) = self.edited.take() {
             data(&format!("{}\n", harmless_lines(edited.trim_end())))?;
@@ -262,7 +263,7 @@ impl<'a> Talk<'a> {
         let prompt = if begun.is_empty() {
             prompt
         } else {
-            // As wide as the first one, so that lines stand below each other.
+            // Pad to the width of the main prompt, so that the lines align.
             format!("{:>width$}", "-> ", width = prompt.chars().count())
         };
         let editor = self.editor.as_mut().expect("a terminal has one");
@@ -272,7 +273,7 @@ impl<'a> Talk<'a> {
         })
     }
 
-    /// Has the person edit what has begun, or the last statement, elsewhere.
+    /// Opens the incomplete statement, or else the last one, in the external editor.
     fn edit(&mut self) -> Result<(), ShellError> {
         if self.editor.is_none() || self.sources > 0 {
             return Err(ShellError::NoTerminal);
@@ -289,7 +290,8 @@ impl<'a> Talk<'a> {
         Ok(())
     }
 
-    /// Does what a person has entered at once, up to the first that fails, and says what was left out.
+    /// Runs items that were entered together. Stops at the first error and reports how many were
+    /// skipped.
     fn entered(&mut self, items: Vec<String>) -> Result<Next, ShellError> {
         let mut items = items.into_iter();
         while let Some(item) = items.next() {
@@ -336,7 +338,7 @@ impl<'a> Talk<'a> {
         done
     }
 
-    /// Carries a statement out again and again, until Ctrl-C or an error.
+    /// Repeats a statement until Ctrl-C or an error.
     fn watch(&mut self, statement: &str, every: Duration) -> Result<(), ShellError> {
         let shell = &mut *self.shell;
         let watched = async {
@@ -358,9 +360,9 @@ impl<'a> Talk<'a> {
 }
 
 impl Begun {
-    /// Takes the next lines, and hands out what is whole by now.
+    /// Adds lines, and returns the items that are now complete.
     fn push(&mut self, lines: &str) -> Result<Vec<Item>, TooLong> {
-        // What is longer is not kept anyway.
+        // The history does not keep longer entries anyway.
         if self.lines.len() <= history::ENTRY_BYTES_MAX {
             let end = if self.lines.is_empty() { "" } else { "\n" };
             self.lines.extend([end, lines]);
@@ -369,15 +371,16 @@ impl Begun {
     }
 }
 
-/// The lines of standard input, waited for until the person presses Ctrl-C.
+/// Returns the lines of standard input. Ctrl-C interrupts the wait for a line.
 ///
-/// A thread of its own reads them, for reading cannot be interrupted; it ends with the process.
+/// A dedicated thread reads them, because a blocking read cannot be cancelled. It ends with the
+/// process.
 fn input(
     runtime: &Runtime,
 ) -> io::Result<impl Iterator<Item = Result<io::Result<String>, ShellError>>> {
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
     let read = move || {
-        // An error of the channel means that nobody wants more lines.
+        // A send error means that the receiver is gone.
         let _ = io::stdin().lines().try_for_each(|line| sender.blocking_send(line));
     };
     thread::Builder::new().name("stdin".to_owned()).spawn(read)?;
@@ -388,7 +391,7 @@ fn input(
     Ok(iter::from_fn(next))
 }
 
-/// Waits for something until the person presses Ctrl-C.
+/// Awaits `work`, or fails if the user presses Ctrl-C first.
 pub(crate) async fn interruptible<T, E>(
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, ShellError>

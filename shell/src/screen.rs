@@ -1,4 +1,4 @@
-//! Where the shell writes to: data to standard output or to a file, everything else to standard error.
+//! The shell's output: data goes to standard output or a file, and messages go to standard error.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::termios::tcgetwinsize;
 
-/// Who watches standard output.
+/// The capabilities of standard output.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Screen {
     is_terminal: bool,
@@ -14,7 +14,7 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    /// The screen of this process.
+    /// Detects the capabilities of this process's standard output.
     pub(crate) fn new() -> Self {
         let is_terminal = io::stdout().is_terminal();
         let has = |name, wanted: fn(&str) -> bool| {
@@ -26,28 +26,28 @@ impl Screen {
         Self { is_terminal, has_colours: is_terminal && !is_plain && !is_dumb }
     }
 
-    /// The screen without colours.
+    /// Disables colors.
     pub(crate) fn plain(self) -> Self {
         Self { has_colours: false, ..self }
     }
 
-    /// Whether a person watches standard output.
+    /// Whether standard output is a terminal.
     pub(crate) fn is_terminal(self) -> bool {
         self.is_terminal
     }
 
-    /// Whether a person watches who wants colours.
+    /// Whether colors are enabled.
     pub(crate) fn has_colours(self) -> bool {
         self.has_colours
     }
 
-    /// How many characters a line has, on a terminal that says so.
+    /// Returns the terminal's width in characters, if known.
     pub(crate) fn width(self) -> Option<usize> {
         let size = self.is_terminal.then(|| tcgetwinsize(io::stdout()).ok()).flatten()?;
         Some(usize::from(size.ws_col)).filter(|width| *width > 0)
     }
 
-    /// Says something that is no data: where a program reads standard output, it does not see it.
+    /// Prints a message. If standard output is redirected, it goes to standard error instead.
     pub(crate) fn say(self, line: &str) -> io::Result<()> {
         if self.is_terminal {
             return data(&format!("{line}\n"));
@@ -61,39 +61,39 @@ impl Screen {
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) screen: Screen,
-    /// The file that takes them instead of standard output.
+    /// The CAPTURE file, which replaces standard output.
     capture: Option<(PathBuf, File)>,
 }
 
 impl Output {
-    /// To standard output.
+    /// Creates an output that writes to standard output.
     pub(crate) fn new(screen: Screen) -> Self {
         Self { screen, capture: None }
     }
 
-    /// From now on to the end of a file.
+    /// Starts appending results to a file.
     pub(crate) fn capture(&mut self, path: &Path) -> io::Result<()> {
         let file = File::options().append(true).create(true).open(path)?;
         self.capture = Some((path.to_owned(), file));
         Ok(())
     }
 
-    /// To standard output again; gives back whether a file was written to.
+    /// Switches back to standard output. Returns whether a file was being captured to.
     pub(crate) fn release(&mut self) -> bool {
         self.capture.take().is_some()
     }
 
-    /// The file that is written to.
+    /// Returns the capture file, if any.
     pub(crate) fn captured(&self) -> Option<&Path> {
         self.capture.as_ref().map(|(path, _)| path.as_path())
     }
 
-    /// Whether a person sees the results.
+    /// Whether results go to a terminal.
     pub(crate) fn is_watched(&self) -> bool {
         self.screen.is_terminal() && self.capture.is_none()
     }
 
-    /// Writes what was asked for.
+    /// Writes result data.
     pub(crate) fn data(&mut self, text: &str) -> io::Result<()> {
         match &mut self.capture {
             Some((_, file)) => file.write_all(text.as_bytes()),
@@ -102,14 +102,14 @@ impl Output {
     }
 }
 
-/// Writes what was asked for to standard output.
+/// Writes result data to standard output.
 pub(crate) fn data(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     stdout.write_all(text.as_bytes())?;
     stdout.flush()
 }
 
-/// Says something on standard error, where it does not matter if nobody listens.
+/// Prints a message to standard error, ignoring write errors.
 pub(crate) fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }

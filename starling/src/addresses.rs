@@ -1,4 +1,4 @@
-//! The addresses of this machine's network interfaces, and of other hosts.
+//! Resolves network interface names and host names to addresses.
 
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use nix::ifaddrs::getifaddrs;
 use server::config::ListenConfig;
 
-/// How often a node looks whether it still has the address that others know.
+/// How often a node checks whether its advertised address has changed.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
-/// The addresses of an interface of this name, else those of a host.
+/// Returns the addresses of the interface with this name or, failing that, of the host.
 pub(crate) fn of(name: &str) -> Vec<IpAddr> {
     let of_interface = of_interface(name);
     if !of_interface.is_empty() {
@@ -19,8 +19,9 @@ pub(crate) fn of(name: &str) -> Vec<IpAddr> {
     found.map_or_else(|_| Vec::new(), |found| found.map(|address| address.ip()).collect())
 }
 
-/// Waits until the name that a node advertises leads to another address than when it started, twice in a row: a
-/// container may be taken off its network and put into another one. Without a name it waits without end.
+/// Waits until the node's advertised name resolves to the same new address twice in a row. This
+/// happens when a container is moved to another network. Never returns if the node advertises no
+/// name.
 pub(crate) async fn moved(listen: &ListenConfig) {
     let Some(name) = listen.advertise.name() else { return std::future::pending().await };
     let mut before = None;

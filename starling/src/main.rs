@@ -1,4 +1,4 @@
-//! The one binary: reads the command line and calls the server or the shell.
+//! The `starling` binary: parses the command line and calls the server or the shell.
 
 mod addresses;
 mod processor;
@@ -15,7 +15,7 @@ use shell::{
 
 use serve::ServeArgs;
 
-/// RocksDB and the server share it.
+/// RocksDB and the server share this allocator.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -38,29 +38,29 @@ enum Command {
     Playground(PlaygroundArgs),
     /// Open a shell for CQL statements.
     Shell(ShellArgs),
-    /// Measure how fast a cluster is.
+    /// Benchmark a cluster.
     Bench(BenchArgs),
     /// Show cluster members and their state.
     Status(StatusArgs),
-    /// Show which node owns which partition.
+    /// Show which node owns each ring partition.
     Ring(RingArgs),
-    /// Show which nodes have missed rows, and how far their delivery is.
+    /// Show pending hints and the progress of hinted handoff.
     Hints(HintsArgs),
     /// Show a table of `system_views`: requests, slow queries, disk usage, settings and more.
     View(ViewArgs),
-    /// Repair a node's rows with all their replicas now.
+    /// Run anti-entropy repair between a node and the other replicas now.
     Repair(RepairArgs),
-    /// Have each node copy its rows into a new folder, within seconds.
+    /// Back up each node into a new directory. Takes seconds.
     Backup(BackupArgs),
     /// Restore a backup, or a part of it, into any cluster.
     Restore(RestoreArgs),
-    /// Have a node hand its rows over to the others, leave the cluster and end.
+    /// Decommission a node: it streams its data to the other nodes, leaves the cluster and exits.
     Leave(LeaveArgs),
-    /// Give up a node that is lost for good: others make new copies of what it held.
+    /// Remove a permanently lost node. The other nodes re-replicate its data.
     Remove(RemoveArgs),
-    /// Take a leave or a remove back.
+    /// Cancel a leave or a remove.
     Stay(StayArgs),
-    /// Replace seeds: the nodes that vote on members and schema.
+    /// Replace seeds, the nodes that vote on membership and schema changes.
     Seed(SeedArgs),
 }
 

@@ -1,25 +1,26 @@
-//! What the program was compiled for, and whether this processor has it.
+//! Checks that this CPU has the instructions that the binary was compiled for.
 //!
-//! Checksums of blocks, logs and messages take a fifth of a request where they are computed without the
-//! instructions for them, so the program is compiled for processors that have these: all since 2010. On an
-//! older one it would die of its first such instruction without a word. Callers: the start of every
-//! command, and of a node.
+//! Without hardware support, checksums of blocks, logs and messages take a fifth of a request's
+//! time. The binary therefore requires these instructions, which all processors since 2010 have. On
+//! an older CPU it would crash at the first one with no explanation, so every command checks at
+//! startup.
 
 use std::fs;
 
-/// The instructions that the program uses, by the names that Linux gives them.
+/// The instruction sets, by their Linux names, and whether this build uses each.
 const USED: &[(&str, bool)] = &[
     ("sse4_2", cfg!(all(target_arch = "x86_64", target_feature = "sse4.2"))),
     ("popcnt", cfg!(all(target_arch = "x86_64", target_feature = "popcnt"))),
     ("pclmulqdq", cfg!(all(target_arch = "x86_64", target_feature = "pclmulqdq"))),
 ];
 
-/// How to compile it otherwise.
+/// A pointer to the build instructions.
 const README: &str = "docs/performance.md says how to build it";
 
-/// Why this processor cannot run the program; none where it can, or does not tell.
+/// Returns an error message if this CPU cannot run the binary. Returns `None` if it can, or if its
+/// features are unknown.
 pub(crate) fn refusal() -> Option<String> {
-    // Elsewhere than on Linux nobody tells.
+    // Only Linux has this file.
     let known = fs::read_to_string("/proc/cpuinfo").ok()?;
     let lacking = lacking(&known, USED)?;
     Some(format!(
@@ -27,7 +28,7 @@ pub(crate) fn refusal() -> Option<String> {
     ))
 }
 
-/// What is to be said where the program was compiled without the instructions that make it fast.
+/// Returns a warning if the binary was compiled without the checksum instructions.
 pub(crate) fn warning() -> Option<String> {
     let is_slow = cfg!(target_arch = "x86_64") && USED.iter().any(|(_, is_used)| !is_used);
     is_slow.then(|| {
@@ -35,7 +36,7 @@ pub(crate) fn warning() -> Option<String> {
     })
 }
 
-/// Those of the instructions in use that the processor does not name.
+/// Lists the instruction sets that the binary uses but `cpuinfo` does not report.
 fn lacking(cpuinfo: &str, used: &[(&str, bool)]) -> Option<String> {
     let flags = cpuinfo.lines().find_map(|line| line.strip_prefix("flags")?.split_once(':'))?.1;
     let has = |name: &str| flags.split_whitespace().any(|flag| flag == name);

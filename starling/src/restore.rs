@@ -1,4 +1,4 @@
-//! `starling restore`: the shell sends what the server's reader finds in the folders of a backup.
+//! `starling restore`: connects the server's backup reader to the shell's restore command.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use server::backup::Parts;
 use server::peer::RowList;
 use shell::{Exit, RestoreArgs, StoredPiece, StoredRows};
 
-/// The parts of a backup, for the command.
+/// Adapts the parts of a backup to [`StoredRows`].
 struct Backup(Parts);
 
 /// Runs `starling restore`.

@@ -1,4 +1,4 @@
-//! `starling serve`: one node, from its configuration to its last log line.
+//! `starling serve`: configures, runs and shuts down one node.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -23,43 +23,43 @@ use tracing_subscriber::filter::ParseError;
 
 use crate::{addresses, processor};
 
-/// How long the threads of a node that has stopped may take to end.
+/// How long to wait for a stopped node's threads to exit.
 const SHUTDOWN_MAX: Duration = Duration::from_millis(500);
 
-/// For this many threads that serve requests there is one for repair, moves and purging.
+/// The number of request threads per background thread (repair, streaming and purging).
 const THREADS_PER_UPKEEP_THREAD: usize = 4;
 
 /// `starling serve`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServeArgs {
-    /// A TOML file; `conf/starling.toml` shows every key.
+    /// TOML configuration file. `conf/starling.toml` documents every key.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where the node keeps everything: `node.data_dir`.
+    /// The node's data directory (`node.data_dir`).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The address that all ports are opened on: `listen.address`.
+    /// The address to listen on, for all ports (`listen.address`).
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<IpAddr>,
-    /// A node that votes on members and schema, 1, 3 or 5 of them: `cluster.seeds`.
+    /// A seed node, which votes on membership and schema changes. Give 1, 3 or 5 (`cluster.seeds`).
     #[arg(long, value_name = "HOST:PORT")]
     seed: Vec<String>,
-    /// Any other key of the configuration.
+    /// Set any other configuration key.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// Allow an address other than loopback, although there is no authentication:
-    /// `listen.insecure`.
+    /// Allow a non-loopback address, even though there is no authentication (`listen.insecure`).
     #[arg(long)]
     insecure: bool,
-    /// What to log, such as `debug` or `info,starling_server::peer=trace`; else `RUST_LOG`, else info.
+    /// Log filter, such as `debug` or `info,starling_server::peer=trace` [default: `RUST_LOG`, or
+    /// else `info`].
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// How to log.
+    /// Log format.
     #[arg(long, value_enum, default_value = "human")]
     log_format: LogFormat,
 }
 
-/// How to log.
+/// The log format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum LogFormat {
     /// A line of text for each event.
@@ -72,7 +72,7 @@ enum LogFormat {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
     End,
-    /// End, and leave a data directory from which a new node may start.
+    /// Empty the data directory and exit, so that a new node can start from it.
     EndAsNew,
     Restart,
 }
@@ -90,15 +90,15 @@ pub(crate) fn serve(args: &ServeArgs, version: &'static str) -> Exit {
     }
 }
 
-/// Runs this very program in the place of this process, with the same arguments: no thread, connection
-/// or open file of the damaged node lives on, and a supervisor of the process sees no other one.
+/// Replaces this process with a fresh run of the same binary and arguments (`exec`). No thread,
+/// connection or open file of the old node survives, and a supervisor sees the same process id.
 fn restart() -> Exit {
     let mut arguments = std::env::args_os();
     let mut program = Command::new("/proc/self/exe");
     if let Some(name) = arguments.next() {
         program.arg0(name);
     }
-    let error = program.args(arguments).exec(); // It returns only where it fails.
+    let error = program.args(arguments).exec(); // `exec` returns only on failure.
     eprintln!("starling: cannot restart: {error}");
     Exit::Failed
 }
@@ -123,8 +123,8 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
         .build()
         .context("cannot start the background threads of the node")?;
     let outcome = runtime.block_on(run_node(config, version, upkeep.handle().clone()));
-    // Threads that still use the store must end before it does; a name that is being looked up need
-    // not.
+    // Threads that use the store must exit before it closes. A pending DNS lookup is not waited
+    // for.
     upkeep.shutdown_timeout(SHUTDOWN_MAX);
     runtime.shutdown_timeout(SHUTDOWN_MAX);
     let next = outcome?;
@@ -148,7 +148,7 @@ async fn run_node(config: Config, version: &'static str, upkeep: Handle) -> Resu
     };
     let leave = async {
         if asked_to_leave.await.is_err() {
-            std::future::pending::<()>().await; // Nobody will ask.
+            std::future::pending::<()>().await; // No leave request will come.
         }
     };
     Ok(match server::node::run(config, version, upkeep, stop, leave).await? {
@@ -160,9 +160,9 @@ async fn run_node(config: Config, version: &'static str, upkeep: Handle) -> Resu
 }
 
 impl ServeArgs {
-    /// Everything that configures the node besides the defaults.
+    /// Collects the configuration layers that override the defaults.
     fn layers(&self, environment: impl Iterator<Item = (OsString, OsString)>) -> Result<Layers> {
-        // Of a name or value that is no text none of ours can be meant.
+        // A variable whose name or value is not UTF-8 cannot be a Starling setting.
         let text = |(name, value): (OsString, OsString)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         };
@@ -173,7 +173,7 @@ impl ServeArgs {
         })
     }
 
-    /// The flags by the keys that they stand for; `--set` comes last, so it wins.
+    /// Maps the flags to configuration keys. `--set` comes last, so it wins.
     fn flags(&self) -> Vec<(String, String)> {
         let seeds = (!self.seed.is_empty()).then(|| self.seed.join(","));
         let named = [
@@ -203,27 +203,27 @@ impl ServeArgs {
     }
 }
 
-/// The name and the text of a configuration file.
+/// Returns the name and the contents of a configuration file.
 fn read(path: &Path) -> Result<(String, String)> {
     let name = path.display().to_string();
     let text = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
     Ok((name, text))
 }
 
-/// `key=value`.
+/// Parses `key=value`.
 fn setting(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("expected key=value")?;
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// The signals that end a node in good order.
+/// The signals that shut a node down gracefully.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl Signals {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     fn new() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -231,8 +231,8 @@ impl Signals {
         })
     }
 
-    /// Waits until the node is to stop. Where there is somebody to tell, the first SIGTERM only asks it to leave
-    /// its cluster.
+    /// Waits for a stop signal. If `leave` is given, a first SIGTERM only makes the node leave its
+    /// cluster.
     async fn ask_to_stop(mut self, leave: Option<oneshot::Sender<()>>) {
         let is_terminated = self.any().await == SignalKind::terminate();
         if let Some(leave) = leave

@@ -1,4 +1,4 @@
-//! The newest context of each row that a session has touched, bounded.
+//! A bounded LRU map from each row that a session has touched to its latest causal context.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,15 +9,15 @@ use super::token::{Seen, Token};
 use crate::Context;
 use crate::table::KeyCells;
 
-/// A row of a table.
+/// A table name and a primary key.
 pub(super) type RowName = (String, KeyCells);
 
-/// One row.
+/// The state of one row.
 #[derive(Debug, Default)]
 struct Slot {
-    /// Who holds it is the only one of the session to ask for the row.
+    /// Serializes the session's requests for this row.
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// The newest context; nothing at first.
+    /// The latest context. Initially empty.
     seen: Mutex<Context>,
 }
 
@@ -27,7 +27,7 @@ impl Slot {
     }
 }
 
-/// What a session has seen.
+/// The contexts that a session has seen.
 #[derive(Debug)]
 pub(crate) struct Memory(Mutex<Rows>);
 
@@ -35,7 +35,7 @@ pub(crate) struct Memory(Mutex<Rows>);
 struct Rows {
     count_max: usize,
     slots: BTreeMap<RowName, (u64, Arc<Slot>)>,
-    /// The rows by their last use.
+    /// The rows, ordered by last use.
     by_use: BTreeMap<u64, RowName>,
     uses: u64,
     forgotten: u64,
@@ -47,7 +47,7 @@ impl Memory {
         Self(Mutex::new(Rows { count_max: rows_max.max(1), slots, by_use, uses: 0, forgotten: 0 }))
     }
 
-    /// Waits until nobody else of this session asks for the row, and holds it.
+    /// Locks the row, waiting for any other request of this session that holds it.
     pub(crate) async fn hold(&self, table: &str, key: &KeyCells) -> Held {
         let slot = self.rows().slot((table.to_owned(), key.clone()));
         let turn = Arc::clone(&slot.turn).lock_owned().await;
@@ -60,7 +60,7 @@ impl Memory {
         rows.shrink();
     }
 
-    /// Takes over what another session has seen. This one has seen nothing.
+    /// Imports another session's contexts. This memory must be empty.
     pub(super) fn learn(&self, token: &Token) {
         let mut rows = self.rows();
         for Seen { table, key, context } in token.seen() {
@@ -68,8 +68,7 @@ impl Memory {
         }
     }
 
-    /// All that was seen, the row that was used last at the end. What a request under way will have
-    /// seen is not part of it.
+    /// Exports all contexts, most recently used last. Requests in flight are not included.
     pub(super) fn token(&self) -> Token {
         let rows = self.rows();
         let seen = rows.by_use.values().filter_map(|name| {
@@ -97,7 +96,7 @@ impl Memory {
 }
 
 impl Rows {
-    /// The slot of a row, which is used now.
+    /// Returns the slot of a row and marks it as most recently used.
     fn slot(&mut self, name: RowName) -> Arc<Slot> {
         self.uses += 1;
         let uses = self.uses;
@@ -110,8 +109,7 @@ impl Rows {
         slot
     }
 
-    /// Forgets rows, the least recently used first, as many as are too many. One that is asked for
-    /// right now stays.
+    /// Evicts least recently used rows down to the limit. Rows in use are never evicted.
     fn shrink(&mut self) {
         let excess = self.slots.len().saturating_sub(self.count_max);
         if excess == 0 {
@@ -131,23 +129,23 @@ impl Rows {
     }
 }
 
-/// A row that is held, with what the session has seen of it; of a session without guarantees, nothing.
+/// A locked row and its latest context. Empty for a session without causal guarantees.
 #[derive(Debug)]
 pub(crate) struct Held(Option<(Arc<Slot>, OwnedMutexGuard<()>)>);
 
 impl Held {
-    /// What a session holds that remembers nothing.
+    /// The guard for a session without causal guarantees.
     pub(crate) fn nothing() -> Self {
         Self(None)
     }
 
-    /// The newest context; none of a row that the session does not know.
+    /// Returns the latest context, or `None` if the session has not seen the row.
     pub(crate) fn context(&self) -> Option<Context> {
         let (slot, _) = self.0.as_ref()?;
         Some(slot.seen().clone()).filter(|context| !context.is_nothing())
     }
 
-    /// Remembers a newer one.
+    /// Records a newer context.
     pub(crate) fn saw(&mut self, context: &Context) {
         if let Some((slot, _)) = &self.0 {
             slot.seen().clone_from(context);

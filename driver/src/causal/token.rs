@@ -1,11 +1,11 @@
-//! What a session has seen, as bytes for another process.
+//! Session tokens: a causal session's history, serialized for another process.
 //!
 //! ```text
-//! version 1 | rows u32 | per row: table, parts of the key u32, each part, context
+//! version 1 | row count u32 | per row: table, key part count u32, each key part, context
 //! ```
 //!
-//! Texts and bytes follow their length as a u32; numbers are big endian. Contexts are sealed by the
-//! cluster, so a token that was changed on its way is refused by the nodes, not believed.
+//! Strings and byte strings have a u32 length prefix. Numbers are big-endian. The cluster seals
+//! each context, so the nodes reject one that was tampered with.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,12 +15,12 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::Context;
 use crate::table::KeyCells;
 
-/// The version of the form.
+/// The format version.
 const VERSION: u8 = 1;
-/// A key has no more parts than a table may have columns.
+/// A key cannot have more parts than the maximum number of columns in a table.
 const PARTS_MAX: u32 = 65_535;
 
-/// What a session had seen of one row.
+/// One row and the session's latest context for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seen {
     pub(super) table: String,
@@ -28,10 +28,10 @@ pub(super) struct Seen {
     pub(super) context: Context,
 }
 
-/// All that a [`CausalSession`](crate::CausalSession) has seen, for another process: bytes, or text in
-/// hexadecimal digits.
+/// The history of a [`CausalSession`](crate::CausalSession), which can be passed to another process
+/// as bytes or as hexadecimal text.
 ///
-/// It names rows by their keys, so it is as secret as these are.
+/// A token contains primary keys, so it is as sensitive as they are.
 ///
 /// ```
 /// use starling_driver::Token;
@@ -44,7 +44,7 @@ pub(super) struct Seen {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Token(Vec<Seen>);
 
-/// Why bytes are no token.
+/// Why a token cannot be parsed.
 ///
 /// ```
 /// use starling_driver::{Token, TokenError};
@@ -55,16 +55,16 @@ pub struct Token(Vec<Seen>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// The text has something else than pairs of hexadecimal digits.
+    /// The text does not consist of pairs of hexadecimal digits.
     #[error("a token is written in pairs of hexadecimal digits")]
     Digits,
-    /// It is of a form that this client does not know.
+    /// This client does not support the token's format version.
     #[error("a token of version {version} is not known here")]
     Version {
         /// The version.
         version: u8,
     },
-    /// It ends too early, or goes on behind its end, or has a part that cannot be.
+    /// The token is truncated, has trailing bytes, or has an invalid field.
     #[error("malformed token")]
     Malformed,
 }
@@ -78,7 +78,7 @@ impl Token {
         &self.0
     }
 
-    /// Of how many rows it says something.
+    /// Returns the number of rows in the token.
     ///
     /// ```
     /// # use starling_driver::{Token, TokenError};
@@ -90,7 +90,7 @@ impl Token {
         self.0.len()
     }
 
-    /// Whether it says nothing.
+    /// Whether the token has no rows.
     ///
     /// ```
     /// assert!(starling_driver::Token::default().is_empty());
@@ -99,7 +99,7 @@ impl Token {
         self.0.is_empty()
     }
 
-    /// The token as bytes.
+    /// Serializes the token.
     ///
     /// ```
     /// assert_eq!(starling_driver::Token::default().to_bytes(), [1, 0, 0, 0, 0]);
@@ -116,7 +116,7 @@ impl Token {
         out
     }
 
-    /// The token whose bytes these are.
+    /// Parses a token from its bytes.
     ///
     /// ```
     /// # use starling_driver::{Token, TokenError};
@@ -139,7 +139,7 @@ impl Token {
     }
 }
 
-/// A row takes bytes, so a count that lies runs out of them: nothing is reserved for it.
+/// Reads one row. Counts are never used to preallocate, so a bogus count just exhausts the input.
 fn take_row(rest: &mut Bytes) -> Result<Seen, TokenError> {
     let table = String::from_utf8(take(rest)?.into()).map_err(|_| TokenError::Malformed)?;
     let parts = number(rest)?;
@@ -153,7 +153,7 @@ fn take_row(rest: &mut Bytes) -> Result<Seen, TokenError> {
 fn take(rest: &mut Bytes) -> Result<Bytes, TokenError> {
     let length = usize::try_from(number(rest)?).map_err(|_| TokenError::Malformed)?;
     let is_whole = rest.len() >= length;
-    // A copy, so that a small part does not keep all bytes alive.
+    // Copy, so that a small slice does not keep the whole buffer alive.
     is_whole.then(|| Bytes::copy_from_slice(&rest.split_to(length))).ok_or(TokenError::Malformed)
 }
 

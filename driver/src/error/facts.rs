@@ -1,4 +1,4 @@
-//! What an error says, in parts: who was asked, at which level, how many replicas answered.
+//! Accessors for the details of an error: the node, the consistency level and the replica counts.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use types::Consistency;
 use super::{ExecuteError, ServerErrorKind};
 
 impl ExecuteError {
-    /// The node that was asked last, where one is known.
+    /// Returns the last node that was tried, if known.
     ///
     /// ```
     /// use std::time::Duration;
@@ -25,7 +25,7 @@ impl ExecuteError {
         }
     }
 
-    /// The level that could not be met, if a node said so.
+    /// Returns the consistency level that could not be met, if the node reported one.
     ///
     /// ```
     /// use starling_driver::{ExecuteError, ServerError, ServerErrorKind};
@@ -43,7 +43,7 @@ impl ExecuteError {
         self.kind().and_then(ServerErrorKind::level)
     }
 
-    /// How many replicas acknowledged or answered, if a node said so. None did where too few are alive.
+    /// Returns how many replicas responded, if the node reported it. This is 0 for `Unavailable`.
     ///
     /// ```
     /// # use starling_driver::{ExecuteError, ServerError, ServerErrorKind};
@@ -57,7 +57,7 @@ impl ExecuteError {
         self.kind().and_then(ServerErrorKind::acknowledged)
     }
 
-    /// How many replicas the level needs, if a node said so.
+    /// Returns how many replicas the consistency level requires, if the node reported it.
     ///
     /// ```
     /// # use starling_driver::{ExecuteError, ServerError, ServerErrorKind};
@@ -71,8 +71,8 @@ impl ExecuteError {
         self.kind().and_then(ServerErrorKind::required)
     }
 
-    /// Whether a write may be sent again without being done twice: it was certainly not done. A read
-    /// always may.
+    /// Whether the write was certainly not applied, so that a retry cannot apply it twice. Reads
+    /// are always safe to retry.
     ///
     /// ```
     /// # use starling_driver::ExecuteError;
@@ -83,8 +83,8 @@ impl ExecuteError {
         !self.may_have_applied()
     }
 
-    /// Whether the same request may succeed later: nothing is wrong with it, but nodes are away,
-    /// silent or busy.
+    /// Whether the error is transient: the request is valid, but nodes are down, slow or
+    /// overloaded.
     ///
     /// ```
     /// # use starling_driver::ExecuteError;
@@ -111,7 +111,7 @@ impl ExecuteError {
 }
 
 impl ServerErrorKind {
-    /// The level of the request, of an error that is about replicas.
+    /// Returns the consistency level of an unavailable, timeout or failure error.
     ///
     /// ```
     /// use starling_driver::ServerErrorKind;
@@ -133,7 +133,7 @@ impl ServerErrorKind {
         }
     }
 
-    /// How many replicas the level needs, of an error that is about replicas.
+    /// Returns the required replica count of an unavailable, timeout or failure error.
     ///
     /// ```
     /// # use starling_driver::ServerErrorKind;
@@ -153,8 +153,8 @@ impl ServerErrorKind {
         }
     }
 
-    /// How many replicas acknowledged or answered, of an error that is about replicas. None was asked
-    /// where too few are alive.
+    /// Returns how many replicas responded, for a timeout or failure error. Returns 0 for
+    /// `Unavailable`, because no replica was contacted.
     ///
     /// ```
     /// # use starling_driver::ServerErrorKind;
@@ -174,7 +174,7 @@ impl ServerErrorKind {
         }
     }
 
-    /// Whether the same request may succeed later.
+    /// Whether the error is transient, so that the same request may succeed later.
     ///
     /// ```
     /// # use starling_driver::ServerErrorKind;

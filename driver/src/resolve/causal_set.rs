@@ -1,10 +1,11 @@
-//! A set whose removals survive concurrent writers, in one column `map<…, int>`.
+//! A causal-length set CRDT, stored in one `map<…, int>` column. Removals survive concurrent
+//! writes.
 //!
-//! Beside each element stands how often it was added and removed, together: an odd number says that it
-//! is in the set, an even one that it was removed. The join takes the greater number. So a removal wins
-//! over the addition that it has seen, an element can be added again, and what nobody removed stays.
+//! Each element maps to the total number of times that it was added and removed. An odd count means
+//! present, and an even count means removed. A merge takes the larger count. So a removal wins over
+//! the addition that it has seen, an element can be added again, and no other element is lost.
 //!
-//! Source: W. Yu and S. Rostad, *A low-cost set CRDT based on causal lengths*, 2020. Pure.
+//! Source: W. Yu and S. Rostad, *A low-cost set CRDT based on causal lengths*, 2020.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +18,11 @@ use scylla::serialize::writers::{CellWriter, WrittenCellProof};
 
 use super::Union;
 
-/// A set that can be joined in any order without losing an addition or reviving what was removed, for
-/// a column of the type `map<V, int>`.
+/// A set that can be merged in any order without losing additions or resurrecting removed elements.
+/// It is stored in a column of type `map<V, int>`.
 ///
-/// It never forgets an element that was removed: it is for sets that few different elements ever get
-/// into, such as a cart.
+/// Removed elements stay in the map, so use it for sets that only ever hold a few distinct
+/// elements, such as a shopping cart.
 ///
 /// ```
 /// use starling_driver::resolve::{CausalSet, Union};
@@ -37,7 +38,7 @@ use super::Union;
 pub struct CausalSet<V>(BTreeMap<V, i32>);
 
 impl<V: Ord> CausalSet<V> {
-    /// A set of nothing.
+    /// Creates an empty set.
     ///
     /// ```
     /// # use starling_driver::resolve::CausalSet;
@@ -48,7 +49,7 @@ impl<V: Ord> CausalSet<V> {
         Self::default()
     }
 
-    /// Puts an element in; whether it was not there.
+    /// Adds an element. Returns `true` if it was absent.
     ///
     /// ```
     /// # use starling_driver::resolve::CausalSet;
@@ -65,7 +66,7 @@ impl<V: Ord> CausalSet<V> {
         is_new
     }
 
-    /// Takes an element out; whether it was there.
+    /// Removes an element. Returns `true` if it was present.
     ///
     /// ```
     /// # use starling_driver::resolve::CausalSet;
@@ -77,13 +78,13 @@ impl<V: Ord> CausalSet<V> {
         let Some(length) = self.0.get_mut(element).filter(|length| is_in(**length)) else {
             return false;
         };
-        // The last odd number has no even one above it: such an element stays.
+        // `i32::MAX` is odd and cannot be incremented, so such an element stays in the set.
         let next = length.checked_add(1);
         *length = next.unwrap_or(*length);
         next.is_some()
     }
 
-    /// Whether an element is there.
+    /// Whether the set contains an element.
     ///
     /// ```
     /// # use starling_driver::resolve::CausalSet;
@@ -118,7 +119,7 @@ impl<V: Ord> CausalSet<V> {
         self.iter().count()
     }
 
-    /// Whether there is no element.
+    /// Whether the set is empty.
     ///
     /// ```
     /// # use starling_driver::resolve::CausalSet;
@@ -171,7 +172,7 @@ where
         BTreeMap::<V, i32>::type_check(kind)
     }
 
-    /// Null is the empty set, as of any collection that is not frozen.
+    /// Null decodes as the empty set, as for any non-frozen collection.
     fn deserialize(
         kind: &'metadata ColumnType<'metadata>,
         bytes: Option<FrameSlice<'frame>>,

@@ -1,4 +1,4 @@
-//! Each column of a row by a rule of its own.
+//! A resolver with one merge rule per column.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,7 +6,7 @@ use std::mem;
 
 use super::Resolve;
 
-/// Joins one column of another version into that of the first.
+/// Merges one column of the second version into the first.
 type Rule<T> = Box<dyn Fn(&mut T, &mut T) + Send + Sync>;
 
 /// A resolver with a rule for each column.
@@ -37,8 +37,9 @@ impl<T> Columns<T> {
         Self(Vec::new())
     }
 
-    /// The resolver with a rule for the column that `get` finds: [`union`], [`greatest`], [`each_key`], or a
-    /// closure that joins its second argument, which comes from an older version, into its first.
+    /// Adds a rule for the column that `get` selects. The rule is [`union`], [`greatest`],
+    /// [`each_key`], or a closure that merges its second argument (from an older version) into its
+    /// first.
     ///
     /// ```
     /// use starling_driver::{Context, Versions, resolve};
@@ -76,7 +77,7 @@ impl<T> Resolve<T> for Columns<T> {
     }
 }
 
-/// What has a union.
+/// A type whose values can be merged by set union.
 ///
 /// ```
 /// use starling_driver::resolve::{self, Union};
@@ -93,7 +94,7 @@ impl<T> Resolve<T> for Columns<T> {
 /// assert_eq!(mine.0, 0b111);
 /// ```
 pub trait Union {
-    /// Takes in what the other has.
+    /// Merges `other` into `self`.
     fn unite(&mut self, other: Self);
 }
 
@@ -120,7 +121,7 @@ impl<U: Union> Union for Option<U> {
     }
 }
 
-/// A rule: the elements of both.
+/// A merge rule that keeps the elements of both values.
 ///
 /// ```
 /// use std::collections::BTreeSet;
@@ -134,7 +135,7 @@ pub fn union<C: Union>(into: &mut C, from: C) {
     into.unite(from);
 }
 
-/// A rule: the greater of both.
+/// A merge rule that keeps the greater value.
 ///
 /// ```
 /// use starling_driver::resolve;
@@ -149,7 +150,8 @@ pub fn greatest<C: Ord>(into: &mut C, from: C) {
     }
 }
 
-/// A rule for maps: the keys of both, and the value of a key that both have by another rule.
+/// A merge rule for maps. It keeps the keys of both maps, and merges the values of common keys with
+/// `rule`.
 ///
 /// ```
 /// use std::collections::BTreeMap;

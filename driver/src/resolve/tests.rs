@@ -2,13 +2,13 @@ use std::collections::BTreeSet;
 
 use super::*;
 
-/// All orders of three things.
+/// All permutations of three values.
 fn orders<T: Clone>(of: &[T; 3]) -> Vec<Vec<T>> {
     let order = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
     order.iter().map(|order| order.iter().map(|at| of[*at].clone()).collect()).collect()
 }
 
-/// A set by what was done to it.
+/// Builds a set from a sequence of insertions (`true`) and removals (`false`).
 fn set(acts: &[(char, bool)]) -> CausalSet<char> {
     let mut set = CausalSet::new();
     for (element, is_added) in acts {
@@ -83,7 +83,7 @@ fn what_was_removed_does_not_come_back_with_a_writer_who_has_not_seen_it() {
     other.unite(one.clone());
     assert_eq!(other.iter().collect::<String>(), "bc");
     assert!(!other.contains(&'a') && other.len() == 2);
-    // Whoever has seen the removal may add again.
+    // A writer that has seen the removal can add the element again.
     assert!(one.insert('a'));
     other.unite(one);
     assert!(other.contains(&'a') && !other.is_empty());

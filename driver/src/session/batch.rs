@@ -1,6 +1,6 @@
-//! Many rows at a time: one prepared statement with the values of each, in one request.
+//! Bulk writes: one prepared statement with many rows of values, sent as one request.
 //!
-//! Callers: programs that fill tables, such as the shell's COPY.
+//! Used by programs that load tables, such as the shell's COPY.
 
 use std::sync::Arc;
 
@@ -14,11 +14,12 @@ use crate::request::{What, theirs};
 use crate::{ExecuteError, Prepared, Request};
 
 impl Session {
-    /// Carries a prepared write out once for each row of values, as one unlogged batch.
+    /// Executes a prepared write once for each row of values, as one unlogged batch.
     ///
-    /// Each value is its bytes, `None` binds null. A batch goes to a replica of its first row, so rows
-    /// should have [replicas](Self::replicas_of) in common. It is sent again to another node when its
-    /// own is lost: rows of a table that keeps siblings do not belong here, for they may be written twice.
+    /// Values are already serialized, and `None` binds null. The batch is routed to a replica of
+    /// its first row, so the rows should share [replicas](Self::replicas_of). If that node is lost,
+    /// the batch is retried on another node. Do not use this for siblings tables, because rows may
+    /// be written twice.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -53,8 +54,8 @@ impl Session {
         answered.map(drop).map_err(|error| asked.explain(error))
     }
 
-    /// The names of the nodes that should hold a row of these values, in the order of names; none where
-    /// it cannot be told.
+    /// Returns the sorted host ids of the replicas of the row with these values. Returns an empty
+    /// list if they cannot be determined.
     ///
     /// ```no_run
     /// # use starling_driver as driver;

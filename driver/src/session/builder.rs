@@ -1,4 +1,4 @@
-//! What a session is told before it connects.
+//! Session configuration.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
@@ -14,20 +14,20 @@ use crate::home::Home;
 use crate::policies::Policies;
 use crate::table::Remembered;
 
-/// How long a client waits for an answer unless told otherwise: longer than any node does.
+/// The default request timeout. It is longer than the nodes' own timeouts.
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
-/// How long a connection may take to open.
+/// The connect timeout.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// How often a node is asked for a sign of life, and how long it may take to give one: together the
-/// time after which a node that accepts connections but does not answer counts as gone.
+/// The keepalive interval and timeout. Their sum is how long it takes to detect a node that accepts
+/// connections but does not respond.
 const SIGN_INTERVAL: Duration = Duration::from_secs(3);
 const SIGN_LIMIT: Duration = Duration::from_secs(7);
-/// How often the session of a person looks whether others have changed the schema: a few small reads.
+/// How often an interactive session polls for schema changes. A poll costs a few small reads.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long all nodes may take to show a change of the schema.
+/// How long to wait for schema agreement.
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(10);
 
-/// What a session is made of.
+/// Configures and connects a [`Session`].
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -65,7 +65,7 @@ impl Builder {
         }
     }
 
-    /// A node to begin with, as `host` or `host:port`; the others are learnt from it.
+    /// Adds a contact point, as `host` or `host:port`. The other nodes are discovered from it.
     ///
     /// ```
     /// use starling_driver::Session;
@@ -77,7 +77,7 @@ impl Builder {
         self
     }
 
-    /// The level of requests that name none; QUORUM unless told otherwise.
+    /// Sets the default consistency level, which is initially QUORUM.
     ///
     /// ```
     /// let builder = starling_driver::Session::builder().consistency(types::Consistency::One);
@@ -86,7 +86,7 @@ impl Builder {
         Self { level, ..self }
     }
 
-    /// Who asks, for a cluster that wants to know.
+    /// Sets the credentials for a cluster that requires authentication.
     ///
     /// ```
     /// let builder = starling_driver::Session::builder().user("alice", "secret");
@@ -95,7 +95,7 @@ impl Builder {
         Self { user: Some((name.into(), password.into())), ..self }
     }
 
-    /// The keyspace of tables that are named without one.
+    /// Sets the keyspace used for unqualified table names.
     ///
     /// ```
     /// let builder = starling_driver::Session::builder().keyspace("shop");
@@ -104,7 +104,7 @@ impl Builder {
         Self { keyspace: Some(name.into()), ..self }
     }
 
-    /// How long to wait for an answer.
+    /// Sets the request timeout.
     ///
     /// ```
     /// use std::time::Duration;
@@ -115,8 +115,9 @@ impl Builder {
         Self { request_limit: limit, ..self }
     }
 
-    /// Has one node answer everything as long as it is there, the first contact if it is one of the
-    /// cluster: what a person at a shell expects. When it goes away, another one takes its place.
+    /// Sends all requests to one coordinator, as a shell user expects. This is the first contact
+    /// point, if that is a cluster member. If the coordinator becomes unreachable, the session
+    /// switches to another node.
     ///
     /// ```
     /// let builder = starling_driver::Session::builder().contact("db1.example").stay();

@@ -1,18 +1,18 @@
-//! Rust values as the bytes of columns.
+//! Serializes Rust values into column bytes.
 
 use bytes::{Buf, Bytes};
 use scylla::frame::response::result::ColumnSpec;
 use scylla::serialize::row::{RowSerializationContext, SerializeRow};
 use scylla::serialize::writers::RowWriter;
 
-/// The bytes of each column; none for null.
+/// The bytes of each column, or `None` for null.
 pub(super) type Cells = Vec<Option<Bytes>>;
 
 /// The bytes of the columns of a primary key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyCells(pub(crate) Vec<Bytes>);
 
-/// The value in the order of these columns.
+/// Serializes a value in the order of these columns.
 pub(super) fn cells<T: SerializeRow + ?Sized>(
     value: &T,
     columns: &[ColumnSpec<'_>],
@@ -28,7 +28,7 @@ pub(super) fn cells<T: SerializeRow + ?Sized>(
         .collect()
 }
 
-/// The value as a key of these columns, none of which is null.
+/// Serializes a key for these columns. Fails if a part is null.
 pub(super) fn key_cells<K: SerializeRow + ?Sized>(
     key: &K,
     columns: &[ColumnSpec<'_>],
@@ -39,7 +39,7 @@ pub(super) fn key_cells<K: SerializeRow + ?Sized>(
     not_null.collect::<Result<_, _>>().map(KeyCells)
 }
 
-/// Takes the next value: four bytes of length, and the bytes.
+/// Reads the next value: a four-byte length followed by the bytes.
 fn cell(rest: &mut Bytes) -> Result<Option<Bytes>, &'static str> {
     const NULL: i32 = -1;
     const UNSET: i32 = -2;

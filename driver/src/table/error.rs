@@ -21,7 +21,7 @@ use crate::ExecuteError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TableError {
-    /// The name is not the name of a table: nothing was sent.
+    /// The table name is invalid. Nothing was sent.
     #[error("{name:?} is not the name of a table: {why}")]
     Name {
         /// The name.
@@ -35,13 +35,13 @@ pub enum TableError {
         /// The table.
         table: String,
     },
-    /// The table keeps the last write only: it has no siblings.
+    /// The table is a last-write-wins table, so it has no siblings.
     #[error("{table} is a table of last-write-wins: it has no siblings")]
     NoSiblings {
         /// The table.
         table: String,
     },
-    /// The key does not fit the table's primary key: nothing was sent.
+    /// The key does not match the table's primary key. Nothing was sent.
     #[error("the key does not fit that of {table}: {why}")]
     Key {
         /// The table.
@@ -49,7 +49,7 @@ pub enum TableError {
         /// What is wrong with it.
         why: String,
     },
-    /// The Rust type does not fit the table: nothing was sent.
+    /// The Rust type does not match the table. Nothing was sent.
     #[error("{type_name} does not fit {table}: {why}")]
     Type {
         /// The table.
@@ -59,14 +59,14 @@ pub enum TableError {
         /// What is wrong with it.
         why: String,
     },
-    /// The value names another row than the key: nothing was sent.
+    /// A key field of the value differs from the row's key. Nothing was sent.
     #[error("the value's {column} is not that of the key")]
     AnotherKey {
-        /// The column of the key.
+        /// The key column.
         column: String,
     },
-    /// The session has seen a newer state of the row than what is to be replaced: nothing was sent.
-    /// Read the row again.
+    /// The session has seen a newer state of the row than the given context. Nothing was sent. Read
+    /// the row again.
     #[error("this session has seen a newer state of the row of {table}: read it again")]
     Outdated {
         /// The table.
@@ -77,18 +77,19 @@ pub enum TableError {
     Read {
         /// The table.
         table: String,
-        /// Why.
+        /// The cause.
         source: ExecuteError,
     },
-    /// A write or a removal failed; [`TableError::may_have_applied`] says whether it may live on.
+    /// A write or delete failed. [`TableError::may_have_applied`] says whether it may have been
+    /// applied.
     #[error("writing {table}: {source}{}", lives_on(source))]
     Write {
         /// The table.
         table: String,
-        /// Why.
+        /// The cause.
         source: ExecuteError,
     },
-    /// A row came that the Rust type cannot hold.
+    /// A returned row could not be deserialized into the Rust type.
     #[error("a row of {table} is no {type_name}: {why}")]
     Value {
         /// The table.
@@ -97,22 +98,22 @@ pub enum TableError {
         type_name: &'static str,
         /// What is wrong.
         why: String,
-        /// Whether the row came in answer to a write, which then was done.
+        /// Whether the row was returned by a write, which therefore succeeded.
         was_written: bool,
     },
 }
 
-/// What an error whose text is of the request says of a write.
+/// Returns the "may have been applied" suffix. Server errors are left to add it themselves.
 fn lives_on(source: &ExecuteError) -> &'static str {
     let says_so = matches!(source, ExecuteError::Server(_));
     if source.may_have_applied() && !says_so { "; the write may live on" } else { "" }
 }
 
 impl TableError {
-    /// Whether a write may live on although it failed: the one thing a caller must know.
+    /// Whether a failed write may still have been applied. Check this before retrying.
     ///
-    /// Writing the same value again over the same context loses nothing: at worst it leaves a sibling
-    /// of equal content.
+    /// Repeating a write with the same value and context loses nothing. At worst it creates a
+    /// duplicate sibling.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -129,7 +130,7 @@ impl TableError {
         }
     }
 
-    /// Whether the same may be done again at once without being done twice.
+    /// Whether the operation can be retried immediately without being applied twice.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -142,8 +143,8 @@ impl TableError {
         !self.may_have_applied()
     }
 
-    /// Whether doing the same again may succeed: nothing that was asked for is wrong, but nodes were
-    /// away, silent or busy.
+    /// Whether the error is transient: the request is valid, but nodes were down, slow or
+    /// overloaded.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -157,8 +158,8 @@ impl TableError {
         self.execute_error().is_some_and(ExecuteError::is_passing)
     }
 
-    /// What the cluster, or the connection to it, has to say; it knows the node, the level and the
-    /// counts.
+    /// Returns the underlying server or connection error, which has the node, the consistency level
+    /// and the replica counts.
     ///
     /// ```
     /// # use std::time::Duration;

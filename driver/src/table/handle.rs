@@ -1,4 +1,4 @@
-//! Tables and rows as a program holds them.
+//! The public handles to tables and rows.
 
 use scylla::serialize::row::SerializeRow;
 use types::Consistency;
@@ -8,8 +8,9 @@ use super::{TableError, TypedRow, update};
 use crate::causal::Memory;
 use crate::{Context, Resolve, Session, Versions};
 
-/// A siblings table by its name; see [`Session::table`](crate::Session::table) and
-/// [`CausalSession::table`](crate::CausalSession::table). Nothing is asked before a row is.
+/// A handle to a siblings table; see [`Session::table`](crate::Session::table) and
+/// [`CausalSession::table`](crate::CausalSession::table). No request is sent until a row is
+/// accessed.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -37,7 +38,7 @@ impl<'s> TableRef<'s> {
         Self { session, name, level: None, memory }
     }
 
-    /// The table, read and written at this level instead of the session's.
+    /// Overrides the session's consistency level for this handle.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -50,8 +51,9 @@ impl<'s> TableRef<'s> {
         Self { level: Some(level), ..self }
     }
 
-    /// The row with this primary key: a tuple with a value for each of its columns, partition key
-    /// first, or a type that derives [`SerializeRow`](macro@crate::SerializeRow).
+    /// Returns a handle to the row with this primary key. The key is a tuple with one value per key
+    /// column, partition key first, or a type that derives
+    /// [`SerializeRow`](macro@crate::SerializeRow).
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -85,7 +87,7 @@ pub struct RowRef<'s, K> {
     pub(super) key: K,
 }
 
-/// What a removal left.
+/// The result of a delete.
 ///
 /// ```no_run
 /// # use starling_driver as driver;
@@ -100,9 +102,9 @@ pub struct RowRef<'s, K> {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Removal {
-    /// What was seen of the row: the removal is part of it.
+    /// The row's causal context, which covers the delete.
     pub context: Context,
-    /// How many versions live still: those of writers whom the remover had not seen.
+    /// How many versions remain. These are concurrent writes that the delete did not cover.
     pub left: usize,
 }
 
@@ -127,11 +129,11 @@ impl<K: SerializeRow> RowRef<'_, K> {
         Place::typed::<T, K>(self).await?.read().await
     }
 
-    /// Writes a value over what was seen, and answers with what the row then holds at the node that
-    /// wrote: one version, or more if others wrote what was not seen.
+    /// Writes a value that replaces the versions covered by `seen`. Returns the row's versions on
+    /// the replica that stamped the write: one, or more if there were concurrent writes.
     ///
-    /// Over [`Context::nothing`] it replaces nothing. A session that guarantees something takes its
-    /// newest context of the row only ([`TableError::Outdated`]).
+    /// With [`Context::nothing`] the write replaces nothing. A causal session accepts only its
+    /// latest context for the row ([`TableError::Outdated`]).
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -156,8 +158,8 @@ impl<K: SerializeRow> RowRef<'_, K> {
         Place::typed::<T, K>(self).await?.write(value, seen).await
     }
 
-    /// Removes the versions that were seen. Over [`Context::nothing`] it removes all that a read at
-    /// the level finds.
+    /// Deletes the versions covered by `seen`. With [`Context::nothing`] it deletes all versions
+    /// that a read at the same consistency level finds.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -173,18 +175,21 @@ impl<K: SerializeRow> RowRef<'_, K> {
         Ok(Removal { context, left })
     }
 
-    /// Reads the row, has its versions merged into one value, and writes that over them; and again
-    /// while others write at the same time, up to eight times, with random waits between.
+    /// Reads the row, merges its versions with `merge`, and writes the result in their place. If
+    /// there are concurrent writes, it repeats with random backoff, for up to eight attempts in
+    /// total.
     ///
-    /// After a race `merge` is called again with all that is there then, its own earlier value among it.
-    /// So it must be a join: what is in a version already must not count again. A set may get an
-    /// element, a count must not be raised; for that there is [`RowRef::change`].
+    /// After a race, `merge` is called again with all current versions, including its own earlier
+    /// result. It must therefore be idempotent (a join). Adding an element to a set is fine, but
+    /// incrementing a counter is not: use [`RowRef::change`] for that.
     ///
-    /// The answer holds more than one version only if others wrote all the time; nothing is lost then.
+    /// The result has more than one version only if other clients kept writing. No data is lost in
+    /// that case.
     ///
     /// # Errors
-    /// What passes by itself is tried again if nothing was written. Where a write may live on the error
-    /// is returned, and says so: to call this again is right, for `merge` is a join.
+    /// Transient errors are retried if nothing was written. If a write may have been applied, the
+    /// error is returned and says so. It is safe to call this method again, because `merge` is a
+    /// join.
     ///
     /// ```no_run
     /// # use starling_driver as driver;
@@ -217,13 +222,15 @@ impl<K: SerializeRow> RowRef<'_, K> {
         update::settle(&mut place, value, context, merge).await
     }
 
-    /// Reads the row, resolves its versions, changes the outcome once, and writes it over them. If it
-    /// raced with others, what is there then is resolved again, and not changed again.
+    /// Reads the row, resolves its versions, applies `change` once, and writes the result in their
+    /// place. After a race, it resolves the current versions again but does not apply `change`
+    /// again.
     ///
-    /// A row that holds nothing is changed from its default.
+    /// If the row is empty, `change` is applied to `T::default()`.
     ///
     /// # Errors
-    /// As of [`RowRef::update`]; but where a write may live on, the change may have been made already.
+    /// Like [`RowRef::update`], except that calling this method again after a write that may have
+    /// been applied can apply the change twice.
     ///
     /// ```no_run
     /// # use starling_driver as driver;

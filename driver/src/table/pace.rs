@@ -1,32 +1,32 @@
-//! How long to wait before trying again: longer each time, differently for everybody, not without end.
+//! Bounded exponential backoff with jitter.
 
 use std::time::Duration;
 
 use uuid::Uuid;
 
-/// How often something is tried at most.
+/// The maximum number of attempts.
 pub(super) const TRIES_MAX: u32 = 8;
 
-/// The first wait is at most this long.
+/// The upper bound of the first delay.
 const FIRST_MAX: Duration = Duration::from_millis(10);
-/// No wait is longer.
+/// The upper bound of any delay.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The tries of one operation.
+/// The backoff state of one operation.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     failed: u32,
 }
 
 impl Pace {
-    /// Waits before another try; false, and at once, if there have been enough.
+    /// Sleeps before the next attempt. Returns `false` immediately if no attempts are left.
     pub(super) async fn wait(&mut self) -> bool {
         let Some(longest) = self.next() else { return false };
         tokio::time::sleep(longest.mul_f64(chance())).await;
         true
     }
 
-    /// The longest that the next wait may be; none after the last try.
+    /// Returns the upper bound of the next delay, or `None` after the last attempt.
     fn next(&mut self) -> Option<Duration> {
         self.failed += 1;
         let doubled = FIRST_MAX.saturating_mul(1 << (self.failed - 1).min(16));
@@ -34,7 +34,7 @@ impl Pace {
     }
 }
 
-/// Anything from 0 to 1: a random id is a random number.
+/// Returns a random number from 0 to 1, using a v4 UUID as the source of randomness.
 fn chance() -> f64 {
     let [.., high, low] = Uuid::new_v4().into_bytes();
     f64::from(u16::from_be_bytes([high, low])) / f64::from(u16::MAX)

@@ -1,4 +1,4 @@
-//! Finding a table by its name, and a row of it by its key.
+//! Resolves a table name and a key to a row, and executes that row's reads and writes.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use super::{KeyCells, TableError, TypedRow};
 use crate::causal::Held;
 use crate::{Context, ExecuteError, Request, Session, Versions};
 
-/// One row of one table, read and written as one type, by the part that holds what the session has seen of
-/// it.
+/// One row of one table, with the statements for one Rust type. In a causal session it also holds
+/// the row's lock and latest context.
 pub(super) struct Place<'s> {
     session: &'s Session,
     statements: Arc<Statements>,
@@ -29,14 +29,14 @@ pub(super) struct Place<'s> {
 }
 
 impl<'s> Place<'s> {
-    /// The row as a value of `T`.
+    /// Resolves the row for access as a `T`.
     pub(super) async fn typed<T: TypedRow, K: SerializeRow>(
         row: &RowRef<'s, K>,
     ) -> Result<Self, TableError> {
         Self::find::<T, K>(row, Shape::of::<T>).await
     }
 
-    /// The row, whatever is in it.
+    /// Resolves the row for operations that need only its key.
     pub(super) async fn untyped<K: SerializeRow>(row: &RowRef<'s, K>) -> Result<Self, TableError> {
         Self::find::<(), K>(row, |keyspace, name, table| Ok(Shape::of_key(keyspace, name, table)))
             .await
@@ -73,7 +73,7 @@ impl<'s> Place<'s> {
         Ok(Self { session, statements, level: row.table.level, key, seen })
     }
 
-    /// What the row holds, and no older state than the session has seen.
+    /// Reads the row. Never returns an older state than the session has seen.
     pub(super) async fn read<T: TypedRow>(&mut self) -> Result<Versions<T>, TableError> {
         if let Some(seen) = self.seen.context() {
             return self.read_after(&seen).await;
@@ -83,7 +83,7 @@ impl<'s> Place<'s> {
         self.read_answer(answer.map_err(|source| self.read_failed(source))?, false)
     }
 
-    /// What the row holds in a state that includes all that this context names.
+    /// Reads a state of the row that includes everything that `seen` covers.
     pub(super) async fn read_after<T: TypedRow>(
         &mut self,
         seen: &Context,
@@ -93,7 +93,7 @@ impl<'s> Place<'s> {
         self.read_answer(answer.map_err(|source| self.read_failed(source))?, false)
     }
 
-    /// Replaces what was seen by a value.
+    /// Replaces the versions that `seen` covers with a value.
     pub(super) async fn write<T: TypedRow>(
         &mut self,
         value: &T,
@@ -107,7 +107,7 @@ impl<'s> Place<'s> {
         self.read_answer(answer.map_err(|source| self.write_failed(source))?, true)
     }
 
-    /// Removes what was seen; all that the row holds if nothing was.
+    /// Deletes the versions that `seen` covers, or all versions if `seen` is empty.
     pub(super) async fn delete(&mut self, seen: &Context) -> Result<(Context, usize), TableError> {
         self.check_current(seen)?;
         let Statements { delete, delete_over, .. } = self.statements.as_ref();
@@ -122,8 +122,8 @@ impl<'s> Place<'s> {
         Ok((context, left))
     }
 
-    /// A session that guarantees something writes over its newest state only: what it has seen since
-    /// would else be missing from what it writes.
+    /// A causal session may write only with its latest context. Otherwise the write would not cover
+    /// what the session has seen since.
     fn check_current(&self, seen: &Context) -> Result<(), TableError> {
         let is_current = self.seen.context().is_none_or(|newest| newest == *seen);
         let outdated = || TableError::Outdated { table: self.statements.table.clone() };
@@ -148,7 +148,7 @@ impl<'s> Place<'s> {
         self.key.0.iter().cloned().map(Some)
     }
 
-    /// The values of a write, in the order of its form.
+    /// Returns the bind values of a write, in the order that its [`WriteForm`] requires.
     fn write_values<T: TypedRow>(&self, value: &T, seen: &Context) -> Result<Cells, TableError> {
         let shape = &self.statements.shape;
         let unfit = |why| self.unfit::<T>(why);
@@ -210,7 +210,7 @@ impl<'s> Place<'s> {
     }
 }
 
-/// The keyspace and the table of a name as CQL writes it: without quotes, letters are small.
+/// Parses a CQL table name into keyspace and table. Unquoted identifiers are lowercased.
 fn full_name(name: &str, used: Option<String>) -> Result<(String, String), TableError> {
     let wrong = |why| TableError::Name { name: name.to_owned(), why };
     let (first, rest) = identifier(name).map_err(wrong)?;
@@ -228,7 +228,7 @@ fn full_name(name: &str, used: Option<String>) -> Result<(String, String), Table
     }
 }
 
-/// The first name of a text, and what follows.
+/// Parses the first identifier, and returns it with the remaining text.
 fn identifier(text: &str) -> Result<(String, &str), &'static str> {
     if let Some(quoted) = text.strip_prefix('"') {
         let mut name = String::new();

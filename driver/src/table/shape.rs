@@ -1,7 +1,7 @@
-//! What a Rust type names of a table.
+//! Determines which columns of a table a Rust type maps.
 //!
-//! The type itself says which columns it has: its type check is asked with all columns of the table,
-//! and those that it does not know are taken away until it is content. Pure.
+//! The type's own type check is run against all columns of the table. Columns that it rejects as
+//! unknown are removed until the check passes. This module is pure.
 
 use std::any::type_name;
 
@@ -12,12 +12,12 @@ use scylla::frame::response::result::{ColumnSpec, TableSpec};
 
 use super::TypedRow;
 
-/// The columns of a table, those of the key, and those that a type names.
+/// A table's columns, its key columns, and the columns that a type maps.
 #[derive(Debug)]
 pub(super) struct Shape {
     /// The primary key.
     pub(super) key: Vec<ColumnSpec<'static>>,
-    /// What the type names, by name.
+    /// The columns that the type maps, sorted by name.
     pub(super) named: Vec<ColumnSpec<'static>>,
     /// All columns that the table had when the type was compared with it.
     all: Vec<(String, ColumnType<'static>)>,
@@ -36,7 +36,7 @@ impl Shape {
         })
     }
 
-    /// The shape of no type: the key alone.
+    /// Returns a shape with only the key, for untyped access.
     pub(super) fn of_key(keyspace: &str, name: &str, table: &metadata::Table) -> Self {
         let columns = all_columns(keyspace, name, table);
         let find = |wanted: &String| columns.iter().find(|column| column.name() == wanted).cloned();
@@ -53,23 +53,23 @@ impl Shape {
         table.columns.len() == self.all.len() && self.all.iter().all(has)
     }
 
-    /// The named columns that are not of the key.
+    /// Returns the mapped columns that are not part of the key.
     pub(super) fn regular(&self) -> impl Iterator<Item = &ColumnSpec<'static>> {
         self.named.iter().filter(|column| self.place_in_key(column.name()).is_none())
     }
 
-    /// Where a column stands in the key.
+    /// Returns the index of a column in the primary key.
     pub(super) fn place_in_key(&self, name: &str) -> Option<usize> {
         self.key.iter().position(|column| column.name() == name)
     }
 
-    /// Whether the type names all that a version consists of.
+    /// Whether the type maps all non-key columns.
     pub(super) fn is_whole(&self) -> bool {
         self.regular().count() + self.key.len() == self.all.len()
     }
 }
 
-/// All columns of a table, by name.
+/// Returns all columns of a table, sorted by name.
 fn all_columns(keyspace: &str, name: &str, table: &metadata::Table) -> Vec<ColumnSpec<'static>> {
     let of_table = TableSpec::owned(keyspace.to_owned(), name.to_owned());
     let spec = |(name, column): (&String, &metadata::Column)| {
@@ -80,7 +80,7 @@ fn all_columns(keyspace: &str, name: &str, table: &metadata::Table) -> Vec<Colum
     columns
 }
 
-/// Those of the columns that the type has a field for.
+/// Returns the columns for which the type has a field.
 fn named<T: TypedRow>(
     mut columns: Vec<ColumnSpec<'static>>,
 ) -> Result<Vec<ColumnSpec<'static>>, TypeCheckError> {
@@ -89,7 +89,7 @@ fn named<T: TypedRow>(
             return Ok(columns);
         };
         let Some(strange) = strange_column(&error) else { return Err(error) };
-        // Each round takes one column away, so there are no more rounds than columns.
+        // Each iteration removes one column, so the loop terminates.
         let before = columns.len();
         columns.retain(|column| column.name() != strange);
         if columns.len() == before {
@@ -98,7 +98,7 @@ fn named<T: TypedRow>(
     }
 }
 
-/// The column for which a type has no field, if that is the trouble.
+/// Returns the column for which the type has no field, if that caused the error.
 fn strange_column(error: &TypeCheckError) -> Option<String> {
     match &error.downcast_ref::<BuiltinTypeCheckError>()?.kind {
         BuiltinTypeCheckErrorKind::ColumnWithUnknownName { column_name, .. } => {
@@ -108,7 +108,7 @@ fn strange_column(error: &TypeCheckError) -> Option<String> {
     }
 }
 
-/// The name of a type without the modules that it lies in.
+/// Returns a type's name without its module path.
 pub(super) fn short_name<T>() -> &'static str {
     let name = type_name::<T>();
     if name.contains('<') { name } else { name.rsplit("::").next().unwrap_or(name) }

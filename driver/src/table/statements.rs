@@ -1,8 +1,8 @@
-//! The statements by which rows of one type are read and written, each prepared when it is needed.
+//! The lazily prepared statements that read and write rows of one Rust type.
 //!
-//! A type that names all columns is written by INSERT, another by UPDATE, which leaves the rest as it
-//! is. A write over what was seen names the context, and one over nothing has no such clause: a context
-//! cannot be null.
+//! A type that maps all columns is written with INSERT. Any other type is written with UPDATE,
+//! which leaves the remaining columns unchanged. A context cannot be null, so each write has two
+//! variants: with and without `USING CONTEXT`.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ use tokio::sync::OnceCell;
 use super::shape::Shape;
 use crate::{ExecuteError, Prepared, Session};
 
-/// Says what was seen.
+/// The clause that passes a causal context.
 const USING: &str = " USING CONTEXT ?";
 
-/// How many types of rows a session remembers the statements of; past it, it begins again.
+/// How many row types a session caches statements for. When full, the cache is cleared.
 const REMEMBERED_MAX: usize = 1_000;
 
-/// The statements as texts.
+/// The text of each statement.
 struct Texts {
     read: String,
     read_after: String,
@@ -69,7 +69,7 @@ impl Texts {
     }
 }
 
-/// Where the context stands among the values of a write.
+/// The order of a write's bind values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteForm {
     /// INSERT: key, columns, context.
@@ -82,7 +82,7 @@ pub(super) enum WriteForm {
 #[derive(Debug)]
 pub(super) struct Statements {
     pub(super) shape: Shape,
-    /// The table as errors name it.
+    /// The table name, as shown in errors.
     pub(super) table: String,
     pub(super) form: WriteForm,
     pub(super) read: Statement,
@@ -128,12 +128,13 @@ impl Statement {
     }
 }
 
-/// The statements of the types that a session has met.
+/// A session's statement cache, keyed by table and Rust type.
 #[derive(Debug, Default)]
 pub(crate) struct Remembered(Mutex<BTreeMap<(String, TypeId), Arc<Statements>>>);
 
 impl Remembered {
-    /// Those of `T` on a table; made again where the table has changed since.
+    /// Returns the statements of `T` for a table, rebuilding them if the table's columns have
+    /// changed.
     pub(super) fn of<T: 'static>(
         &self,
         name: &str,
@@ -154,7 +155,7 @@ impl Remembered {
     }
 }
 
-/// A name as CQL takes it whatever its letters are.
+/// Quotes a name as a CQL identifier.
 fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

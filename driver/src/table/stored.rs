@@ -1,4 +1,5 @@
-//! Rows of an answer, each with the context and the number of versions before its own columns.
+//! Decodes typed results. Each row starts with the context and the sibling count, followed by the
+//! type's columns.
 
 use scylla::deserialize::row::{ColumnIterator, DeserializeRow};
 use scylla::deserialize::value::DeserializeValue;
@@ -8,16 +9,16 @@ use scylla::response::query_result::QueryResult;
 
 use crate::{Context, Versions};
 
-/// How many columns stand before those of the type.
+/// How many columns precede the type's columns.
 const BEFORE: usize = 2;
 
-/// What every row of an answer says of the row as a whole.
+/// The leading columns, which are the same for every sibling of a row.
 struct Whole {
     context: Option<Vec<u8>>,
     siblings: i32,
 }
 
-/// One row of an answer: a version, or that there is none.
+/// One result row: a version, or a marker that the row has none.
 struct Stored<T> {
     whole: Whole,
     version: Option<T>,
@@ -37,13 +38,13 @@ where
         mut row: ColumnIterator<'frame, 'metadata>,
     ) -> Result<Self, DeserializationError> {
         let whole = Whole { context: next(&mut row)?, siblings: next(&mut row)? };
-        // Where no version lives the rest is null, whatever the type makes of it.
+        // If the row has no live version, the other columns are null, which `T` may not accept.
         let version = (whole.siblings > 0).then(|| T::deserialize(row)).transpose()?;
         Ok(Self { whole, version })
     }
 }
 
-/// The next column of a row.
+/// Deserializes the next column of a row.
 fn next<'frame, 'metadata, V: DeserializeValue<'frame, 'metadata>>(
     row: &mut ColumnIterator<'frame, 'metadata>,
 ) -> Result<V, DeserializationError> {
@@ -55,16 +56,16 @@ fn next<'frame, 'metadata, V: DeserializeValue<'frame, 'metadata>>(
 #[error("a row is cut off")]
 struct CutOff;
 
-/// Why an answer cannot be read.
+/// Why a result cannot be decoded.
 #[derive(Debug, PartialEq)]
 pub(super) enum Unreadable {
     /// The row has no context: its table has no siblings.
     NoContext,
-    /// It does not fit the type.
+    /// The row does not match the Rust type.
     Unfit(String),
 }
 
-/// The versions that a statement was answered with.
+/// Decodes the versions in a result.
 pub(super) fn versions<T>(answer: QueryResult) -> Result<Versions<T>, Unreadable>
 where
     T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
@@ -82,7 +83,7 @@ where
     Ok(Versions::new(siblings, Context::from_bytes(context)).with_warnings(warnings))
 }
 
-/// The context after a statement, and how many versions it left.
+/// Returns the context after a statement, and how many versions remain.
 pub(super) fn remains(answer: QueryResult) -> Result<(Context, usize), Unreadable> {
     let rows = answer.into_rows_result().map_err(|error| unfit(&error))?;
     let row = rows.first_row::<(Option<Vec<u8>>, i32)>();

@@ -1,11 +1,11 @@
-//! Read, merge, write; and again while others write too.
+//! The read-merge-write loop, which repeats while there are concurrent writes.
 
 use super::pace::Pace;
 use super::place::Place;
 use super::{TableError, TypedRow};
 use crate::{Context, Versions};
 
-/// Reads; tries again what passes by itself.
+/// Reads the row, retrying transient errors.
 pub(super) async fn read<T: TypedRow>(place: &mut Place<'_>) -> Result<Versions<T>, TableError> {
     let mut pace = Pace::default();
     loop {
@@ -16,7 +16,7 @@ pub(super) async fn read<T: TypedRow>(place: &mut Place<'_>) -> Result<Versions<
     }
 }
 
-/// Writes a value over what was seen, and merges what it raced with, until one version is left.
+/// Writes a value with the context `seen`, then merges concurrent writes until one version is left.
 pub(super) async fn settle<T: TypedRow>(
     place: &mut Place<'_>,
     mut value: T,
@@ -28,16 +28,16 @@ pub(super) async fn settle<T: TypedRow>(
     loop {
         let left = match (write(place, &value, &seen).await, done) {
             (Ok(left), _) => left,
-            // The value is stored, and who hears of an error would store it again. What could not be
-            // written is only that its siblings are resolved.
+            // The value is already stored, and an error would make the caller store it again. Only
+            // the write that merges the siblings has failed.
             (Err(_), Some(left)) => return Ok(left),
             (Err(error), None) => return Err(error),
         };
         if !left.is_conflict() || !pace.wait().await {
             return Ok(left);
         }
-        // Meanwhile whoever it raced with may have resolved it; if that cannot be read, the write is
-        // done all the same.
+        // The other writer may have resolved the conflict during the backoff. If this read fails,
+        // the write has still succeeded.
         let context = left.context().clone();
         let now = match place.read_after(&context).await {
             Ok(now) if now.is_conflict() => now,
@@ -50,7 +50,7 @@ pub(super) async fn settle<T: TypedRow>(
     }
 }
 
-/// Writes; tries again what passes by itself and has written nothing.
+/// Writes the row, retrying transient errors after which nothing was written.
 async fn write<T: TypedRow>(
     place: &mut Place<'_>,
     value: &T,

@@ -1,4 +1,4 @@
-//! `starling backup`: has each node copy its store into a new folder.
+//! `starling backup`: makes each node copy its store into a new directory.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{AdminArgs, ended};
 use crate::Exit;
 use crate::print::Table;
 
-/// The nodes give up before that.
+/// The request timeout. The nodes time out earlier.
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// `starling backup`.
@@ -17,21 +17,23 @@ const LIMIT: Duration = Duration::from_mins(3);
 pub struct BackupArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// A new folder, which each node makes on its own machine: on the disk of its data directory.
+    /// A new directory, which each node creates on its own machine. It must be on the same disk as
+    /// the node's data directory.
     #[arg(value_name = "DIR")]
     folder: String,
-    /// Only the node that is asked.
+    /// Back up only the contacted node.
     #[arg(long)]
     this_node: bool,
-    /// Go on although nodes are down: writes that nobody else has are missing then.
+    /// Continue even if nodes are down. Writes that only those nodes have will be missing.
     #[arg(long)]
     accept_missing: bool,
-    /// Finish the backup in DIR: nodes keep the copies that they have made, the others make theirs.
+    /// Finish an interrupted backup in DIR. Nodes keep their completed parts, and the other nodes
+    /// write theirs.
     #[arg(long)]
     resume: bool,
 }
 
-/// What is asked for.
+/// The request body.
 #[derive(Debug, Serialize)]
 struct Request<'a> {
     folder: &'a str,
@@ -40,7 +42,7 @@ struct Request<'a> {
     resume: bool,
 }
 
-/// The copies that were made.
+/// The response: the part that each node wrote.
 #[derive(Debug, Deserialize)]
 struct Taken {
     parts: Vec<Part>,

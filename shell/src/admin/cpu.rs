@@ -1,11 +1,11 @@
-//! How much CPU a node has spent, as it tells among its metrics.
+//! Reads a node's CPU time from its metrics.
 
 use super::http::fetch;
 
 const METRIC: &str = "starling_process_cpu_seconds_total ";
 
-/// The seconds of CPU that the node at this address has spent since its start; none where its admin port
-/// does not answer, or the node is of a release that does not tell.
+/// Returns the CPU seconds that the node has used since it started. Returns `None` if its admin
+/// port does not respond, or if its release lacks the metric.
 pub(crate) fn cpu_seconds(address: &str) -> Option<f64> {
     read(&fetch(&address.parse().ok()?, "/metrics").ok()?)
 }

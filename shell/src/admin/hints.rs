@@ -1,4 +1,5 @@
-//! `starling hints`: which nodes have missed rows that the asked one has, and how they get them.
+//! `starling hints`: shows the hints that a node stores for other nodes, and the progress of hinted
+//! handoff.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -32,7 +33,7 @@ struct Hints {
     delivered_bytes: u64,
 }
 
-/// Those for one node.
+/// The hints for one target node.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 struct Target {
     host_id: String,
@@ -90,7 +91,7 @@ impl Target {
     }
 }
 
-/// A time in hours, minutes and seconds.
+/// Formats a duration in hours, minutes and seconds.
 fn spelled(time: Duration) -> String {
     let seconds = time.as_secs();
     let parts = [(seconds / 3600, "h"), (seconds / 60 % 60, "m"), (seconds % 60, "s")];

@@ -1,4 +1,4 @@
-//! One question to the admin port of a node.
+//! The HTTP client for a node's admin port.
 
 use std::time::Duration;
 
@@ -12,45 +12,45 @@ use crate::host::Host;
 
 use super::AdminArgs;
 
-/// The port of the operators.
+/// The default admin port.
 pub(crate) const ADMIN_PORT: u16 = 7080;
-/// A change of the metadata takes up to ten seconds on the node.
+/// The request timeout. A metadata change can take up to ten seconds on the node.
 const LIMIT: Duration = Duration::from_secs(30);
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// No answer is longer.
+/// The maximum size of a response body.
 const BODY_BYTES_MAX: u64 = 64 << 20;
 
-/// Why a node's answer cannot be shown.
+/// Why an admin request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdminError {
-    /// Nobody answers.
+    /// The node did not respond.
     #[error("cannot reach {node}: {why}")]
     Unreachable {
-        /// Who was asked.
+        /// The node's address.
         node: String,
         /// What went wrong.
         why: String,
     },
-    /// The node says no.
+    /// The node rejected the request.
     #[error("{node}: {message}")]
     Refused {
-        /// Who was asked.
+        /// The node's address.
         node: String,
-        /// Its own words.
+        /// The node's error message.
         message: String,
     },
-    /// The node cannot do it now.
+    /// The node is temporarily unavailable (HTTP 503).
     #[error("{node}: {message}")]
     Busy {
-        /// Who was asked.
+        /// The node's address.
         node: String,
-        /// Its own words.
+        /// The node's error message.
         message: String,
     },
-    /// The answer cannot be understood.
+    /// The response could not be parsed.
     #[error("{node} answered what is not understood: {why}")]
     Malformed {
-        /// Who was asked.
+        /// The node's address.
         node: String,
         /// What is wrong.
         why: String,
@@ -58,7 +58,7 @@ pub(crate) enum AdminError {
 }
 
 impl AdminError {
-    /// How a command ends that ends by this.
+    /// Returns the exit status for this error.
     pub(super) fn exit(&self) -> Exit {
         match self {
             Self::Unreachable { .. } => Exit::Unreachable,
@@ -67,13 +67,13 @@ impl AdminError {
     }
 }
 
-/// The text of an answer, and who gave it.
+/// A response body and the node that sent it.
 pub(super) struct Answer {
     node: String,
     text: String,
 }
 
-/// The text that a node gives under a path.
+/// Sends a GET request and returns the body.
 pub(super) fn fetch(host: &Host, path: &str) -> Result<String, AdminError> {
     let node = host.at(ADMIN_PORT);
     let answer = agent().get(format!("http://{node}{path}")).call();
@@ -81,14 +81,14 @@ pub(super) fn fetch(host: &Host, path: &str) -> Result<String, AdminError> {
 }
 
 impl Answer {
-    /// Asks for something.
+    /// Sends a GET request.
     pub(super) fn get(args: &AdminArgs, path: &str) -> Result<Self, AdminError> {
         let node = args.host.at(ADMIN_PORT);
         let answer = agent().get(format!("http://{node}{path}")).call();
         Self::read(node, answer)
     }
 
-    /// Asks for a change.
+    /// Sends a POST request with a JSON body.
     pub(super) fn post(
         args: &AdminArgs,
         path: &str,
@@ -97,7 +97,7 @@ impl Answer {
         Self::post_within(args, path, body, LIMIT)
     }
 
-    /// The same for a change that takes longer than most.
+    /// Like [`Self::post`], but with a custom timeout for slow operations.
     pub(super) fn post_within(
         args: &AdminArgs,
         path: &str,
@@ -109,7 +109,7 @@ impl Answer {
         Self::read(node, answer)
     }
 
-    /// Asks for a change whose subject is no text.
+    /// Sends a POST request with a binary body.
     pub(super) fn post_bytes(
         args: &AdminArgs,
         path: &str,
@@ -122,7 +122,7 @@ impl Answer {
         Self::read(node, answer)
     }
 
-    /// What the answer says: as it came if that is wanted, else as `show` puts it.
+    /// Returns the raw body with `--json`. Otherwise parses it and formats it with `show`.
     pub(super) fn text<T: DeserializeOwned>(
         self,
         args: &AdminArgs,
@@ -136,12 +136,12 @@ impl Answer {
         read.map(show).map_err(|error| AdminError::Malformed { node, why: error.to_string() })
     }
 
-    /// The answer as it came.
+    /// Returns the raw body.
     pub(super) fn into_text(self) -> String {
         self.text
     }
 
-    /// What the answer says, and the answer as it came.
+    /// Returns both the parsed and the raw body.
     pub(super) fn read_as<T: DeserializeOwned>(self) -> Result<(T, String), AdminError> {
         let Self { node, text } = self;
         match serde_json::from_str(&text) {
@@ -150,7 +150,7 @@ impl Answer {
         }
     }
 
-    /// What was asked for before is not there any more.
+    /// Builds the error for something that the node reported earlier but no longer has.
     pub(super) fn gone(args: &AdminArgs, message: &str) -> AdminError {
         let (node, message) = (args.host.at(ADMIN_PORT), message.to_owned());
         AdminError::Refused { node, message }
@@ -175,7 +175,7 @@ impl Answer {
     }
 }
 
-/// The words of a refusal: plain text, or the field `error` of an object.
+/// Extracts an error message from a body: the JSON field `error`, or else the plain text.
 fn words(text: &str) -> String {
     let json = serde_json::from_str::<serde_json::Value>(text).ok();
     let error = json.as_ref().and_then(|json| json.get("error")?.as_str());
@@ -201,7 +201,7 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Read as _, Write as _};
     use std::net::TcpListener;
 
-    /// A node that answers one question with these words; gives back what it was asked.
+    /// Starts a mock node that sends `answer` to one request. The closure returns that request.
     fn node(answer: &'static str) -> (AdminArgs, impl FnOnce() -> String) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let host = listener.local_addr().unwrap().to_string().parse().unwrap();
@@ -216,7 +216,7 @@ mod tests {
         (AdminArgs { host, json: false }, move || asked.recv().unwrap())
     }
 
-    /// The first line and the body.
+    /// Reads a request, and returns its first line and its body.
     fn request(stream: &std::net::TcpStream) -> String {
         let mut reader = BufReader::new(stream);
         let mut head = Vec::new();

@@ -1,4 +1,5 @@
-//! `starling leave`, `remove` and `stay`: who goes, and what that means for the others.
+//! `starling leave`, `remove` and `stay`: change the membership and show the resulting data
+//! movement.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::Exit;
 use crate::print::Table;
 use crate::screen::note;
 
-/// How often it is looked whether all is done.
+/// The polling interval of `--wait`.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// `starling leave`.
@@ -18,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub struct LeaveArgs {
     #[command(flatten)]
     plan: PlanArgs,
-    /// The node that leaves: its host id or address [default: the node that is asked].
+    /// Host id or address of the node to decommission [default: the contacted node].
     node: Option<String>,
 }
 
@@ -27,9 +28,9 @@ pub struct LeaveArgs {
 pub struct RemoveArgs {
     #[command(flatten)]
     plan: PlanArgs,
-    /// The node that is lost: its host id or address.
+    /// Host id or address of the permanently lost node.
     node: String,
-    /// Go on although of some partitions fewer than half of the copies are left.
+    /// Continue even if some ring partitions have fewer than half of their replicas left.
     #[arg(long)]
     accept_loss: bool,
 }
@@ -39,24 +40,24 @@ pub struct RemoveArgs {
 pub struct StayArgs {
     #[command(flatten)]
     plan: PlanArgs,
-    /// The node that stays after all: its host id or address.
+    /// Host id or address of the leaving node that should stay.
     node: String,
 }
 
-/// Whether to do it, and to wait for its end.
+/// Options shared by the membership commands.
 #[derive(Debug, Clone, clap::Args)]
 struct PlanArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// Only say what would move.
+    /// Only show what would move.
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
-    /// Wait until everything has moved, or until the node that leaves is gone.
+    /// Wait until all data has moved, or until the leaving node is gone.
     #[arg(long)]
     wait: bool,
 }
 
-/// What is asked for.
+/// The request body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 struct Request<'a> {
     node: Option<&'a str>,
@@ -64,7 +65,7 @@ struct Request<'a> {
     accept_loss: bool,
 }
 
-/// What the plan means for each node.
+/// The effect of the change on each node.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 struct Plan {
     shares: Vec<Share>,
@@ -80,10 +81,10 @@ struct Share {
     bytes_to_copy: Option<u64>,
 }
 
-/// What a node tells of moves.
+/// The parts of a node's status that describe data movement.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 struct Status {
-    /// What moves, a sentence each; empty when all is done.
+    /// One sentence per move in progress. Empty when all moves are done.
     #[serde(default)]
     moves: Vec<String>,
     #[serde(default)]
@@ -96,7 +97,8 @@ struct Standing {
 }
 
 impl Status {
-    /// Whether all is done; of those who leave, when they are gone: who takes their place may still be down.
+    /// Whether the wait is over. A leave is done once no node is leaving, even if moves remain,
+    /// because a node that takes over its data may be down.
     fn is_done(&self, leaves: bool) -> bool {
         let mut members = self.members.iter();
         self.moves.is_empty() || (leaves && members.all(|member| member.role != "leaving"))
@@ -122,11 +124,12 @@ pub fn stay(args: &StayArgs) -> Exit {
 /// What `--wait` waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// Nothing moves.
+    /// No moves remain.
     Still,
-    /// Nobody is leaving.
+    /// No node is leaving.
     Gone,
-    /// The same, and the node that is asked is the one that leaves: it answers no more.
+    /// Like `Gone`, but the contacted node is the one that leaves, so the wait also ends when it
+    /// stops responding.
     Silent,
 }
 

@@ -1,4 +1,4 @@
-//! Addresses for the host ids that a node's answers hold.
+//! Maps the host ids in a node's responses to addresses.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::AdminArgs;
 use super::http::Answer;
 
-/// Where each member of the cluster is, by host id.
+/// The address of each cluster member, by host id.
 #[derive(Debug, Default)]
 pub(super) struct Names(BTreeMap<String, String>);
 
@@ -23,19 +23,19 @@ struct Member {
 }
 
 impl Names {
-    /// Asks the node for them. Without an answer ids stay ids.
+    /// Fetches the addresses from the node. If that fails, host ids are shown unchanged.
     pub(super) fn ask(args: &AdminArgs) -> Self {
         let answer = Answer::get(args, "/api/status").and_then(Answer::read_as::<Members>);
         let members = answer.map_or_else(|_| Vec::new(), |(answer, _)| answer.members);
         Self(members.into_iter().map(|member| (member.host_id, member.address)).collect())
     }
 
-    /// The address of a host; its id where that is not known.
+    /// Returns the address of a host, or its id if the address is unknown.
     pub(super) fn of<'a>(&'a self, host: &'a str) -> &'a str {
         self.0.get(host).map_or(host, String::as_str)
     }
 
-    /// A text with addresses in the place of host ids.
+    /// Replaces the host ids in a text with addresses.
     pub(super) fn in_text(&self, text: &str) -> String {
         let replace =
             |text: String, (host, address): (&String, &String)| text.replace(host, address);

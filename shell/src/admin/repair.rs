@@ -1,4 +1,4 @@
-//! `starling repair`: has a node compare its rows with those of all other replicas, now.
+//! `starling repair`: makes a node run anti-entropy with all other replicas immediately.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,17 +14,17 @@ use crate::Exit;
 use crate::print::Table;
 use crate::screen::note;
 
-/// How often a round is looked at.
+/// The polling interval of `--wait`.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// A node may be silent for this many looks.
+/// How many polls may fail before the command gives up.
 const SILENT_MAX: usize = 120;
 
-/// What is said of a round that the node does not know any more.
+/// The error for a repair round that the node no longer knows.
 const GONE: &str = "the node restarted meanwhile, and the round was lost. It restarts when it finds damage on its disk \
                     (its log says so): the rows come from the other replicas, and `starling status` shows when it has all";
 
-/// How often its progress is told: every few looks.
+/// Progress is printed once per this many polls.
 const TELL_EVERY: usize = 8;
 
 /// `starling repair`.
@@ -32,37 +32,37 @@ const TELL_EVERY: usize = 8;
 pub struct RepairArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// Only this table.
+    /// Repair only this table.
     #[arg(long, value_name = "KEYSPACE.TABLE")]
     table: Option<String>,
-    /// Count what differs, and repair nothing.
+    /// Count the differences without repairing them.
     #[arg(long)]
     preview: bool,
-    /// Wait for the end and show the progress; fail if not everything was compared.
+    /// Wait for the repair to finish and show its progress. Fail if some data was not compared.
     #[arg(long)]
     wait: bool,
 }
 
-/// What is asked for.
+/// The request body.
 #[derive(Debug, Serialize)]
 struct Request<'a> {
     table: Option<&'a str>,
     preview: bool,
 }
 
-/// That it has begun.
+/// The response to starting a round.
 #[derive(Debug, Deserialize)]
 struct Begun {
     round: u64,
 }
 
-/// What the node tells of its rounds.
+/// The response to a progress poll.
 #[derive(Debug, Deserialize)]
 struct Told {
     round: Option<Round>,
 }
 
-/// How far a round has come.
+/// The progress of a repair round.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 struct Round {
     id: u64,
@@ -83,7 +83,7 @@ struct Round {
     took_ms: u64,
 }
 
-/// The part of one peer.
+/// The counts for one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 struct Peer {
     differences: u64,
@@ -110,7 +110,7 @@ pub fn repair(args: &RepairArgs) -> Exit {
     }
 }
 
-/// Begins a round; its number, and the answer as it came.
+/// Starts a round. Returns its number and the raw response.
 fn begin(args: &RepairArgs) -> Result<(u64, String), AdminError> {
     let request = Request { table: args.table.as_deref(), preview: args.preview };
     let answer = Answer::post(&args.admin, "/api/repair", &request)?;
@@ -118,12 +118,12 @@ fn begin(args: &RepairArgs) -> Result<(u64, String), AdminError> {
     Ok((begun.round, text))
 }
 
-/// Looks at the round until it has ended; tells now and then how far it is.
+/// Polls the round until it ends, printing its progress periodically.
 fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
     let mut silent = 0;
     for look in 0_usize.. {
         let answer = match Answer::get(&args.admin, "/api/repair") {
-            // A node that finds damage begins again.
+            // A node restarts when it finds disk corruption.
             Err(AdminError::Unreachable { .. }) if silent < SILENT_MAX => {
                 silent += 1;
                 std::thread::sleep(PAUSE);
@@ -132,7 +132,7 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
             answer => answer?,
         };
         let (told, text): (Told, String) = answer.read_as()?;
-        // Another round means that the node was restarted, or that somebody began one after this.
+        // A different round means that the node restarted or that a later round was started.
         let round = told.round.filter(|round| round.id == id);
         let Some(round) = round else {
             return Err(Answer::gone(&args.admin, GONE));
@@ -175,7 +175,7 @@ impl Round {
         ];
         let is_shown = |name: &str| !(self.preview && name.starts_with("repaired"));
         for (name, value) in lines.iter().filter(|(name, _)| is_shown(name)) {
-            // A string takes all that is written to it.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(out, "{name:>16}: {value}");
         }
         for failure in &self.failures {

@@ -1,13 +1,14 @@
 //! `starling restore`: sends the rows of a backup to a node, which has all replicas merge them.
 //!
 //! ```text
-//! check     all rows are read once, before anything is sent: a damaged backup changes nothing
-//! tables    the node makes those that lack, and refuses those that do not fit
-//! rows      piece by piece; a note beside the backup says how far it has come
+//! check     read all rows before sending any, so that a corrupt backup changes nothing
+//! tables    the node creates missing tables and rejects incompatible ones
+//! rows      sent in chunks; a progress file next to the backup records the position
 //! ```
 //!
-//! Rows may be merged twice, so a piece whose answer was lost is sent again, and a command that ended in the
-//! middle goes on where its note stands. Who reads the folders is handed in: see [`StoredRows`].
+//! Merging rows is idempotent. A chunk whose response was lost is therefore resent, and an
+//! interrupted restore resumes from its progress file. The caller supplies the backup reader: see
+//! [`StoredRows`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,13 +24,13 @@ use crate::clock;
 use crate::print::Table;
 use crate::screen::{data, note};
 
-/// How long a node may be away, or have too much to do, before the command gives up.
+/// How long a node may be unreachable or busy before the command gives up.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// How long it is left alone then.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How often it is told how far the command is.
+/// How often progress is printed.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
 /// `starling restore`.
@@ -37,72 +38,73 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 pub struct RestoreArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// The folder of a backup with the parts of all nodes, or the folders of the parts.
+    /// A backup directory that contains the parts of all nodes, or the directory of each part.
     #[arg(value_name = "DIR", required = true)]
     folders: Vec<PathBuf>,
-    /// Only this keyspace.
+    /// Restore only this keyspace.
     #[arg(long, conflicts_with = "table")]
     keyspace: Option<String>,
-    /// Only this table.
+    /// Restore only this table.
     #[arg(long, value_name = "KEYSPACE.TABLE", value_parser = table)]
     table: Option<(String, String)>,
-    /// The keyspace or table that takes the rows, under another name than in the backup.
+    /// Restore the keyspace or table under this name instead of its original one.
     #[arg(long, value_name = "NAME")]
     into: Option<String>,
-    /// Go on without the parts of some nodes: writes that nobody else had are missing then.
+    /// Continue even if the parts of some nodes are missing. Writes that only those nodes had will
+    /// not be restored.
     #[arg(long)]
     accept_missing: bool,
-    /// Only check the backup, and show what is in it.
+    /// Only verify the backup and list its contents.
     #[arg(long)]
     dry_run: bool,
 }
 
-/// `keyspace.table`.
+/// Parses `keyspace.table`.
 fn table(text: &str) -> Result<(String, String), &'static str> {
     let (keyspace, table) = text.split_once('.').ok_or("expected KEYSPACE.TABLE")?;
     Ok((keyspace.to_owned(), table.to_owned()))
 }
 
-/// A backup whose folders somebody reads for this command.
+/// A reader for the contents of a backup.
 pub trait StoredRows {
-    /// A name that no other backup has.
+    /// A unique name for the backup.
     fn name(&self) -> String;
 
     /// When it was taken, in microseconds since the Unix epoch.
     fn taken_us(&self) -> i64;
 
-    /// What a node needs to know of its tables.
+    /// The serialized table metadata that the node needs.
     fn metadata(&self) -> Vec<u8>;
 
     /// Keyspace and name of each table.
     fn tables(&self) -> Vec<(String, String)>;
 
-    /// The rows of a table from a place on that the piece before has named.
+    /// Reads the next chunk of a table's rows. `from` is the `rest` of the previous chunk.
     ///
     /// # Errors
-    /// Why they cannot be read.
+    /// Returns a message if the rows cannot be read.
     fn piece(&self, table: &(String, String), from: Option<&[u8]>) -> Result<StoredPiece, String>;
 }
 
-/// Some rows of a table.
+/// A chunk of a table's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StoredPiece {
-    /// As they are sent.
+    /// The rows, encoded for sending.
     pub rows: Vec<u8>,
-    /// How many there are.
+    /// The number of rows.
     pub count: u64,
-    /// Where the next piece begins; none where this is the last.
+    /// The start of the next chunk, or `None` if this is the last.
     pub rest: Option<Vec<u8>>,
 }
 
-/// Where the rows of each table go, as the node says.
+/// The node's mapping from backup tables to target tables.
 #[derive(Debug, Deserialize)]
 struct Targets {
     cluster_id: Option<String>,
     tables: Vec<Target>,
 }
 
-/// A table of the backup and the one that takes its rows.
+/// A table in the backup and the table that it is restored into.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Target {
     keyspace: String,
@@ -113,22 +115,22 @@ struct Target {
     lives_on: bool,
 }
 
-/// How far the command has come, as it is noted beside the backup.
+/// The contents of the progress file next to the backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Progress {
     backup: String,
     cluster: Option<String>,
     tables: Vec<Target>,
-    /// How many rows of each table are restored; the last one may have more.
+    /// How many rows of each table have been restored. The last table may be incomplete.
     rows: Vec<u64>,
-    /// Where the rest of the last table begins.
+    /// The position at which the last table continues.
     from: Option<Vec<u8>>,
 }
 
 /// Keyspace and name of a table, and how many rows it has.
 type Counted = ((String, String), u64);
 
-/// Why not everything is restored.
+/// Why a restore did not complete.
 #[derive(Debug, thiserror::Error)]
 enum RestoreError {
     #[error("{0}")]
@@ -139,7 +141,7 @@ enum RestoreError {
     Interrupted(AdminError),
 }
 
-/// Runs `starling restore`; `open` reads these folders, some of which may lack if that is accepted.
+/// Runs `starling restore`. `open` opens the directories; its flag allows missing parts.
 pub fn restore(
     args: &RestoreArgs,
     open: impl FnOnce(&[PathBuf], bool) -> Result<Box<dyn StoredRows>, String>,
@@ -176,7 +178,7 @@ impl RestoreArgs {
         }
         let path = self.note_path();
         let noted = Progress::read(&path).filter(|noted| noted.backup == backup.name());
-        // What was begun was checked before.
+        // A resumed restore has already verified the backup.
         if noted.is_none() {
             self.check(backup)?;
         }
@@ -198,7 +200,7 @@ impl RestoreArgs {
         Ok(self.shown(tables.zip(progress.rows)))
     }
 
-    /// Reads all rows that are wanted, and counts them.
+    /// Reads and counts all selected rows.
     fn check(&self, backup: &dyn StoredRows) -> Result<Vec<Counted>, RestoreError> {
         let mut pace = Pace::new();
         let mut counts = Vec::new();
@@ -226,7 +228,7 @@ impl RestoreArgs {
         }
     }
 
-    /// Has the node make the tables that lack.
+    /// Asks the node to create the missing tables.
     fn targets(&self, backup: &dyn StoredRows) -> Result<Targets, RestoreError> {
         let mut query = vec![("taken_us", backup.taken_us().to_string())];
         let table = self.table.as_ref();
@@ -271,7 +273,7 @@ impl RestoreArgs {
         Ok(())
     }
 
-    /// Sends a piece until the node has it, or has been away for too long.
+    /// Sends a chunk, retrying until the node accepts it or `PATIENCE` has elapsed.
     fn send_piece(&self, to: &Target, taken_us: i64, rows: &[u8]) -> Result<(), RestoreError> {
         let mut query = vec![("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
         query.extend(to.lives_on.then(|| ("taken_us", taken_us.to_string())));
@@ -290,7 +292,8 @@ impl RestoreArgs {
         }
     }
 
-    /// Where the note lies: one for each thing that may be restored.
+    /// Returns the path of the progress file. Each combination of source and target has a separate
+    /// file.
     fn note_path(&self) -> PathBuf {
         let table = self.table.as_ref().map(|(keyspace, table)| format!("{keyspace}.{table}"));
         let what = table.or(self.keyspace.clone()).unwrap_or_else(|| "all".to_owned());
@@ -316,19 +319,19 @@ impl Progress {
         serde_json::from_slice(&fs::read(path).ok()?).ok()
     }
 
-    /// Writes it aside first: what is read is whole.
+    /// Writes a temporary file and renames it, so that readers never see a partial file.
     fn write(&self, path: &Path) -> std::io::Result<()> {
         let aside = path.with_extension("new");
         fs::write(&aside, serde_json::to_vec(self)?)?;
         fs::rename(aside, path)
     }
 
-    /// Whether it is of the same rows on the way to the same tables, which have not been emptied since.
+    /// Whether both describe the same cluster and target tables, with no TRUNCATE in between.
     fn is_of(&self, other: &Self) -> bool {
         (&self.cluster, &self.tables) == (&other.cluster, &other.tables)
     }
 
-    /// The table that is to be restored next, or further.
+    /// Returns the index of the table to start or continue.
     fn next_table(&self) -> Option<usize> {
         let at =
             if self.from.is_some() { self.rows.len().checked_sub(1)? } else { self.rows.len() };
@@ -344,7 +347,7 @@ impl Progress {
     }
 }
 
-/// Says now and then how far something is.
+/// Rate-limits progress messages.
 struct Pace {
     told: Instant,
 }

@@ -1,4 +1,4 @@
-//! `starling seed`: who agrees on members and schema.
+//! `starling seed`: changes the seeds, which vote on membership and schema changes.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -18,8 +18,8 @@ pub struct SeedArgs {
 enum SeedCommand {
     /// Restore the vote of a seed that lost its data.
     Replace(ReplaceArgs),
-    /// Name new seeds after a majority of them is lost permanently. What only the lost ones knew is
-    /// lost.
+    /// Appoint new seeds after a majority of them is permanently lost. Metadata changes that only
+    /// the lost seeds knew are lost.
     Reform(ReformArgs),
 }
 
@@ -27,9 +27,9 @@ enum SeedCommand {
 struct ReplaceArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// The store id that is gone permanently.
+    /// The store id that is permanently lost.
     old: String,
-    /// The store id that takes its place.
+    /// The store id that replaces it.
     new: String,
 }
 
@@ -37,22 +37,22 @@ struct ReplaceArgs {
 struct ReformArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// The majority is lost permanently: no node of it will come back.
+    /// Confirm that a majority of the seeds is permanently lost and that none of them will return.
     #[arg(long, required = true)]
     force: bool,
-    /// The store ids that agree from now on: 1, 3 or 5 of members that are up.
+    /// The store ids of the new seeds: 1, 3 or 5 members that are up.
     #[arg(required = true, value_name = "STORE")]
     stores: Vec<String>,
 }
 
-/// What is asked for.
+/// The request body of `seed replace`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Replacement<'a> {
     old: &'a str,
     new: &'a str,
 }
 
-/// What is asked for by force.
+/// The request body of `seed reform`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Reform<'a> {
     stores: &'a [String],

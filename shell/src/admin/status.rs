@@ -1,4 +1,4 @@
-//! `starling status`: who belongs to the cluster, and how it is.
+//! `starling status`: shows the members of the cluster and their health.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,12 +15,12 @@ use crate::print::Table;
 pub struct StatusArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// Only say whether the node serves clients: for supervisors and health checks.
+    /// Only report whether the node is serving clients. For supervisors and health checks.
     #[arg(long)]
     ready: bool,
 }
 
-/// Runs `starling status`. It fails while the node does not serve clients or another one is down.
+/// Runs `starling status`. Fails if the node is not serving clients or if any member is down.
 pub fn status(args: &StatusArgs) -> Exit {
     if args.ready {
         return ended(Answer::get(&args.admin, "/ready").map(Answer::into_text));
@@ -38,34 +38,34 @@ pub fn status(args: &StatusArgs) -> Exit {
     }
 }
 
-/// What a node says of itself and its cluster.
+/// A node's report on itself and its cluster.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 struct Status {
     /// The cluster's name.
     cluster: String,
-    /// Minted when the cluster was formed.
+    /// Generated when the cluster was formed.
     cluster_id: Option<String>,
-    /// The epoch of the metadata that the node serves from.
+    /// The node's metadata epoch.
     epoch: u64,
     /// Whether the cluster was formed.
     formed: bool,
-    /// Whether the node serves.
+    /// Whether the node is serving clients.
     ready: bool,
-    /// Why it does not, or what else an operator should know; may be empty.
+    /// Why it is not ready, or another notice for the operator. May be empty.
     #[serde(default)]
     reason: Option<String>,
-    /// What to look after, a sentence each; a node of the first release does not tell.
+    /// One sentence per problem. Nodes of the first release omit this field.
     #[serde(default)]
     problems: Vec<String>,
-    /// What moves, a sentence each.
+    /// One sentence per move in progress.
     #[serde(default)]
     moves: Vec<String>,
     version: String,
     host_id: String,
     members: Vec<Member>,
-    /// The store ids of those that agree on the next metadata.
+    /// The store ids of the seeds that vote on metadata changes.
     acceptors: Vec<String>,
-    /// By how much the clock of each peer is ahead.
+    /// How far each peer's clock is ahead.
     #[serde(default)]
     clock_skew_ms: BTreeMap<String, f64>,
 }
@@ -79,7 +79,7 @@ struct Member {
     cql: String,
     datacenter: String,
     rack: String,
-    /// `up` or `down`, as the asked node sees it.
+    /// `up` or `down`, as seen by the contacted node.
     state: String,
     partitions: u32,
     /// `replica`, `coordinator`, `joining`, `leaving` or `lost`.
@@ -87,7 +87,7 @@ struct Member {
 }
 
 impl Status {
-    /// Whether the node serves clients and no other is down.
+    /// Whether the node is serving clients and all members are up.
     fn is_well(&self) -> bool {
         self.ready && self.members.iter().all(|member| member.state == "up")
     }
@@ -119,10 +119,10 @@ impl Status {
         text
     }
 
-    /// Whether the node is ready, and what to look after.
+    /// Returns the readiness line, followed by the problems and moves.
     fn findings(&self) -> Vec<String> {
         let reason = self.reason.as_deref().filter(|reason| !reason.is_empty());
-        // Of a node that is ready the reason is the sum of some problems.
+        // For a ready node, the reason only summarizes some of the problems.
         let reason = reason.filter(|_| !self.ready || self.problems.is_empty());
         let ready = if self.ready { "ready" } else { "not ready" };
         let first = reason.map_or_else(|| ready.to_owned(), |reason| format!("{ready}: {reason}"));
@@ -145,7 +145,7 @@ impl Status {
         ]);
         for member in &self.members {
             let is_seed = self.acceptors.contains(&member.store_id);
-            // To a tenth, and a zero without the minus that rounding may leave.
+            // Round to one decimal. Adding 0.0 turns a negative zero into a positive one.
             let skew = self.clock_skew_ms.get(&member.host_id);
             let skew = skew.map(|skew| (skew * 10.0).round() / 10.0 + 0.0);
             table.line([

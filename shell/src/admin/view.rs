@@ -1,4 +1,4 @@
-//! `starling view`: a table of `system_views` of one node, as `SELECT` shows it.
+//! `starling view`: prints one of a node's `system_views` tables, as `SELECT` would.
 
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
@@ -13,7 +13,7 @@ use crate::print::Table;
 pub struct ViewArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// Which one; without a name all are listed.
+    /// The view to show. Omit it to list all views.
     name: Option<String>,
 }
 
@@ -24,7 +24,7 @@ pub fn view(args: &ViewArgs) -> Exit {
         let answer = Answer::get(admin, "/api/view");
         return ended(answer.and_then(|answer| answer.text(admin, |views: Views| views.text())));
     };
-    // What is no name of a view is no path either.
+    // Keep invalid view names out of the URL path.
     let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
     let name = if is_plain { name.as_str() } else { "unknown" };
     let answer = Answer::get(admin, &format!("/api/view/{name}"));
@@ -43,7 +43,7 @@ struct About {
     about: String,
 }
 
-/// The rows of one.
+/// The rows of one view.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 struct View {
     columns: Vec<String>,

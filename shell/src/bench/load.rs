@@ -1,8 +1,9 @@
-//! Operations side by side, for a time.
+//! Runs concurrent operations for a fixed time.
 //!
-//! In a closed loop each of the workers begins its next operation when the last one is answered. In an
-//! open one operations have times at which they are due, and the wait for a free worker counts: a
-//! cluster that hangs for a second is seen by all who would have asked then, and not by a few.
+//! In a closed loop, each worker starts its next operation when the previous one completes. In an
+//! open loop, each operation has a scheduled start time, and waiting for a free worker counts as
+//! latency. This avoids coordinated omission: a one-second stall affects every operation scheduled
+//! during it.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use super::times::Times;
 use super::workload::{Tables, Workload};
 use crate::clock::now;
 
-/// How many rows are written at once while the tables are filled.
+/// The number of concurrent writes while the tables are filled.
 const FILL_IN_FLIGHT: u16 = 128;
 
 /// When operations begin.
@@ -25,11 +26,11 @@ const FILL_IN_FLIGHT: u16 = 128;
 pub(super) enum Pace {
     /// When a worker is free.
     Closed,
-    /// So many a second.
+    /// At a fixed rate per second.
     Open(NonZeroU32),
 }
 
-/// The load of all workloads.
+/// The settings shared by all workloads.
 #[derive(Debug)]
 pub(super) struct Load {
     pub(super) tables: Tables,
@@ -38,16 +39,16 @@ pub(super) struct Load {
     pub(super) in_flight: u16,
 }
 
-/// What became of the operations of a workload.
+/// The results of a workload's operations.
 #[derive(Debug, Default)]
 pub(super) struct Done {
-    /// Those that succeeded.
+    /// The latencies of successful operations.
     pub(super) times: Times,
-    /// How many did not.
+    /// How many operations failed.
     pub(super) failures: u64,
-    /// What the first of these said.
+    /// The first error.
     pub(super) failure: Option<String>,
-    /// From the first to the last.
+    /// The total elapsed time.
     pub(super) took: Duration,
 }
 
@@ -65,7 +66,7 @@ struct Shared {
 /// When a workload ends.
 enum Until {
     Time(Duration),
-    /// When so many operations were begun, one for each row.
+    /// After this many operations have started, one for each row.
     Rows(u64),
 }
 
@@ -88,7 +89,7 @@ impl Load {
         Ok(())
     }
 
-    /// Carries a workload out for so long.
+    /// Runs a workload for the given time.
     pub(super) async fn run(
         self: &Arc<Self>,
         workload: Workload,
@@ -164,14 +165,14 @@ impl Shared {
     }
 }
 
-/// When the operation of this number is due.
+/// Returns the scheduled start of an operation, relative to the start of the workload.
 fn due_after(number: u64, rate: NonZeroU32) -> Duration {
     let rate = u64::from(rate.get());
     let part = number % rate * 1_000_000_000 / rate;
     Duration::from_secs(number / rate) + Duration::from_nanos(part)
 }
 
-/// Numbers that look random and are the same in each run.
+/// A deterministic pseudo-random number generator.
 struct Random(u64);
 
 impl Random {

@@ -1,4 +1,4 @@
-//! The figures of a run: for people, as JSON, and beside earlier ones.
+//! Benchmark results: as a table, as JSON, and compared with an earlier run.
 
 use std::num::{NonZeroU16, NonZeroU32};
 
@@ -15,38 +15,39 @@ pub(super) struct Report {
     pub(super) outcomes: Vec<Outcome>,
 }
 
-/// The figures of one workload.
+/// The results of one workload.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Outcome {
     workload: Workload,
     level: Consistency,
     in_flight: NonZeroU16,
-    /// Operations that were due in a second; none: as many as there were answers.
+    /// The scheduled operations per second, or `None` for a closed loop.
     rate: Option<NonZeroU32>,
     operations: u64,
     failures: u64,
-    /// What the first failure said.
+    /// The first error.
     failure: Option<String>,
     per_second: f64,
     p50_ms: f64,
     p99_ms: f64,
     p999_ms: f64,
     max_ms: f64,
-    /// Microseconds of CPU for an operation, over all nodes; none where one of them does not tell.
+    /// CPU microseconds per operation, summed over all nodes. `None` if any node's value is
+    /// missing.
     cpu_us: Option<f64>,
     nodes: Vec<NodeCpu>,
 }
 
-/// What a node has spent.
+/// One node's CPU usage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct NodeCpu {
     address: String,
-    /// Microseconds of CPU for an operation of the workload.
+    /// CPU microseconds per operation.
     cpu_us: Option<f64>,
 }
 
 impl Outcome {
-    /// `cpu`: the seconds of CPU that each node has spent, where it tells.
+    /// `cpu` has the CPU seconds that each node used, if known.
     #[expect(clippy::cast_precision_loss, reason = "these are figures for people")]
     pub(super) fn new(
         workload: Workload,
@@ -85,7 +86,7 @@ impl Report {
         format!("{json}\n")
     }
 
-    /// A line for each workload, and one below it for the change since an earlier run.
+    /// Formats one line per workload, each followed by its change from `earlier`.
     pub(super) fn text(&self, earlier: Option<&Self>) -> String {
         let names =
             ["", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "failed", "node CPU µs/op"];
@@ -124,7 +125,7 @@ impl Report {
     }
 }
 
-/// By how much a figure is greater than before, in percent.
+/// Formats the relative change in percent.
 fn change(before: f64, after: f64) -> String {
     if before > 0.0 { format!("{:+.0} %", (after / before - 1.0) * 100.0) } else { String::new() }
 }

@@ -1,11 +1,11 @@
-//! How long operations took: counted in buckets that are right to three percent.
+//! A latency histogram whose buckets are accurate to about three percent.
 
 use std::time::Duration;
 
-/// Each doubling has so many buckets, as a power of two.
+/// The log2 of the number of buckets per doubling.
 const BITS: u32 = 5;
 
-/// Durations by size.
+/// A histogram of durations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Times {
     counts: Vec<u64>,
@@ -14,7 +14,7 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// Counts one.
+    /// Records one duration.
     pub(super) fn note(&mut self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let bucket = bucket_of(us);
@@ -26,7 +26,7 @@ impl Times {
         self.longest_us = self.longest_us.max(us);
     }
 
-    /// Takes in what was counted elsewhere.
+    /// Merges another histogram into this one.
     pub(super) fn add(&mut self, other: &Self) {
         if self.counts.len() < other.counts.len() {
             self.counts.resize(other.counts.len(), 0);
@@ -38,12 +38,12 @@ impl Times {
         self.longest_us = self.longest_us.max(other.longest_us);
     }
 
-    /// How many there are.
+    /// Returns the number of recorded durations.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// The time that this many of a thousand took at most, in milliseconds.
+    /// Returns a quantile in milliseconds. For example, `permille` 990 gives p99.
     pub(super) fn permille_ms(&self, permille: u64) -> f64 {
         let mut below = (self.count * permille).div_ceil(1_000).max(1);
         for (bucket, count) in self.counts.iter().enumerate() {
@@ -56,14 +56,14 @@ impl Times {
     }
 }
 
-/// The first buckets hold one microsecond each; from there on they grow with what they hold.
+/// The first buckets are one microsecond wide. Later buckets grow in proportion to their values.
 fn bucket_of(us: u64) -> usize {
     let shift = us.max(1).ilog2().saturating_sub(BITS);
     let bucket = (u64::from(shift) << BITS) + (us >> shift);
     usize::try_from(bucket).expect("there are fewer than 2000 buckets")
 }
 
-/// The longest time of a bucket, in microseconds.
+/// Returns the upper bound of a bucket, in microseconds.
 fn end_of(bucket: usize) -> u64 {
     let shift = (bucket >> BITS).saturating_sub(1);
     let first = (bucket - (shift << BITS)) as u64;

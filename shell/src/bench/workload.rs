@@ -1,4 +1,4 @@
-//! What an operation of each workload does, and the tables it is done to.
+//! The workloads' operations and the tables that they use.
 
 use std::fmt;
 
@@ -9,26 +9,26 @@ use serde::{Deserialize, Serialize};
 /// The keyspace of the tables.
 const KEYSPACE: &str = "starling_bench";
 
-/// What is done.
+/// A benchmark workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Workload {
-    /// Writes of rows of a last-write-wins table.
+    /// Write rows of a last-write-wins table.
     Write,
-    /// Reads of such rows.
+    /// Read rows of a last-write-wins table.
     Read,
-    /// As many writes as reads of such rows.
+    /// Half writes, half reads, on a last-write-wins table.
     Mixed,
-    /// A read of a row of a siblings table with its context, and a write with that.
+    /// Read a row of a siblings table, then write it with the context of the read.
     Siblings,
-    /// Pages of 1000 rows of a last-write-wins table.
+    /// Read pages of 1000 rows from a last-write-wins table.
     Scan,
-    /// Writes of one and the same row of a last-write-wins table.
+    /// Write a single row of a last-write-wins table repeatedly.
     Hot,
 }
 
 impl Workload {
-    /// Whether it needs a table that keeps concurrent writes.
+    /// Whether the workload needs a siblings table.
     pub(super) fn is_of_siblings(self) -> bool {
         self == Self::Siblings
     }
@@ -54,12 +54,13 @@ pub(super) struct Tables {
     write: Prepared,
     read: Prepared,
     scan: Prepared,
-    /// Of the table of siblings: a read with its context, and a write with that.
+    /// The read and the write for the siblings table.
     siblings: Option<(Prepared, Prepared)>,
 }
 
 impl Tables {
-    /// Makes the tables unless they are there; on a `plain` server the one that any has.
+    /// Creates any missing tables and prepares the statements. With `plain`, creates only a
+    /// standard CQL table.
     pub(super) async fn prepare(
         session: Session,
         copies: u8,
@@ -110,7 +111,7 @@ impl Tables {
         Ok(nodes)
     }
 
-    /// One operation on the row `key`; `choice` is a random number.
+    /// Executes one operation on the row `key`. `choice` is a random number.
     pub(super) async fn carry_out(
         &self,
         workload: Workload,
@@ -139,7 +140,7 @@ impl Tables {
         Ok(())
     }
 
-    /// Carries a statement out; answers the first column of the first row.
+    /// Executes a statement, and returns the first column of the first row.
     async fn send(
         &self,
         statement: &Prepared,

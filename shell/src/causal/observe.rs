@@ -1,4 +1,4 @@
-//! What the answers to changed statements teach, and what of them is shown.
+//! Extracts contexts from the results of rewritten statements, and decides which rows to show.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -11,7 +11,7 @@ use super::rewrite::{APPENDED, KeyPlace};
 use super::{Contexts, Reading, RowName, Writing};
 use crate::print::Sibling;
 
-/// What was seen of a row.
+/// The last seen state of a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Seen {
     /// Its context.
@@ -20,12 +20,12 @@ pub(crate) struct Seen {
     pub(crate) versions: u32,
 }
 
-/// A row of an answer that is to be shown.
+/// A result row that should be shown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Read {
-    /// Which row of the answer.
+    /// Its index in the result.
     pub(crate) place: usize,
-    /// Of a row with several versions, which one it is.
+    /// Which sibling it is, if the row has several versions.
     pub(crate) sibling: Option<Sibling>,
 }
 
@@ -37,7 +37,7 @@ impl Read {
 }
 
 impl Reading {
-    /// Remembers the contexts of the rows of a page, and says which of them are shown.
+    /// Stores the contexts of a page's rows, and returns the rows to show.
     pub(crate) fn observe(&self, page: &Answer, contexts: &mut Contexts) -> Vec<Read> {
         let places = self.key_places(&page.columns);
         let name = |row| self.row_name(row, places.as_deref()?);
@@ -55,7 +55,7 @@ impl Reading {
         shown
     }
 
-    /// Where the columns of the key are.
+    /// Returns the indexes of the key columns.
     fn key_places(&self, columns: &[Column]) -> Option<Vec<usize>> {
         let place = |place: &KeyPlace| match place {
             KeyPlace::FromEnd(distance) => columns.len().checked_sub(*distance),
@@ -74,19 +74,19 @@ impl Reading {
     }
 }
 
-/// Remembers the context of a row, if all versions that it covers are here.
+/// Stores the context of a row, if `rows` has all the versions that it covers.
 fn remember(rows: &[Row], name: Option<&RowName>, contexts: &mut Contexts) {
     if let (Some(name), Some(context), true) = (name, context(&rows[0]), is_whole(rows)) {
         contexts.remember(name.clone(), Seen { context, versions: versions(&rows[0]) });
     }
 }
 
-/// Whether all versions of the row are here.
+/// Whether `rows` has all versions of the row.
 fn is_whole(rows: &[Row]) -> bool {
     rows.first().is_some_and(|row| rows.len() as u64 >= u64::from(versions(row)))
 }
 
-/// The versions of one row, of which the first stands at `begin` of its page.
+/// Numbers the versions of one row. The first has index `begin` in its page.
 fn siblings(rows: &[Row], begin: usize) -> impl Iterator<Item = Read> {
     let several = NonZeroU32::new(versions(&rows[0])).filter(|count| count.get() > 1);
     (1..).zip(rows).enumerate().map(move |(offset, (number, row))| {
@@ -101,13 +101,13 @@ fn siblings(rows: &[Row], begin: usize) -> impl Iterator<Item = Read> {
     })
 }
 
-/// Where the row has the column that was appended for this function.
+/// Returns the index of the column that was appended for this function.
 fn place(row: &Row, function: &str) -> Option<usize> {
     let at = APPENDED.iter().position(|appended| *appended == function)?;
     row.columns().len().checked_sub(APPENDED.len()).map(|begin| begin + at)
 }
 
-/// What an appended function has given.
+/// Returns the value of an appended function.
 fn told(row: &Row, function: &str) -> Option<Value> {
     row.value(place(row, function)?).ok()?
 }
@@ -128,7 +128,7 @@ fn writer(row: &Row) -> Option<String> {
     }
 }
 
-/// How many versions the row has.
+/// Returns the row's number of versions.
 fn versions(row: &Row) -> u32 {
     let count = match told(row, "sibling_count") {
         Some(Value::Int(count)) => u32::try_from(count).ok(),
@@ -138,40 +138,40 @@ fn versions(row: &Row) -> u32 {
     count.unwrap_or(1) // A row of a table without contexts.
 }
 
-/// The context of the row; none for a row that never was.
+/// Returns the row's context, or `None` if the row was never written.
 fn context(row: &Row) -> Option<Bytes> {
     row.raw(place(row, "context")?).filter(|context| !context.is_empty()).cloned()
 }
 
-/// What became of a row by a write.
+/// The state of a row after a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Written {
-    /// What was to be expected.
+    /// Nothing to report.
     Plain,
-    /// Of this many versions that were known, none is left besides what was written.
+    /// The write replaced this many known siblings.
     Resolved(u32),
-    /// The write lives beside others.
+    /// The write has siblings.
     Siblings {
-        /// How many versions there are altogether.
+        /// The total number of versions.
         count: u32,
-        /// Whether all of them are in the answer that the person asked for.
+        /// Whether the user's RETURNING clause shows all of them.
         are_shown: bool,
     },
-    /// This many versions were not removed, for they were not known here.
+    /// A delete left this many versions, which the shell had not seen.
     Left(u32),
 }
 
 impl Writing {
-    /// The rows of an answer as versions of the row that was written.
+    /// Returns the result rows as versions of the written row.
     pub(crate) fn shown(answer: &Answer) -> Vec<Read> {
         let is_none = answer.rows.is_empty();
         if is_none { Vec::new() } else { siblings(&answer.rows, 0).collect() }
     }
 
-    /// Remembers what the answer says of the row, and puts it into a word.
+    /// Stores the row's new context and classifies the outcome.
     ///
-    /// Where the row has versions that this shell does not show, its context is forgotten: to send
-    /// it with the next write would drop them unseen.
+    /// If the row has versions that the shell does not show, the context is discarded. Sending it
+    /// with the next write would replace versions that the user never saw.
     pub(crate) fn observe(
         &self,
         answer: &Answer,

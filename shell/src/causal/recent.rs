@@ -1,12 +1,12 @@
-//! A map that holds the entries that were used last.
+//! An LRU map.
 
 use std::collections::BTreeMap;
 
-/// Up to a fixed number of entries; the one that was not used for longest makes room.
+/// A map with a fixed capacity that evicts the least recently used entry.
 #[derive(Debug)]
 pub(crate) struct Recent<K, V> {
     max: usize,
-    /// How often an entry was used, all entries together.
+    /// A counter that is incremented on every use of any entry.
     uses: u64,
     /// Each entry with its last use.
     entries: BTreeMap<K, (u64, V)>,
@@ -20,12 +20,12 @@ impl<K: Ord + Clone, V> Recent<K, V> {
         Self { max, uses: 0, entries: BTreeMap::new(), order: BTreeMap::new() }
     }
 
-    /// How many entries there can be.
+    /// Returns the capacity.
     pub(crate) fn max(&self) -> usize {
         self.max
     }
 
-    /// The value under a key, which is used by that.
+    /// Returns the value of a key and marks it as most recently used.
     pub(crate) fn get(&mut self, key: &K) -> Option<&V> {
         let use_now = self.next_use();
         let (used, value) = self.entries.get_mut(key)?;
@@ -35,7 +35,7 @@ impl<K: Ord + Clone, V> Recent<K, V> {
         Some(value)
     }
 
-    /// Puts a value under a key, and hands out what made room for it.
+    /// Inserts a value, and returns the evicted entry, if any.
     pub(crate) fn put(&mut self, key: K, value: V) -> Option<(K, V)> {
         self.remove(&key);
         let use_now = self.next_use();
@@ -49,14 +49,14 @@ impl<K: Ord + Clone, V> Recent<K, V> {
         Some((oldest, value))
     }
 
-    /// Takes the value under a key out of the map.
+    /// Removes a key and returns its value.
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
         let (used, value) = self.entries.remove(key)?;
         self.order.remove(&used);
         Some(value)
     }
 
-    /// Takes everything out of the map.
+    /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
         self.order.clear();

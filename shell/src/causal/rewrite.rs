@@ -1,4 +1,4 @@
-//! Statements as a person writes them, and as they are sent.
+//! Rewrites the user's statements so that they fetch and send causal contexts.
 
 use bytes::Bytes;
 use driver::KeyColumn;
@@ -9,56 +9,56 @@ use sql::{
 
 use super::{RowName, SiblingsTable, TableName};
 
-/// The columns that every changed statement ends with.
+/// The functions appended to every rewritten statement.
 pub(super) const APPENDED: [&str; 4] = ["writetime", "writenode", "context", "sibling_count"];
 
-/// A SELECT that also asks for the names and contexts of its rows.
+/// A SELECT, rewritten to also return the keys and contexts of its rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reading {
-    /// What is sent.
+    /// The rewritten statement.
     pub(crate) text: String,
     /// The table that is read.
     pub(crate) table: TableName,
-    /// Where the answer has each column of the key.
+    /// The position of each key column in the result.
     pub(crate) key: Vec<KeyPlace>,
-    /// How many of them are of the partition key.
+    /// How many of them form the partition key.
     pub(crate) partition: usize,
     /// How many columns were appended.
     pub(crate) appended: usize,
-    /// Whether rows without a version are shown: those whose contexts the person asks for, and partitions
-    /// without static columns.
+    /// Whether rows without a version are shown. They are if the user selects `context()`, or uses
+    /// DISTINCT, which also lists partitions without static values.
     pub(crate) shows_absent: bool,
 }
 
-/// Where an answer has a column of the key.
+/// The position of a key column in a result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeyPlace {
-    /// Under its own name, among the columns that the person selected.
+    /// Among the columns that the user selected, under its own name.
     Selected(String),
     /// This far from the end: 1 is the last column.
     FromEnd(usize),
 }
 
-/// A write of one row that also asks what is left of the row.
+/// A single-row write, rewritten to also return the row's resulting versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Writing {
     /// The statement without a remembered context.
     statement: Statement,
     /// The row that is written.
     pub(crate) row: RowName,
-    /// Whether the person asks for the row too.
+    /// Whether the user's statement has a RETURNING clause.
     pub(crate) is_shown: bool,
-    /// Whether the statement takes away the whole row.
+    /// Whether the statement deletes the whole row.
     pub(crate) is_removal: bool,
-    /// Whether the statement may be given a context: it names none.
+    /// Whether the shell may add a context, because the statement has none.
     pub(crate) takes_context: bool,
 }
 
 impl Reading {
-    /// The changed form of a SELECT, `None` if it is sent as it is: its rows are no rows of the
-    /// table.
+    /// Rewrites a SELECT. Returns `None` if it must be sent unchanged because its result rows do
+    /// not correspond to table rows.
     pub(crate) fn of(select: &Select, table: &SiblingsTable) -> Option<Self> {
-        // Of DISTINCT the rows are those of the static columns, if it shows any.
+        // SELECT DISTINCT returns the static row of each partition, if it selects a static column.
         let key = &table.key[..if select.is_distinct { table.partition } else { table.key.len() }];
         let is_of_key = |name: &Name| key.iter().any(|column| column.name == name.text);
         let is_static = |one: &Selector| matches!(one, Selector::Column(name) if !is_of_key(name));
@@ -99,8 +99,8 @@ impl Reading {
 }
 
 impl Writing {
-    /// The changed form of a statement, `None` if it is sent as it is: it does not name one row of
-    /// the table by constants, or is conditional.
+    /// Rewrites a write. Returns `None` if it must be sent unchanged because it is conditional or
+    /// does not identify a single row by constants.
     pub(crate) fn of(statement: &Statement, table: &SiblingsTable) -> Option<Self> {
         let mut statement = statement.clone();
         let (key, is_removal) = match &statement {
@@ -113,7 +113,7 @@ impl Writing {
             }
             _ => return None,
         };
-        // All rows of a partition have no context together.
+        // No single context covers all rows of a partition.
         if is_removal && key.len() < table.key.len() {
             return None;
         }
@@ -125,8 +125,8 @@ impl Writing {
         Some(Self { statement, row, is_shown, is_removal, takes_context })
     }
 
-    /// The same of a statement of a batch, where it can ask for nothing: only what row it writes
-    /// and whether it takes a context is of use.
+    /// Like [`Self::of`], for a statement in a batch. A batch returns no rows, so only the fields
+    /// `row` and `takes_context` are useful.
     pub(crate) fn in_batch(statement: &BatchStatement, table: &SiblingsTable) -> Option<Self> {
         let statement = match statement.clone() {
             BatchStatement::Insert(insert) => Statement::Insert(insert),
@@ -139,7 +139,7 @@ impl Writing {
     /// How many columns were appended.
     pub(crate) const APPENDED: usize = APPENDED.len();
 
-    /// What is sent, with the context that the shell remembers, if it does.
+    /// Returns the statement to send, with `context` added if there is one.
     pub(crate) fn text(&self, context: Option<&Bytes>) -> String {
         let mut statement = self.statement.clone();
         if let Some(context) = context
@@ -161,7 +161,7 @@ pub(crate) fn table_in_batch(statement: &BatchStatement) -> &Qualified {
     }
 }
 
-/// Gives a statement of a batch the context of its row.
+/// Adds a context to a statement in a batch.
 pub(crate) fn add_context(statement: &mut BatchStatement, context: &Bytes) {
     let using = match statement {
         BatchStatement::Insert(insert) => &mut insert.using,
@@ -176,7 +176,7 @@ fn asked() -> impl Iterator<Item = Selection> {
     APPENDED.into_iter().map(|function| Selector::call(function).into())
 }
 
-/// The attributes of a write.
+/// Returns the USING clause of a write.
 fn using(statement: &mut Statement) -> Option<&mut sql::Using> {
     match statement {
         Statement::Insert(insert) => Some(&mut insert.using),
@@ -186,7 +186,7 @@ fn using(statement: &mut Statement) -> Option<&mut sql::Using> {
     }
 }
 
-/// What a write answers with.
+/// Returns the RETURNING clause of a write.
 fn returning(statement: &mut Statement) -> Option<&mut Vec<Selection>> {
     match statement {
         Statement::Insert(insert) => Some(&mut insert.returning),
@@ -196,7 +196,8 @@ fn returning(statement: &mut Statement) -> Option<&mut Vec<Selection>> {
     }
 }
 
-/// Whether the answer surely has the column under its own name, and no other column under it.
+/// Whether the result is certain to have this column under its own name, with no alias of that
+/// name.
 fn is_selected(selections: &[Selection], column: &KeyColumn) -> bool {
     let is_name = |name: &Name| name.text == column.name;
     let is_alias = |selection: &Selection| selection.alias.as_ref().is_some_and(is_name);
@@ -208,8 +209,8 @@ fn is_selected(selections: &[Selection], column: &KeyColumn) -> bool {
     selections.iter().any(is_it) && !selections.iter().any(is_alias)
 }
 
-/// Makes `a = 1` into `a IN (1)`, which is answered with what there is only: a partition has no static
-/// columns often, and is shown all the same.
+/// Rewrites `a = 1` as `a IN (1)`, so that the server returns only partitions that exist. The
+/// sibling count cannot show this, because a partition without static values is still listed.
 fn name_among(relation: &mut Relation) {
     if let (Subject::Column(_), Test::Compare(Comparison::Equal, term)) =
         (&relation.subject, &relation.test)
@@ -229,7 +230,7 @@ fn is_aggregate(selector: &Selector) -> bool {
     })
 }
 
-/// Whether `context()` is, or is in, what is selected.
+/// Whether the selector is or contains `context()`.
 fn names_context(selector: &Selector) -> bool {
     let is_it = |one: &Selector| matches!(one, Selector::Call { function, .. } if function.name.text == "context");
     selector.has(&is_it)
@@ -249,8 +250,8 @@ fn key_of_insert(insert: &Insert, table: &SiblingsTable) -> Option<Vec<Bytes>> {
     key.iter().map(value).collect()
 }
 
-/// The key that the relations name: each column of it once by `=`, and nothing else. That of the partition
-/// is the key of its static columns.
+/// Returns the key if the relations restrict each key column once with `=`, and nothing else. The
+/// partition key alone identifies the static columns.
 fn key_of_relations(relations: &[Relation], table: &SiblingsTable) -> Option<Vec<Bytes>> {
     if ![table.partition, table.key.len()].contains(&relations.len()) {
         return None;
@@ -270,7 +271,7 @@ fn equals(relation: &Relation, column: &KeyColumn) -> Option<Bytes> {
     }
 }
 
-/// The bytes of a constant as a value of the column.
+/// Serializes a constant as a value of the column's type.
 fn constant(term: &Term, column: &KeyColumn) -> Option<Bytes> {
     let value = term.constant(&column.kind).ok()??;
     value.encode(&column.kind).ok().map(Bytes::from)

@@ -38,7 +38,7 @@ fn seen(context: &'static [u8], versions: u32) -> Seen {
     Seen { context: Bytes::from_static(context), versions }
 }
 
-/// An answer with these columns and rows.
+/// Builds a result with these columns and rows.
 fn answer(columns: &[(&str, CqlType)], rows: &[&[Option<Value>]]) -> Answer {
     let columns: Arc<[Column]> = columns
         .iter()
@@ -57,8 +57,8 @@ fn answer(columns: &[(&str, CqlType)], rows: &[&[Option<Value>]]) -> Answer {
     Answer { columns, rows, is_rows: true, warnings: Vec::new(), coordinator, trace: None }
 }
 
-/// The answer to `SELECT v, k, c` and what is appended: k, c, context and count of each row; each
-/// version was written a microsecond after the one before, at node n.
+/// Builds the result of a rewritten `SELECT v, k, c` from each row's k, c, context and sibling
+/// count. Each version was written at node n, one microsecond after the previous one.
 fn selected(rows: &[(i32, &str, &'static [u8], i32)]) -> Answer {
     let columns = [
         ("v", CqlType::Int),
@@ -86,7 +86,7 @@ fn selected(rows: &[(i32, &str, &'static [u8], i32)]) -> Answer {
     answer(&columns, &rows.iter().map(Vec::as_slice).collect::<Vec<_>>())
 }
 
-/// The answer to a write that returns nothing but what is appended.
+/// Builds the result of a write that returns only the appended columns.
 fn returned(context: &'static [u8], count: i32) -> Answer {
     let columns = [
         ("writetime()", CqlType::Bigint),
@@ -99,7 +99,7 @@ fn returned(context: &'static [u8], count: i32) -> Answer {
     answer(&columns, &vec![&row[..]; usize::try_from(count).unwrap().max(1)])
 }
 
-/// What every changed statement asks for.
+/// The selectors appended to every rewritten statement.
 const ASKED: &str = "writetime(), writenode(), context(), sibling_count()";
 
 #[test]

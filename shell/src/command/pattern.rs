@@ -1,12 +1,12 @@
-//! Names with wildcards, as `\dt` takes them in psql.
+//! Name patterns with wildcards, as in psql's `\dt`.
 //!
-//! `*` stands for any text and `?` for one character. Outside of double quotes capitals are small
-//! letters, as in CQL; inside them every character is itself.
+//! `*` matches any text and `?` matches one character. Unquoted letters are lowercased, as in CQL.
+//! Inside double quotes, every character is literal.
 
-/// A table's or keyspace's name with wildcards, and for a table perhaps its keyspace's.
+/// A pattern for a keyspace name, or for a table name with an optional keyspace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Pattern {
-    /// Of the keyspace: what is before the dot, if there is one.
+    /// The part before the dot, if there is one.
     keyspace: Option<Part>,
     name: Part,
 }
@@ -16,9 +16,9 @@ type Part = Vec<Sign>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sign {
     Char(char),
-    /// One character, whichever.
+    /// Any single character.
     One,
-    /// Any characters, or none.
+    /// Zero or more characters.
     Any,
 }
 
@@ -41,25 +41,25 @@ impl Pattern {
         Self { keyspace, name }
     }
 
-    /// Whether it can mean several names.
+    /// Whether the pattern has a wildcard.
     pub(super) fn is_wild(&self) -> bool {
         let mut signs = self.keyspace.iter().flatten().chain(&self.name);
         signs.any(|sign| !matches!(sign, Sign::Char(_)))
     }
 
-    /// Whether it names its keyspace.
+    /// Whether the pattern has a keyspace part.
     pub(crate) fn has_keyspace(&self) -> bool {
         self.keyspace.is_some()
     }
 
-    /// Whether it means this name in this keyspace.
+    /// Whether the pattern matches this name in this keyspace.
     pub(crate) fn is_of(&self, keyspace: &str, name: &str) -> bool {
         self.keyspace.as_ref().is_none_or(|part| fits(part, keyspace)) && fits(&self.name, name)
     }
 }
 
 fn fits(part: &[Sign], name: &str) -> bool {
-    // For each beginning of the name, whether the signs so far mean it: no pattern takes long.
+    // Track which prefixes of the name match so far. This avoids exponential backtracking.
     let name: Vec<char> = name.chars().collect();
     let mut begun = vec![false; name.len() + 1];
     begun[0] = true;

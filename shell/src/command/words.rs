@@ -1,14 +1,13 @@
-//! Commands taken apart: words between spaces, constants between commas.
+//! Splits commands into words and constants.
 
-/// The words of a text up to its first comment: what stands between spaces outside quotes, with its
-/// quotes.
+/// Splits a text at unquoted whitespace, up to its first comment. Quotes are kept.
 pub(super) fn words(text: &str) -> Vec<&str> {
     let begins_comment = |word: &str| ["--", "//", "/*"].iter().any(|it| word.starts_with(it));
     let parts = split(text, char::is_whitespace).into_iter();
     parts.take_while(|word| !begins_comment(word)).collect()
 }
 
-/// The constants of a text: what stands between commas or spaces outside quotes and brackets.
+/// Splits a text at commas and whitespace that are outside quotes and brackets.
 pub(crate) fn terms(text: &str) -> Vec<&str> {
     split(text, |char| char.is_whitespace() || char == ',')
 }
@@ -38,7 +37,7 @@ fn split(text: &str, is_between: impl Fn(char) -> bool) -> Vec<&str> {
     parts
 }
 
-/// The text between quotes; one without them is itself.
+/// Removes the surrounding quotes, if there are any.
 pub(crate) fn unquoted(word: &str) -> String {
     for quote in ['\'', '"'] {
         if let Some(inner) = word.strip_prefix(quote).and_then(|it| it.strip_suffix(quote)) {

@@ -1,34 +1,33 @@
-//! Records of comma-separated values, as cqlsh writes and reads them.
+//! Reads and writes CSV in cqlsh's dialect.
 //!
 //! ```text
-//! 1,"it, too",a\"b,      4 fields: the escape character takes the meaning of the sign after it
-//! C:\temp,"a\b"          2 fields: before a character without a meaning it is one like any other
-//! 2,"",x,                "" is an empty text; a field of nothing (or of the NULL marker) is null
+//! 1,"it, too",a\"b,      4 fields: the escape character makes a special character literal
+//! C:\temp,"a\b"          2 fields: before an ordinary character, the escape is itself literal
+//! 2,"",x,                "" is an empty string; an empty field (or the NULL marker) is null
 //! ```
 //!
-//! Python's `csv` module, which cqlsh stands on, escapes outside of quotes as well, and null is told
-//! from an empty text by its quotes: no crate reads that. What is written here is read by cqlsh, too;
-//! what cqlsh writes is read here, but texts with backslashes and line ends come out as they do in
-//! cqlsh itself, which spells them twice. Spreadsheets write paths with single backslashes, which
-//! cqlsh loses.
+//! No existing crate reads this dialect. Python's `csv` module, which cqlsh uses, also escapes
+//! outside quotes, and only quotes distinguish an empty string from null.
 //!
-//! Callers: `record`, `input`. Pure.
+//! cqlsh can read the files written here, and its files can be read here. However, cqlsh escapes
+//! backslashes and line breaks twice, so such text is imported the same way as cqlsh imports it.
+//! Spreadsheets write paths with single backslashes, which cqlsh drops and this module keeps.
 
-/// The signs of a file.
+/// The special characters and markers of a CSV file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Dialect {
     pub(super) delimiter: u8,
     pub(super) quote: u8,
-    /// Where it is the quote, a quote inside quotes is written twice.
+    /// The escape character. If it equals `quote`, quotes are escaped by doubling.
     pub(super) escape: u8,
-    /// What stands for null, without quotes.
+    /// The unquoted marker for null.
     pub(super) null: String,
-    /// What true and false are called.
+    /// The spellings of true and false.
     pub(super) booleans: [String; 2],
 }
 
 impl Default for Dialect {
-    /// That of cqlsh.
+    /// cqlsh's defaults.
     fn default() -> Self {
         Self {
             delimiter: b',',
@@ -40,26 +39,26 @@ impl Default for Dialect {
     }
 }
 
-/// One field as it was meant.
+/// One unescaped field.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Field {
     pub(super) bytes: Vec<u8>,
-    /// Whether it has quotes, so that it is not null.
+    /// Whether the field was quoted, which distinguishes it from null.
     pub(super) is_quoted: bool,
-    /// Whether the file ends inside it: its quote is never closed.
+    /// Whether the file ends inside the field, because a quote or escape is unterminated.
     pub(super) is_open: bool,
 }
 
-/// What the beginning of some bytes is.
+/// The result of scanning for one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Scan {
-    /// A record, which ends before this byte; without fields for an empty line.
+    /// A record of `len` bytes. An empty line has no fields.
     Record { fields: Vec<Field>, len: usize },
-    /// The beginning of a record, perhaps.
+    /// More input is needed.
     Incomplete,
 }
 
-/// Where a scan stands within a field.
+/// The scanner's state within a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum At {
     Start,
@@ -70,7 +69,7 @@ enum At {
 }
 
 impl Dialect {
-    /// The first record of the bytes. At the end of the file a record needs no end of line.
+    /// Scans the first record. The last record of a file needs no line terminator.
     pub(super) fn scan(&self, bytes: &[u8], is_end: bool) -> Scan {
         let mut fields = Vec::new();
         let mut field = Field::default();
@@ -105,7 +104,7 @@ impl Dialect {
                 fields.push(std::mem::take(&mut field));
                 at = At::Start;
             } else if byte == b'\r' && next.is_none() && !is_end {
-                return Scan::Incomplete; // A line feed may belong to it.
+                return Scan::Incomplete; // A line feed may follow.
             } else if matches!(byte, b'\n' | b'\r') {
                 let is_pair = byte == b'\r' && next == Some(b'\n');
                 return Self::record(fields, field, place + usize::from(is_pair));
@@ -126,7 +125,7 @@ impl Dialect {
         Scan::Incomplete
     }
 
-    /// Whether the escape character does something to the one after it.
+    /// Whether the escape character applies to `next`.
     fn is_escaped(&self, next: u8) -> bool {
         let is_sign = [self.delimiter, self.quote, self.escape].contains(&next);
         self.escape != self.quote && (is_sign || matches!(next, b'\n' | b'\r'))
@@ -139,14 +138,14 @@ impl Dialect {
         Scan::Record { fields, len }
     }
 
-    /// Whether a record ends inside a field, so that whatever is written after it would be inside,
-    /// too.
+    /// Whether a record ends inside a field, so that any text written after it would become part of
+    /// that field.
     pub(super) fn is_open(&self, record: &[u8]) -> bool {
         let Scan::Record { fields, .. } = self.scan(record, true) else { return false };
         fields.last().is_some_and(|field| field.is_open)
     }
 
-    /// Writes one field, null for none, and a delimiter before it if it is not the first.
+    /// Writes one field (`None` for null), preceded by a delimiter unless it is the first.
     pub(super) fn put(&self, field: Option<&str>, is_first: bool, out: &mut Vec<u8>) {
         if !is_first {
             out.push(self.delimiter);
@@ -167,8 +166,8 @@ impl Dialect {
         }
     }
 
-    /// An empty text and one that looks like null are told from it by quotes, and so is the end of
-    /// standard input, `\.`.
+    /// Whether a field needs quotes: it is empty, equals the null marker, or has a special
+    /// character.
     fn needs_quotes(&self, text: &str) -> bool {
         let is_special =
             |byte| byte == self.delimiter || byte == self.quote || matches!(byte, b'\n' | b'\r');

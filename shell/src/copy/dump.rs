@@ -1,6 +1,4 @@
-//! The file that rows are written to, and up to where it is right.
-//!
-//! Callers: `export`.
+//! The output file of `COPY TO`, and its checkpoints.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
@@ -19,12 +17,12 @@ use super::state::StateFile;
 use super::table::Table;
 use crate::screen::note;
 
-/// How often the state is written.
+/// How often the checkpoint is saved.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
-/// How much is written at a time.
+/// The size of the write buffer.
 const BUFFER: usize = 256 << 10;
 
-/// What is known to be in the file: the rows up to a token, and nothing else in its first bytes.
+/// A checkpoint: the first `bytes` bytes of the file contain exactly the rows up to `token`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Mark {
     token: i64,
@@ -32,17 +30,17 @@ struct Mark {
     rows: u64,
 }
 
-/// A file that is written.
+/// An export in progress.
 #[derive(Debug)]
 pub(super) struct Dump {
     layout: Layout,
     out: Out,
     buffer: Vec<u8>,
-    /// How many bytes and rows there are, those of the buffer too.
+    /// The number of bytes and rows written, including those still in the buffer.
     bytes: u64,
     rows: u64,
     mark: Mark,
-    /// When the mark was written down last, and which.
+    /// The last saved checkpoint and when it was saved.
     saved: (Instant, Mark),
 }
 
@@ -52,15 +50,15 @@ enum Out {
     File {
         file: File,
         path: PathBuf,
-        /// None for what is no regular file, such as a pipe: nobody can go on with that.
+        /// `None` if the output is not a regular file, such as a pipe, which cannot be resumed.
         state: Option<StateFile>,
     },
-    /// All is written.
+    /// The export has finished.
     Closed,
 }
 
 impl Dump {
-    /// Begins a file, or continues one.
+    /// Creates the file, or reopens it at its checkpoint.
     pub(super) fn open(
         copy: &CopyCommand,
         table: &Table,
@@ -119,12 +117,12 @@ impl Dump {
         Ok((Out::File { file, path, state: Some(state) }, mark))
     }
 
-    /// The last token whose rows are all there.
+    /// Returns the token up to which all rows are written.
     pub(super) fn token(&self) -> i64 {
         self.mark.token
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows written.
     pub(super) fn rows(&self) -> u64 {
         self.rows
     }
@@ -143,13 +141,13 @@ impl Dump {
         Ok(())
     }
 
-    /// All rows up to the token are written.
+    /// Records that all rows up to `token` are written.
     pub(super) fn reach(&mut self, token: i64) -> Result<(), CopyError> {
         self.mark = Mark { token, bytes: self.bytes, rows: self.rows };
         if self.saved.0.elapsed() >= SAVE_EVERY { self.save() } else { Ok(()) }
     }
 
-    /// Writes down how far the file has come, after everything up to there is on disk.
+    /// Syncs the file and then saves the checkpoint.
     fn save(&mut self) -> Result<(), CopyError> {
         self.flush()?;
         if let Out::File { file, path, state: Some(state) } = &self.out {
@@ -176,7 +174,7 @@ impl Dump {
         Ok(())
     }
 
-    /// Ends the file; says how many rows it has.
+    /// Finishes the file and returns its row count.
     pub(super) fn finish(mut self) -> Result<u64, CopyError> {
         self.flush()?;
         let out = std::mem::replace(&mut self.out, Out::Closed);
@@ -189,7 +187,7 @@ impl Dump {
 }
 
 impl Drop for Dump {
-    /// A file that did not come to its end can be gone on with, if that can be written down.
+    /// Tries to save a checkpoint, so that an unfinished export can be resumed.
     fn drop(&mut self) {
         let Out::File { state: Some(_), .. } = &self.out else { return };
         match if self.saved.1 == self.mark { Ok(()) } else { self.save() } {

@@ -1,13 +1,11 @@
-//! The characters of a file, whatever program has saved it.
+//! Detects and decodes the character encoding of an input file.
 //!
-//! A byte order mark says what follows, and wins over ENCODING. Without one a file is UTF-8, unless
-//! ENCODING says otherwise: which of the many code pages it is, nobody can tell from the bytes.
-//!
-//! Callers: `input`, `options`.
+//! A byte order mark (BOM) overrides the ENCODING option. Without either, the file is read as
+//! UTF-8, because a code page cannot be detected from the bytes.
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, REPLACEMENT, UTF_8, UTF_16BE, UTF_16LE};
 
-/// The encoding of this name, as Python and browsers know it.
+/// Looks up an encoding by its Python or WHATWG name.
 pub(super) fn named(name: &str) -> Option<&'static Encoding> {
     let name = name.trim().to_ascii_lowercase().replace('_', "-");
     let tight = name.replace('-', "");
@@ -20,8 +18,7 @@ pub(super) fn named(name: &str) -> Option<&'static Encoding> {
     .filter(|found| *found != REPLACEMENT)
 }
 
-/// What a file that begins with these bytes says of itself: by its mark, or by the zeros that no text
-/// has in another encoding.
+/// Detects the encoding from a BOM, or from zero bytes, which occur only in UTF-16 text.
 pub(super) fn told_by(bytes: &[u8]) -> Option<&'static Encoding> {
     Encoding::for_bom(bytes).map(|(encoding, _)| encoding).or(match bytes {
         [0, low, ..] if *low != 0 => Some(UTF_16BE),
@@ -30,7 +27,7 @@ pub(super) fn told_by(bytes: &[u8]) -> Option<&'static Encoding> {
     })
 }
 
-/// Makes UTF-8 of what is in another encoding, piece by piece.
+/// An incremental decoder to UTF-8.
 pub(super) struct Reading {
     pub(super) encoding: &'static Encoding,
     decoder: Decoder,
@@ -43,12 +40,13 @@ impl std::fmt::Debug for Reading {
 }
 
 impl Reading {
-    /// Begins at the beginning of a file, where a mark may stand.
+    /// Creates a decoder for the start of a file. It skips a BOM.
     pub(super) fn new(encoding: &'static Encoding) -> Self {
         Self { encoding, decoder: encoding.new_decoder_with_bom_removal() }
     }
 
-    /// Adds the text of more bytes; `None` where they are no text.
+    /// Decodes more bytes and appends the text. Returns `None` if they are invalid in this
+    /// encoding.
     pub(super) fn put(&mut self, bytes: &[u8], is_last: bool, to: &mut Vec<u8>) -> Option<()> {
         let before = to.len();
         let room = self.decoder.max_utf8_buffer_length_without_replacement(bytes.len())?;

@@ -1,4 +1,4 @@
-//! Why a COPY did not come to its end.
+//! COPY errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,20 +8,20 @@ use driver::{BindError, ExecuteError};
 use super::record::RecordError;
 use crate::print::count_of_rows;
 
-/// Why a COPY failed. What it has done by then stays done.
+/// Why a COPY failed. Work done before the failure is not rolled back.
 #[derive(Debug, thiserror::Error)]
 #[expect(private_interfaces, reason = "only its text leaves this module")]
 pub(crate) enum CopyError {
-    /// No keyspace is named, nor in use.
+    /// The table name has no keyspace, and none is in use.
     #[error("no keyspace: USE one, or name the table with it")]
     NoKeyspace,
     /// There is no such table.
     #[error("there is no table {table}")]
     NoTable { table: String },
-    /// The server describes the table in an unknown way.
+    /// The server's description of the table could not be parsed.
     #[error("{table}: the node describes its columns in a way that this shell does not know")]
     Schema { table: String },
-    /// A column is of a type that cannot be copied.
+    /// A column has a type that COPY does not support.
     #[error("column {column} is of the type {kind}, which COPY does not know")]
     Kind { column: String, kind: String },
     /// There is no such column.
@@ -30,19 +30,19 @@ pub(crate) enum CopyError {
     /// A column is named more than once.
     #[error("column {column} is named twice")]
     Twice { column: String },
-    /// A row cannot be written without its key.
+    /// The file lacks a primary key column.
     #[error("the file must have column {column}, which belongs to the primary key")]
     NoKey { column: String },
-    /// Contexts are wanted of a table without.
+    /// SIBLINGS was requested for a last-write-wins table.
     #[error("{table} is a last-write-wins table: it has no siblings")]
     NoSiblings { table: String },
-    /// Contexts are wanted of a file without.
+    /// SIBLINGS was requested, but the file has no context column.
     #[error("SIBLINGS = true needs a file with a column context()")]
     NoContexts,
-    /// The first line of a file is missing.
+    /// The header line is missing.
     #[error("{file} has no header")]
     NoHeader { file: String },
-    /// Fields are separated by another sign than was said.
+    /// The file seems to use a different delimiter from the configured one.
     #[error(
         "the header is one column, {header}: if its fields are separated by {found:?}, say WITH \
          DELIMITER = '{found}'"
@@ -50,45 +50,45 @@ pub(crate) enum CopyError {
     Delimiter {
         /// The first line.
         header: String,
-        /// What separates its fields, as it seems.
+        /// The likely delimiter.
         found: char,
     },
-    /// A file has bytes that its encoding does not know.
+    /// The file has bytes that are invalid in its encoding.
     #[error("{file} is not written in {encoding}")]
     Encoding {
         /// Its name.
         file: String,
-        /// What it should be.
+        /// The expected encoding.
         encoding: &'static str,
     },
-    /// The first line is no header of the table.
+    /// The first line is not a valid header for the table.
     #[error(
         "the first line has '{column}', which is not a column of {table}: it should have names out of \
          {columns}; SKIPROWS leaves out lines above the header, SKIPCOLS columns"
     )]
     Header {
-        /// What stands in the first line.
+        /// The unknown name in the first line.
         column: String,
         /// The table.
         table: String,
         /// The columns that it has.
         columns: String,
     },
-    /// Standard input is a script already.
+    /// The shell is already reading statements from standard input.
     #[error("STDIN is what the shell takes its statements from: run it with -e or -f")]
     InputTaken,
-    /// A record has no end.
+    /// A record exceeds the size limit.
     #[error(
         "{file}: the record that begins in line {line} is longer than {max} bytes: an open quote?"
     )]
     TooLong { file: String, line: u64, max: usize },
-    /// A row of the table cannot be written down.
+    /// A row of the table cannot be converted to a record.
     #[error("a row of the table cannot be read: {0}")]
     Row(#[from] RecordError),
-    /// More rows failed than may.
+    /// The number of failed rows exceeded its limit.
     #[error("stopped after {} that {what}: see {file}", count_of_rows(*failed))]
     TooManyErrors { failed: u64, what: &'static str, file: String },
-    /// Some rows are not in the table.
+    /// Some rows were not imported.
     #[error(
         "{} failed: see {file} for the reason of each; COPY {table} FROM '{file}' WITH HEADER = \
          true{options} tries again{}",
@@ -98,13 +98,13 @@ pub(crate) enum CopyError {
     SomeFailed {
         /// How many.
         failed: u64,
-        /// Where they are.
+        /// The error file.
         file: String,
-        /// What else to say to have them read as before.
+        /// The options needed to import the error file.
         options: String,
-        /// Which table they did not enter.
+        /// The target table.
         table: String,
-        /// Why the first one did not, where that was in this run.
+        /// The reason for the first failure in this run, if any.
         first: Option<String>,
     },
     /// An earlier COPY of this file was interrupted.
@@ -113,7 +113,7 @@ pub(crate) enum CopyError {
          begins again (state in {state})"
     )]
     Begun { state: String },
-    /// What is beside the file is no state of this COPY.
+    /// The state file does not match this COPY.
     #[error("{state} is of another COPY: {why}")]
     State { state: String, why: String },
     /// A file cannot be read or written.
@@ -122,15 +122,15 @@ pub(crate) enum CopyError {
     /// Standard output cannot be written.
     #[error(transparent)]
     Output(io::Error),
-    /// The cluster did not do it.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
-    /// A statement does not take its values.
+    /// Values could not be bound to a statement.
     #[error(transparent)]
     Bind(#[from] BindError),
 }
 
-/// Says which file an error is of.
+/// Returns a function that adds the file name to an I/O error.
 pub(super) fn of_file(path: &Path) -> impl Fn(io::Error) -> CopyError {
     move |error| CopyError::File { path: path.to_owned(), error }
 }

@@ -1,9 +1,7 @@
-//! `COPY t TO`: the rows of a table into a file, in the order of the ring.
+//! `COPY t TO`: exports a table in token order.
 //!
-//! Several ranges of the ring are read at a time and written in order, so that how far the file has
-//! come is one token. Of each range that waits for its turn a few pages are in memory, no more.
-//!
-//! Callers: `copy`.
+//! Several token ranges are read concurrently but written in order, so a single token describes the
+//! progress. Each waiting range buffers only a few pages.
 
 use std::cell::RefCell;
 use std::iter;
@@ -22,14 +20,14 @@ use super::record::Layout;
 use super::retry::{Attempts, Retries};
 use super::table::Table;
 
-/// How many pages of a range are read before it is its turn.
+/// How many pages of a range are prefetched while it waits to be written.
 const PAGES_AHEAD: usize = 4;
-/// How many pages a range should have.
+/// The target number of pages per range.
 const PAGES_WANTED: u64 = 2;
-/// How long the bar is.
+/// The resolution of the progress bar.
 const BAR_LEN: u64 = 10_000;
 
-/// Copies the table; says how many rows it has written in which time.
+/// Exports the table, and returns the row count and elapsed time.
 pub(super) async fn export(
     session: &Session,
     copy: &CopyCommand,
@@ -72,14 +70,14 @@ pub(super) async fn export(
     Ok(Rate { rows: dump.finish()? - rows_before, took })
 }
 
-/// How far a token is on the way, of [`BAR_LEN`].
+/// Returns the progress at `token`, on a scale from 0 to [`BAR_LEN`].
 fn share(whole: TokenRange, token: i64) -> u64 {
     let done = TokenRange { after: whole.after, last: token }.width();
     let share = u128::from(done) * u128::from(BAR_LEN) / u128::from(whole.width().max(1));
     u64::try_from(share).unwrap_or(BAR_LEN)
 }
 
-/// Where rows come from.
+/// Reads token ranges from the table.
 struct Source<'a> {
     session: &'a Session,
     select: Prepared,
@@ -87,12 +85,12 @@ struct Source<'a> {
     retries: Retries,
 }
 
-/// A range of which the first pages are read.
+/// A range whose first pages have been prefetched.
 struct Part<'a> {
     range: TokenRange,
-    /// The pages that are read, in order.
+    /// The prefetched pages, in order.
     ahead: std::vec::IntoIter<Answer>,
-    /// What has the rest, if there may be more.
+    /// The remaining pages, if there may be more.
     rest: Option<Pages<'a>>,
     retries: Retries,
 }
@@ -115,7 +113,7 @@ impl<'a> Source<'a> {
                 None => is_whole = true,
             }
         }
-        // Later ranges should not wait for this one's turn to be as wide as they can.
+        // Adjust the range width now, so that later ranges need not wait until this one is written.
         let rows = ahead.iter().map(|page| page.rows.len() as u64).sum();
         ranges.borrow_mut().learn(range.width(), rows);
         let rest = (!is_whole).then_some(pages);
@@ -135,7 +133,8 @@ impl Part<'_> {
     }
 }
 
-/// The next page, asked for again where that may help: a page that was not answered is the next still.
+/// Fetches the next page, retrying transient errors. A failed fetch does not advance the paging
+/// state.
 async fn next_page(
     pages: &mut Pages<'_>,
     mut attempts: Attempts,

@@ -1,9 +1,7 @@
-//! The error file: rows that did not enter the table, with the reason of each.
+//! The error file: rows that were not imported, each with its reason.
 //!
-//! It is made when the first row fails, and has the form of the file that was read, so that a COPY of
-//! it tries the rows again.
-//!
-//! Callers: `import`.
+//! The file is created when the first row fails. It has the format of the input file, so that
+//! importing it retries those rows.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Seek as _, SeekFrom, Write as _};
@@ -14,7 +12,7 @@ use super::CopyError;
 use super::error::of_file;
 use super::record::Layout;
 
-/// How much of a reason is told beside the file, which has it whole.
+/// How much of a reason is shown on screen. The error file has the full text.
 const REASON_CHARS_MAX: usize = 200;
 
 /// The error file of one COPY.
@@ -28,12 +26,12 @@ pub(super) struct Failures {
 }
 
 impl Failures {
-    /// An error file without a row.
+    /// Starts with no failed rows.
     pub(super) fn new(path: PathBuf) -> Self {
         Self { path, file: None, bytes: 0, first: None }
     }
 
-    /// An error file whose first bytes are right.
+    /// Reopens an error file, truncating it to the checkpointed length.
     pub(super) fn resume(path: PathBuf, bytes: u64) -> Result<Self, CopyError> {
         if bytes == 0 {
             return Ok(Self::new(path));
@@ -48,12 +46,12 @@ impl Failures {
         Ok(Self { path, file: Some(file), bytes, first: None })
     }
 
-    /// How long it is.
+    /// Returns the file's length in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Why the first row of this run failed, not longer than a line or two.
+    /// Returns the reason for the first failure in this run, truncated for display.
     pub(super) fn first(&self) -> Option<String> {
         self.first.clone()
     }
@@ -63,7 +61,7 @@ impl Failures {
         self.path.display().to_string()
     }
 
-    /// Keeps a row.
+    /// Appends a failed row.
     pub(super) fn put(
         &mut self,
         layout: &Layout,
@@ -82,7 +80,7 @@ impl Failures {
         file.write_all(&out).map_err(of_file(&self.path))
     }
 
-    /// The file of an earlier COPY gets another name, which no file has yet.
+    /// Creates the file. An error file from an earlier COPY is first renamed to an unused name.
     fn create(&self) -> Result<File, CopyError> {
         if self.path.is_file() {
             let ends = iter::once(String::new()).chain((2..).map(|number: u32| number.to_string()));
@@ -93,14 +91,14 @@ impl Failures {
         File::create(&self.path).map_err(of_file(&self.path))
     }
 
-    /// Waits until the rows are on disk.
+    /// Syncs the file to disk.
     pub(super) fn sync(&self) -> Result<(), CopyError> {
         self.file.as_ref().map_or(Ok(()), File::sync_data).map_err(of_file(&self.path))
     }
 }
 
-/// The name of the error file: the one that is wanted, unless that is the file that is copied, as
-/// when the rows of an error file are tried again.
+/// Chooses the name of the error file. It is `wanted`, unless that is the input file, as happens
+/// when an error file is imported.
 pub(super) fn name(wanted: PathBuf, copied: Option<&Path>) -> PathBuf {
     let whole = |path: &Path| path.canonicalize().ok();
     let is_copied = copied.and_then(whole).is_some_and(|copied| whole(&wanted) == Some(copied));
@@ -155,7 +153,7 @@ mod tests {
     fn the_file_that_is_copied_is_no_error_file() {
         let directory = tempfile::tempdir().unwrap();
         let [one, two] = ["one", "two"].map(|file| directory.path().join(file));
-        assert_eq!(name(one.clone(), Some(&one)), one); // There is none yet.
+        assert_eq!(name(one.clone(), Some(&one)), one); // The file does not exist yet.
         fs::write(&one, "").unwrap();
         let other_way = directory.path().join(".").join("one");
         assert_eq!(name(one.clone(), Some(&other_way)), directory.path().join("one.again"));

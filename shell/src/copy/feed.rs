@@ -1,11 +1,11 @@
-//! The rows of a file, in units that are written on their own.
+//! Groups the rows of a file into units that are written independently.
 //!
-//! Of a table that keeps siblings neighbours with the same primary key are one unit: the versions
-//! of one row. Elsewhere each row is one, and carries the time of its write: when the COPY began,
-//! and a microsecond for each row before it. So rows keep their order however they are written, a
-//! repeat changes nothing, and what others write meanwhile stays.
+//! For a siblings table, adjacent rows with the same primary key form one unit: they are the
+//! versions of one row.
 //!
-//! Callers: `import`.
+//! For other tables, each row is a unit with an explicit write timestamp: the start time of the
+//! COPY plus one microsecond for each earlier row. So later rows win regardless of write order,
+//! retries are idempotent, and concurrent writes by other clients are not overwritten.
 
 use std::collections::BTreeSet;
 
@@ -17,43 +17,44 @@ use super::input::{Input, Record, line_ends};
 use super::options::Options;
 use super::record::{Decoded, Layout};
 
-/// How many rows of one key are written together at most; a row has fewer versions than that.
+/// The maximum number of rows in a unit. No table row has this many versions.
 const UNIT_ROWS_MAX: usize = 10_000;
-/// How many bytes they have at most; a row has fewer, for one answer holds all its versions.
+/// The maximum size of a unit. A table row is smaller, because all its versions fit in one
+/// response.
 const UNIT_BYTES_MAX: usize = 64 << 20;
 
 /// One row of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
-    /// The row as it stands in the file, for the error file.
+    /// The row's original text, for the error file.
     pub(super) text: Vec<u8>,
     /// Its values, in the order of the layout.
     pub(super) values: Vec<Option<Bytes>>,
     pub(super) context: Option<Bytes>,
-    /// Whether an earlier COPY has refused it, or perhaps only seemed to.
+    /// Whether an earlier COPY reported the row as failed. It may have been written anyway.
     pub(super) was_refused: bool,
-    /// The time of its write, where the last write wins.
+    /// The write timestamp, for last-write-wins tables.
     pub(super) time_us: i64,
 }
 
 impl Line {
-    /// How much memory it takes, about.
+    /// Estimates the row's memory use.
     fn bytes(&self) -> usize {
         self.text.len() + self.values.iter().flatten().map(Bytes::len).sum::<usize>()
     }
 }
 
-/// Where an import begins or continues.
+/// Where an import starts or resumes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Begin {
     pub(super) spot: Spot,
-    /// Rows after that which are done with already.
+    /// Rows after `spot` that need no further processing.
     pub(super) settled: BTreeSet<u64>,
     /// When the COPY began, in microseconds since the Unix epoch.
     pub(super) time_us: i64,
 }
 
-/// Rows that stand together.
+/// Adjacent rows that are processed together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Unit {
     /// The number of the first row, counted from 0.
@@ -63,23 +64,23 @@ pub(super) struct Unit {
     pub(super) content: Content,
 }
 
-/// What there is to do with a unit.
+/// The contents of a unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Content {
-    /// Rows of one key, in the order of the file, never none; and how much memory they take, about.
+    /// One or more rows with the same key, in file order, and their estimated memory use.
     Rows(Vec<Line>, usize),
-    /// A record that is no row.
+    /// A malformed record.
     Refused { text: Vec<u8>, reason: String },
-    /// A record that nobody wants.
+    /// A record that is skipped.
     Skipped,
 }
 
-/// Takes the units out of a file.
+/// Reads units from a file.
 #[derive(Debug)]
 pub(super) struct Feed {
     input: Input,
     layout: Layout,
-    /// Where the primary key is in the layout; none where each row is a unit.
+    /// The indexes of the primary key columns in the layout, or `None` if each row is a unit.
     key: Option<Vec<usize>>,
     skip_rows: u64,
     rows_max: u64,
@@ -89,7 +90,7 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    /// The units from a place in the file on.
+    /// Creates a feed that starts at the position in `begin`.
     pub(super) fn new(
         mut input: Input,
         layout: Layout,
@@ -104,7 +105,7 @@ impl Feed {
         Ok(Self { input, layout, key, skip_rows, rows_max, begin, open: None })
     }
 
-    /// The next unit, `None` after the last one. Who stops waiting for it loses nothing.
+    /// Returns the next unit, or `None` after the last one. This method is cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<Unit>, CopyError> {
         loop {
             let Some(unit) = self.one().await? else { return Ok(self.open.take()) };
@@ -118,7 +119,7 @@ impl Feed {
         }
     }
 
-    /// The unit of the next record alone.
+    /// Reads the next record as a single-row unit.
     async fn one(&mut self) -> Result<Option<Unit>, CopyError> {
         let first = self.input.spot().rows;
         if first >= self.rows_max {
@@ -148,7 +149,7 @@ impl Feed {
         }
     }
 
-    /// Adds the unit to the open one, if they have one key; else it comes back.
+    /// Appends the unit to the open one if they have the same key. Otherwise returns it.
     fn joined(&mut self, unit: Unit) -> Option<Unit> {
         let Some(Unit { end, content: Content::Rows(rows, bytes), .. }) = &mut self.open else {
             return Some(unit);
@@ -203,7 +204,7 @@ mod tests {
         units
     }
 
-    /// Of each unit its first row, its end, and how many rows are to be written.
+    /// Returns each unit's first row, its end, and its number of rows to write.
     fn shape(units: &[Unit]) -> Vec<(u64, u64, usize)> {
         let rows = |unit: &Unit| match &unit.content {
             Content::Rows(rows, _) => rows.len(),

@@ -1,10 +1,8 @@
-//! What a `COPY` says: which table and columns, which way, which file, which options.
+//! Parses a `COPY` command: table, columns, direction, file and options.
 //!
 //! ```text
 //! COPY [keyspace.]table [(column, …)] TO|FROM 'file'|STDOUT|STDIN [WITH option = value [AND …]]
 //! ```
-//!
-//! Callers: `command`. Pure.
 
 use std::iter::Peekable;
 use std::path::PathBuf;
@@ -14,19 +12,19 @@ use sql::{Name, Qualified};
 
 use super::options::{OptionError, Options};
 
-/// A `COPY` as it was written.
+/// A parsed `COPY` command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CopyCommand {
     pub(super) table: Qualified,
-    /// The columns that are named; all of the table if none is.
+    /// The listed columns. Empty means all columns.
     pub(super) columns: Vec<String>,
     pub(super) way: Way,
-    /// The file; none is standard output or input.
+    /// The file, or `None` for standard output or input.
     pub(super) file: Option<PathBuf>,
     pub(super) options: Options,
 }
 
-/// Whether rows leave the table or enter it.
+/// The direction of a COPY: export or import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
     To,
@@ -42,24 +40,24 @@ impl Way {
     }
 }
 
-/// Why a text that begins with COPY is none.
+/// Why a COPY command is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FormError {
-    /// Something else stands where this was expected.
+    /// An unexpected token.
     #[error("expected {wanted} instead of {found}; {FORM}")]
     Expected {
-        /// What could stand there.
+        /// What was expected.
         wanted: &'static str,
-        /// What does.
+        /// What was found.
         found: String,
     },
-    /// A quotation has no end.
+    /// A quote is not closed.
     #[error("{quote} is not closed")]
     Open {
         /// The quotation mark.
         quote: char,
     },
-    /// An option is none, or has no such value.
+    /// An option is unknown or has an invalid value.
     #[error(transparent)]
     Option(#[from] OptionError),
 }
@@ -67,19 +65,19 @@ pub(crate) enum FormError {
 const FORM: &str = "the form is COPY table [(columns)] TO|FROM 'file'|STDOUT|STDIN \
                     [WITH option = value AND …]";
 
-/// Whether a text is a COPY, whole or not.
+/// Whether a text starts with COPY. It need not be complete.
 pub(crate) fn is_copy(text: &str) -> bool {
     text.split_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("COPY"))
 }
 
 impl CopyCommand {
-    /// The COPY that a text without its semicolon is; `None` if it is something else.
+    /// Parses a COPY command. Returns `None` if the text does not start with COPY.
     pub(crate) fn parse(text: &str) -> Option<Result<Self, FormError>> {
         is_copy(text).then(|| tokens(text).and_then(|tokens| Reader::new(tokens).copy()))
     }
 }
 
-/// A piece of the text that means something.
+/// A lexical token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Token {
     /// A name without quotes, a keyword or a number.
@@ -124,12 +122,12 @@ fn tokens(text: &str) -> Result<Vec<Token>, FormError> {
     Ok(tokens)
 }
 
-/// Of a number, too, so that `-1` is one word.
+/// Whether a character can be part of a word. Signs count, so that `-1` is one word.
 fn is_of_word(char: char) -> bool {
     char.is_alphanumeric() || matches!(char, '_' | '-' | '+')
 }
 
-/// The inside of a quotation, whose mark stands for itself when it is doubled.
+/// Reads the contents of a quoted string, in which a doubled quote is a literal one.
 fn quotation(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, FormError> {
     let mut text = String::new();
     loop {
@@ -143,7 +141,7 @@ fn quotation(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, For
     }
 }
 
-/// What is left of a COPY.
+/// A parser over the remaining tokens.
 struct Reader(Peekable<std::vec::IntoIter<Token>>);
 
 impl Reader {
@@ -193,7 +191,7 @@ impl Reader {
         }
     }
 
-    /// The names of the options in upper case, with their values.
+    /// Parses the options into upper-case names and their values.
     fn options(&mut self) -> Result<Vec<(String, String)>, FormError> {
         let mut options = Vec::new();
         if self.0.peek().is_none() {
@@ -220,7 +218,7 @@ impl Reader {
         }
     }
 
-    /// A name: in lower case unless it is quoted.
+    /// Parses a name, lowercasing it unless it is quoted.
     fn name(&mut self, wanted: &'static str) -> Result<String, FormError> {
         match self.0.next_if(|next| matches!(next, Token::Word(_) | Token::Name(_))) {
             Some(Token::Word(word)) => Ok(word.to_lowercase()),
@@ -229,7 +227,7 @@ impl Reader {
         }
     }
 
-    /// One of these keywords, in upper case.
+    /// Parses one of these keywords and returns it in upper case.
     fn word(&mut self, words: &[&str], wanted: &'static str) -> Result<String, FormError> {
         let is_one = |next: &Token| match next {
             Token::Word(word) => words.iter().any(|it| it.eq_ignore_ascii_case(word)),

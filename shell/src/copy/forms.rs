@@ -1,5 +1,5 @@
-//! One small file as people, spreadsheets and other systems save it: each form has the same rows, or an
-//! error that names the cause.
+//! Tests one small file in the variants that users, spreadsheets and other systems produce. Each
+//! variant must yield the same rows, or an error that names the cause.
 
 use std::fs;
 
@@ -27,7 +27,7 @@ fn file(delimiter: char, end: &str) -> String {
     lines.map(|line| line.join(&delimiter.to_string()) + end).collect()
 }
 
-/// The rows of a file, as constants, or why it has none.
+/// Returns the rows of a file as CQL constants, or the error.
 async fn rows(bytes: &[u8], with: &str) -> Result<Vec<String>, String> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("t.csv");

@@ -1,38 +1,36 @@
-//! Up to where the rows of a file are done, while they end in another order than they began.
+//! Tracks the completed prefix of a file, while rows complete out of order.
 //!
 //! ```text
 //! rows   0 1 2 3 4 5 6 7 …
-//!        x x x . x . .        done up to 3; row 4 is done, too, and counts as soon as 3 is
+//!        x x x . x . .        the frontier is at row 3; row 4 is done and counts once row 3 is
 //! ```
-//!
-//! Callers: `import`. Pure.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// A place between two records of a file.
+/// A position between two records of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Spot {
     /// How many records are before it.
     pub(super) rows: u64,
-    /// How many bytes.
+    /// How many bytes are before it.
     pub(super) bytes: u64,
-    /// How many lines.
+    /// How many lines are before it.
     pub(super) lines: u64,
 }
 
-/// What is done.
+/// The set of completed rows.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Frontier {
     /// Everything before this is done.
     spot: Spot,
-    /// What is done beyond it: the number of a first row, and the end.
+    /// Completed runs after `spot`, mapping the first row of each to its end.
     beyond: BTreeMap<u64, Spot>,
 }
 
 impl Frontier {
-    /// Everything before this is done, and nothing else.
+    /// Creates a frontier at which exactly the rows before `spot` are done.
     pub(super) fn at(spot: Spot) -> Self {
         Self { spot, beyond: BTreeMap::new() }
     }
@@ -41,7 +39,7 @@ impl Frontier {
         self.spot
     }
 
-    /// The rows from this one up to the end are done.
+    /// Marks the rows from `first` up to `end` as done.
     pub(super) fn done(&mut self, first: u64, end: Spot) {
         self.beyond.insert(first, end);
         while let Some(end) = self.beyond.remove(&self.spot.rows) {

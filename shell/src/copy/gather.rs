@@ -1,7 +1,6 @@
-//! Units that wait for others with the same replicas, to be written by one request.
+//! Batches units by replica set, so that one request can write several.
 //!
-//! Rows of a dump stand in the order of the ring, so neighbours have their replicas in common and wait
-//! for a moment only. Callers: `import`. Pure.
+//! An exported file is in token order, so adjacent rows share replicas and batches fill quickly.
 
 use std::collections::BTreeMap;
 
@@ -18,26 +17,26 @@ pub(super) struct Rows {
     /// Where the last one ends.
     pub(super) end: Spot,
     pub(super) lines: Vec<Line>,
-    /// How much memory they take, about.
+    /// Their estimated memory use.
     pub(super) bytes: usize,
 }
 
-/// How many batches of rows wait at most.
+/// The most rows that may be waiting, as a multiple of the batch size.
 const BATCHES_MAX: usize = 64;
-/// A batch of so many bytes waits for no more. That is well below `guardrails.batch_bytes_max` of
-/// the nodes, which count what they store of each value as well; what they refuse is written row by
-/// row.
+/// A batch is sent when it reaches this size. This is well below the nodes'
+/// `guardrails.batch_bytes_max`, which also counts per-value storage overhead. A rejected batch is
+/// written row by row.
 const BATCH_BYTES: usize = 1 << 20;
-/// No more rows are read while those that wait or are under way take so much memory.
+/// Reading pauses while waiting and in-flight rows use this much memory.
 const HELD_BYTES_MAX: usize = 64 << 20;
 
-/// Units by their replicas.
+/// Waiting units, grouped by replica set.
 #[derive(Debug)]
 pub(super) struct Gather {
     waiting: BTreeMap<Vec<Uuid>, Batch>,
-    /// How many units wait.
+    /// How many units are waiting.
     units: usize,
-    /// How much memory those take that are not [done](Self::done).
+    /// The memory used by units that are not yet [done](Self::done).
     held_bytes: usize,
     batch_max: usize,
 }
@@ -49,12 +48,12 @@ struct Batch {
 }
 
 impl Gather {
-    /// Batches of so many units at most.
+    /// Creates a batcher with at most `batch_max` units per batch.
     pub(super) fn new(batch_max: usize) -> Self {
         Self { waiting: BTreeMap::new(), units: 0, held_bytes: 0, batch_max }
     }
 
-    /// Takes a unit; hands out a batch that is whole by it.
+    /// Adds a unit. Returns its batch if that is now full.
     pub(super) fn put(&mut self, replicas: &[Uuid], rows: Rows) -> Option<Vec<Rows>> {
         let batch = self.waiting.entry(replicas.to_vec()).or_default();
         self.held_bytes += rows.bytes;
@@ -65,19 +64,19 @@ impl Gather {
         if is_whole { self.take(replicas) } else { None }
     }
 
-    /// A unit that was handed out is written, or will not be.
+    /// Releases the memory of a unit that was written or has failed.
     pub(super) fn done(&mut self, rows: &Rows) {
         self.held_bytes -= rows.bytes;
     }
 
-    /// Hands out the largest batch that waits.
+    /// Removes and returns the largest waiting batch.
     pub(super) fn largest(&mut self) -> Option<Vec<Rows>> {
         let largest = self.waiting.iter().max_by_key(|(_, batch)| batch.units.len());
         let replicas = largest?.0.clone();
         self.take(&replicas)
     }
 
-    /// Whether there are enough, so that some should go before more come.
+    /// Whether some units must be written before more are added.
     pub(super) fn is_full(&self) -> bool {
         self.units >= BATCHES_MAX * self.batch_max || self.held_bytes >= HELD_BYTES_MAX
     }

@@ -1,6 +1,4 @@
-//! What the columns of a file are: those that are named, or else what its first line says.
-//!
-//! Callers: `import`.
+//! Determines the columns of an input file, from the COPY command or else from the header line.
 
 use super::CopyError;
 use super::form::CopyCommand;
@@ -9,13 +7,13 @@ use super::options::{FileFormat, Options};
 use super::record::Layout;
 use super::table::Table;
 
-/// What separates the fields of files that people have.
+/// Common field delimiters.
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 
-/// The layout of a file, whose header is read if it has one, and how many of the next rows to leave out.
+/// Reads the header, if any. Returns the file's layout and how many of the next rows to skip.
 ///
-/// SKIPROWS is about rows, as in cqlsh, unless the first line is no header: then it is about the lines
-/// above the header.
+/// SKIPROWS normally counts data rows, as in cqlsh. If the first line is not a valid header, it
+/// counts the lines above the header instead.
 pub(super) async fn layout(
     copy: &CopyCommand,
     table: &Table,
@@ -58,9 +56,9 @@ pub(super) async fn layout(
     Err(first_error.expect("the first line was looked at"))
 }
 
-/// Why the first line, which has this name in it, is none of names.
+/// Builds the error for a first line that contains the unknown name `column`.
 fn not_a_header(names: &[String], column: String, table: &Table) -> CopyError {
-    // Spreadsheets take the delimiter from the country, and say so nowhere.
+    // Spreadsheets choose the delimiter by locale and do not record it in the file.
     let found = column.chars().find(|char| DELIMITERS.contains(char)).filter(|_| names.len() == 1);
     if let Some(found) = found {
         return CopyError::Delimiter { header: column, found };
@@ -80,7 +78,7 @@ fn named(options: &Options, copy: &CopyCommand, table: &Table) -> Result<Layout,
     Layout::of_names(options, table, &names)
 }
 
-/// The delimiter that a line for spreadsheets declares: `sep=;`.
+/// Parses a spreadsheet delimiter declaration such as `sep=;`.
 fn declared(line: &[u8]) -> Option<u8> {
     match line.trim_ascii_end().strip_prefix(b"sep=") {
         Some([delimiter]) => Some(*delimiter),

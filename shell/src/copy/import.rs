@@ -1,14 +1,12 @@
-//! `COPY t FROM`: the rows of a file into a table.
+//! `COPY t FROM`: imports a file into a table.
 //!
 //! ```text
-//! file -> input (records) -> feed (units of one key) -> gather -> target (many at a time) -> ledger
+//! file -> input (records) -> feed (units of one key) -> gather -> target (concurrent) -> ledger
 //! ```
 //!
-//! Prepared statements are routed by token, so each row goes to one of its replicas. Rows end in another
-//! order than they began; the ledger knows up to where all are done, and no row is sent that is far
-//! beyond what was written down of that.
-//!
-//! Callers: `copy`.
+//! Prepared statements are routed by token, so each row goes to one of its replicas. Rows complete
+//! out of order. The ledger tracks the completed prefix, and limits how far beyond the saved
+//! checkpoint a row may be sent.
 
 use driver::Session;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -27,26 +25,26 @@ use super::retry::Retries;
 use super::table::Table;
 use super::target::{Doubt, Target, Written};
 
-/// How long to wait where the rate of rows is at its bound, or the input pauses.
+/// How long to wait when the rate limit is reached or the input stalls.
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
 
-/// How many rows are read per second at most, whatever is allowed: each has a time of its own, a
-/// microsecond after the last, and none may lie far ahead of the clock.
+/// The hard limit on rows per second. Each row's timestamp is one microsecond after the previous
+/// one, and timestamps must not run far ahead of the clock.
 const RATE_MAX: u32 = 1_000_000;
 
-/// What a COPY FROM has done.
+/// The result of a COPY FROM.
 #[derive(Debug, Clone)]
 pub(super) struct Imported {
     /// The rows that were read.
     pub(super) rate: Rate,
     pub(super) outcome: Outcome,
-    /// Where rows are that failed.
+    /// The file that contains the failed rows.
     pub(super) error_file: String,
-    /// Why the first of them did.
+    /// The reason for the first failure.
     pub(super) first_failure: Option<String>,
 }
 
-/// Copies the file.
+/// Imports the file.
 pub(super) async fn import(
     session: &Session,
     copy: &CopyCommand,
@@ -77,7 +75,7 @@ pub(super) async fn import(
     Ok(Imported { rate, outcome: ledger.finish()?, error_file, first_failure })
 }
 
-/// Writes what the feed has; says how many rows that were, and which to look at once more.
+/// Writes all units of the feed. Returns the row count and the rows to check for duplicates.
 async fn run(
     target: &Target<'_>,
     mut feed: Feed,
@@ -111,7 +109,8 @@ async fn run(
                     is_fed = true;
                     None
                 },
-                // Rows do not wait for others that a person has yet to write.
+                // Flush a partial batch, so that rows do not wait for input that the user has yet
+                // to type.
                 () = tokio::time::sleep(PAUSE) => if has_room { gather.largest() } else { None },
             },
             batch => batch,
@@ -124,14 +123,15 @@ async fn run(
     }
 }
 
-/// Whether so many rows are more than the rate allows by now. A second's worth may come at once, so
-/// that a short stop is made good.
+/// Whether `rows` exceeds the rate limit so far. A burst of one second's worth is allowed, to catch
+/// up after a short stall.
 fn is_paced(options: &Options, rows: u64, progress: &Progress) -> bool {
     let rate = u128::from(options.rate_max.get().min(RATE_MAX));
     u128::from(rows) > rate + progress.took().as_millis() * rate / 1_000
 }
 
-/// Puts a unit to those that are to be written, or in the books if it is none; a batch that is whole.
+/// Queues a unit for writing, or records it in the ledger if it has no rows. Returns a batch if one
+/// is full.
 fn take(
     target: &Target<'_>,
     ledger: &mut Ledger,

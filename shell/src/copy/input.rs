@@ -1,9 +1,7 @@
-//! The bytes of a file or of standard input, cut into records.
+//! Splits a file or standard input into records.
 //!
-//! Files are read where the COPY runs, which is the shell's own thread; what comes over standard input
-//! is waited for by a thread, for that may take a person's time.
-//!
-//! Callers: `feed`.
+//! Files are read on the shell's own thread, which runs the COPY. Standard input is read by a
+//! separate thread, because it may block while the user types.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -25,18 +23,18 @@ use super::record::{Found, Layout};
 
 /// How much is read at a time.
 const CHUNK: usize = 256 << 10;
-/// How long a record may be: more than any frame of a request.
+/// The maximum size of a record. It is larger than any request frame.
 const RECORD_BYTES_MAX: usize = 32 << 20;
-/// How many chunks of standard input wait to be read.
+/// How many chunks of standard input may be queued.
 const CHUNKS_MAX: usize = 16;
-/// What some programs put before the first record, to say that the file is UTF-8.
+/// The UTF-8 byte order mark, which some programs write before the first record.
 const MARK: &[u8] = b"\xef\xbb\xbf";
-/// What ends standard input before its end.
+/// The line that ends the data on standard input.
 const END: &[u8] = b"\\.";
-/// How often the thread that waits for standard input looks whether it is still wanted.
+/// How often the standard input thread checks whether it should exit.
 const LOOK_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 
-/// One record as it stands in the file.
+/// One raw record of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) text: Vec<u8>,
@@ -45,20 +43,20 @@ pub(super) struct Record {
     pub(super) end: Spot,
 }
 
-/// Where records come from.
+/// A source of records.
 #[derive(Debug)]
 pub(super) struct Input {
     name: String,
     from: From,
-    /// What is read and not yet cut, from `at` on.
+    /// Buffered input. The bytes from `at` onwards are not yet consumed.
     buffer: Vec<u8>,
     at: usize,
-    /// Where `at` is.
+    /// The file position of `at`.
     spot: Spot,
     is_end: bool,
-    /// What makes UTF-8 of the bytes, where they are not; places in the file are then those of its text.
+    /// The decoder, if the file is not UTF-8. Positions then refer to the decoded text.
     reading: Option<Reading>,
-    /// How many bytes of text are left out until the place where the file is gone on with.
+    /// How many decoded bytes remain to be skipped to reach the resume position.
     skipping: u64,
 }
 
@@ -69,13 +67,13 @@ enum From {
 }
 
 impl Input {
-    /// The records of a file.
+    /// Reads records from a file.
     pub(super) fn of_file(path: &Path) -> Result<Self, CopyError> {
         let file = File::open(path).map_err(of_file(path))?;
         Ok(Self::new(path.display().to_string(), From::File(file)))
     }
 
-    /// The records of standard input.
+    /// Reads records from standard input.
     pub(super) fn standard() -> Result<Self, CopyError> {
         let standard = Standard::start().map_err(of_file(Path::new("standard input")))?;
         Ok(Self::new("standard input".to_owned(), From::Standard(standard)))
@@ -87,8 +85,8 @@ impl Input {
         Self { name, from, buffer, at: 0, spot, is_end: false, reading, skipping: 0 }
     }
 
-    /// Finds out what the file is written in, by its first bytes or else by what was said, and leaves the
-    /// byte order mark out.
+    /// Determines the encoding from the first bytes, or else from `said`, and skips the byte order
+    /// mark.
     pub(super) async fn begin(&mut self, said: Option<&'static Encoding>) -> Result<(), CopyError> {
         while self.buffer.len() < MARK.len() && !self.is_end {
             self.fill().await?;
@@ -104,18 +102,18 @@ impl Input {
         Ok(())
     }
 
-    /// The length of a file that can be gone on with.
+    /// Returns the length of a regular file. Other inputs cannot be resumed and return `None`.
     pub(super) fn len(&self) -> Option<u64> {
         let From::File(file) = &self.from else { return None };
         file.metadata().ok().filter(std::fs::Metadata::is_file).map(|file| file.len())
     }
 
-    /// Where the next record begins, or space before it.
+    /// Returns the position of the next record, or of blank lines before it.
     pub(super) fn spot(&self) -> Spot {
         self.spot
     }
 
-    /// Goes on at a place where a record begins.
+    /// Seeks to the start of a record.
     pub(super) fn go_to(&mut self, spot: Spot) -> Result<(), CopyError> {
         if let From::File(file) = &mut self.from {
             let begin = match &mut self.reading {
@@ -133,7 +131,7 @@ impl Input {
         Ok(())
     }
 
-    /// A line of names, which is no record.
+    /// Reads a header line, which does not count as a row.
     pub(super) async fn header(&mut self, layout: &Layout) -> Result<Record, CopyError> {
         let header = self.next(layout).await?;
         let mut header = header.ok_or(CopyError::NoHeader { file: self.name.clone() })?;
@@ -178,7 +176,7 @@ impl Input {
             let (file, line) = (self.name.clone(), self.spot.lines + 1);
             return Err(CopyError::TooLong { file, line, max: RECORD_BYTES_MAX });
         }
-        // At least as much again, so that a long record is not scanned over and over.
+        // Read at least as much as is buffered, so that a long record is not rescanned many times.
         let wanted = CHUNK.max(self.buffer.len());
         let before = self.buffer.len();
         let read = match &mut self.from {
@@ -196,7 +194,7 @@ impl Input {
         Ok(())
     }
 
-    /// Adds the text of bytes that are not UTF-8.
+    /// Decodes bytes that are not UTF-8 and appends the text to the buffer.
     fn decode(&mut self, bytes: &[u8]) -> Result<(), CopyError> {
         let Some(reading) = &mut self.reading else { return Ok(()) };
         reading.put(bytes, self.is_end, &mut self.buffer).ok_or_else(|| CopyError::Encoding {
@@ -210,7 +208,7 @@ impl Input {
     }
 }
 
-/// How many lines end in a text: with a line feed, a carriage return, or both.
+/// Counts line terminators: LF, CR or CRLF.
 pub(super) fn line_ends(text: &[u8]) -> u64 {
     let is_end = |(place, byte): (usize, &u8)| match byte {
         b'\n' => true,
@@ -220,7 +218,7 @@ pub(super) fn line_ends(text: &[u8]) -> u64 {
     text.iter().enumerate().filter(|it| is_end(*it)).count() as u64
 }
 
-/// Standard input, read by a thread that ends when nobody wants it any more.
+/// Standard input, read by a thread that exits when this value is dropped.
 #[derive(Debug)]
 struct Standard {
     chunks: mpsc::Receiver<io::Result<Vec<u8>>>,
@@ -258,9 +256,9 @@ impl Drop for Standard {
     }
 }
 
-/// What has come, empty at the end; `None` when nobody wants more.
+/// Reads the next chunk, which is empty at end of input. Returns `None` once `is_over` is set.
 ///
-/// Nothing is read before there is something, so that what comes later is left to others.
+/// It polls before reading, so that input that arrives after the COPY is left for the shell.
 fn chunk(is_over: &AtomicBool) -> io::Result<Option<Vec<u8>>> {
     let stdin = rustix::stdio::stdin();
     while !is_over.load(Ordering::Relaxed) {

@@ -1,31 +1,31 @@
-//! Rows as objects of JSON, a line each.
+//! JSON Lines: one JSON object per row.
 //!
-//! Values are written as `--format json` writes them, and read in that form or as the text that a
-//! field of CSV has. Callers: `record`. Pure.
+//! Values are written as by `--format json`. They can be read in that form, or as strings with the
+//! text of a CSV field.
 
 use serde_json::{Map, Value as Json};
 use types::{CqlType, Value};
 
 use super::value::{self, FieldError};
 
-/// Why something is no value of a column.
+/// Why a JSON value is invalid for a column.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum JsonError {
-    /// Another kind of value of JSON is wanted.
+    /// The JSON value has the wrong type.
     #[error("{found} is not {}", kind.with_article())]
     Mismatch { kind: CqlType, found: &'static str },
-    /// Null where no null may be.
+    /// A collection contains null.
     #[error("null inside {kind}")]
     NullElement { kind: CqlType },
-    /// A number of which only some digits were read.
+    /// The JSON parser may have dropped digits of a number.
     #[error("{kind} has more digits than a number of JSON keeps: write it as a text")]
     Digits { kind: CqlType },
-    /// A text that is no value of the type.
+    /// A string is not a valid value of the type.
     #[error(transparent)]
     Field(#[from] FieldError),
 }
 
-/// The value of `kind` that JSON is; `None` for null.
+/// Converts JSON to a value of `kind`. Returns `None` for null.
 pub(super) fn read(
     kind: &CqlType,
     json: &Json,
@@ -49,7 +49,7 @@ pub(super) fn read(
         (CqlType::Text | CqlType::Ascii | CqlType::Boolean, Json::Number(_)) => {
             return Err(mismatch("a number"));
         }
-        // What is no integer of 64 bits has gone through a float on its way here.
+        // Any number other than a 64-bit integer was parsed as a float and may be inexact.
         (CqlType::Decimal | CqlType::Varint, Json::Number(number)) if number.is_f64() => {
             return Err(JsonError::Digits { kind: kind.clone() });
         }
@@ -84,7 +84,7 @@ pub(super) fn read(
     }))
 }
 
-/// Writes a row with the end of its line.
+/// Writes a row and its line terminator.
 pub(super) fn put(row: Map<String, Json>, out: &mut Vec<u8>) {
     out.extend_from_slice(Json::Object(row).to_string().as_bytes());
     out.push(b'\n');
@@ -143,7 +143,7 @@ mod tests {
             let json: Json = serde_json::from_str(&text).unwrap();
             let again = read(&kind, &json, &Dialect::default().booleans);
             let again = again.unwrap_or_else(|error| panic!("{text}: {error}")).unwrap();
-            // Keys that look alike as texts are one in an object: the last stays, as in a map.
+            // Keys with the same text collapse in a JSON object. The last one wins, as in a map.
             prop_assert_eq!(again.encode(&kind).unwrap(), value.encode(&kind).unwrap(), "{}", text);
         }
     }

@@ -1,21 +1,19 @@
-//! Rows of siblings tables that were written again because a write was not answered.
+//! Detects duplicates among siblings-table rows that were rewritten after a write got no response.
 //!
-//! They were looked for at all replicas before, but a node that stalled may carry the first write
-//! out later still, and then there are two. So at the end of a COPY they are looked at once more,
-//! and it is said which are there more often than in the file. Nothing is taken back: only a person
-//! knows whether somebody else has written the same.
-//!
-//! Callers: `import`.
+//! Before the retry, all replicas were checked for the row. But a stalled node may apply the first
+//! write even later, which creates a duplicate. So these rows are read again at the end of the
+//! COPY, and those that occur more often than in the file are reported. They are not deleted,
+//! because only the user knows whether another client wrote the same value.
 
 use super::gather::Rows;
 use super::ledger::Outcome;
 use super::target::Target;
 use crate::screen::note;
 
-/// How much memory the rows may take; what comes after that is counted only.
+/// The memory limit for these rows. Further rows are counted but not checked.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Rows that are to be looked at.
+/// The rows to check.
 #[derive(Debug, Default)]
 pub(super) struct Late {
     rows: Vec<Rows>,
@@ -23,7 +21,7 @@ pub(super) struct Late {
 }
 
 impl Late {
-    /// Remembers rows, while there is room.
+    /// Stores rows, up to the memory limit.
     pub(super) fn put(&mut self, rows: Rows) {
         if self.bytes + rows.bytes <= BYTES_MAX {
             self.bytes += rows.bytes;
@@ -31,7 +29,7 @@ impl Late {
         }
     }
 
-    /// Looks at the rows, until a replica is away and nobody knows.
+    /// Checks the rows. Stops at the first failed read, because the check needs all replicas.
     pub(super) async fn look(self, target: &Target<'_>, outcome: &mut Outcome) {
         for rows in self.rows {
             let Ok(is_doubled) = target.is_doubled(&rows.lines).await else { return };

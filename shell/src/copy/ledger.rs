@@ -1,15 +1,15 @@
-//! What is done of a file that is copied into a table, and what is written down of it.
+//! Tracks and checkpoints the progress of an import.
 //!
 //! ```text
 //! rows   |----------------|=======|. . . . . . . . . . . |
 //!        0              saved   frontier             saved + unsure
 //! ```
 //!
-//! All before the frontier is done. The state on disk is a little behind. No row is sent that is more
-//! than `unsure` rows beyond it, so a resumed COPY knows which rows may be written: those
-//! `unsure` ones, and no others. Rows among them that failed already are named one by one.
+//! All rows before the frontier are done. The checkpoint on disk lags slightly behind it.
 //!
-//! Callers: `import`.
+//! Invariant: no row more than `unsure` rows past the checkpoint is sent. A resumed COPY therefore
+//! knows that only those `unsure` rows may already be written. The checkpoint lists the ones among
+//! them that have failed.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -30,47 +30,47 @@ use super::table::Table;
 use super::target::{Doubt, Written};
 use crate::screen::note;
 
-/// How often the state is written at least, while there is something to write.
+/// The longest time between checkpoints while the import makes progress.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
-/// How many rows had which end.
+/// Row counts by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Outcome {
     pub(super) written: u64,
-    /// Rows that lived in the table already.
+    /// Rows that were already in the table.
     pub(super) there: u64,
-    /// Rows of the table that have versions of the file beside others, whose context did not hold.
+    /// Table rows whose imported versions became siblings because their context was rejected.
     pub(super) beside: u64,
-    /// Rows that were written again although an earlier write may still come, and were not
-    /// [looked at](super::late) since.
+    /// Rows that were rewritten while an earlier write might still arrive, and have not been
+    /// [checked](super::late) since.
     pub(super) again: u64,
-    /// Rows of which that write did come.
+    /// Rows for which that earlier write did arrive.
     pub(super) doubled: u64,
     /// Rows that are in the error file.
     pub(super) malformed: u64,
     pub(super) failed: u64,
 }
 
-/// What is on disk.
+/// The checkpoint on disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Mark {
     spot: Spot,
-    /// How many rows beyond the spot may be written.
+    /// How many rows after `spot` may already be written.
     unsure_rows: u64,
-    /// Rows beyond the spot that are in the error file.
+    /// Rows after `spot` that are in the error file.
     failed: BTreeSet<u64>,
     /// The length of the error file.
     error_bytes: u64,
-    /// The length of the file that is copied.
+    /// The length of the input file.
     file_bytes: u64,
-    /// When the COPY began, which is the time of its rows where the last write wins.
+    /// When the COPY started. This is the base timestamp for last-write-wins rows.
     began_us: i64,
-    /// Whether the table had no row then.
+    /// Whether the table was empty at that time.
     was_empty: bool,
     outcome: Outcome,
 }
 
-/// The books of one COPY FROM.
+/// The progress of one COPY FROM.
 #[derive(Debug)]
 pub(super) struct Ledger {
     layout: Layout,
@@ -79,21 +79,21 @@ pub(super) struct Ledger {
     beyond_failed: BTreeSet<u64>,
     failures: Failures,
     pub(super) outcome: Outcome,
-    /// Of the file, if it can be gone on with.
+    /// The state file, if the input can be resumed.
     state: Option<StateFile>,
     saved: (Instant, Spot),
     chunk_rows: u64,
     file_bytes: u64,
     began_us: i64,
     was_empty: bool,
-    /// Rows before this one may be there from an earlier run.
+    /// Rows before this one may have been written by an earlier run.
     unsure_until: u64,
     malformed_max: u64,
     failed_max: u64,
 }
 
 impl Ledger {
-    /// Opens the books, or those of an interrupted COPY again; `first` is where rows begin.
+    /// Starts a new import or resumes an interrupted one. `first` is the position of the first row.
     pub(super) fn open(
         copy: &CopyCommand,
         table: &Table,
@@ -137,18 +137,18 @@ impl Ledger {
             failed_max: options.insert_errors_max,
         })
         .and_then(|mut ledger: Self| {
-            // Before the first row is sent it is on disk that some may have been.
+            // Before sending any row, record on disk that rows may have been sent.
             ledger.save().map(|()| ledger)
         })
     }
 
-    /// Where to begin.
+    /// Returns the position to start from.
     pub(super) fn begin(&self) -> Begin {
         let (spot, settled) = (self.frontier.spot(), self.beyond_failed.clone());
         Begin { spot, settled, time_us: self.began_us }
     }
 
-    /// Up to where all is done.
+    /// Returns the position up to which all rows are done.
     pub(super) fn spot(&self) -> Spot {
         self.frontier.spot()
     }
@@ -158,13 +158,13 @@ impl Ledger {
         self.state.is_none() || row < self.saved.1.rows + 2 * self.chunk_rows
     }
 
-    /// How many rows beyond the spot of the state may be written, by this run or by an earlier one.
+    /// How many rows past the checkpoint may have been written, by this run or an earlier one.
     fn unsure_rows(&self) -> u64 {
         let earlier = self.unsure_until.saturating_sub(self.frontier.spot().rows);
         earlier.max(2 * self.chunk_rows)
     }
 
-    /// Which rows may be in the table before these are written.
+    /// Returns whether and why these rows may already be in the table.
     pub(super) fn doubt(&self, rows: &Rows) -> Doubt {
         if rows.first < self.unsure_until || rows.lines.iter().any(|row| row.was_refused) {
             Doubt::Unanswered
@@ -175,7 +175,7 @@ impl Ledger {
         }
     }
 
-    /// A record is no row.
+    /// Records a malformed record.
     pub(super) fn refused(
         &mut self,
         row: u64,
@@ -193,7 +193,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// A row was not written.
+    /// Records a row that could not be written.
     pub(super) fn failed(&mut self, row: u64, text: &[u8], reason: &str) -> Result<(), CopyError> {
         self.failures.put(&self.layout, text, reason)?;
         self.beyond_failed.insert(row);
@@ -208,7 +208,7 @@ impl Ledger {
         CopyError::TooManyErrors { failed, what, file: self.failures.shown() }
     }
 
-    /// Counts what became of a unit.
+    /// Adds the outcome of a unit to the counts.
     pub(super) fn written(&mut self, written: &Written) {
         self.outcome.written += written.rows as u64;
         self.outcome.there += written.there as u64;
@@ -216,7 +216,7 @@ impl Ledger {
         self.outcome.again += u64::from(written.is_again);
     }
 
-    /// The rows from this one up to the end are done with.
+    /// Marks the rows from `first` up to `end` as done.
     pub(super) fn done(&mut self, first: u64, end: Spot) -> Result<(), CopyError> {
         self.frontier.done(first, end);
         let (at, saved) = (self.frontier.spot().rows, self.saved.1.rows);
@@ -244,7 +244,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Closes the books. The state goes last: without it nobody would miss a row of the error file.
+    /// Finishes the import. The error file is synced before the state file is removed, or a crash
+    /// could lose failed rows unnoticed.
     pub(super) fn finish(mut self) -> Result<Outcome, CopyError> {
         self.failures.sync()?;
         if let Some(state) = self.state.take() {
@@ -258,14 +259,14 @@ impl Ledger {
         self.failures.first()
     }
 
-    /// Where rows that failed are.
+    /// Returns the name of the error file.
     pub(super) fn error_file(&self) -> String {
         self.failures.shown()
     }
 }
 
 impl Drop for Ledger {
-    /// A COPY that did not come to its end can be gone on with, if that can be written down.
+    /// Tries to save a checkpoint, so that an unfinished import can be resumed.
     fn drop(&mut self) {
         if self.state.is_none() {
             return;
@@ -280,7 +281,7 @@ impl Drop for Ledger {
     }
 }
 
-/// How far an earlier COPY has come, if this one is to go on with it.
+/// Loads the checkpoint of an earlier COPY, if this one resumes it.
 fn earlier(
     state: Option<&StateFile>,
     resume: Option<bool>,

@@ -1,6 +1,4 @@
-//! The options of a `COPY`: cqlsh's by cqlsh's names, and our own.
-//!
-//! Callers: `form`, and everything that carries a COPY out. Pure.
+//! The options of `COPY`: those of cqlsh, under the same names, plus Starling's own.
 
 use std::fmt::Write as _;
 use std::num::{NonZeroU16, NonZeroU32, NonZeroUsize};
@@ -14,43 +12,43 @@ use super::encoding;
 use super::form::Way;
 use super::spelling::Spelling;
 
-/// How a file is written.
+/// The file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FileFormat {
     Csv,
     Jsonl,
 }
 
-/// What may be said after WITH.
+/// The options after WITH.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
     pub(super) format: FileFormat,
     pub(super) dialect: Dialect,
     /// How numbers and times are written.
     pub(super) spelling: Spelling,
-    /// What the file is written in, unless it says so itself; none for UTF-8.
+    /// The file's encoding, unless a byte order mark overrides it. `None` means UTF-8.
     pub(super) encoding: Option<&'static Encoding>,
     /// Whether the first line names the columns.
     pub(super) has_header: bool,
     /// Whether the file has the contexts of its rows.
     pub(super) siblings: bool,
-    /// Whether to go on where an earlier COPY was interrupted; none if nothing is said of it.
+    /// Whether to resume an interrupted COPY. `None` if the option was not given.
     pub(super) resume: Option<bool>,
-    /// How often a request is sent before it is given up.
+    /// The maximum number of attempts per request.
     pub(super) attempts_max: NonZeroU32,
-    /// How many requests are under way at a time.
+    /// The maximum number of concurrent requests.
     pub(super) requests_max: NonZeroUsize,
-    /// How many rows a page has.
+    /// The page size in rows.
     pub(super) page_rows: NonZeroU16,
     /// The token after which rows are copied.
     pub(super) begin_token: i64,
     /// The last token whose rows are copied.
     pub(super) end_token: i64,
-    /// How many rows are read from the file at most.
+    /// The maximum number of rows to read from the file.
     pub(super) rows_max: u64,
-    /// How many rows at the beginning of the file are left out.
+    /// How many rows to skip at the start of the file.
     pub(super) skip_rows: u64,
-    /// The columns of the file that are left out.
+    /// The file columns to skip.
     pub(super) skip_columns: Vec<String>,
     /// How many rows may be malformed before the COPY gives up.
     pub(super) parse_errors_max: u64,
@@ -58,22 +56,22 @@ pub(super) struct Options {
     pub(super) insert_errors_max: u64,
     /// Where rows that failed are kept.
     pub(super) error_file: Option<PathBuf>,
-    /// How many rows are read from the file per second at most.
+    /// The maximum number of rows to read per second.
     pub(super) rate_max: NonZeroU32,
-    /// How many rows are written between two records of how far it is.
+    /// The number of rows between checkpoints.
     pub(super) chunk_rows: NonZeroU32,
-    /// How many rows of a last-write-wins table are written by one request at most.
+    /// The maximum number of rows per batch, for last-write-wins tables.
     pub(super) batch_rows: NonZeroUsize,
-    /// The life of what is written, in seconds.
+    /// The TTL of written rows, in seconds.
     pub(super) ttl: Option<u32>,
-    /// ` AND option = 'value'` for each of those given that a COPY of the error file needs too.
+    /// ` AND option = 'value'` for each given option that is also needed to import the error file.
     pub(super) again: String,
 }
 
-/// Why an option is none.
+/// Why an option is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OptionError {
-    /// No option has this name, or none of this way.
+    /// The option does not exist for this direction.
     #[error("COPY {way} has no option {name}; there are {known}", known = known(way).join(", "))]
     Unknown {
         /// The option.
@@ -81,31 +79,31 @@ pub(crate) enum OptionError {
         /// TO or FROM.
         way: &'static str,
     },
-    /// The option stands there twice.
+    /// The option was given twice.
     #[error("{name} is given twice")]
     Twice {
         /// The option.
         name: String,
     },
-    /// The option has no such value.
+    /// The option's value is invalid.
     #[error("{name} is {wanted}, not '{value}'")]
     Value {
         /// The option.
         name: String,
-        /// The values that it may have.
+        /// The accepted values.
         wanted: &'static str,
         /// The value given.
         value: String,
     },
-    /// Two options, or an option and the place, do not go together.
+    /// An option conflicts with another option, or with the direction or the file.
     #[error("{why}")]
     Together {
-        /// What does not go with what.
+        /// A description of the conflict.
         why: &'static str,
     },
 }
 
-/// Options of both ways.
+/// Options for both directions.
 const COMMON: [&str; 17] = [
     "FORMAT",
     "SIBLINGS",
@@ -140,7 +138,8 @@ const OF_FROM: [&str; 12] = [
     "MINBATCHSIZE",
     "PREPAREDSTATEMENTS",
 ];
-/// What rows mean, in a file and in its error file; FORMAT and ENCODING are another matter.
+/// Options that affect how rows are interpreted, and so also apply to the error file. FORMAT and
+/// ENCODING are handled separately.
 const OF_ROWS: [&str; 11] = [
     "SIBLINGS",
     "DELIMITER",
@@ -154,7 +153,7 @@ const OF_ROWS: [&str; 11] = [
     "SKIPCOLS",
     "TTL",
 ];
-/// What cqlsh lets one tune of its processes, and what needs no tuning here.
+/// cqlsh's tuning options, which are accepted and ignored.
 const WITHOUT_EFFECT: [&str; 5] =
     ["NUMPROCESSES", "REPORTFREQUENCY", "PAGETIMEOUT", "MINBATCHSIZE", "PREPAREDSTATEMENTS"];
 
@@ -165,21 +164,22 @@ fn known(way: &str) -> Vec<&'static str> {
 
 const PAGES_UNDER_WAY: NonZeroUsize = NonZeroUsize::new(6).expect("it is not 0");
 const WRITES_UNDER_WAY: NonZeroUsize = NonZeroUsize::new(512).expect("it is not 0");
-/// More than this many requests under way help nobody, and each is a row or a page in memory.
+/// The upper limit of MAXREQUESTS. More would not help, and each request holds a row or a page in
+/// memory.
 const REQUESTS_MAX: usize = 4_096;
 const ATTEMPTS: NonZeroU32 = NonZeroU32::new(5).expect("it is not 0");
 const PAGE_ROWS: NonZeroU16 = NonZeroU16::new(1_000).expect("it is not 0");
 const INGEST_RATE: NonZeroU32 = NonZeroU32::new(100_000).expect("it is not 0");
 const CHUNK_ROWS: NonZeroU32 = NonZeroU32::new(5_000).expect("it is not 0");
-/// An interrupted COPY looks twice this many rows up when it continues, so there is a bound.
+/// The upper limit of CHUNKSIZE. A resumed COPY looks up twice this many rows.
 const CHUNK_ROWS_MAX: u32 = 100_000;
 const INSERT_ERRORS: u64 = 1_000;
 const BATCH_ROWS: NonZeroUsize = NonZeroUsize::new(20).expect("it is not 0");
-/// Larger batches are slower, for the nodes as well.
+/// The upper limit of MAXBATCHSIZE. Larger batches are slower, for the nodes as well.
 const BATCH_ROWS_MAX: usize = 1_000;
 
 impl Options {
-    /// The options of these names, in upper case, and values; all others as they are by default.
+    /// Builds the options from upper-case names and their values. All others keep their defaults.
     pub(super) fn new(
         way: Way,
         file: Option<&Path>,
@@ -202,7 +202,7 @@ impl Options {
             }
             seen.push(name);
         }
-        // No longer said by the name of the file.
+        // The name of the error file does not imply the format.
         if options.format == FileFormat::Jsonl {
             options.again.push_str(" AND FORMAT = 'jsonl'");
         }
@@ -310,7 +310,7 @@ impl Options {
     }
 }
 
-/// An option and its value as they are written.
+/// An option's name and unparsed value.
 struct Given<'a> {
     name: &'a str,
     value: &'a str,
@@ -339,7 +339,7 @@ impl Given<'_> {
         }
     }
 
-    /// One character of one byte that ends no line; a tab may be written `\t`.
+    /// Parses one ASCII character other than a line break. A tab may be written `\t`.
     fn sign(&self) -> Result<u8, OptionError> {
         match self.value.as_bytes() {
             [sign] if sign.is_ascii() && !matches!(sign, b'\n' | b'\r') => Ok(*sign),
@@ -361,7 +361,7 @@ impl Given<'_> {
         }
     }
 
-    /// What may stand between digits; none for nothing.
+    /// Parses a digit separator. An empty value gives `None`.
     fn separator(&self) -> Result<Option<char>, OptionError> {
         let mut chars = self.value.chars();
         match (chars.next(), chars.next()) {
@@ -383,7 +383,7 @@ impl Given<'_> {
         self.value.parse().map_err(|_| self.wanted(wanted))
     }
 
-    /// A number, of which -1 means that there is no bound.
+    /// Parses a limit, where -1 means unlimited.
     fn bound(&self) -> Result<u64, OptionError> {
         if self.value == "-1" { Ok(u64::MAX) } else { self.number("a number, or -1 for no bound") }
     }

@@ -1,6 +1,6 @@
-//! What a person sees of a COPY while it runs, and what is said at its end.
+//! The progress bar and the final summary of a COPY.
 //!
-//! Callers: `export`, `import`. The one reader of the clock here.
+//! All clock reads in `copy` go through this module.
 
 use std::fmt;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -9,25 +9,25 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::print::count_of_rows;
 
-/// How often the bar is drawn again at most; it knows by itself when nobody sees it.
+/// The template of the progress bar. The bar hides itself when there is no terminal.
 const BAR: &str = "{bar:30} {percent:>3}%  {msg}  {eta} left";
-/// Where nobody knows the end.
+/// The template for input of unknown length.
 const SPINNER: &str = "{spinner} {msg}";
 
-/// The clock that a person waits by.
+/// The monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "a rate is rows by the time that a person waits")]
 pub(super) fn now() -> Instant {
     Instant::now()
 }
 
-/// Microseconds since the Unix epoch, as the timestamps of writes have them.
+/// Returns microseconds since the Unix epoch, the unit of write timestamps.
 #[expect(clippy::disallowed_methods, reason = "rows have the time at which their COPY began")]
 pub(super) fn wall_us() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// A bar on the terminal that is behind standard error, or nothing where there is none.
+/// A progress bar on standard error. It is hidden if that is not a terminal.
 #[derive(Debug)]
 pub(super) struct Progress {
     bar: ProgressBar,
@@ -35,7 +35,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// A bar up to this length, or of no known length.
+    /// Creates a bar of this length, or a spinner if the length is unknown.
     pub(super) fn new(len: Option<u64>) -> Self {
         let bar = len.map_or_else(ProgressBar::new_spinner, ProgressBar::new);
         let style = if len.is_some() { BAR } else { SPINNER };
@@ -43,7 +43,7 @@ impl Progress {
         Self { bar, began: now() }
     }
 
-    /// Moves the bar: so far of its length, with so many rows since it began.
+    /// Updates the bar's position and the number of rows copied since it started.
     pub(super) fn at(&self, position: u64, rows: u64) {
         if self.bar.is_hidden() {
             return;
@@ -63,7 +63,7 @@ impl Drop for Progress {
     }
 }
 
-/// So many rows in so much time.
+/// A row count and the elapsed time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rate {
     pub(super) rows: u64,

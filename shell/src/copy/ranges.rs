@@ -1,12 +1,10 @@
-//! The ring in ranges that hold about as many rows as a few pages, in order.
+//! Splits the ring into consecutive token ranges of a few pages each.
 //!
-//! Nobody knows how many rows a table has. So the first ranges are small parts of the ring, and
-//! every one that was read says how wide the next ones should be: an empty table costs a dozen
-//! requests, a large one is never read by one long request after another.
-//!
-//! Callers: `export`. Pure.
+//! The table's size is unknown. So the first ranges are narrow, and the row count of each range
+//! adjusts the width of the next ones. An empty table takes few requests, and a large one is never
+//! read by a sequence of long requests.
 
-/// The tokens after one and up to another.
+/// The token range `(after, last]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TokenRange {
     pub(super) after: i64,
@@ -14,35 +12,36 @@ pub(super) struct TokenRange {
 }
 
 impl TokenRange {
-    /// How many tokens there are.
+    /// Returns the number of tokens.
     pub(super) fn width(self) -> u64 {
         self.last.wrapping_sub(self.after).cast_unsigned()
     }
 }
 
-/// The first ranges are one of so many parts of the ring.
+/// The initial range width is the ring divided by this number.
 const PARTS: u64 = 1_024;
-/// A range is at most one of so many parts, so that a bar moves.
+/// The maximum range width is the ring divided by this number, so that the progress bar keeps
+/// moving.
 const PARTS_MIN: u64 = 16;
-/// One range says no more than that the next ones be so many times as wide, or as narrow.
+/// The largest factor by which one observation can change the width.
 const FACTOR_MAX: u64 = 4;
 
-/// The ranges of a part of the ring.
+/// An iterator over adaptively sized ranges.
 #[derive(Debug, Clone)]
 pub(super) struct TokenRanges {
     rest: TokenRange,
     width: u64,
-    /// How many rows a range should have.
+    /// The target number of rows per range.
     rows: u64,
 }
 
 impl TokenRanges {
-    /// The ranges that make up this one, of so many rows each if it can be.
+    /// Splits `whole` into ranges of about `rows` rows each.
     pub(super) fn new(whole: TokenRange, rows: u64) -> Self {
         Self { rest: whole, width: u64::MAX / PARTS, rows: rows.max(1) }
     }
 
-    /// Learns how many rows a range had.
+    /// Adjusts the width, given that a range of `width` tokens had `rows` rows.
     pub(super) fn learn(&mut self, width: u64, rows: u64) {
         let wanted = u128::from(width) * u128::from(self.rows) / u128::from(rows.max(1));
         let narrowest = self.width / FACTOR_MAX;
@@ -83,7 +82,7 @@ mod tests {
             let last = after.saturating_add_unsigned(tokens);
             let mut ranges = TokenRanges::new(TokenRange { after, last }, 2_000);
             let (mut at, mut rows) = (after, rows.into_iter().cycle());
-            // However narrow they were, after so many without a row they are as wide as they can be.
+            // However narrow the ranges were, this many empty ones bring them to the maximum width.
             for step in 0..10_000 {
                 let Some(range) = ranges.next() else { break };
                 prop_assert_eq!(range.after, at);

@@ -1,9 +1,7 @@
-//! Rows of a table as records of a file, and back.
+//! Converts between table rows and file records.
 //!
-//! A file has columns of the table, and beside them perhaps two of its own: the context that all
-//! versions of a row have in common, and in an error file why a row was refused.
-//!
-//! Callers: `export`, `import`. Pure.
+//! Besides table columns, a file may have two extra columns: the causal context shared by all
+//! versions of a row and, in an error file, the reason why the row failed.
 
 use bytes::Bytes;
 use driver::Row;
@@ -18,30 +16,30 @@ use super::spelling::Spelling;
 use super::table::{Column, Table};
 use super::value::FieldError;
 
-/// The column of contexts.
+/// The name of the context column.
 const CONTEXT: &str = "context()";
-/// The column of reasons, in an error file.
+/// The name of the reason column in an error file.
 const REASON: &str = "error()";
 
-/// What a column of a file is.
+/// The role of a file column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Slot {
-    /// A column of the table: so many columns are written before it.
+    /// A table column, with its index in `Layout::columns`.
     Column(usize),
     Context,
-    /// Something that is not written.
+    /// A column that is not imported.
     Skipped(String),
-    /// Nothing: a delimiter stands behind the last column.
+    /// An unnamed column, caused by a trailing delimiter.
     Unnamed,
 }
 
-/// How the records of one file are made.
+/// The format and columns of one file.
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
     format: FileFormat,
     dialect: Dialect,
     spelling: Spelling,
-    /// Whether the file was not UTF-8, which its error file is.
+    /// Whether the input was not UTF-8. The error file always is.
     was_decoded: bool,
     slots: Vec<Slot>,
     /// The columns of the table, in the order of the file.
@@ -49,7 +47,7 @@ pub(super) struct Layout {
     context_kind: CqlType,
 }
 
-/// Why a record is no row.
+/// Why a record is not a valid row.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RecordError {
     #[error("{found} field{} instead of {wanted}", if *found == 1 { "" } else { "s" })]
@@ -74,29 +72,29 @@ pub(super) enum RecordError {
     NoColumn { column: String },
 }
 
-/// A row that a record is.
+/// A decoded record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Decoded {
     /// A value for each column of the layout.
     pub(super) values: Vec<Option<Bytes>>,
     pub(super) context: Option<Bytes>,
-    /// Whether it comes from an error file: an earlier COPY may have written it all the same.
+    /// Whether it comes from an error file. If so, an earlier COPY may still have written it.
     pub(super) was_refused: bool,
 }
 
-/// What the beginning of some bytes is.
+/// The result of scanning for one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Found {
-    /// A line without a record, which ends before this byte.
+    /// A blank line of `len` bytes.
     Blank { len: usize },
-    /// A record: a line of JSON has no fields yet.
+    /// A record. For JSON Lines, `fields` is empty because the line is parsed later.
     Record { len: usize, fields: Vec<Field> },
-    /// The beginning of something.
+    /// More input is needed.
     Incomplete,
 }
 
 impl Layout {
-    /// The layout of a file that has these columns of the table, and contexts if they are asked for.
+    /// Creates the layout for these table columns, plus a context column if SIBLINGS is set.
     pub(super) fn new(options: &Options, columns: Vec<Column>) -> Self {
         let mut slots: Vec<Slot> = (0..columns.len()).map(Slot::Column).collect();
         if options.siblings {
@@ -113,7 +111,7 @@ impl Layout {
         }
     }
 
-    /// The layout of a file whose columns have these names, some of which are left out.
+    /// Creates the layout from a file's column names, some of which may be skipped.
     pub(super) fn of_names(
         options: &Options,
         table: &Table,
@@ -121,7 +119,7 @@ impl Layout {
     ) -> Result<Self, CopyError> {
         let mut layout = Self::new(&Options { siblings: false, ..options.clone() }, Vec::new());
         let mut taken = Vec::new();
-        // A column of the table has its own name, any other one that of a person, in any case.
+        // SKIPCOLS matches table columns exactly, and other names case-insensitively.
         let is_skipped = |name: &String| {
             let is_same = |it: &String| it.eq_ignore_ascii_case(name.trim());
             let is_column = table.columns.iter().any(|column| column.name == *name);
@@ -160,7 +158,7 @@ impl Layout {
         })
     }
 
-    /// Writes the names of the columns, as far as the format has a place for them.
+    /// Writes the header line, if the format has one.
     pub(super) fn put_header(&self, out: &mut Vec<u8>) {
         self.put_names(self.names(), out);
     }
@@ -219,7 +217,7 @@ impl Layout {
         self.names().nth(place).unwrap_or_default().to_owned()
     }
 
-    /// The first record of the bytes.
+    /// Scans the first record.
     pub(super) fn scan(&self, bytes: &[u8], is_end: bool) -> Found {
         match self.format {
             FileFormat::Csv => match self.dialect.scan(bytes, is_end) {
@@ -242,8 +240,8 @@ impl Layout {
         }
     }
 
-    /// Whether a line has nothing, spaces alone where rows have several fields, or delimiters alone, as
-    /// spreadsheets write empty rows.
+    /// Whether a line is blank: empty, only spaces (if rows have several fields), or only
+    /// delimiters, which is how spreadsheets write empty rows.
     fn is_blank(&self, fields: &[Field]) -> bool {
         let is_nothing = |field: &Field| field == &Field::default();
         let is_space = |field: &Field| !field.is_quoted && field.bytes.trim_ascii().is_empty();
@@ -252,7 +250,7 @@ impl Layout {
             || (fields.len() > 1 && self.dialect.null.is_empty() && fields.iter().all(is_nothing))
     }
 
-    /// The row that a record is; `text` is the record as it stands in the file.
+    /// Decodes a record. `text` is its original text in the file.
     pub(super) fn decode(&self, text: &[u8], fields: Vec<Field>) -> Result<Decoded, RecordError> {
         let values = vec![None; self.columns.len()];
         let mut decoded = Decoded { values, context: None, was_refused: false };
@@ -289,7 +287,8 @@ impl Layout {
             let kind = self.kind(slot);
             let not_utf8 = |_| RecordError::NotUtf8 { column: self.name(place) };
             let text = String::from_utf8(field.bytes).map_err(not_utf8)?;
-            // Programs that quote every field write null as "": for what has no empty value it is.
+            // Programs that quote every field write null as "". Read that as null for non-text
+            // types.
             let is_text = matches!(kind.thawed(), CqlType::Text | CqlType::Ascii);
             let is_null = if field.is_quoted {
                 text.is_empty() && !is_text
@@ -337,7 +336,7 @@ impl Layout {
             Slot::Column(place) => {
                 let column = &self.columns[*place];
                 let wrong = |source| RecordError::Value { column: column.name.clone(), source };
-                // The server keeps no empty collection: it is null.
+                // The server stores an empty non-frozen collection as null.
                 if !(kind.is_unfrozen_collection() && is_empty(value)) {
                     to.values[*place] = Some(value.encode(kind).map_err(wrong)?.into());
                 }
@@ -352,23 +351,23 @@ impl Layout {
         Ok(())
     }
 
-    /// Writes what an error file begins with: it has the names of its columns, for it is read again.
+    /// Writes the header of an error file. The file needs column names so that it can be imported.
     pub(super) fn put_error_header(&self, out: &mut Vec<u8>) {
         if self.was_decoded {
-            out.extend_from_slice("\u{feff}".as_bytes()); // It wins over the ENCODING of the next COPY.
+            out.extend_from_slice("\u{feff}".as_bytes()); // Overrides the next COPY's ENCODING.
         }
         self.put_names(self.names().chain([REASON]), out);
     }
 
-    /// Writes a record, as it stands in the file, with the reason why it was refused.
+    /// Writes a record's original text and the reason why it failed.
     pub(super) fn put_refused(&self, text: &[u8], reason: &str, out: &mut Vec<u8>) {
         let text = text.strip_suffix(b"\n").unwrap_or(text);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         match self.format {
             FileFormat::Csv => {
                 if self.dialect.is_open(text) {
-                    // As one field it takes no row after it along, and with a field too many it is
-                    // refused again until somebody has mended it.
+                    // Write it as one field, so that it cannot swallow the following rows. The
+                    // extra field makes it fail again until the user fixes it.
                     self.dialect.put(Some(&String::from_utf8_lossy(text)), true, out);
                     for _ in &self.slots {
                         self.dialect.put(None, false, out);

@@ -1,24 +1,22 @@
-//! Requests that are sent again: a few times, with longer and longer pauses, if that may help.
-//!
-//! Callers: everything in `copy` that asks the cluster.
+//! Retries transient errors a limited number of times, with exponential backoff.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use driver::{ExecuteError, ServerErrorKind};
 
-/// The first pause; each later one is twice as long as the one before.
+/// The first delay. Each later one is twice as long.
 const PAUSE: Duration = Duration::from_millis(200);
-/// No pause is longer.
+/// The maximum delay.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// How often requests are sent.
+/// The retry policy.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Retries {
     attempts_max: NonZeroU32,
 }
 
-/// How often one request was sent.
+/// The retry state of one request.
 #[derive(Debug, Clone)]
 pub(super) struct Attempts {
     left: u32,
@@ -30,12 +28,12 @@ impl Retries {
         Self { attempts_max }
     }
 
-    /// The first attempt at a request.
+    /// Starts counting the attempts of a request.
     pub(super) fn begin(self) -> Attempts {
         Attempts { left: self.attempts_max.get() - 1, pause: PAUSE }
     }
 
-    /// The answer to a read, asked for again and again.
+    /// Runs an idempotent request, retrying transient errors.
     pub(super) async fn of<T, F: Future<Output = Result<T, ExecuteError>>>(
         self,
         mut ask: impl FnMut() -> F,
@@ -51,7 +49,7 @@ impl Retries {
 }
 
 impl Attempts {
-    /// Whether to send a request once more that failed like this; if so, after a pause.
+    /// Returns whether to retry after this error. If so, it sleeps first.
     pub(super) async fn again(&mut self, error: &ExecuteError) -> bool {
         if self.left == 0 || !may_pass(error) {
             return false;
@@ -63,7 +61,7 @@ impl Attempts {
     }
 }
 
-/// Whether the same request may succeed a moment later.
+/// Whether the error is transient.
 pub(super) fn may_pass(error: &ExecuteError) -> bool {
     match error {
         ExecuteError::Server(error) => matches!(

@@ -1,11 +1,11 @@
-//! Numbers and times as countries and programs write them: DECIMALSEP, THOUSANDSSEP, DATETIMEFORMAT.
+//! Locale-specific number and time formats: DECIMALSEP, THOUSANDSSEP and DATETIMEFORMAT.
 //!
 //! ```text
 //! 1.234,50          DECIMALSEP = ',' AND THOUSANDSSEP = '.'
 //! 31.12.2020 23:59  DATETIMEFORMAT = '%d.%m.%Y %H:%M'
 //! ```
 //!
-//! What is inside a collection is written as in CQL. Callers: `record`, `options`. Pure.
+//! Values inside collections always use CQL syntax.
 
 use std::borrow::Cow;
 
@@ -15,21 +15,22 @@ use types::{CqlType, LiteralError, Value};
 
 use super::value::{self, FieldError};
 
-/// How the fields of a file are written.
+/// The number and time formats of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Spelling {
     /// The format of timestamps, and of dates that are not written as in CQL.
     times: Option<String>,
-    /// The decimal point, if it is none.
+    /// The decimal separator, if it is not `.`.
     pub(super) decimal: Option<char>,
-    /// What stands between thousands.
+    /// The thousands separator.
     pub(super) thousands: Option<char>,
 }
 
 impl Spelling {
-    /// Takes a format of times as Python has them; false if it is none, or would overlook a part.
+    /// Sets a Python `strftime` format. Returns `false` if it is invalid or has a part that parsing
+    /// would ignore.
     pub(super) fn set_times(&mut self, format: &str) -> bool {
-        // Here the point belongs to the fraction.
+        // In `chrono`, the fraction specifier includes the dot.
         let format = format.replace(".%f", "%.f");
         let is_read =
             |item: Item<'_>| !matches!(item, Item::Error | Item::Fixed(Fixed::TimezoneName));
@@ -38,7 +39,7 @@ impl Spelling {
         is_format
     }
 
-    /// The value of `kind` that a field is.
+    /// Parses a field as a value of `kind`.
     pub(super) fn read(
         &self,
         kind: &CqlType,
@@ -71,7 +72,8 @@ impl Spelling {
         }
     }
 
-    /// A number with a point and without separators; `None` if it is written otherwise.
+    /// Normalizes a number to a decimal point and no thousands separators. Returns `None` if it
+    /// does not match the configured format.
     fn number<'a>(&self, text: &'a str) -> Option<Cow<'a, str>> {
         if self.decimal.is_none() && self.thousands.is_none() {
             return Some(Cow::Borrowed(text));
@@ -82,7 +84,7 @@ impl Spelling {
             Some(sign) => joined(whole, sign)?,
             None => whole.to_owned(),
         };
-        // The other point is one of thousands that nobody has spoken of.
+        // With another decimal separator, a dot is probably an undeclared thousands separator.
         let is_foreign = |part: &str| part.contains('.');
         if point != '.' && (is_foreign(&whole) || rest.is_some_and(is_foreign)) {
             return None;
@@ -90,11 +92,11 @@ impl Spelling {
         Some(Cow::Owned(rest.map_or(whole.clone(), |rest| format!("{whole}.{rest}"))))
     }
 
-    /// The value as a field.
+    /// Formats a value as a field.
     pub(super) fn shown(&self, value: &Value, booleans: &[String; 2]) -> String {
         let text = value::shown(value, booleans);
         match (value, &self.times) {
-            // Python writes six digits, whatever they are.
+            // Python always writes six fractional digits.
             (Value::Timestamp(millis), Some(format)) => DateTime::from_timestamp_millis(*millis)
                 .map_or(text, |time| time.format(&format.replace("%.f", "%.6f")).to_string()),
             (value, _) if is_numeric(value) => self.separated(&text),
@@ -119,23 +121,23 @@ impl Spelling {
     }
 }
 
-/// Whether a number in the place of a time is hardly what CQL takes it for.
+/// Whether a number given for a timestamp or date probably does not mean what CQL would read.
 fn is_doubtful(kind: &CqlType, text: &str) -> bool {
     let number = text.parse::<u64>();
     match kind {
-        // Milliseconds since 1970, of which these are within its first weeks: days since 1900, as
-        // spreadsheets count them, 20170101, and seconds.
+        // CQL reads milliseconds since 1970, which would put these in early 1970. They are more
+        // likely spreadsheet days since 1900, dates such as 20170101, or Unix seconds.
         CqlType::Timestamp => matches!(
             number,
             Ok(20_000..=60_000 | 19_000_101..=21_001_231 | 1_000_000_000..=4_294_967_295)
         ),
-        // Days, of which 1970 has the number 2³¹, and the year 1 this one.
+        // CQL reads days, with 1970 at 2³¹. Smaller numbers than this are before the year 1.
         CqlType::Date => matches!(number, Ok(..2_146_764_486)),
         _ => false,
     }
 }
 
-/// The error with the options that name other ways to write such a value, where there are some.
+/// Adds the relevant format options to a parse error, if there are any.
 fn explained(error: FieldError, text: &str) -> FieldError {
     let FieldError::Literal(LiteralError::Malformed { kind, .. }) = &error else { return error };
     let has_digits = text.contains(|char: char| char.is_ascii_digit());
@@ -173,8 +175,8 @@ fn is_numeric(value: &Value) -> bool {
     )
 }
 
-/// The digits without what separates thousands; `None` where it stands in another place: then it
-/// may be the decimal point.
+/// Removes the thousands separators. Returns `None` if one is misplaced, since it might then be a
+/// decimal separator.
 fn joined(whole: &str, sign: char) -> Option<String> {
     let is_sign = |char: char| char == sign || (sign == ' ' && char.is_whitespace());
     let groups: Vec<&str> = whole.split(is_sign).collect();
@@ -184,7 +186,7 @@ fn joined(whole: &str, sign: char) -> Option<String> {
         [_] => true,
         [first, between @ .., last] => {
             let first = first.strip_prefix(['-', '+']).unwrap_or(first);
-            // In India groups of two stand in front of the last three digits.
+            // Indian numbering has groups of two before the last three digits.
             (1..=3).contains(&digits(first))
                 && between.iter().all(|group| (2..=3).contains(&digits(group)))
                 && digits(last) == 3
@@ -194,7 +196,7 @@ fn joined(whole: &str, sign: char) -> Option<String> {
     is_right.then(|| groups.concat())
 }
 
-/// The time in UTC that a text is; without a zone it is of UTC, and without an hour of midnight.
+/// Parses a time and converts it to UTC. The zone defaults to UTC and the time of day to midnight.
 fn time(text: &str, format: &str) -> Option<NaiveDateTime> {
     let mut parsed = Parsed::new();
     parse(&mut parsed, text, StrftimeItems::new(format)).ok()?;

@@ -1,10 +1,8 @@
-//! How far a COPY has come, in a file beside the one that is copied.
+//! The state file, which stores a COPY's checkpoint next to the data file.
 //!
-//! It is replaced as a whole and synced, so that whatever interrupts a COPY leaves a state that was
-//! true at some moment: of a dump, that the file is right up to n bytes, and of an import, that
-//! the first n rows are written. It is removed when the COPY is done.
-//!
-//! Callers: `export`, `import`.
+//! The file is replaced atomically and synced, so any interruption leaves a valid checkpoint. For
+//! an export, it says that the first n bytes are correct. For an import, it says that the first n
+//! rows are written. The file is removed when the COPY finishes.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -16,18 +14,18 @@ use serde::{Deserialize, Serialize};
 use super::CopyError;
 use super::error::of_file;
 
-/// The version of what is written.
+/// The format version.
 const VERSION: u32 = 2;
 
-/// Where a state is kept, and of which COPY.
+/// The path of a state file, and the COPY that it belongs to.
 #[derive(Debug, Clone)]
 pub(super) struct StateFile {
     path: PathBuf,
-    /// Everything that must be the same for a COPY to go on.
+    /// Everything that must be unchanged for the COPY to resume.
     copy: String,
 }
 
-/// What is in the file.
+/// The contents of the file.
 #[derive(Serialize, Deserialize)]
 struct State<M> {
     version: u32,
@@ -36,14 +34,14 @@ struct State<M> {
 }
 
 impl StateFile {
-    /// The state of the COPY of this file.
+    /// Returns the state file for a COPY of `file`.
     pub(super) fn beside(file: &Path, copy: String) -> Self {
         let mut path = file.as_os_str().to_owned();
         path.push(".copystate");
         Self { path: path.into(), copy }
     }
 
-    /// How far the COPY has come, if it has begun.
+    /// Loads the checkpoint, if there is one.
     pub(super) fn load<M: DeserializeOwned>(&self) -> Result<Option<M>, CopyError> {
         let text = match fs::read(&self.path) {
             Ok(text) => text,
@@ -66,7 +64,7 @@ impl StateFile {
         self.path.exists()
     }
 
-    /// Writes down how far the COPY has come.
+    /// Saves a checkpoint.
     pub(super) fn save<M: Serialize>(&self, mark: &M) -> Result<(), CopyError> {
         let state = State { version: VERSION, copy: self.copy.clone(), mark };
         let text =
@@ -85,7 +83,7 @@ impl StateFile {
         File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
     }
 
-    /// Forgets the state: the COPY is done, or begins again.
+    /// Removes the state file, because the COPY has finished or is starting over.
     pub(super) fn remove(&self) -> Result<(), CopyError> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -1,6 +1,4 @@
-//! The table that is copied, and the statements that do it.
-//!
-//! Callers: `copy` and what it stands on.
+//! The schema of the copied table, and the statements that read and write it.
 
 use std::fmt::Write as _;
 
@@ -16,7 +14,7 @@ use super::retry::Retries;
 pub(super) struct Table {
     pub(super) keyspace: String,
     pub(super) name: String,
-    /// What tells it from a later table of its name.
+    /// Distinguishes the table from a later one with the same name.
     pub(super) id: Uuid,
     /// All columns in cqlsh's order: the partition key, the clustering key, the others by name.
     pub(super) columns: Vec<Column>,
@@ -42,7 +40,7 @@ const CONFLICT: &str =
     "SELECT conflict FROM system_views.tables WHERE keyspace_name = ? AND table_name = ?";
 
 impl Table {
-    /// Asks the server for the table.
+    /// Fetches the table's schema from the server.
     pub(super) async fn describe(
         session: &Session,
         (keyspace, name): (String, String),
@@ -55,7 +53,7 @@ impl Table {
             return Err(CopyError::NoTable { table: format!("{keyspace}.{name}") });
         };
         let keeps_siblings = match ask(CONFLICT).await {
-            // Only Starling has such tables, and such a view.
+            // Only Starling has siblings tables and this view.
             Err(CopyError::Execute(ExecuteError::Server(error)))
                 if error.kind == ServerErrorKind::Invalid =>
             {
@@ -75,7 +73,7 @@ impl Table {
         Ok(Self { keyspace, name, id, columns, partition_len, key_len, keeps_siblings })
     }
 
-    /// The columns of these names, or all if none is named.
+    /// Returns the columns with these names, or all columns if `names` is empty.
     pub(super) fn named(&self, names: &[String]) -> Result<Vec<Column>, CopyError> {
         if names.is_empty() {
             return Ok(self.columns.clone());
@@ -91,7 +89,7 @@ impl Table {
         Ok(columns)
     }
 
-    /// The name of the column that a header means, which may have it in other case and with spaces.
+    /// Maps a header field to a column name, tolerating differences in case and whitespace.
     pub(super) fn meant(&self, name: &str) -> String {
         let name = name.trim();
         let plain =
@@ -111,17 +109,18 @@ impl Table {
         &self.columns[..self.key_len]
     }
 
-    /// The name as people read it.
+    /// The qualified name, for messages.
     pub(super) fn shown(&self) -> String {
         format!("{}.{}", self.keyspace, self.name)
     }
 
-    /// The name as statements have it.
+    /// The quoted and qualified name, for statements.
     fn path(&self) -> String {
         format!("{}.{}", quoted(&self.keyspace), quoted(&self.name))
     }
 
-    /// SELECT of a range of the ring: its markers are the token before it and its last one.
+    /// Builds a SELECT for a token range. Its markers are the exclusive start and the inclusive
+    /// end.
     pub(super) fn select_range(&self, columns: &[Column], with_contexts: bool) -> String {
         let contexts = if with_contexts { ", context()" } else { "" };
         let key = list(&self.columns[..self.partition_len]);
@@ -132,7 +131,7 @@ impl Table {
         )
     }
 
-    /// SELECT of the versions of one row: its markers are the primary key.
+    /// Builds a SELECT for the versions of one row. Its markers are the primary key.
     pub(super) fn select_row(&self, columns: &[Column]) -> String {
         let mut text = format!("SELECT {} FROM {} WHERE ", list(columns), self.path());
         for (place, column) in self.key().iter().enumerate() {
@@ -142,7 +141,7 @@ impl Table {
         text
     }
 
-    /// INSERT of these columns; its last marker is for the attribute that is named.
+    /// Builds an INSERT of these columns. If `attribute` is given, the last marker is its value.
     pub(super) fn insert(
         &self,
         columns: &[Column],
@@ -163,7 +162,7 @@ impl Table {
         format!("INSERT INTO {} ({}) VALUES ({markers}){using}", self.path(), list(columns))
     }
 
-    /// Whether the table has no row.
+    /// Whether the table is empty.
     pub(super) async fn is_empty(
         &self,
         session: &Session,
@@ -176,8 +175,8 @@ impl Table {
     }
 }
 
-/// The level of a read that sees what was written at this level: where that is less than a quorum,
-/// one replica may be the only one that has it, and nobody knows which.
+/// Returns a read level that sees all writes made at `written`. Below a quorum, any single replica
+/// might be the only one that has the write, so the read needs ALL.
 pub(super) fn seeing(written: Consistency) -> Consistency {
     match written {
         Consistency::Quorum
@@ -211,7 +210,7 @@ fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// What a column is to its row, in the order of columns.
+/// The role of a column. The variants are in column order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Role {
     Partition,

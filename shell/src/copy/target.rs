@@ -1,17 +1,17 @@
-//! How the rows of one unit enter the table.
+//! Writes the rows of one unit to the table.
 //!
-//! On a last-write-wins table they are written with times of their own, so that neither order nor
-//! repeats matter, and many by one request. On a siblings table a write that is carried out twice
-//! would leave a sibling of itself, so there the law is: *after it, every row of the unit lives in
-//! the table; one that lives there already is not written again.* Where a row may be there (the
-//! table was not empty, an earlier COPY was interrupted, a write was not answered) its living
-//! versions are read first. So a unit may be written any number of times.
+//! On a last-write-wins table, rows have explicit timestamps, so order and retries do not matter
+//! and rows are batched. On a siblings table, a write that is applied twice creates a duplicate
+//! sibling.
 //!
-//! With contexts (SIBLINGS = true) the first row that is written replaces what the file had seen of the
-//! row, as its context says; versions that came later stay beside it. A context that does not hold any
-//! more, or is from another cluster, is left out: then everything that is there stays.
+//! Invariant (siblings tables): afterwards every row of the unit is a live version, and a row that
+//! was already live is not written again. If a row may already exist, its live versions are read
+//! first. That is the case if the table was not empty, an earlier COPY was interrupted, or a write
+//! got no response. A unit can therefore be written any number of times.
 //!
-//! Callers: `import`.
+//! With SIBLINGS = true, the first write carries the context from the file and replaces the
+//! versions that it covers. Newer versions remain as siblings. If the context is no longer valid or
+//! comes from another cluster, it is omitted, and all existing versions remain.
 
 use bytes::Bytes;
 use driver::{Answer, BindError, ExecuteError, Prepared, Request, Row, ServerErrorKind, Session};
@@ -25,15 +25,15 @@ use super::record::Layout;
 use super::retry::{Retries, may_pass};
 use super::table::{Table, seeing};
 
-/// Where rows are written to.
+/// The table that rows are written to.
 pub(super) struct Target<'a> {
     session: &'a Session,
     /// The keyspace and the table.
     name: (&'a str, &'a str),
     insert: Prepared,
-    /// What only siblings tables need.
+    /// The statements that only siblings tables need.
     siblings: Option<Siblings>,
-    /// Where the primary key is in a row.
+    /// The indexes of the primary key columns in a row.
     key: Vec<usize>,
     retries: Retries,
 }
@@ -43,42 +43,42 @@ struct Siblings {
     select: Prepared,
 }
 
-/// Which rows may live in the table before they are written.
+/// Whether rows may already be in the table before they are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Doubt {
-    /// None.
+    /// They are not.
     None,
-    /// Some that were acknowledged.
+    /// They may be, from acknowledged writes.
     Old,
-    /// Some by a write of ours that was not answered.
+    /// They may be, from a COPY write that got no response.
     Unanswered,
 }
 
-/// What became of a unit.
+/// The outcome of writing a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Written {
     /// How many rows were written.
     pub(super) rows: usize,
-    /// How many were there.
+    /// How many were already in the table.
     pub(super) there: usize,
-    /// Whether they stand beside others because their context does not hold.
+    /// Whether the rows became siblings of existing versions because their context was rejected.
     pub(super) is_beside: bool,
-    /// Whether rows were written after a write that was not answered and may still come.
+    /// Whether rows were written after a write that got no response and may still be applied.
     pub(super) is_again: bool,
-    /// The rows that failed, by their place in the unit, and why.
+    /// The index in the unit and the reason for each failed row.
     pub(super) failed: Vec<(usize, String)>,
 }
 
-/// Why a write of a unit came to a halt.
+/// Why writing a unit stopped early.
 enum Halt {
-    /// What is left may be written a moment later.
+    /// A request failed. The remaining rows may succeed on a retry.
     Later(ExecuteError),
-    /// Versions were replaced: it is to be looked which rows live.
+    /// Versions were replaced, so the live versions must be read again.
     Look,
 }
 
 impl<'a> Target<'a> {
-    /// A target for rows of a layout.
+    /// Prepares the statements for rows of this layout.
     pub(super) async fn new(
         session: &'a Session,
         table: &'a Table,
@@ -105,22 +105,22 @@ impl<'a> Target<'a> {
         Ok(Self { session, name, insert, siblings, key, retries })
     }
 
-    /// Where the primary key is in a row.
+    /// Returns the indexes of the primary key columns in a row.
     pub(super) fn key(&self) -> &[usize] {
         &self.key
     }
 
-    /// Whether units may be written by one request.
+    /// Whether several units may be written in one batch.
     pub(super) fn takes_batches(&self) -> bool {
         self.siblings.is_none()
     }
 
-    /// The nodes that should hold a row.
+    /// Returns the replicas of a row.
     pub(super) fn replicas(&self, row: &Line) -> Vec<Uuid> {
         self.session.replicas_of(self.name, &self.insert, &self.values(row))
     }
 
-    /// What INSERT takes for a row.
+    /// Returns the bind values of a row's INSERT.
     fn values(&self, row: &Line) -> Vec<Option<Bytes>> {
         let mut values = row.values.clone();
         if self.siblings.is_none() {
@@ -129,7 +129,7 @@ impl<'a> Target<'a> {
         values
     }
 
-    /// Writes units by one request, or one by one if some of their rows are refused.
+    /// Writes units as one batch. If the batch is rejected, writes them one by one.
     pub(super) async fn write_all(&self, units: &[&[Line]]) -> Vec<Written> {
         let sent = self.retries.of(|| {
             let rows = units.iter().flat_map(|rows| *rows).map(|row| self.values(row));
@@ -158,7 +158,7 @@ impl<'a> Target<'a> {
         written
     }
 
-    /// Writes the rows of a unit that are not there.
+    /// Writes those rows of a unit that are not yet in the table.
     pub(super) async fn write(&self, rows: &[Line], doubt: Doubt) -> Written {
         let mut work = Work::new(self, rows, doubt);
         work.run().await;
@@ -167,10 +167,10 @@ impl<'a> Target<'a> {
         Written { there, ..work.written }
     }
 
-    /// The versions of the row that live, as values of the columns of the file.
+    /// Reads the live versions of a row, with the file's columns.
     ///
-    /// A write that was not answered may have reached one replica only, which may be any: then all of
-    /// them are asked, and while one is down nobody knows.
+    /// A write that got no response may have reached any single replica. In that case the read uses
+    /// ALL, and fails while a replica is down.
     async fn living(
         &self,
         siblings: &Siblings,
@@ -186,8 +186,8 @@ impl<'a> Target<'a> {
         self.session.execute(request).await
     }
 
-    /// Pairs these rows of a unit with versions that live, equal with equal: the rows that none is
-    /// left for, and the versions that are left.
+    /// Matches rows of a unit one-to-one with equal live versions. Returns the unmatched rows and
+    /// the unmatched versions.
     fn pair<'r>(
         &self,
         rows: &[Line],
@@ -205,14 +205,14 @@ impl<'a> Target<'a> {
         (missing, left)
     }
 
-    /// Whether a version of the row's key is the row. Keys are not compared: the table may have 1.5
+    /// Whether a version equals the row. Keys are not compared, because the table may have 1.5
     /// where the file has 1.50, which is the same key.
     fn is_equal(&self, version: &Row, row: &Line) -> bool {
         let is_same = |place: usize| version.raw(place) == row.values[place].as_ref();
         (0..row.values.len()).all(|place| self.key.contains(&place) || is_same(place))
     }
 
-    /// Whether some row of a unit lives more often than the file has it.
+    /// Whether some row of a unit has more live copies than the file has.
     pub(super) async fn is_doubled(&self, rows: &[Line]) -> Result<bool, ExecuteError> {
         let Some(siblings) = &self.siblings else { return Ok(false) };
         let ask = || self.living(siblings, &rows[0], Doubt::Unanswered);
@@ -239,24 +239,24 @@ fn unsent(error: &BindError) -> ExecuteError {
     ExecuteError::Unsent { why: error.to_string() }
 }
 
-/// One unit under way.
+/// A unit that is being written.
 struct Work<'a> {
     target: &'a Target<'a>,
     rows: &'a [Line],
-    /// The places of the rows that are still to be written, the next one last.
+    /// The indexes of the rows that remain to be written. The next one is last.
     missing: Vec<usize>,
-    /// Which rows may live that were not looked for.
+    /// Whether the table may have rows of this unit that have not been looked up.
     doubt: Doubt,
     /// The context that the next write carries.
     context: Option<Bytes>,
-    /// Whether a write was not answered, which may still come.
+    /// Whether a write got no response and may still be applied.
     may_come_late: bool,
     written: Written,
 }
 
 impl<'a> Work<'a> {
     fn new(target: &'a Target<'a>, rows: &'a [Line], doubt: Doubt) -> Self {
-        // A SELECT shows the newest version first: written last to first they keep their order.
+        // SELECT lists the newest version first, so writing in reverse preserves the order.
         let missing = (0..rows.len()).collect();
         let context = rows[0].context.clone().filter(|_| doubt > Doubt::None);
         let written = Written::default();
@@ -288,7 +288,7 @@ impl<'a> Work<'a> {
         self.written.failed.extend(self.missing.drain(..).map(|row| (row, why.clone())));
     }
 
-    /// Takes the rows that live off what is missing.
+    /// Reads the live versions and recomputes which rows are missing.
     async fn look(&mut self) -> Result<(), ExecuteError> {
         let Some(siblings) = &self.target.siblings else { return Ok(()) };
         if self.doubt == Doubt::None {
@@ -298,13 +298,13 @@ impl<'a> Work<'a> {
         let open = (0..self.rows.len()).filter(|row| self.is_open(*row));
         self.missing = self.target.pair(self.rows, open, &living).0;
         if living.is_empty() {
-            self.context = None; // There is nothing to be replaced.
+            self.context = None; // There is nothing to replace.
         }
         self.doubt = Doubt::None;
         Ok(())
     }
 
-    /// Whether a row is one to be written: one that the server refuses is not.
+    /// Whether a row should still be written, that is, the server has not rejected it.
     fn is_open(&self, row: usize) -> bool {
         !self.written.failed.iter().any(|(failed, _)| *failed == row)
     }
@@ -327,7 +327,7 @@ impl<'a> Work<'a> {
                         return Err(Halt::Look);
                     }
                 }
-                // The row itself may be refused, too: then it is once more, without its context.
+                // Retry without the context. If the row itself is invalid, the retry fails too.
                 Err(error) if context.is_some() && is_refused(&error) => {
                     self.written.is_beside = true;
                 }

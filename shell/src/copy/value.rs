@@ -1,39 +1,37 @@
-//! Values as the fields of a file have them, and back: as cqlsh writes them and reads them.
+//! Converts between values and CSV fields, in cqlsh's format.
 //!
-//! A text stands as it is, inside a collection in quotes; everything else as CQL writes it, except
-//! `True` and `False`. Numbers have all their digits, so that what is written comes back.
-//!
-//! Callers: `record`, `jsonl`. Pure.
+//! Text is written as is, but quoted inside a collection. Everything else uses CQL syntax, except
+//! for `True` and `False`. Numbers keep all their digits, so that values round-trip.
 
 use types::{CqlType, LiteralError, UserType, Value};
 
-/// Why a text is no value of a column.
+/// Why a field is not a valid value for its column.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FieldError {
-    /// A text is no value of its type.
+    /// The text is not a valid value of its type.
     #[error(transparent)]
     Literal(#[from] LiteralError),
-    /// The same of a type that is written in many ways, with the options that name them.
+    /// Like `Literal`, for a type with configurable formats. `options` names the relevant options.
     #[error("{error}; {options}")]
     Spelled { error: LiteralError, options: &'static str },
-    /// A number where a time was expected could be several times.
+    /// A number was given for a timestamp or date, and its meaning is ambiguous.
     #[error(
         "'{text}' is a number, which may mean several times: write 2017-01-01, or say DATETIMEFORMAT, \
          such as '%Y%m%d', or '%s' for seconds since 1970"
     )]
     DoubtfulTime { text: String },
-    /// A collection or tuple is not written as such.
+    /// A collection or tuple has a syntax error.
     #[error("{kind}: expected {wanted} at character {at}")]
     Form { kind: CqlType, wanted: &'static str, at: usize },
-    /// A number has other signs between its digits than was said.
+    /// A number does not use the configured separators.
     #[error("'{text}' is not a number in the form that DECIMALSEP and THOUSANDSSEP give")]
     Number { text: String },
-    /// A time is written in another way than was said.
+    /// A time does not match the configured format.
     #[error("'{text}' does not match DATETIMEFORMAT '{format}'")]
     Time { text: String, format: String },
 }
 
-/// The value as a field; true and false have names of their own.
+/// Formats a value as a field, with the given spellings of true and false.
 pub(super) fn shown(value: &Value, [yes, no]: &[String; 2]) -> String {
     match value {
         Value::Boolean(true) => yes.clone(),
@@ -42,7 +40,7 @@ pub(super) fn shown(value: &Value, [yes, no]: &[String; 2]) -> String {
     }
 }
 
-/// The value of `kind` that a field is.
+/// Parses a field as a value of `kind`.
 pub(super) fn read(
     kind: &CqlType,
     text: &str,
@@ -69,10 +67,10 @@ fn scalar(kind: &CqlType, text: &str, [yes, no]: &[String; 2]) -> Result<Value, 
     }
 }
 
-/// A collection or tuple that is read.
+/// A parser for collections and tuples.
 struct Nested<'a> {
     text: &'a str,
-    /// The byte that is next.
+    /// The offset of the next byte.
     at: usize,
     booleans: &'a [String; 2],
 }
@@ -84,7 +82,7 @@ impl Nested<'_> {
         if self.rest().is_empty() { Ok(value) } else { Err(self.wanted(kind, "the end")) }
     }
 
-    /// A value, which ends before one of these signs unless it has quotes or brackets.
+    /// Parses a value. Unless it is quoted or bracketed, it ends before one of `ends`.
     fn value(&mut self, kind: &CqlType, ends: &[char]) -> Result<Value, FieldError> {
         self.space();
         let kind = kind.thawed();
@@ -180,7 +178,7 @@ impl Nested<'_> {
             let is_empty = kind.is_empty_value(text.as_bytes());
             return if is_empty { Ok(Value::EMPTY) } else { scalar(kind, &text, self.booleans) };
         }
-        // cqlsh writes times without quotes; as the key of a map one ends at a colon with a space.
+        // cqlsh writes times without quotes. As a map key, a time ends at a colon and a space.
         let has_colons = matches!(kind, CqlType::Time | CqlType::Timestamp | CqlType::Inet);
         let is_end = |(place, char): &(usize, char)| {
             let may_be_inside = *char == ':' && has_colons;
@@ -193,7 +191,7 @@ impl Nested<'_> {
         value
     }
 
-    /// The inside of `'…'`, in which a quote is written twice.
+    /// Parses `'…'`, in which a doubled quote is a literal one.
     fn quoted(&mut self, kind: &CqlType) -> Result<String, FieldError> {
         self.at += 1;
         let mut text = String::new();
@@ -234,7 +232,7 @@ impl Nested<'_> {
         is_next
     }
 
-    /// Takes a word that a comma or a bracket ends.
+    /// Consumes `word` if a comma or a closing bracket follows it.
     fn takes_word(&mut self, word: &str) -> bool {
         let after = self.rest().strip_prefix(word).map(str::trim_start);
         let is_next = after.is_some_and(|after| after.starts_with([',', ')', '}']));

@@ -1,8 +1,8 @@
-//! DESCRIBE: the server describes, the shell prints as cqlsh does.
+//! DESCRIBE: the server generates the description, and the shell prints it as cqlsh does.
 //!
 //! ```text
-//! keyspace_name | type | name                     lists: the names in columns
-//! keyspace_name | type | name | create_statement  elements: the statements
+//! keyspace_name | type | name                     a list: names, printed in columns
+//! keyspace_name | type | name | create_statement  schema elements: their CREATE statements
 //! cluster | partitioner | snitch                  the cluster
 //! ```
 
@@ -16,14 +16,15 @@ use super::{Shell, ShellError};
 use crate::command::{Pattern, Sought, unquoted};
 use crate::print::{Format, Page, Printer, harmless_lines};
 
-/// How wide lists of names are where no terminal says so.
+/// The width of name lists if the terminal width is unknown.
 const WIDTH: usize = 80;
 
-/// How many columns lists have; what has more begins with them.
+/// The number of columns in a list result. Results with CREATE statements start with the same
+/// columns.
 const NAMES: usize = 3;
 
 impl Shell {
-    /// Has the server describe something, and prints it: to programs as rows.
+    /// Executes a DESCRIBE and prints the result. Formats other than `table` print the raw rows.
     pub(super) async fn describe(&mut self, text: &str) -> Result<(), ShellError> {
         let request = Request::from(text).idempotent();
         let answered = self.session.execute(request).await.map_err(ShellError::from);
@@ -32,13 +33,13 @@ impl Shell {
         self.show_described(&answer, answer.columns.len())
     }
 
-    /// Prints what has a name that fits: tables or keyspaces, or the statements that make tables.
+    /// Prints the keyspaces, tables or table definitions whose names match a pattern.
     pub(super) async fn find(
         &mut self,
         sought: Sought,
         pattern: &Pattern,
     ) -> Result<(), ShellError> {
-        // Lists leave out what is not in the keyspace in use; this has all.
+        // DESCRIBE TABLES lists only the current keyspace, but the full schema has all of them.
         let request = Request::from("DESCRIBE FULL SCHEMA").idempotent();
         let mut answer = self.session.execute(request).await?;
         heard(&answer, &mut self.home);
@@ -59,13 +60,13 @@ impl Shell {
         self.show_described(&answer, width)
     }
 
-    /// Prints the first columns of such an answer.
+    /// Prints the first `columns` columns of a DESCRIBE result.
     fn show_described(&mut self, answer: &Answer, columns: usize) -> Result<(), ShellError> {
         let look = self.look();
         let printed = if self.format == Format::Table {
             let is_of_one = self.session.keyspace().is_some();
             let text = described(answer, columns, is_of_one, look.width.unwrap_or(WIDTH));
-            // To a file go the statements as they are, for they may be carried out again.
+            // Statements written to a file are not escaped, because they may be run later.
             if self.output.is_watched() { harmless_lines(&text).into_owned() } else { text }
         } else {
             Printer::new(self.format, look).page(&Page::of(answer, columns))
@@ -74,7 +75,8 @@ impl Shell {
     }
 }
 
-/// The answer as cqlsh prints it; `is_of_one` if a keyspace is in use, so that lists need not name it.
+/// Formats the result as cqlsh does. `is_of_one` means that a keyspace is in use, so lists omit its
+/// heading.
 fn described(answer: &Answer, columns: usize, is_of_one: bool, width: usize) -> String {
     let has = |name| answer.columns.iter().take(columns).any(|column| column.name == name);
     if has("create_statement") {
@@ -114,7 +116,7 @@ fn cluster(row: &Row) -> String {
     told
 }
 
-/// The names, those of each keyspace below its heading.
+/// Lists names under a heading for each keyspace.
 fn list(rows: &[Row], is_of_one: bool, width: usize) -> String {
     let mut told = String::new();
     for run in rows.chunk_by(|one, next| keyspace_of(one) == keyspace_of(next)) {
@@ -131,12 +133,12 @@ fn list(rows: &[Row], is_of_one: bool, width: usize) -> String {
     told
 }
 
-/// The keyspace that an entry of a list is in; none for keyspaces themselves.
+/// Returns the keyspace of a list entry, or `None` if the entry is a keyspace.
 fn keyspace_of(row: &Row) -> Option<String> {
     (text(row, "type") != "keyspace").then(|| text(row, "keyspace_name"))
 }
 
-/// Names in as few lines as the width allows, one below the other.
+/// Lays out names top to bottom in columns, using as few lines as the width allows.
 fn columns(names: &[String], width: usize) -> String {
     const GAP: usize = 2;
     let length = |name: &String| name.chars().count();

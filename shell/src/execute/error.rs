@@ -1,4 +1,4 @@
-//! Why something that the shell was told was not done.
+//! Shell errors and their exit statuses.
 
 use std::io;
 use std::process::ExitStatus;
@@ -11,45 +11,45 @@ use crate::command::CommandError;
 use crate::copy::CopyError;
 use crate::input::TooLong;
 
-/// Why something that the shell was told was not done.
+/// Why a command or statement failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ShellError {
-    /// No cluster was reached.
+    /// The shell could not connect to the cluster.
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    /// The cluster did not do it.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
-    /// A statement is none; the place in it is drawn below.
+    /// A statement has a syntax error, whose position is shown below the message.
     #[error("{error}\n{place}")]
     Syntax {
-        /// What the node says.
+        /// The node's error.
         error: ExecuteError,
         /// The line, and a caret below it.
         place: String,
     },
-    /// A command is written otherwise.
+    /// A command is invalid.
     #[error(transparent)]
     Command(#[from] CommandError),
     /// There is no such topic.
     #[error("no help on {topic}; HELP lists all topics")]
     NoTopic {
-        /// What was asked about.
+        /// The requested topic.
         topic: String,
     },
-    /// Nobody can be another user.
+    /// LOGIN is not supported.
     #[error("LOGIN is not supported: there are no roles")]
     NoRoles,
     /// The request was not traced, or its trace is gone.
     #[error("no trace of session {id} was found")]
     NoTrace {
-        /// The name of the record.
+        /// The trace's session id.
         id: String,
     },
-    /// No keyspace is named nor in use.
+    /// No keyspace was given, and none is in use.
     #[error("no keyspace: name one, or USE one")]
     NoKeyspace,
-    /// No name fits the one that was asked for.
+    /// No name matches the pattern.
     #[error("no {kind} has such a name")]
     NothingFits {
         /// What was looked for.
@@ -61,35 +61,35 @@ pub(crate) enum ShellError {
         /// The name given.
         keyspace: String,
     },
-    /// Nothing can be shown of a table in the way that was asked for.
+    /// SHOW SIBLINGS cannot be used with this table or key.
     #[error("{table}: {why}")]
     Siblings {
         /// The table.
         table: String,
-        /// Why not.
+        /// The cause.
         why: String,
     },
-    /// Nothing was carried out that could be again.
+    /// There is no previous statement to repeat.
     #[error("nothing to watch: no statement was run yet")]
     NothingToWatch,
-    /// Files that carry out files do not end.
+    /// SOURCE commands are nested too deeply.
     #[error("more than {max} scripts that run each other")]
     TooDeep {
-        /// How many may.
+        /// The maximum depth.
         max: usize,
     },
-    /// There is nobody who entered anything.
+    /// A non-interactive shell has no history.
     #[error("no history: there is no terminal")]
     NoHistory,
-    /// There is nobody to edit anything.
+    /// A non-interactive shell cannot open an editor.
     #[error("\\e needs a terminal")]
     NoTerminal,
-    /// The person's editor did not end well.
+    /// The user's editor failed.
     #[error("{name}: {status}; set EDITOR to the editor of your choice")]
     Editor {
-        /// How it is called.
+        /// The editor command.
         name: String,
-        /// How it ended.
+        /// Its exit status.
         status: ExitStatus,
     },
     /// A file cannot be used.
@@ -97,23 +97,23 @@ pub(crate) enum ShellError {
     File {
         /// Its name.
         name: String,
-        /// Why not.
+        /// The cause.
         error: io::Error,
     },
-    /// A statement does not end.
+    /// A statement is too long.
     #[error(transparent)]
     TooLong(#[from] TooLong),
-    /// What a script says was not done.
+    /// A command or statement in a script failed.
     #[error("{name}, line {line}: {error}")]
     At {
-        /// Its name.
+        /// The script's name.
         name: String,
         /// Where the statement or command begins.
         line: u64,
-        /// Why not.
+        /// The cause.
         error: Box<Self>,
     },
-    /// The person would not wait.
+    /// The user pressed Ctrl-C.
     #[error("interrupted; a statement that was sent may still be applied")]
     Interrupted,
     /// A script cannot be read.
@@ -121,19 +121,19 @@ pub(crate) enum ShellError {
     Script {
         /// Its name.
         name: String,
-        /// Why not.
+        /// The cause.
         error: io::Error,
     },
-    /// A user was named, but there is nobody to ask for the password.
+    /// A user name was given, but the password cannot be obtained.
     #[error("no password for {user}: there is no terminal to ask on, nor STARLING_PASSWORD")]
     NoPassword {
         /// The user.
         user: String,
     },
-    /// Nothing can be read or written.
+    /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A table was not copied, or not all of it.
+    /// A COPY failed, completely or in part.
     #[error(transparent)]
     Copy(CopyError),
 }
@@ -148,7 +148,7 @@ impl From<CopyError> for ShellError {
 }
 
 impl ShellError {
-    /// How a command ends that ends by this.
+    /// Returns the exit status for this error.
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Connect(error) if error.is_unreachable() => Exit::Unreachable,
@@ -159,7 +159,7 @@ impl ShellError {
         }
     }
 
-    /// The error with the place in the statement that it names, if it names one.
+    /// Adds the statement's line and a caret to a syntax error that has a position.
     pub(super) fn within(self, statement: &str) -> Self {
         match self {
             Self::Execute(error) if is_syntax(&error) => {
@@ -172,7 +172,7 @@ impl ShellError {
         }
     }
 
-    /// Whether the reader of the results is gone, so that continuing is of no use.
+    /// Whether the output pipe was closed, so that there is no point in continuing.
     pub(crate) fn is_end_of_output(&self) -> bool {
         match self {
             Self::Io(error) => error.kind() == io::ErrorKind::BrokenPipe,

@@ -1,4 +1,4 @@
-//! Results in front of a person: how many rows come at a time, and when the next ones are wanted.
+//! Interactive paging: the page size, and when to prompt for the next page.
 
 use std::fmt;
 use std::io;
@@ -7,51 +7,51 @@ use std::num::NonZeroU32;
 use crate::print::{Page, Printer};
 use crate::screen::note;
 
-/// How many rows come at a time.
+/// The paging settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PageSize {
     pub(super) rows: NonZeroU32,
-    /// Whether a person is asked before the next page.
+    /// Whether to prompt the user before the next page.
     pub(super) asks: bool,
 }
 
 impl PageSize {
-    /// Pages that nobody turns.
+    /// Non-interactive paging.
     pub(super) const UNASKED: Self =
         Self { rows: NonZeroU32::new(1_000).expect("it is not 0"), asks: false };
-    /// Pages that a person turns, as long as cqlsh's.
+    /// Interactive paging, with cqlsh's page size.
     pub(super) const ASKED: Self =
         Self { rows: NonZeroU32::new(100).expect("it is not 0"), asks: true };
 }
 
-/// Asks a person what to do after a page.
+/// Prompts the user after a page.
 pub(crate) trait Pause: fmt::Debug {
-    /// Waits for the answer.
+    /// Waits for the user's choice.
     fn turn(&mut self) -> io::Result<Turn>;
 }
 
-/// What a person wants after a page.
+/// The user's choice after a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Turn {
     /// The next page.
     Next,
-    /// The rows from the next one on that has this text.
+    /// Skip to the next row that contains this text.
     Find(String),
-    /// Nothing more.
+    /// Stop.
     Stop,
 }
 
-/// How far a person has read a result.
+/// The user's position in a paged result.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
-    /// How many rows there were at the last question.
+    /// The row count at the last prompt.
     asked: u64,
-    /// The text that no row has had yet since it was searched for.
+    /// The search text, until a row matches it.
     sought: Option<String>,
 }
 
 impl Reader {
-    /// The text of the next page: of all its rows, or from the one on that is searched for.
+    /// Formats the next page. During a search, skips the rows before the first match.
     pub(super) fn page(&mut self, mut page: Page, printer: &mut Printer) -> String {
         if let Some(sought) = &self.sought {
             let found = page.lines.iter().position(|line| line.contains(sought));
@@ -65,8 +65,8 @@ impl Reader {
         printer.page(&page)
     }
 
-    /// Whether more rows are wanted after so many. A person who reads page by page is asked, but not
-    /// before a page's worth of rows has come since the last question: pages can be short, or empty.
+    /// Returns whether to fetch more rows after `rows`. Pages can be short or empty, so the user is
+    /// prompted only after a full page of rows has arrived since the last prompt.
     pub(super) fn wants_more(
         &mut self,
         pause: &mut Option<Box<dyn Pause>>,
@@ -87,7 +87,7 @@ impl Reader {
         Ok(true)
     }
 
-    /// Says at the end of a result what was searched for in vain.
+    /// Reports an unsuccessful search at the end of a result.
     pub(super) fn end(self) {
         if let Some(sought) = self.sought {
             note(&format!("no further row has {sought:?}"));
@@ -101,7 +101,7 @@ mod tests {
     use crate::print::{Cell, Format, Line, Look};
     use types::Value;
 
-    /// Gives these answers, and then always the next page.
+    /// Returns these choices, and then always `Turn::Next`.
     #[derive(Debug, Default)]
     struct Answers(Vec<Turn>);
 
@@ -116,7 +116,7 @@ mod tests {
         let mut pause: Option<Box<dyn Pause>> = Some(Box::new(Answers::default()));
         let size = PageSize { rows: 4.try_into().unwrap(), asks: true };
         let mut reader = Reader::default();
-        // Pages of 1, 0, 3, 0 and 4 rows, and what was printed at the last question.
+        // Pages of 1, 0, 3, 0 and 4 rows, each with the row count at the last prompt.
         for (rows, expected) in [(1, 0), (1, 0), (4, 4), (4, 4), (8, 8)] {
             assert!(reader.wants_more(&mut pause, size, rows).unwrap());
             assert_eq!(reader.asked, expected, "after {rows} rows");

@@ -10,7 +10,7 @@ use crate::command::{Capture, Command, Paging};
 use crate::print::Expand;
 
 impl Shell {
-    /// Carries out a command that only concerns the shell itself, and says how things are now.
+    /// Executes a settings command and prints the resulting setting.
     pub(super) fn set(&mut self, command: Command) -> Result<(), ShellError> {
         let told = match command {
             Command::Consistency(level) => {
@@ -49,7 +49,7 @@ impl Shell {
             }
             Command::Capture(capture) => self.capture(capture)?,
             Command::Unicode => "text is UTF-8, from end to end".to_owned(),
-            // The others are carried out where they are read.
+            // `Shell::command` handles all other commands.
             _ => return Ok(()),
         };
         Ok(self.output.screen.say(&told)?)

@@ -1,4 +1,4 @@
-//! SHOW: what is no row of a table.
+//! The SHOW commands.
 
 use driver::Request;
 use sql::{Name, Qualified};
@@ -10,18 +10,18 @@ use crate::causal::SiblingsTable;
 use crate::command::{Show, terms};
 use crate::print::Expand;
 
-/// Which node owns which partition, and which ones copy it.
+/// The owner of each ring partition, and the nodes that it is moving to.
 const RING: &str = "SELECT partition, end_token, address, port, data_center, rack, state, moves_to \
                     FROM system_views.ring";
-/// Which nodes have missed rows.
+/// The pending hints for each node.
 const HINTS: &str = "SELECT address, port, state, pending, delivered, is_stuck, seconds_left \
                      FROM system_views.hints";
-/// How far the node's rows are compared with those of its peers.
+/// The progress of anti-entropy between the node and its peers.
 const REPAIR: &str = "SELECT keyspace_name, table_name, address, port, partitions, complete, \
                       oldest_seconds, differences, failure FROM system_views.repair";
 
 impl Shell {
-    /// Shows something.
+    /// Executes a SHOW command.
     pub(super) async fn show(&mut self, what: Show) -> Result<(), ShellError> {
         match what {
             Show::Version => self.show_version().await,
@@ -75,11 +75,11 @@ impl Shell {
         Ok(self.output.data(&format!("[{}]\n", replicas.join(", ")))?)
     }
 
-    /// All versions of one row, a column a line, each with who wrote it and when.
+    /// Prints all versions of one row vertically, each with the node that wrote it and the time.
     async fn show_siblings(&mut self, named: &str, key: &str) -> Result<(), ShellError> {
         let refuse = |why: String| ShellError::Siblings { table: named.to_owned(), why };
         let wrong = |error: sql::SyntaxError| refuse(error.to_string());
-        // The name is read as in a statement that takes nothing but a table.
+        // Parse the name using the grammar of TRUNCATE, which takes only a table.
         let truncate = sql::parse(&format!("TRUNCATE {named}")).map_err(wrong)?;
         let sql::Statement::Truncate(table) = truncate else {
             return Err(refuse("that is no table".to_owned()));
@@ -92,7 +92,7 @@ impl Shell {
     }
 }
 
-/// The SELECT of the row with this key, whose values are written as in a statement.
+/// Builds the SELECT for the row with this key. The key's values are CQL constants.
 fn select_row(table: &Qualified, found: &SiblingsTable, key: &str) -> Result<String, String> {
     let values = terms(key);
     let columns: Vec<String> =

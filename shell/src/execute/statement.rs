@@ -1,4 +1,4 @@
-//! Statements: sent, shown, remembered.
+//! Executes CQL statements, prints their results and tracks their contexts.
 
 use std::num::NonZeroU16;
 use std::slice;
@@ -14,22 +14,22 @@ use crate::clock::{Spelled, now};
 use crate::print::{Expand, Format, Line, Look, Page, Printer, count_of_rows};
 use crate::screen::note;
 
-/// How many traces of one statement are shown: each page has one.
+/// The maximum number of traces shown for one statement. Each page has a separate trace.
 const TRACES_MAX: usize = 8;
 
-/// What came of a statement.
+/// The outcome of a statement.
 #[derive(Debug, Default)]
 pub(super) struct Done {
-    /// How many rows were printed, if it was answered with rows.
+    /// How many rows were printed, if the statement returned a result set.
     rows: Option<u64>,
     /// How many rows had several versions, each of which was printed as a row.
     conflicts: usize,
-    /// The records of what was done, of a statement that was traced.
+    /// The trace ids, if the statement was traced.
     traces: Vec<String>,
 }
 
 impl Done {
-    /// Learns from an answer what is no data: who gave it, its warnings, its trace.
+    /// Handles a response's metadata: its coordinator, warnings and trace id.
     fn take(&mut self, answer: &Answer, home: &mut Option<Coordinator>) {
         heard(answer, home);
         if let Some(trace) = answer.trace.filter(|_| self.traces.len() < TRACES_MAX) {
@@ -37,21 +37,21 @@ impl Done {
         }
     }
 
-    /// With the rows that were printed.
+    /// Adds the number of printed rows.
     fn with(self, printer: &Printer) -> Self {
         Self { rows: printer.is_begun().then(|| printer.rows()), ..self }
     }
 }
 
 impl Shell {
-    /// Carries out a statement, and says what there is to say about it.
+    /// Executes a statement and prints its result, footer and traces.
     pub(super) async fn statement(&mut self, text: &str) -> Result<(), ShellError> {
         self.last = Some(text.to_owned());
         self.statement_as(text, self.is_causal, self.expand).await
     }
 
-    /// The same under these settings. They are arguments, since Ctrl-C ends this anywhere: settings
-    /// that were changed for it would stay so.
+    /// Like [`Self::statement`], with explicit settings. They are arguments because Ctrl-C can
+    /// cancel this future at any point, so temporarily changed fields would not be restored.
     pub(super) async fn statement_as(
         &mut self,
         text: &str,
@@ -74,7 +74,7 @@ impl Shell {
         is_causal: bool,
         expand: Expand,
     ) -> Result<Done, ShellError> {
-        // What is no statement here is none for the server either, which says so better.
+        // If the statement does not parse, send it anyway: the server gives a better error.
         let Ok(statement) = sql::parse(text) else { return self.send(text.into()).await };
         if let (Statement::Batch(batch), true) = (&statement, is_causal) {
             return self.batch(batch.clone()).await;
@@ -101,7 +101,7 @@ impl Shell {
         }
     }
 
-    /// Forgets what a change of the schema makes untrue.
+    /// Clears cached data that a schema change invalidates.
     fn follow(&mut self, statement: &Statement, is_done: bool) {
         let is_data = table_of(statement).is_some()
             || matches!(statement, Statement::Use(_) | Statement::Batch(_));
@@ -117,7 +117,7 @@ impl Shell {
         }
     }
 
-    /// Sends a statement as it is and shows what comes back.
+    /// Sends a statement unchanged and prints the result.
     async fn send(&mut self, request: Request) -> Result<Done, ShellError> {
         let mut pages = self.session.pages(self.told(request));
         let mut printer = Printer::new(self.format, self.look());
@@ -138,7 +138,8 @@ impl Shell {
         Ok(done.with(&printer))
     }
 
-    /// Sends a SELECT that also asks for contexts, and shows what the person asked for.
+    /// Sends a rewritten SELECT, stores its contexts, and prints the columns that the user
+    /// selected.
     async fn read(
         &mut self,
         text: &str,
@@ -153,8 +154,8 @@ impl Shell {
             let answer = match pages.next().await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => break,
-                // The table may be another than it was. As it is written, the statement is answered
-                // or refused in words that fit it.
+                // The table may have changed. Send the original statement, so that any error refers
+                // to what the user typed.
                 Err(error) if is_invalid(&error) && printer.rows() == 0 => {
                     self.catalog.clear();
                     return self.send(Request::from(text).idempotent()).await;
@@ -176,7 +177,7 @@ impl Shell {
         Ok(done.with(&printer))
     }
 
-    /// Sends a write of one row with the context that is remembered, and says what became of it.
+    /// Sends a single-row write with its stored context, and reports the row's resulting siblings.
     async fn write(&mut self, writing: &Writing) -> Result<Done, ShellError> {
         let used = self.recalled(writing);
         let sent = writing.text(used.as_ref().map(|seen| &seen.context));
@@ -202,10 +203,10 @@ impl Shell {
         Ok(done)
     }
 
-    /// Sends a batch each of whose statements carries the context of its row, if it is remembered.
+    /// Sends a batch, adding the stored context of each statement's row.
     ///
-    /// What becomes of the rows is not answered, so nothing is known of them any more, unless the
-    /// batch was refused.
+    /// A batch does not return the rows' new state, so their contexts are discarded unless the
+    /// batch was rejected.
     async fn batch(&mut self, mut batch: Batch) -> Result<Done, ShellError> {
         let mut rows = Vec::new();
         for statement in &mut batch.statements {
@@ -229,8 +230,9 @@ impl Shell {
         sent
     }
 
-    /// Learns from the refusal of a write of these rows. Their contexts stay good, so that the
-    /// write that is put right still replaces what was seen, unless a context was what was refused.
+    /// Handles a rejected write of these rows. Their contexts are kept, so that a corrected write
+    /// still replaces the versions that were seen. They are discarded only if a context caused the
+    /// error.
     fn refused(&mut self, error: &ExecuteError, rows: &[RowName]) {
         if is_of_context(error) {
             self.contexts.forget_all(rows);
@@ -240,7 +242,7 @@ impl Shell {
         }
     }
 
-    /// The context to send with a write, if one is remembered.
+    /// Returns the stored context to send with a write, if any.
     fn recalled(&mut self, writing: &Writing) -> Option<Seen> {
         if !writing.takes_context {
             return None;
@@ -259,9 +261,9 @@ impl Shell {
         }
     }
 
-    /// A request with everything that commands have set.
+    /// Applies the shell's paging, tracing and serial consistency settings to a request.
     fn told(&self, request: Request) -> Request {
-        // Larger pages cannot be had, but a person is asked after as many rows as were wanted.
+        // The driver's page size is capped, but the prompt still follows the requested row count.
         let rows = NonZeroU16::try_from(self.paging.rows).unwrap_or(NonZeroU16::MAX);
         let request = request.page_rows(rows);
         let request = if self.is_traced { request.traced() } else { request };
@@ -271,7 +273,7 @@ impl Shell {
         }
     }
 
-    /// How results are to look.
+    /// Returns the current display settings.
     pub(super) fn look(&self) -> Look {
         let screen = self.output.screen;
         let is_watched = self.output.is_watched();
@@ -282,8 +284,8 @@ impl Shell {
         }
     }
 
-    /// Tells a person how many rows there were and how long it took, and warns of versions that no
-    /// program could tell from rows.
+    /// Prints the row count and elapsed time. In machine-readable formats, also warns about
+    /// siblings, which are indistinguishable from separate rows there.
     fn foot(&mut self, done: &Done, took: Duration) -> Result<(), ShellError> {
         let is_for_people = matches!(self.format, Format::Table | Format::Vertical);
         if !is_for_people && done.conflicts > 0 {
@@ -311,7 +313,7 @@ impl Shell {
     }
 }
 
-/// Says what an answer says besides its data: warnings, and that another node gave it than before.
+/// Prints a response's warnings, and a notice if the coordinator has changed.
 pub(super) fn heard(answer: &Answer, home: &mut Option<Coordinator>) {
     let now = answer.coordinator;
     if let Some(before) = home.replace(now).filter(|before| before.host != now.host) {
@@ -332,7 +334,7 @@ fn table_of(statement: &Statement) -> Option<&Qualified> {
     }
 }
 
-/// The rows to be shown without the columns that were appended.
+/// Returns the rows to show, without the appended columns.
 fn cut(answer: &Answer, shown: Vec<Read>, appended: usize) -> Page {
     let width = answer.columns.len().saturating_sub(appended);
     let line = |read: Read| Line::of(&answer.rows[read.place], width, read.sibling);
@@ -346,7 +348,7 @@ fn is_invalid(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
 }
 
-/// Whether the server refuses the context of a row: it is too old, or of a table that is gone.
+/// Whether the server rejected a context because it has expired or its table no longer exists.
 fn is_of_context(error: &ExecuteError) -> bool {
     let ExecuteError::Server(error) = error else { return false };
     ["expired context", "context not accepted"].iter().any(|it| error.message.starts_with(it))

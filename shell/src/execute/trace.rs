@@ -1,7 +1,7 @@
-//! What the nodes did for a traced request, as they wrote it down in `system_traces`.
+//! Fetches and prints request traces from `system_traces`.
 //!
-//! The record is whole when the session has a duration; until then it is looked at again and again,
-//! for as long as cqlsh would.
+//! A trace is complete once its session has a duration. Until then the shell polls it, for as long
+//! as cqlsh would.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use types::Value;
 use super::{Shell, ShellError};
 use crate::print::Table;
 
-/// How long a record may take to be whole.
+/// How long to wait for a trace to complete.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long to rest between two looks.
+/// The polling interval.
 const REST: Duration = Duration::from_millis(50);
 
 impl Shell {
-    /// Tells a person what the nodes did.
+    /// Prints a trace.
     pub(super) async fn tell_trace(&mut self, id: &str) -> Result<(), ShellError> {
         let text = self.trace(id).await?;
         Ok(self.output.screen.say(text.trim_end())?)
     }
 
-    /// The record of a traced request as a table.
+    /// Fetches a trace and formats it as a table.
     pub(super) async fn trace(&mut self, id: &str) -> Result<String, ShellError> {
         let sessions = format!("SELECT * FROM system_traces.sessions WHERE session_id = {id}");
         let events = format!("SELECT * FROM system_traces.events WHERE session_id = {id}");
@@ -48,7 +48,7 @@ impl Shell {
     }
 }
 
-/// The request, what was done for it in the order of time, and its end.
+/// Formats the request, its events in time order, and its completion.
 fn table(session: &Row, events: &[Row]) -> String {
     let mut table = Table::new(["activity", "timestamp", "source", "source_elapsed", "client"]);
     let client = shown(session, "client");
@@ -90,14 +90,14 @@ fn int(row: &Row, column: &str) -> Option<i32> {
     }
 }
 
-/// When an event was written down, in nanoseconds since 1970, as its name tells.
+/// Returns the time in an event's `event_id`, in nanoseconds since the Unix epoch.
 fn written_ns(event: &Row) -> Option<i64> {
     let Ok(Some(Value::Uuid(id))) = event.find("event_id") else { return None };
     let (seconds, nanos) = id.get_timestamp()?.to_unix();
     i64::try_from(seconds).ok()?.checked_mul(1_000_000_000)?.checked_add(nanos.into())
 }
 
-/// A time to the microsecond.
+/// Formats a time with microsecond precision.
 fn time(us: Option<i64>) -> String {
     let Some(us) = us else { return String::new() };
     let text = Value::Timestamp(us.div_euclid(1_000)).plain().to_string();

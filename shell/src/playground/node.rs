@@ -17,36 +17,36 @@ use super::{Conflict, PlaygroundError};
 use crate::admin::ADMIN_PORT;
 use crate::screen::note;
 
-/// What the nodes are run with.
+/// The settings of the nodes.
 #[derive(Debug, Clone)]
 pub(super) struct Plan {
     /// The directory of the playground.
     pub(super) dir: PathBuf,
     /// An address for each node.
     pub(super) addresses: Vec<IpAddr>,
-    /// The default of tables.
+    /// The default conflict mode of tables.
     pub(super) conflict: Conflict,
     /// How many processors they share.
     pub(super) processors: usize,
 }
 
-/// How long a node may take to end when it is asked to; it says within 10 s itself.
+/// How long a node may take to stop after SIGTERM. Its own shutdown limit is 10 s.
 const STOP_LIMIT: Duration = Duration::from_secs(15);
-/// How long to rest between two looks.
+/// The polling interval.
 const REST: Duration = Duration::from_millis(50);
-/// How long a node may take to say whether it is ready.
+/// The timeout of a readiness check.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
-/// How many lines of a log are shown of a node that ended.
+/// How many log lines are shown for a node that exited.
 const TAIL_LINES: usize = 10;
 
 impl Plan {
-    /// The nodes that agree on members and schema: three where there are as many, else one.
+    /// Returns the seeds: the first three nodes, or only the first if there are fewer than three.
     fn seeds(&self) -> impl Iterator<Item = String> {
         let count = if self.addresses.len() < 3 { 1 } else { 3 };
         self.addresses.iter().take(count).map(|address| format!("{address}:{INTERNODE_PORT}"))
     }
 
-    /// The arguments of a node, after the name of the program.
+    /// Returns a node's command-line arguments, without the program name.
     fn arguments(&self, node: usize) -> Vec<String> {
         let conflict = match self.conflict {
             Conflict::Siblings => "siblings",
@@ -61,7 +61,7 @@ impl Plan {
             self.addresses[node].to_string(),
         ];
         arguments.extend(self.seeds().flat_map(|seed| ["--seed".to_owned(), seed]));
-        // All of them, for a node that comes after the first keyspace gets no partitions.
+        // Wait for all nodes, so that each has its share of the ring from the start.
         let settings = [
             format!("cluster.nodes_min={}", self.addresses.len()),
             format!("tables.default_conflict={conflict}"),
@@ -76,7 +76,7 @@ impl Plan {
     }
 }
 
-/// The processes that run, in the order of the plan. Dropping them ends them.
+/// The running processes, in plan order. Dropping this value stops them.
 #[derive(Debug, Default)]
 pub(super) struct Nodes(Vec<Child>);
 
@@ -94,7 +94,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Looks whether all nodes still run.
+    /// Fails if any node has exited.
     pub(super) fn check(&mut self, plan: &Plan) -> Result<(), PlaygroundError> {
         for (node, child) in self.0.iter_mut().enumerate() {
             if let Some(status) = child.try_wait()? {
@@ -110,7 +110,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Asks all nodes to end, waits for them, and kills those that do not.
+    /// Sends SIGTERM to all nodes, waits, and kills those that do not exit in time.
     pub(super) fn stop(&mut self) {
         self.0.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
         for child in &self.0 {
@@ -132,7 +132,7 @@ impl Nodes {
         }
     }
 
-    /// Leaves all nodes running, and says how to stop them.
+    /// Leaves all nodes running, and returns instructions for stopping them.
     pub(super) fn detach(&mut self, plan: &Plan) -> String {
         let ids: Vec<_> = self.0.drain(..).map(|child| child.id().to_string()).collect();
         format!(
@@ -151,7 +151,7 @@ impl Drop for Nodes {
     }
 }
 
-/// An HTTP client that does not wait long.
+/// Creates an HTTP client with a short timeout.
 pub(super) fn agent() -> Agent {
     let config = Agent::config_builder()
         .http_status_as_error(false)
@@ -160,7 +160,7 @@ pub(super) fn agent() -> Agent {
     config.build().into()
 }
 
-/// What each node that is not ready says, in the order of the addresses.
+/// Returns the reason of each node that is not ready, in address order.
 pub(super) fn waiting(agent: &Agent, addresses: &[IpAddr]) -> Vec<String> {
     addresses.iter().filter_map(|address| reason(agent, *address)).collect()
 }

@@ -1,4 +1,4 @@
-//! Where a playground is: its directory and its addresses.
+//! The directory and the addresses of a playground.
 
 use std::fs;
 use std::io;
@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use crate::admin::ADMIN_PORT;
 use crate::repl::CQL_PORT;
 
-/// The port that nodes speak to each other on.
+/// The internode port.
 pub(super) const INTERNODE_PORT: u16 = 7000;
 
-/// Why there is no place for a playground.
+/// Why a playground's directory or addresses cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlaceError {
-    /// Somebody listens where a node would.
+    /// A port that a node needs is already in use.
     #[error(
         "{address}:{port} is taken: another playground, a node or Cassandra may be running there"
     )]
@@ -31,17 +31,17 @@ pub(crate) enum PlaceError {
         address: IpAddr,
         /// The port.
         port: u16,
-        /// Why not.
+        /// The cause.
         error: io::Error,
     },
-    /// The directory is that of a playground of another size.
+    /// The directory contains a playground with a different number of nodes.
     #[error("{dir} holds a playground of {found} nodes, not {wanted}", dir = dir.display())]
     OtherSize {
         /// The directory.
         dir: PathBuf,
         /// How many nodes it holds.
         found: usize,
-        /// How many were asked for.
+        /// How many were requested.
         wanted: u8,
     },
     /// The directory cannot be used.
@@ -49,7 +49,7 @@ pub(crate) enum PlaceError {
     Directory {
         /// The directory.
         dir: PathBuf,
-        /// Why not.
+        /// The cause.
         error: io::Error,
     },
 }
@@ -64,7 +64,7 @@ pub(super) fn home(dir: &Path, node: usize) -> PathBuf {
     dir.join(format!("node{}", node + 1))
 }
 
-/// Makes the directory of a playground; one that is there already is used again.
+/// Creates the playground's directory, or reuses an existing one.
 pub(super) fn prepare(named: Option<&Path>, nodes: u8) -> Result<PathBuf, PlaceError> {
     let dir = named.map_or_else(|| default_dir(nodes), Path::to_owned);
     let failed = |error| PlaceError::Directory { dir: dir.clone(), error };
@@ -78,7 +78,8 @@ pub(super) fn prepare(named: Option<&Path>, nodes: u8) -> Result<PathBuf, PlaceE
     dir.canonicalize().map_err(failed)
 }
 
-/// A directory of the user's own, one for each size; a temporary one for who has no home.
+/// Returns a directory for this cluster size under the user's home, or under the temporary
+/// directory if there is no home.
 fn default_dir(nodes: u8) -> PathBuf {
     let name = format!("playground-{nodes}");
     match std::env::home_dir() {
@@ -87,7 +88,7 @@ fn default_dir(nodes: u8) -> PathBuf {
     }
 }
 
-/// Finds out whether the nodes can listen where they are to.
+/// Checks that the nodes' ports are free.
 pub(super) fn check_ports(addresses: &[IpAddr]) -> Result<(), PlaceError> {
     for &address in addresses {
         for port in [CQL_PORT, INTERNODE_PORT, ADMIN_PORT] {

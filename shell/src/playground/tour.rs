@@ -1,6 +1,6 @@
-//! What a person is greeted with: a conflict in five lines, and its end.
+//! The playground's welcome tour: five lines that create a conflict and resolve it.
 
-/// The five lines; they are carried out as they stand.
+/// Returns the five lines, ready to paste.
 fn lines(nodes: u8) -> [String; 5] {
     let copies = nodes.min(3);
     [
@@ -19,7 +19,7 @@ fn lines(nodes: u8) -> [String; 5] {
     ]
 }
 
-/// What is said before the first prompt.
+/// Returns the text shown before the first prompt.
 pub(super) fn banner(nodes: u8) -> String {
     format!(
         "\n{nodes} real node{plural}. Two writers who did not see each other, and how to resolve \

@@ -6,7 +6,7 @@ use types::Value;
 
 use super::{Cell, Page};
 
-/// The rows of a page, below the names of the columns if they are asked for.
+/// Formats the rows of a page, preceded by the column names if `with_names` is set.
 pub(super) fn lines(page: &Page, with_names: bool) -> String {
     let names = page.columns.iter().map(|column| quoted(&column.name).into_owned());
     let names = with_names.then(|| record(names));
@@ -27,7 +27,7 @@ fn field(cell: &Cell) -> String {
     }
 }
 
-/// The field in quotes where it needs them: an empty one too, which is not null.
+/// Quotes a field if necessary. An empty string is quoted to distinguish it from null.
 fn quoted(field: &str) -> Cow<'_, str> {
     if field.is_empty() || field.contains([',', '"', '\n', '\r']) {
         Cow::Owned(format!("\"{}\"", field.replace('"', "\"\"")))

@@ -1,4 +1,4 @@
-//! The colours of values and of the words of the shell.
+//! Terminal colors for values and for syntax highlighting.
 
 use std::borrow::Cow;
 
@@ -7,29 +7,29 @@ use types::Value;
 
 use super::Cell;
 
-/// What something is printed in.
+/// A text style.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ink {
-    /// As everything else.
+    /// The default style.
     Plain,
     /// Names of columns and headings.
     Head,
-    /// What is not there, and what is only a hint.
+    /// Nulls, hints and comments.
     Faint,
     Number,
     Text,
-    /// Times, and identifiers that hold one.
+    /// Dates, times, durations and UUIDs.
     Time,
     Bytes,
     Truth,
-    /// Words of the language.
+    /// CQL keywords.
     Keyword,
-    /// What a person should not overlook.
+    /// Something that the user should not overlook.
     Alarm,
 }
 
 impl Ink {
-    /// The ink of a value's type.
+    /// Returns the style for a value's type.
     pub(crate) fn of(cell: &Cell) -> Self {
         match cell {
             Cell::Null => Self::Faint,
@@ -62,7 +62,7 @@ impl Ink {
         }
     }
 
-    /// The text between the signs that turn the ink on and off again.
+    /// Wraps the text in the ANSI escape sequences of this style.
     pub(crate) fn painted(self, text: &str, has_colours: bool) -> Cow<'_, str> {
         match self.code() {
             Some(code) if has_colours && !text.is_empty() => {
@@ -72,7 +72,7 @@ impl Ink {
         }
     }
 
-    /// The same for a cell of a table.
+    /// Like [`Self::painted`], for a table cell.
     pub(super) fn styled(self, text: String) -> Styled {
         let cell = Styled::new(text);
         match self {
@@ -88,7 +88,7 @@ impl Ink {
         }
     }
 
-    /// The number by which terminals know it.
+    /// Returns the ANSI SGR code.
     fn code(self) -> Option<&'static str> {
         match self {
             Self::Plain => None,

@@ -1,4 +1,4 @@
-//! One JSON object a row.
+//! JSON output, one object per row.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use types::Value;
 
 use super::{Cell, Page};
 
-/// The rows of a page, a line each. Of columns of one name the last stays, as in any object.
+/// Formats each row of a page as one line. If columns share a name, the last one wins.
 pub(super) fn lines(page: &Page) -> String {
     let object = |cells: &[Cell]| {
         let names = page.columns.iter().map(|column| column.name.clone());

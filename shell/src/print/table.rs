@@ -21,14 +21,14 @@ const STYLE: TableStyle = TableStyle::new()
 
 /// Below this many characters a column is no longer readable.
 const COLUMN_WIDTH_MIN: usize = 12;
-/// A row that would take more lines than this is easier to read a column a line.
+/// A row that would wrap to more lines than this is easier to read vertically.
 const LINES_MAX: usize = 3;
 
 /// A table that is filled line by line.
 pub(crate) struct Table(Layout);
 
 impl Table {
-    /// A table with these names above its columns.
+    /// Creates a table with these column headers.
     pub(crate) fn new(names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let mut layout = Layout::new();
         layout.load_style(STYLE).set_content_arrangement(ContentArrangement::Disabled);
@@ -38,7 +38,7 @@ impl Table {
         Self(layout)
     }
 
-    /// Puts a line below the others.
+    /// Appends a row.
     pub(crate) fn line(&mut self, values: impl IntoIterator<Item = impl AsRef<str>>) {
         let values = values.into_iter().map(|it| harmless(it.as_ref()).into_owned());
         self.0.add_row(values.collect::<Vec<_>>());
@@ -55,15 +55,14 @@ impl Table {
         self.0.set_header(names);
     }
 
-    /// Has the values of a column stand to the right.
+    /// Right-aligns a column.
     pub(crate) fn align_right(&mut self, column: usize) {
         if let Some(column) = self.0.column_mut(column) {
             column.set_cell_alignment(CellAlignment::Right);
         }
     }
 
-    /// Breaks values into lines where the screen is too narrow for the table; says whether that leaves
-    /// something readable.
+    /// Wraps values if the table is wider than the screen. Returns whether the result is readable.
     fn fits(&mut self, width: usize) -> bool {
         let widths = self.0.column_max_content_widths();
         // A space on either side of each value, and a bar between two.
@@ -77,7 +76,7 @@ impl Table {
             return false;
         }
         for (column, word) in self.0.column_iter_mut().zip(words) {
-            // Its bounds count the space on either side.
+            // The constraint includes the padding on both sides.
             let width = Width::Fixed(u16::try_from(word + 2).unwrap_or(u16::MAX));
             column.set_constraint(ColumnConstraint::LowerBoundary(width));
         }
@@ -86,8 +85,8 @@ impl Table {
         true
     }
 
-    /// How long the longest word of each column is. None is broken: an id of which half stands in the
-    /// next line cannot be copied.
+    /// Returns the length of the longest word in each column. Words are never broken, because an id
+    /// that is split across lines cannot be copied.
     fn longest_words(&mut self) -> Vec<usize> {
         let longest = |text: String| {
             text.split_whitespace().map(|word| word.chars().count()).max().unwrap_or(0)
@@ -101,7 +100,7 @@ impl Table {
         words
     }
 
-    /// The text, whole lines.
+    /// Renders the table as complete lines.
     pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         for line in self.0.lines() {
@@ -112,7 +111,7 @@ impl Table {
     }
 }
 
-/// The rows of a page under the names of its columns; `None` where the screen has no room for them.
+/// Formats a page as a table. Returns `None` if it does not fit the screen.
 pub(super) fn rows(page: &Page, look: Look) -> Option<String> {
     let mark = page.has_siblings().then_some("");
     let names = page.columns.iter().map(|column| column.name.as_str()).chain(mark);

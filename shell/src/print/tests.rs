@@ -32,7 +32,7 @@ fn with_siblings() -> Page {
     page
 }
 
-/// A page with one value of each sort.
+/// A page with one value of each kind.
 fn of_all_sorts() -> Page {
     let cells = [
         ("i", Cell::Value(Value::Bigint(i64::MIN))),

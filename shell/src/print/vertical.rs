@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::{Ink, Page, harmless};
 
-/// The rows of a page, of which `before` were printed already.
+/// Formats the rows of a page. `before` is the number of rows on earlier pages.
 pub(super) fn lines(page: &Page, before: u64, has_colours: bool) -> String {
     let names: Vec<_> = page.columns.iter().map(|column| harmless(&column.name)).collect();
     let width = names.iter().map(|name| name.chars().count()).max().unwrap_or(0);

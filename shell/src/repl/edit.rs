@@ -1,4 +1,4 @@
-//! The editor of the person's choice, for what is too long for a line.
+//! Opens input in the user's external editor (`\e`).
 
 use std::env;
 use std::fs::File;
@@ -10,12 +10,12 @@ use crate::execute::ShellError;
 
 /// The variables that name the editor, in psql's order.
 const NAMED_BY: [&str; 2] = ["EDITOR", "VISUAL"];
-/// What is there on nearly every machine.
+/// The fallback editor, which nearly every machine has.
 const DEFAULT: &str = "vi";
-/// More is not read back: it would be no entry, but a script for SOURCE.
+/// The maximum size of edited text. Anything larger should be run with SOURCE.
 const BYTES_MAX: u64 = 1 << 24;
 
-/// Has the person edit a text; `None` if nothing was changed.
+/// Lets the user edit a text. Returns `None` if it is unchanged.
 #[expect(clippy::disallowed_methods, reason = "where every program looks for a person's editor")]
 pub(super) fn edit(text: &str) -> Result<Option<String>, ShellError> {
     let named = NAMED_BY.iter().filter_map(|name| env::var(name).ok());
@@ -24,16 +24,16 @@ pub(super) fn edit(text: &str) -> Result<Option<String>, ShellError> {
 }
 
 fn edit_with(editor: &str, text: &str) -> Result<Option<String>, ShellError> {
-    // Only its owner may read the file, for statements hold data.
+    // Only the owner may read the file, because statements contain data.
     let mut file = tempfile::Builder::new().prefix("starling-").suffix(".cql").tempfile()?;
     file.write_all(text.as_bytes())?;
-    // A shell reads the name, for it may have arguments: `code --wait`.
+    // Run the editor through `sh`, because it may have arguments, as in `code --wait`.
     let run = format!("{editor} \"$1\"");
     let status = Command::new("sh").args(["-c", &run, "sh"]).arg(file.path()).status()?;
     if !status.success() {
         return Err(ShellError::Editor { name: editor.to_owned(), status });
     }
-    // By its name, for editors may put another file in its place.
+    // Reopen the file by name, because editors may replace it.
     let edited = read(file.path())?;
     Ok(Some(edited).filter(|edited| edited.trim_end() != text.trim_end()))
 }

@@ -1,5 +1,5 @@
-//! What the editor does with each key: colours, hints and completion, all of them with what the lines
-//! before say.
+//! Syntax highlighting, inline hints and completion for the line editor. All three take the earlier
+//! lines of the statement into account.
 
 use std::borrow::Cow;
 
@@ -17,17 +17,17 @@ use crate::print::Ink;
 
 use super::tab::Pace;
 
-/// Longer entries are pasted, and have no colours, hints or completion: they would cost time with
-/// each key.
+/// Longer entries get no highlighting, hints or completion, which would slow down every keystroke.
+/// Such entries are pasted rather than typed.
 const LIVE_BYTES_MAX: usize = 1 << 14;
 
-/// Helps with one entry at a time.
+/// The `rustyline` helper for the current entry.
 pub(super) struct Helper {
-    /// What names are completed from.
+    /// The names used for completion.
     pub(super) names: Names,
-    /// The lines before, of a statement that spans some.
+    /// The earlier lines of a multi-line statement.
     pub(super) begun: String,
-    /// How fast keys come.
+    /// Keystroke timing, for paste detection.
     pub(super) pace: Pace,
     has_colours: bool,
     history: HistoryHinter,
@@ -45,8 +45,8 @@ impl Helper {
         }
     }
 
-    /// The whole text up to the end of this line, and where the line begins in it; `None` of one that
-    /// is too long to be looked at with each key.
+    /// Returns the statement up to the end of this line, and the line's offset in it. Returns
+    /// `None` if it is too long to process on every keystroke.
     fn whole<'l>(&self, line: &'l str) -> Option<(Cow<'l, str>, usize)> {
         if self.begun.len() + line.len() > LIVE_BYTES_MAX {
             return None;
@@ -93,7 +93,7 @@ impl Highlighter for Helper {
     }
 }
 
-/// The ink of a part of a statement.
+/// Returns the style for a token of a statement.
 fn ink(tone: Tone) -> Ink {
     match tone {
         Tone::Keyword => Ink::Keyword,
@@ -134,7 +134,7 @@ impl Completer for Helper {
         let start = start.saturating_sub(begin);
         let is_only = candidates.len() == 1;
         let pair = |candidate: String| {
-            // Behind a whole word the next one may begin at once.
+            // Append a space after a complete word, so that the user can type the next one.
             let goes_on = candidate.ends_with(|char: char| !char.is_alphanumeric() && char != '"');
             let space = if is_only && !goes_on && at == line.len() { " " } else { "" };
             Pair { replacement: format!("{candidate}{space}"), display: candidate }

@@ -1,7 +1,7 @@
-//! What was entered in earlier sessions: where it is kept, and what is.
+//! The history file: its location, and which entries it keeps.
 //!
-//! The file is the person's own (mode 0600), for statements hold data. It has a bound, and so has each
-//! entry; several shells may share it.
+//! Only the owner can read the file (mode 0600), because statements contain data. The number and
+//! size of entries are limited. Several shells may share the file.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -12,15 +12,15 @@ use crate::command::Command;
 
 /// How many entries are kept.
 pub(super) const ENTRIES_MAX: usize = 10_000;
-/// A longer entry is not kept: nobody enters it by hand.
+/// Longer entries are not kept, since they were not typed by hand.
 pub(super) const ENTRY_BYTES_MAX: usize = 1 << 16;
 
-/// Where the history is unless the person names a file: in that person's own directory.
+/// Returns the default history file in the user's home directory.
 pub(super) fn file() -> Option<PathBuf> {
     Some(std::env::home_dir()?.join(".local/share/starling/history"))
 }
 
-/// Makes the directory of the file.
+/// Creates the file's directory.
 pub(super) fn prepare(file: &Path) -> io::Result<()> {
     match file.parent() {
         Some(directory) if !directory.as_os_str().is_empty() && !fs::exists(directory)? => {
@@ -30,7 +30,7 @@ pub(super) fn prepare(file: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether an entry is kept: nothing empty, nothing huge, and no password.
+/// Whether to keep an entry. Empty, oversized and LOGIN entries (passwords) are dropped.
 pub(super) fn keeps(lines: &str) -> bool {
     let is_login = lines.split(['\n', ';']).any(|line| {
         let first = line.split_whitespace().next().unwrap_or_default();

@@ -1,7 +1,7 @@
-//! The lines of a person: `rustyline`'s editor with our history.
+//! The line editor: `rustyline` with the shell's history.
 //!
-//! A statement of several lines is read line by line, and is one entry of the history. Called back from
-//! there it is edited as one.
+//! A multi-line statement is read line by line but stored as one history entry. When recalled, it
+//! is edited as a whole.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,27 +21,27 @@ use crate::screen::{Screen, note};
 /// An editor of statements that may span lines.
 pub(super) struct Editor {
     editor: rustyline::Editor<Helper, DefaultHistory>,
-    /// Where what was entered is kept, as long as that works.
+    /// The history file, or `None` if there is none or saving has failed.
     file: Option<PathBuf>,
 }
 
-/// What a person entered.
+/// The user's input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Entry {
-    /// One line, or several that came back from the history or were pasted.
+    /// One line, or several that were recalled from the history or pasted.
     Lines(String),
-    /// Nothing after all: Ctrl-C.
+    /// The user pressed Ctrl-C.
     Cancelled,
-    /// The end: Ctrl-D.
+    /// The user pressed Ctrl-D.
     End,
 }
 
 impl Editor {
-    /// An editor that knows what was entered in earlier sessions, if there is a file of it.
+    /// Creates an editor and loads the history file, if there is one.
     pub(super) fn new(screen: Screen, file: Option<PathBuf>) -> io::Result<Self> {
         let (is_watched, has_colours) = (screen.is_terminal(), screen.has_colours());
         let colours = if has_colours { ColorMode::Enabled } else { ColorMode::Disabled };
-        // Where standard output is for data, the person is asked at the terminal itself.
+        // If standard output is redirected, prompt on the terminal directly.
         let at = if is_watched { Behavior::Stdio } else { Behavior::PreferTerm };
         let config: Config = Builder::new()
             .behavior(at)
@@ -58,16 +58,16 @@ impl Editor {
         let tab = EventHandler::Conditional(Box::new(helper.pace.clone()));
         editor.bind_sequence(KeyEvent(KeyCode::Tab, Modifiers::NONE), tab);
         editor.set_helper(Some(helper));
-        // Of what is there but is no file nothing is made.
+        // Ignore a path that exists but is not a regular file, such as `/dev/null`.
         let file = file.filter(|file| file.is_file() || !file.exists());
         if let Some(file) = &file {
-            // A file that is not there yet is no reason to say anything.
+            // A missing history file is normal.
             let _ = editor.load_history(file);
         }
         Ok(Self { editor, file })
     }
 
-    /// Asks for the next line of a statement that has begun like this; names are completed from these.
+    /// Reads the next line. `begun` is the statement so far, and `names` is used for completion.
     pub(super) fn read(&mut self, prompt: &str, begun: &str, names: Names) -> io::Result<Entry> {
         if let Some(helper) = self.editor.helper_mut() {
             helper.names = names;
@@ -88,7 +88,7 @@ impl Editor {
         entries.iter().skip(entries.len().saturating_sub(count)).cloned().collect()
     }
 
-    /// Keeps an entry for Ctrl-R and the arrows, in this session and later ones.
+    /// Adds an entry to the history of this session and of later ones.
     pub(super) fn remember(&mut self, lines: &str) -> io::Result<()> {
         if !history::keeps(lines) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Asks a person before the next page.
+//! The prompt between pages.
 
 use std::fmt;
 use std::io;
@@ -14,13 +14,13 @@ use rustyline::{
 use super::line::as_io;
 use crate::execute::{Pause, Turn};
 
-/// What is asked, and answered with Enter or space, `/text`, or with q or Ctrl-C.
+/// The prompt. The user responds with Enter or space, `/text`, or q or Ctrl-C.
 const QUESTION: &str = "--- more: Enter, /text to search, or q to stop --- ";
 
-/// When this many keys wait they are a paste of statements, and no answer.
+/// This many bytes of pending input are pasted statements, not a response to the prompt.
 const PASTED_BYTES_MIN: u64 = 8;
 
-/// The person at the terminal.
+/// The interactive pager.
 pub(super) struct More {
     editor: Editor<(), DefaultHistory>,
     /// What was searched for last.
@@ -28,7 +28,7 @@ pub(super) struct More {
 }
 
 impl More {
-    /// Ready to ask.
+    /// Creates the pager and its key bindings.
     pub(super) fn new() -> io::Result<Self> {
         let config = Config::builder().auto_add_history(false).build();
         let mut editor = Editor::with_config(config).map_err(as_io)?;
@@ -41,7 +41,7 @@ impl More {
         Ok(Self { editor, sought: String::new() })
     }
 
-    /// What a line answers.
+    /// Interprets the user's response.
     fn turn_by(&mut self, line: &str) -> Turn {
         match line.trim_start().strip_prefix('/') {
             Some("") if self.sought.is_empty() => Turn::Next,
@@ -50,14 +50,14 @@ impl More {
                 text.clone_into(&mut self.sought);
                 Turn::Find(text.to_owned())
             }
-            // Where keys cannot be bound the answer is a line.
+            // On terminals without key bindings, the response arrives as a line.
             None if line.trim_start().starts_with(['q', 'Q']) => Turn::Stop,
             None => Turn::Next,
         }
     }
 }
 
-/// What a key does as the first one; behind others it is a character.
+/// A key binding that applies only on an empty line. Elsewhere the key inserts its character.
 struct First(Cmd);
 
 impl ConditionalEventHandler for First {
@@ -74,7 +74,7 @@ impl ConditionalEventHandler for First {
 
 impl Pause for More {
     fn turn(&mut self) -> io::Result<Turn> {
-        // Where the system does not say how many wait, the person is asked.
+        // If the amount of pending input is unknown, show the prompt.
         if ioctl_fionread(io::stdin()).is_ok_and(|waiting| waiting >= PASTED_BYTES_MIN) {
             return Ok(Turn::Next);
         }

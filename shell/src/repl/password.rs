@@ -1,4 +1,4 @@
-//! Asking for a password.
+//! The password prompt.
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal as _};
@@ -13,7 +13,7 @@ use rustyline::{ColorMode, Config, Editor, Helper};
 use super::line::as_io;
 use crate::execute::ShellError;
 
-/// The user with the password, out of the environment or from the person at the terminal.
+/// Returns the user name and its password, from the environment or from a prompt.
 pub(super) fn of(user: &str) -> Result<(String, String), ShellError> {
     let password = match std::env::var_os("STARLING_PASSWORD") {
         Some(password) => password.to_string_lossy().into_owned(),
@@ -23,7 +23,7 @@ pub(super) fn of(user: &str) -> Result<(String, String), ShellError> {
     Ok((user.to_owned(), password))
 }
 
-/// Asks without showing what is entered, and without remembering it.
+/// Prompts for the password without echoing it or adding it to the history.
 fn ask(user: &str) -> rustyline::Result<String> {
     let config = Config::builder().color_mode(ColorMode::Forced).auto_add_history(false).build();
     let mut editor = Editor::<Masked, DefaultHistory>::with_config(config)?;

@@ -1,7 +1,7 @@
-//! The Tab key: it completes what a person types, and is text in what a person pastes.
+//! The Tab key: completes typed input, but is inserted literally in pasted text.
 //!
-//! Terminals that mark pastes hand them over whole. From the others a paste comes as keys, only faster
-//! than anybody types; a Tab in it that completed names would change the statement.
+//! Terminals with bracketed paste deliver a paste as a whole. On others it arrives as very fast
+//! keystrokes, and treating a Tab in it as completion would change the statement.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -10,33 +10,33 @@ use rustyline::{Cmd, ConditionalEventHandler, Event, EventContext, RepeatCount};
 
 use crate::clock::now;
 
-/// Keys that a person presses are further apart.
+/// Typed keys are further apart than this.
 const PASTED: Duration = Duration::from_millis(5);
-/// A slow connection may hand over this many keys of a person at once.
+/// A slow connection may deliver this many typed keys at once.
 const KEYS_MAX: u32 = 24;
 
-/// How fast keys come; shared by the one who sees them and the Tab key.
+/// Keystroke timing, shared by the editor's helper and the Tab key handler.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pace(Arc<Mutex<Run>>);
 
-/// Keys that came right after each other.
+/// A burst of keystrokes.
 #[derive(Debug, Clone, Copy, Default)]
 struct Run {
     last: Option<Instant>,
     keys: u32,
-    /// How long the line was, for what is drawn twice is one key.
+    /// The previous line length, so that a redraw does not count as a keystroke.
     length: usize,
     /// Whether the line continues a statement.
     is_continued: bool,
 }
 
 impl Pace {
-    /// Takes note that a line begins.
+    /// Records the start of a line.
     pub(super) fn line(&self, is_continued: bool) {
         self.0.lock().expect("nobody panics with it").is_continued = is_continued;
     }
 
-    /// Takes note of a key, after which the line is so long.
+    /// Records a keystroke and the resulting line length.
     pub(super) fn key(&self, at: Instant, length: usize) {
         let mut run = self.0.lock().expect("nobody panics with it");
         let is_next = run.last.is_some_and(|last| at.saturating_duration_since(last) < PASTED);
@@ -45,12 +45,12 @@ impl Pace {
         (run.last, run.length) = (Some(at), length);
     }
 
-    /// Whether a Tab at the begin of this line indents it: there is no word to complete.
+    /// Whether Tab should indent: this is a continuation line with no word to complete yet.
     fn is_indent(&self, before: &str) -> bool {
         before.trim().is_empty() && self.0.lock().expect("nobody panics with it").is_continued
     }
 
-    /// Whether a key that comes now is part of a paste.
+    /// Whether a keystroke at this time is part of a paste.
     fn is_pasted(&self, at: Instant) -> bool {
         let run = *self.0.lock().expect("nobody panics with it");
         run.keys > KEYS_MAX
@@ -75,7 +75,7 @@ impl ConditionalEventHandler for Pace {
 mod tests {
     use super::*;
 
-    /// Whether a key is taken for pasted behind this many others, each so long after the last.
+    /// Whether a keystroke counts as pasted after `keys` others at intervals of `apart`.
     fn is_pasted(keys: u32, apart: Duration) -> bool {
         let (pace, begun) = (Pace::default(), now());
         (1..=keys).for_each(|key| pace.key(begun + apart * (key - 1), key as usize));

@@ -126,7 +126,7 @@ fn a_record_with_an_open_quote_takes_no_row_after_it_along() {
         let Found::Record { len, fields } = csv.scan(&file, false) else { panic!("{open}") };
         assert_eq!(len, file.len());
         assert_eq!(fields[0].bytes, open.trim_end().as_bytes());
-        // There is one more than the header of an error file has, so nobody takes it for a row.
+        // One field more than an error file's header has, so it cannot be imported as a row.
         assert_eq!(fields.len(), 5);
     }
 }

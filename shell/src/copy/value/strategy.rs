@@ -1,4 +1,4 @@
-//! Types with values of them, for property tests.
+//! Generates types and values for property tests.
 
 use std::net::IpAddr;
 
@@ -64,7 +64,7 @@ fn kind() -> impl Strategy<Value = CqlType> {
     prop_oneof![scalar_kind(), Just(CqlType::Duration), nested]
 }
 
-/// Any value of a type; NaN is the one that CQL can write.
+/// Any value of a type. The only NaN generated is the one that CQL can express.
 fn value(kind: &CqlType) -> BoxedStrategy<Value> {
     match kind.thawed() {
         CqlType::Ascii => "[ -~]{0,6}".prop_map(Value::Text).boxed(),
