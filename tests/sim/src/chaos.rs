@@ -1,4 +1,4 @@
-//! What goes wrong, and when: drawn from the seed, mended after a while.
+//! The fault schedule: draws faults from the seed, and heals each one after a while.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,43 +15,42 @@ use crate::plan::Plan;
 use crate::record::Record;
 use crate::trouble::{SLOW_DISK, SLOWEST_DISK, Trouble, World};
 
-/// The pause between two faults, at most.
+/// Maximum pause between two faults.
 const PAUSE_MAX: Duration = Duration::from_millis(900);
 
-/// How many faults there are at the same time, at most.
+/// Maximum number of concurrent faults.
 const TROUBLES_MAX: usize = 3;
 
-/// How long a fault lasts, at least.
+/// Minimum duration of a fault.
 const LASTS_MIN: Duration = Duration::from_millis(200);
 
-/// How long a disk takes long before its node ends, and how long that is down then, at most.
+/// For a crash during a commit: the maximum time on a slow disk, then the maximum downtime.
 const DYING_MAX: Duration = Duration::from_millis(700);
 const DEAD_MAX: Duration = Duration::from_millis(100);
 
-/// How long two nodes are kept apart while partitions move, at most.
+/// Maximum duration of a network fault between two nodes while ring partitions move.
 const APART_MAX: Duration = Duration::from_millis(2_500);
 
-/// How many rows a run loses, at most.
+/// Maximum number of rows that a run drops from a disk.
 const LOSSES_MAX: u32 = 3;
 
-/// How long a node is alone, at least: until it takes all others for dead; and for how much longer its
-/// disk is slow: until it has seen all of them again.
+/// Minimum isolation of a node, long enough for it to mark all others down. Its disk stays slow for
+/// `SLOW_AFTER` longer, until it has marked them up again.
 const ALONE: Duration = Duration::from_secs(4);
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 
-/// How long two seeds are parted from all others, at least and at most, and for how long one of them is
-/// down then.
+/// Minimum and maximum isolation of two seed nodes, and the downtime of one of them afterwards.
 const PARTED_MIN: Duration = Duration::from_secs(1);
 const PARTED_MAX: Duration = Duration::from_secs(7);
 const DOWN_AFTER: Duration = Duration::from_secs(4);
 
-/// How long a node is down that has the last copies of rows: until all clients are done.
+/// Downtime of the node that has the last copies of some rows. It lasts until all clients finish.
 const LAST_DOWN: Duration = Duration::from_secs(12);
 
-/// How often it is looked whether the other one's log may be cut: it takes a look at all disks.
+/// Interval between checks of whether a WAL may be truncated. Each check scans all disks.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The faults that are, and when the next one comes.
+/// The active faults and the time of the next one.
 pub(crate) struct Chaos {
     plan: Plan,
     world: World,
@@ -60,12 +59,12 @@ pub(crate) struct Chaos {
     troubles: Vec<(Duration, Trouble)>,
     losses: u32,
     members: Members,
-    /// A node's disk as it was before, to which it will go back.
+    /// A snapshot of a node's disk, to which the disk will be rolled back.
     earlier: Option<(u8, Earlier)>,
-    /// Whether some disk has gone back.
+    /// Whether a disk has been rolled back in this run.
     was_log_cut: bool,
     parting: Option<Parting>,
-    /// How many there were.
+    /// Number of faults injected so far.
     pub(crate) count: u32,
 }
 
@@ -94,7 +93,7 @@ impl Chaos {
         }
     }
 
-    /// Mends what is due, and lets something go wrong if it is time.
+    /// Heals expired faults, and injects a new one if it is due.
     pub(crate) fn pass_time(&mut self, sim: &mut Sim<'_>) {
         self.members.pass_time(&self.world, sim);
         if self.plan.is_scenario() {
@@ -125,13 +124,13 @@ impl Chaos {
         }
     }
 
-    /// Sees to it that what operators have asked for is done; whether it is.
+    /// Retries pending membership changes. Returns whether all of them are complete.
     pub(crate) fn is_settled(&mut self, sim: &mut Sim<'_>) -> bool {
         self.members.pass_time(&self.world, sim);
         self.members.is_settled()
     }
 
-    /// Mends everything.
+    /// Heals all faults.
     pub(crate) fn end(&mut self, sim: &mut Sim<'_>) {
         for (_, trouble) in std::mem::take(&mut self.troubles) {
             self.world.mend(sim, trouble);
@@ -177,7 +176,7 @@ impl Chaos {
         self.troubles.push((now + lasts, trouble));
     }
 
-    /// Has partitions move, for one reason or another.
+    /// Makes a random membership or replication change, which moves ring partitions.
     fn change_members(&mut self, sim: &mut Sim<'_>) {
         let (has_changed, trouble) = self.members.change(&self.world, sim, !self.was_log_cut);
         self.count += u32::from(has_changed);
@@ -187,22 +186,22 @@ impl Chaos {
         }
     }
 
-    /// Two different nodes.
+    /// Picks two different nodes.
     fn two(&self) -> (u8, u8) {
         let one = self.random.below(NODES.into());
         let other = (one + 1 + self.random.below(usize::from(NODES) - 1)) % usize::from(NODES);
-        let node = |node| u8::try_from(node).expect("there are few nodes");
+        let node = |node| u8::try_from(node).expect("a node index fits in u8");
         (node(one), node(other))
     }
 
-    /// What happens to a node, if it is up.
+    /// Applies a fault to a node, unless the node is down.
     fn if_up(&self, node: u8, act: impl FnOnce(&World) -> Trouble) -> Option<Trouble> {
         let is_down = |(_, trouble): &(Duration, Trouble)| trouble.is_down(node);
         (!self.troubles.iter().any(is_down)).then(|| act(&self.world))
     }
 
-    /// Leaves a node alone, if nothing else is wrong, on a disk that is slow for longer: what it keeps for
-    /// all others is given back while it still writes more of it.
+    /// Isolates a node if no other fault is active. Its disk stays slow after the network heals, so
+    /// the node delivers hints while it is still writing new ones.
     fn isolate(&mut self, now: Duration) {
         if !self.troubles.is_empty() {
             return;
@@ -216,7 +215,7 @@ impl Chaos {
         }
     }
 
-    /// Ends a node that clients speak to while it commits.
+    /// Crashes a coordinator during a commit.
     fn let_die(&mut self, now: Duration) {
         let node = self.plan.coordinator(&self.random);
         if let Some(dying) = self.if_up(node, |world| world.let_die(node, now)) {
@@ -225,7 +224,7 @@ impl Chaos {
         }
     }
 
-    /// Parts two seeds from all others, if nothing else is wrong.
+    /// Isolates two seed nodes from the rest, if no other fault is active.
     fn part_seeds(&mut self, now: Duration) {
         if !self.troubles.is_empty() {
             return;
@@ -237,7 +236,8 @@ impl Chaos {
         self.part_two(down, cut, now);
     }
 
-    /// Parts two nodes from all others; the log of one will be cut while the other is down.
+    /// Isolates two nodes from the rest. Later, one loses the end of its WAL while the other is
+    /// down.
     fn part_two(&mut self, down: u8, cut: u8, now: Duration) {
         if let Some(trouble) = self.world.part(&[down, cut], now) {
             self.count += 1;
@@ -248,8 +248,9 @@ impl Chaos {
         }
     }
 
-    /// When the parted seeds have agreed on something, or nodes have taken rows, one of them goes down and the log
-    /// of the other is cut: the seeds that are left must not agree on something else, and nobody may miss the rows.
+    /// Once the isolated pair has committed a metadata change or accepted rows, stops one node and
+    /// truncates the WAL of the other. The remaining seed nodes must not choose a different value,
+    /// and no read may miss the rows.
     fn go_on_parting(&mut self, sim: &mut Sim<'_>, parting: Parting) {
         let now = sim.elapsed();
         let Parting { down, cut, earlier, since, defined } = &parting;
@@ -276,14 +277,14 @@ impl Chaos {
         self.was_log_cut = true;
     }
 
-    /// Delays what two nodes say to each other.
+    /// Delays messages between two nodes.
     fn slow_down(&mut self, sim: &mut Sim<'_>, one: u8, other: u8) {
         self.count += 1;
         let until = sim.elapsed() + LASTS_MIN;
         self.troubles.push((until, self.world.slow_link(sim, one, other)));
     }
 
-    /// Cuts the power of the whole cluster. Each node comes back in its own time.
+    /// Cuts the power of the whole cluster. Each node restarts after its own random delay.
     fn cut_all_power(&mut self, sim: &mut Sim<'_>) {
         self.count += 1;
         for node in 0..NODES {
@@ -294,7 +295,7 @@ impl Chaos {
         }
     }
 
-    /// Delays or cuts what two nodes say to each other, for a short while.
+    /// Briefly delays or blocks messages between nodes, or slows a disk.
     fn keep_apart(&mut self, sim: &mut Sim<'_>, one: u8, other: u8) {
         let now = sim.elapsed();
         let trouble = match self.random.below(8) {
@@ -316,10 +317,10 @@ impl Chaos {
         }
     }
 
-    /// Ends a node whose disk then loses the end of its log, once a run: what it will go back to is
-    /// set aside first.
+    /// Crashes a node and truncates its WAL, at most once per run. The first call only takes the
+    /// disk snapshot to roll back to.
     fn cut_log(&mut self, sim: &mut Sim<'_>, node: u8) -> Option<Trouble> {
-        // Two nodes that have lost what they had may need each other's copies.
+        // If two nodes lose data, each may need the copies that the other lost.
         if self.was_log_cut || self.members.has_lost_disk {
             return None;
         }
@@ -337,10 +338,10 @@ impl Chaos {
     }
 }
 
-/// A disk of a node as it was.
+/// A snapshot of a node's disk.
 struct Earlier {
     disk: MemoryDisk,
-    /// How many empty disks the node had been given by then.
+    /// Number of disk replacements of the node when the snapshot was taken.
     new_disks: u32,
 }
 
@@ -350,20 +351,20 @@ impl Earlier {
         Self { disk: host.disk().copy(), new_disks: host.new_disks() }
     }
 
-    /// Whether the node still has that disk, and is not another one on an empty one.
+    /// Whether the node still has the disk that the snapshot was taken from.
     fn is_of(&self, world: &World, node: u8) -> bool {
         world.hosts[usize::from(node)].new_disks() == self.new_disks
     }
 }
 
-/// Two seeds that no other node hears.
+/// Two nodes that are isolated from the rest.
 struct Parting {
-    /// The one that will be down.
+    /// The node that will be stopped.
     down: u8,
-    /// The one whose log will be cut, and its disk as it was before.
+    /// The node whose WAL will be truncated, and the snapshot of its disk.
     cut: u8,
     earlier: Earlier,
     since: Duration,
-    /// How many tables clients had made by then.
+    /// Number of tables that clients had created when the isolation began.
     defined: usize,
 }

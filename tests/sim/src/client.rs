@@ -1,4 +1,4 @@
-//! A client of the native protocol on the simulated network: one statement at a time.
+//! A native protocol client on the simulated network. It runs one statement at a time.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use types::Consistency;
 
 use crate::fabric::HostNetwork;
 
-/// Every timeout of the server is shorter.
+/// Response timeout, longer than every server timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(6);
 
-/// How long a connection may take.
+/// Connect timeout.
 const CONNECT_MAX: Duration = Duration::from_millis(400);
 
 /// A connection that is ready for statements.
@@ -26,11 +26,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects to a node and says STARTUP.
+    /// Connects to a node and sends STARTUP.
     pub(crate) async fn connect(network: &HostNetwork, node: IpAddr) -> Result<Self> {
         let address = SocketAddr::new(node, CQL_PORT);
         let connected = timeout(CONNECT_MAX, network.connect(address, "requests")).await;
-        let connection = connected.context("no connection in time")??;
+        let connection = connected.context("connect timed out")??;
         let mut client = Self { connection, stream: 0 };
         match client.exchange(opcode::STARTUP, &cql::startup_body()).await? {
             Reply::Ready => Ok(client),
@@ -38,14 +38,16 @@ impl Client {
         }
     }
 
-    /// Executes a statement; an error says that its answer is not known.
+    /// Executes a statement. An error means that the outcome is unknown.
     pub(crate) async fn query(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
         let ask = Ask::at(level);
         self.exchange(opcode::QUERY, &cql::query_body(statement, &ask)).await
     }
 
     async fn exchange(&mut self, opcode: u8, body: &[u8]) -> Result<Reply> {
-        timeout(ANSWER_MAX, self.send_and_receive(opcode, body)).await.context("no answer")?
+        timeout(ANSWER_MAX, self.send_and_receive(opcode, body))
+            .await
+            .context("request timed out")?
     }
 
     async fn send_and_receive(&mut self, opcode: u8, body: &[u8]) -> Result<Reply> {

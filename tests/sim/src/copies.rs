@@ -1,4 +1,4 @@
-//! What the nodes have on disk, looked at from outside.
+//! Inspects the nodes' disks directly, without going through the nodes.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -15,35 +15,35 @@ use crate::host::{Host, NODES, address};
 use crate::ledger::{Ledger, RowId};
 use crate::tables::{KEYSPACE, Table};
 
-/// Where the newest chosen metadata lie in the family of the register.
+/// Key of the newest chosen metadata in the register's column family.
 const CHOSEN: &[u8] = b"chosen";
 
-/// What the keys of logged batches begin with in the family of what concerns a node alone.
+/// Key prefix of logged batches in the node-local column family.
 const BATCH_LOG: &[u8] = b"batch-log/";
 
-/// The newest metadata that any of the nodes has; none before there are any.
+/// Returns the newest metadata on any node, or `None` before the cluster has formed.
 pub(crate) fn metadata(hosts: &[Rc<Host>]) -> Option<Snapshot> {
     let values = hosts.iter().filter_map(|host| chosen(host));
     Snapshot::new(values.max_by_key(|value| value.epoch)?).ok()
 }
 
-/// What a node knows of the metadata.
+/// Returns the metadata stored on a node.
 fn chosen(host: &Host) -> Option<ClusterMetadata> {
     ClusterMetadata::decode(&chosen_bytes(host)?).ok()
 }
 
-/// The epoch of what a node knows of the metadata.
+/// Returns the metadata epoch stored on a node.
 pub(crate) fn epoch(host: &Host) -> Option<u64> {
     Some(chosen(host)?.epoch)
 }
 
-/// The same as it is stored.
+/// Returns the encoded metadata stored on a node.
 pub(crate) fn chosen_bytes(host: &Host) -> Option<Bytes> {
     host.disk().content(Family::Register).remove(CHOSEN)
 }
 
-/// What is not yet as it should be when all is whole again: rows that differ between their replicas,
-/// rows that nodes hold for others, hints, and metadata that not all have heard of.
+/// Lists what has not converged after healing: rows that differ between replicas, rows on
+/// non-replicas, hints, batch logs, unfinished moves and outdated metadata.
 pub(crate) fn open_repairs(hosts: &[Rc<Host>]) -> Vec<String> {
     let Some(metadata) = metadata(hosts) else { return Vec::new() };
     let mut open: Vec<_> = differing_metadata(hosts).into_iter().collect();
@@ -53,14 +53,14 @@ pub(crate) fn open_repairs(hosts: &[Rc<Host>]) -> Vec<String> {
         for (key, row) in rows(host) {
             let Some((name, replicas)) = placed(&metadata, hosts, &key) else { continue };
             if !replicas.contains(&node) {
-                open.push(format!("{node} holds {name} for others"));
+                open.push(format!("node {node} has {name} but is not its replica"));
                 continue;
             }
             let copies: &mut BTreeMap<String, Copy> = groups.entry(replicas.clone()).or_default();
             for replica in replicas {
                 copies.entry(replica.to_string()).or_default();
             }
-            let copy = copies.get_mut(&node.to_string()).expect("all replicas were entered");
+            let copy = copies.get_mut(&node.to_string()).expect("every replica has an entry");
             copy.insert(key.to_vec(), row.to_vec());
         }
         let hints = host.disk().content(Family::Hints).len();
@@ -72,7 +72,7 @@ pub(crate) fn open_repairs(hosts: &[Rc<Host>]) -> Vec<String> {
     for difference in groups.values().flat_map(differences) {
         let Difference { key, lacking, contents } = difference;
         let placed = placed(&metadata, hosts, &key.into());
-        let (name, replicas) = placed.expect("it was placed before");
+        let (name, replicas) = placed.expect("the key was placed above");
         open.push(format!(
             "{name} differs: {contents} contents at {replicas:?}, none at {lacking:?}"
         ));
@@ -80,7 +80,7 @@ pub(crate) fn open_repairs(hosts: &[Rc<Host>]) -> Vec<String> {
     open
 }
 
-/// The first partition that is not where it is to be, if one is not.
+/// Describes the first ring partition that has not reached its target layout, if any.
 fn moving(metadata: &Snapshot) -> Option<String> {
     let value = &metadata.value;
     if value.is_settled() {
@@ -94,10 +94,10 @@ fn moving(metadata: &Snapshot) -> Option<String> {
         format!("{partition} from {old:?} to {next:?}, {place:?}")
     });
     let going = &value.leaving;
-    Some(format!("partitions move, {moving:?}, {going:?} are to go"))
+    Some(format!("moves in progress: {moving:?}, leaving: {going:?}"))
 }
 
-/// The row under a key and the nodes that are its replicas; none where the key is of something else.
+/// Returns the name and the replica set of the row at `key`, or `None` for any other key.
 fn placed(metadata: &Snapshot, hosts: &[Rc<Host>], key: &Bytes) -> Option<(String, Vec<usize>)> {
     let (table, number) = row_of(metadata, key)?;
     let partition = metadata.ring.partition_of(RowKey::read(key.clone()).ok()?.token());
@@ -110,7 +110,7 @@ fn placed(metadata: &Snapshot, hosts: &[Rc<Host>], key: &Bytes) -> Option<(Strin
     Some((format!("{} {number}", table.name()), replicas))
 }
 
-/// What has grown beyond its bounds on a node's disk: vectors of rows.
+/// Reports rows whose version vectors have grown beyond their bound.
 pub(crate) fn excesses(hosts: &[Rc<Host>]) -> Vec<String> {
     let is_long = |row: &Bytes| match RowCopy::decode(Conflict::Siblings, row) {
         Ok(RowCopy::Siblings(row)) => row.vector().is_long(),
@@ -118,13 +118,10 @@ pub(crate) fn excesses(hosts: &[Rc<Host>]) -> Vec<String> {
     };
     let long = |host: &Rc<Host>| rows(host).values().filter(|row| is_long(row)).count();
     let long: usize = hosts.iter().map(long).sum();
-    (long > 0)
-        .then(|| format!("{long} rows have more actors than they should"))
-        .into_iter()
-        .collect()
+    (long > 0).then(|| format!("{long} rows have oversized version vectors")).into_iter().collect()
 }
 
-/// The epochs of the metadata that nodes know, if these are not the same.
+/// Reports the nodes' metadata epochs if their metadata differs.
 fn differing_metadata(hosts: &[Rc<Host>]) -> Option<String> {
     let values: Vec<_> = hosts.iter().map(|host| chosen(host)).collect();
     let epochs: Vec<_> = values.iter().map(|value| Some(value.as_ref()?.epoch)).collect();
@@ -132,8 +129,7 @@ fn differing_metadata(hosts: &[Rc<Host>]) -> Option<String> {
     differ.then(|| format!("nodes differ in their metadata, of epochs {epochs:?}"))
 }
 
-/// Compares the metadata in the end with what was promised: every table that was made is in them, and none that
-/// was refused.
+/// Checks that the final metadata contains every acknowledged table and no rejected one.
 pub(crate) fn check_metadata(hosts: &[Rc<Host>], ledger: &Ledger) {
     let Some(metadata) = metadata(hosts) else { return };
     for (name, fate) in ledger.definitions.borrow().iter() {
@@ -145,7 +141,7 @@ pub(crate) fn check_metadata(hosts: &[Rc<Host>], ledger: &Ledger) {
     }
 }
 
-/// The row that clients know by its table and number; none where the key is of something else.
+/// Decodes a stored key to a table and row number. Returns `None` for any other key.
 pub(crate) fn row_of(metadata: &Snapshot, key: &Bytes) -> Option<RowId> {
     let key = RowKey::read(key.clone()).ok()?;
     let table = metadata.table_by_id(TableId(key.table_epoch().table))?;
@@ -158,15 +154,15 @@ pub(crate) fn rows(host: &Host) -> BTreeMap<Bytes, Bytes> {
     host.disk().content(Family::Rows)
 }
 
-/// The keys of rows that are not what they were when `earlier` was copied from a node's disk.
+/// Returns the keys of the rows that changed since the disk snapshot `earlier`.
 pub(crate) fn changed(host: &Host, earlier: &MemoryDisk) -> Vec<Bytes> {
     let before = earlier.content(Family::Rows);
     let now = rows(host).into_iter();
     now.filter(|(key, row)| before.get(key) != Some(row)).map(|(key, _)| key).collect()
 }
 
-/// Whether the copies of other replicas have all that the one of `node` has under a key. What a node
-/// holds for others does not count: it may be about to forget it, for it was told that they have it.
+/// Whether the other replicas together contain everything that `node` stores at `key`. Copies on
+/// stand-ins do not count: a stand-in that has delivered a row may be about to delete it.
 pub(crate) fn is_held_elsewhere(
     metadata: &Snapshot,
     hosts: &[Rc<Host>],

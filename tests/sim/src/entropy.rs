@@ -1,25 +1,25 @@
-//! The randomness of the process, made to follow the seed.
+//! Makes the process's randomness a function of the seed.
 //!
-//! The standard library's hash maps and chitchat's choices draw from the operating system. Both end
-//! in libc's `getrandom`, which this program defines itself. The node's own randomness is
-//! `server::clock::Random` and needs none of this.
+//! The standard library's hash maps and chitchat draw random bytes from the operating system. Both
+//! call libc's `getrandom`, which this program overrides. The node's own randomness is
+//! `server::clock::Random`, which is seeded directly.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 static STATE: AtomicU64 = AtomicU64::new(0);
 
-/// From now on everything that is drawn follows from `seed`.
+/// Seeds all later `getrandom` calls.
 pub(crate) fn follow(seed: u64) {
     STATE.store(seed, Ordering::Relaxed);
 }
 
-/// Fills `length` bytes at `buffer`, as libc's function of this name does.
-#[expect(unsafe_code, reason = "a seed fixes the randomness of libraries only in libc's place")]
+/// Replaces libc's `getrandom`: fills `length` bytes at `buffer`.
+#[expect(unsafe_code, reason = "overrides libc's getrandom to seed library randomness")]
 #[unsafe(no_mangle)]
 extern "C" fn getrandom(buffer: *mut u8, length: usize, _flags: u32) -> isize {
     for at in 0..length {
         let byte = next().to_le_bytes()[0];
-        // SAFETY: the caller hands in `length` bytes to be written, by the contract of getrandom(2).
+        // SAFETY: by the contract of getrandom(2), `buffer` is valid for writes of `length` bytes.
         unsafe { buffer.add(at).write(byte) };
     }
     length.cast_signed()

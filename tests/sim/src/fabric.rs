@@ -1,14 +1,13 @@
-//! The network of the simulation: turmoil's connections, traced, and cut on demand.
+//! The simulated network: turmoil's connections, with tracing and fault injection.
 //!
-//! turmoil delays what is sent; cuts are made here, for a message that turmoil drops is never sent
-//! again, as TCP would. A cut lets nothing pass in one direction: what is under way arrives when the
-//! cut is mended, as after a retransmission, unless it lasts [`PEER_SILENCE_MAX`], when both ends
-//! lose their connection.
+//! turmoil adds latency. Link cuts are implemented here, because turmoil drops messages and, unlike
+//! TCP, never retransmits them. A cut blocks one direction. Data in flight arrives when the cut
+//! heals, as after a retransmission. If the cut lasts [`PEER_SILENCE_MAX`], both ends lose the
+//! connection.
 //!
-//! Between nodes, messages are passed on twice or out of order while that is asked for; see
-//! [`tests::meddler`].
+//! Messages between nodes can also be duplicated and reordered; see [`tests::meddler`].
 //!
-//! Law: what happens depends on nothing but the seed and what was sent and cut before.
+//! Invariant: the network's behaviour depends only on the seed and on earlier sends and cuts.
 
 mod meddling;
 
@@ -33,10 +32,10 @@ use turmoil::net::{TcpListener, TcpStream};
 use self::meddling::MeddlingReader;
 use crate::record::{Record, digest};
 
-/// Of this many messages one is doubled, and one is held back, where messages are meddled with.
+/// On an affected link, one message in this many is duplicated and another one is delayed.
 const MEDDLED_EVERY: usize = 4;
 
-/// What lies between all hosts; clones share it.
+/// The network between all hosts. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Fabric {
     state: Arc<Mutex<State>>,
@@ -46,13 +45,13 @@ pub(crate) struct Fabric {
 
 #[derive(Default)]
 struct State {
-    /// The directions in which nothing passes.
+    /// The blocked directions.
     cuts: BTreeMap<(IpAddr, IpAddr), Cut>,
-    /// How often the connections between two hosts were broken.
+    /// Number of connection resets for each pair of hosts.
     breaks: BTreeMap<(IpAddr, IpAddr), u64>,
-    /// The directions in which messages are doubled and held back.
+    /// The directions in which messages are duplicated and reordered.
     meddled: BTreeSet<(IpAddr, IpAddr)>,
-    /// The halves of connections that wait for something.
+    /// Wakers of the blocked connection halves.
     waiting: BTreeMap<u64, Waker>,
     last_half: u64,
 }
@@ -77,7 +76,7 @@ impl State {
     }
 }
 
-/// Two hosts, in either order.
+/// Returns an order-independent key for two hosts.
 fn pair(one: IpAddr, other: IpAddr) -> (IpAddr, IpAddr) {
     (one.min(other), one.max(other))
 }
@@ -93,19 +92,19 @@ impl Fabric {
         Self { state: Arc::default(), random: Random::seeded(seed.rotate_left(32)), record }
     }
 
-    /// The network as the host `me` has it.
+    /// Returns the network interface of the host `me`.
     pub(crate) fn of(&self, me: IpAddr) -> HostNetwork {
         HostNetwork { fabric: self.clone(), me }
     }
 
-    /// Lets nothing pass from one host to another.
+    /// Blocks traffic from one host to another.
     pub(crate) fn cut(&self, from: IpAddr, to: IpAddr, now: Duration) {
         self.record.note_at(now, format_args!("cut {from}>{to}"));
         let cut = Cut { since: now, has_broken: false };
         self.lock().cuts.entry((from, to)).or_insert(cut);
     }
 
-    /// Lets everything pass again.
+    /// Unblocks traffic from one host to another.
     pub(crate) fn mend(&self, from: IpAddr, to: IpAddr, now: Duration) {
         if self.lock().cuts.remove(&(from, to)).is_some() {
             self.record.note_at(now, format_args!("mend {from}>{to}"));
@@ -113,7 +112,7 @@ impl Fabric {
         }
     }
 
-    /// Ends the connections that were cut for too long.
+    /// Resets the connections that have been cut for too long.
     pub(crate) fn pass_time(&self, now: Duration) {
         let mut state = self.lock();
         let is_old =
@@ -134,13 +133,13 @@ impl Fabric {
         }
     }
 
-    /// Ends all connections between two hosts: one of them has forgotten them.
+    /// Resets all connections between two hosts, as when one of them has restarted.
     pub(crate) fn break_between(&self, one: IpAddr, other: IpAddr) {
         *self.lock().breaks.entry(pair(one, other)).or_default() += 1;
         self.wake_all();
     }
 
-    /// Doubles and holds back messages between two nodes, in both directions, or does so no more.
+    /// Turns duplication and reordering between two nodes on or off, in both directions.
     pub(crate) fn meddle(&self, one: IpAddr, other: IpAddr, is_on: bool) {
         let mut state = self.lock();
         for way in [(one, other), (other, one)] {
@@ -152,7 +151,7 @@ impl Fabric {
         }
     }
 
-    /// What happens to the next message from one host to another.
+    /// Decides what happens to the next message from one host to another.
     fn meddling(&self, from: IpAddr, to: IpAddr) -> Meddling {
         if !self.lock().meddled.contains(&(from, to)) {
             return Meddling::Pass;
@@ -165,16 +164,16 @@ impl Fabric {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics while it holds this lock")
+        self.state.lock().expect("the lock is not poisoned")
     }
 
     fn wake_all(&self) {
-        // Outside of the lock: a waker may be the last that a dead task lives by.
+        // Wake outside of the lock: a waker may hold the last reference to a cancelled task.
         let waiting = std::mem::take(&mut self.lock().waiting);
         waiting.into_values().for_each(Waker::wake);
     }
 
-    /// Has `half` looked at again when something is cut, mended or broken.
+    /// Registers `half` to be woken on the next cut, heal or reset.
     fn wait(&self, half: u64, context: &Context<'_>) {
         let before = self.lock().waiting.insert(half, context.waker().clone());
         drop(before);
@@ -185,7 +184,7 @@ impl Fabric {
         drop(before);
     }
 
-    /// Waits until there is a way from one host to the other and back.
+    /// Waits until both directions between two hosts are open.
     async fn passable(&self, me: IpAddr, peer: IpAddr) {
         let half = self.lock().next_half();
         poll_fn(|context| {
@@ -242,7 +241,7 @@ impl Network for HostNetwork {
     }
 
     async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn Listening>> {
-        // A simulated host has one address, and takes ports on all of them.
+        // A simulated host has one address, but listeners must bind the wildcard address.
         let socket = TcpListener::bind((Ipv4Addr::UNSPECIFIED, at.port())).await?;
         Ok(Box::new(Port { fabric: self.fabric.clone(), socket, at, purpose }))
     }
@@ -277,20 +276,20 @@ impl Listening for Port {
     }
 }
 
-/// What both halves of a connection know.
+/// The state that each half of a connection carries.
 struct End {
     fabric: Fabric,
     half: u64,
     local: IpAddr,
     remote: IpAddr,
-    /// Its addresses and what it carries, for the trace.
+    /// The connection's addresses and purpose, for the trace.
     name: Arc<str>,
-    /// How often connections between the two hosts had been broken before this one.
+    /// The reset count of the two hosts when this connection was opened.
     born: u64,
 }
 
 impl End {
-    /// Whether the connection has not been broken since.
+    /// Fails if the connection has been reset.
     fn check(&self, state: &State) -> io::Result<()> {
         let is_whole = state.breaks(self.local, self.remote) == self.born;
         if is_whole { Ok(()) } else { Err(io::ErrorKind::ConnectionReset.into()) }

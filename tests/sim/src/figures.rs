@@ -1,33 +1,33 @@
-//! What a run did, and what it cost: printed by one process, read and added up by another.
+//! Statistics of a run. Each seed's process prints them, and the parent parses and sums them.
 //!
-//! Only the costs differ between two runs of a seed.
+//! Only CPU time and memory differ between two runs of a seed.
 
 use std::fmt;
 use std::time::Duration;
 
-/// The figures of one run, or of many.
+/// The statistics of one run, or the sum of many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Figures {
     pub(crate) acknowledged: u32,
     pub(crate) statements: u32,
     pub(crate) faults: u32,
-    /// By the clock of the simulation.
+    /// Simulated duration.
     pub(crate) simulated: Duration,
-    /// How much of it passed after everything was mended until all replicas were equal.
+    /// Simulated time from healing all faults until the replicas converged.
     pub(crate) settled: Duration,
-    /// Processor time.
+    /// CPU time.
     pub(crate) cost: Duration,
-    /// The most memory that the process had, in MiB.
+    /// Peak resident memory of the process, in MiB.
     pub(crate) memory_mib: u64,
 }
 
 impl Figures {
-    /// With what this process has cost so far; nothing where the kernel does not say.
+    /// Adds this process's CPU time and peak memory, or zero if the kernel does not report them.
     pub(crate) fn with_costs(self) -> Self {
         Self { cost: cost().unwrap_or_default(), memory_mib: memory_mib().unwrap_or(0), ..self }
     }
 
-    /// The figures in the line that a run has printed which found nothing.
+    /// Parses the line that a successful run prints.
     pub(crate) fn read(line: &str) -> Option<Self> {
         let (_, figures) = line.strip_prefix("seed ")?.split_once(": ")?;
         let numbers = figures.split(", ").map(|part| part.split(' ').next());
@@ -60,7 +60,7 @@ impl fmt::Display for Figures {
     }
 }
 
-/// How long this process has been on a processor.
+/// Returns the CPU time of this process.
 fn cost() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/self/schedstat").ok()?;
     stat.split(' ').next()?.parse().ok().map(Duration::from_nanos)

@@ -1,28 +1,27 @@
-//! Where a run's values are: in rows by themselves, or in columns that all rows of a partition share.
+//! The table layout of a run: values are in regular columns or in static columns.
 //!
-//! What is promised of a value is the same in both: a static row has versions, contexts and hints like any
-//! other. So the tables, their checks and most of what clients do are the same too, and only the statements
-//! differ.
+//! Both layouts give the same guarantees, because a static row has versions, contexts and hints
+//! like any other row. The checks and most client actions are shared; only the statements differ.
 
 use server::clock::Random;
 
 use crate::ledger::RowId;
 use crate::tables::{KEYSPACE, Table};
 
-/// Rows beside the values have lower clustering keys than this.
+/// Exclusive upper bound of the clustering keys of the regular rows next to a static value.
 const BESIDE_MAX: usize = 1_000_000;
 
-/// Where the values of a run are.
+/// Where a run stores its values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// In rows, one a partition.
+    /// In a regular column, one row per CQL partition.
     Rows,
-    /// In static columns, beside rows that come and go.
+    /// In a static column, next to regular rows that are inserted and deleted.
     Static,
 }
 
 impl Form {
-    /// The form of a seed: of 32 one has static columns.
+    /// Returns the layout for a seed. One seed in 32 uses static columns.
     pub(crate) fn of(seed: u64) -> Self {
         if seed % 32 == 1 && seed > 1 { Self::Static } else { Self::Rows }
     }
@@ -40,7 +39,7 @@ impl Form {
         format!("SELECT {distinct}{columns} FROM {KEYSPACE}.{} WHERE k = {key}", table.name())
     }
 
-    /// A write of a value; where it takes no context, a row beside it may be part of the write.
+    /// Returns an INSERT of a value. Without a context, it may also insert a regular row.
     pub(crate) fn insert(
         self,
         (table, key): RowId,
@@ -60,7 +59,7 @@ impl Form {
         format!("DELETE {column}FROM {KEYSPACE}.{} USING {using} WHERE k = {key}", table.name())
     }
 
-    /// A removal of all rows beside a value, which leaves the value alone.
+    /// Returns a DELETE of all regular rows next to a static value, which must keep the value.
     pub(crate) fn clear_beside(self, (table, key): RowId) -> Option<String> {
         let name = table.name();
         let delete = format!("DELETE FROM {KEYSPACE}.{name} WHERE k = {key} AND c < {BESIDE_MAX}");
@@ -68,12 +67,12 @@ impl Form {
     }
 }
 
-/// A write of a value in a row of its own.
+/// Returns an INSERT of only the value.
 pub(crate) fn insert((table, key): RowId, value: &str, using: &str) -> String {
     format!("INSERT INTO {KEYSPACE}.{} (k, v) VALUES ({key}, '{value}'){using}", table.name())
 }
 
-/// A write of a value and a row beside it.
+/// Returns an INSERT of a static value and a regular row.
 pub(crate) fn insert_beside(
     (table, key): RowId,
     beside: usize,

@@ -1,4 +1,4 @@
-//! A simulated host: the node, and what of it outlives a crash.
+//! A simulated host: a node and the state that survives its crashes.
 
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -22,34 +22,34 @@ use crate::fabric::Fabric;
 use crate::plan::Plan;
 use crate::scenarios::Scenario;
 
-/// How many nodes there are.
+/// Number of nodes.
 pub(crate) const NODES: u8 = 5;
 
-/// The nodes that agree on the metadata; the first of them all.
+/// Number of seed nodes, which vote on the metadata. They are the first nodes.
 pub(crate) const SEEDS: u8 = 3;
 
-/// Few, for there are few rows.
+/// Number of ring partitions. It is small because there are few rows.
 const PARTITIONS: u32 = 16;
 
 /// The start of the simulation, in microseconds since the Unix epoch.
 const EPOCH_US: i64 = 1_790_000_000_000_000;
 
-/// How far the wall clock of a node may be from the true time.
+/// Maximum skew of a node's wall clock.
 const SKEW_MAX: Duration = Duration::from_millis(200);
 
-/// How long a disk takes for a group of commits, at most.
+/// Maximum duration of a group commit.
 const SYNC_MAX: Duration = Duration::from_millis(3);
 
-/// How often a node speaks with some others: with the default most of all messages are heartbeats.
+/// The gossip interval. With the default, most messages would be heartbeats.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(800);
 
-/// How long no member must have changed before partitions are copied.
+/// How long the membership must be stable before streaming starts.
 const MOVES_SETTLE: Duration = Duration::from_millis(200);
 
-/// What a node says that finds its disk full.
+/// The error message of a node whose disk is full.
 const FULL: &str = "the disk is full";
 
-/// How long a supervisor waits before it starts a node again.
+/// The supervisor's delay before it restarts a node.
 const RESTART: Duration = Duration::from_millis(500);
 
 /// The address of a node.
@@ -57,7 +57,7 @@ pub(crate) fn address(node: u8) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, node + 1).into()
 }
 
-/// What of a node outlives its process.
+/// The state of a node that outlives its process.
 pub(crate) struct Host {
     node: u8,
     seed: u64,
@@ -66,17 +66,17 @@ pub(crate) struct Host {
     disk: MemoryDisk,
     starts: Cell<u64>,
     clock: Arc<HostClock>,
-    /// Much more than [`SYNC_MAX`] while the disk is slow, in milliseconds.
+    /// Extra commit latency, much more than [`SYNC_MAX`] while the disk is slow.
     slowness: watch::Sender<Duration>,
     stop: watch::Sender<bool>,
     orders: watch::Sender<Option<MetadataChange>>,
-    /// What the configuration says that the node is to own beside others.
+    /// The node's configured weight in the ring.
     weight: Cell<u16>,
-    /// Whether the node is to leave, and nobody has told the others yet.
+    /// Whether a decommission was requested but not yet proposed.
     is_to_leave: Cell<bool>,
-    /// Whether the node has ended by itself since its last start.
+    /// Whether the node has exited on its own since its last start.
     has_ended: Cell<bool>,
-    /// How many empty disks it was given after the first one.
+    /// Number of disk replacements.
     new_disks: Cell<u32>,
 }
 
@@ -102,8 +102,8 @@ impl Host {
         })
     }
 
-    /// Runs the node until it is told to stop; called for each of its starts. One that finds its disk
-    /// full does not start, and is started again as a supervisor would.
+    /// Runs the node until it is stopped; called for each start. A start that fails on a full disk
+    /// is retried, as a supervisor would do.
     pub(crate) async fn run(self: Rc<Self>) -> turmoil::Result {
         loop {
             match self.start().await {
@@ -131,74 +131,73 @@ impl Host {
         Ok(run_on(self.config(), "simulated", opened, environment, stopped).await?)
     }
 
-    /// Tells the node to end in good order.
+    /// Requests a graceful shutdown.
     pub(crate) fn stop(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Has operators see to it that the node leaves, and that another one comes to its place.
+    /// Requests that the node be decommissioned and replaced by a new one.
     pub(crate) fn leave(&self) {
         self.is_to_leave.set(true);
     }
 
-    /// Whether the node is to leave; says so once.
+    /// Returns and clears the decommission request.
     pub(crate) fn take_leave(&self) -> bool {
         self.is_to_leave.take()
     }
 
-    /// Whether the node has ended by itself since its last start.
+    /// Whether the node has exited on its own since its last start.
     pub(crate) fn has_ended(&self) -> bool {
         self.has_ended.get()
     }
 
-    /// Changes the share that the node asks for at its next start.
+    /// Sets the weight that the node requests at its next start.
     pub(crate) fn set_weight(&self, weight: u16) {
         self.weight.set(weight);
     }
 
-    /// Has the node propose a change of the metadata, if it runs.
+    /// Makes the node propose a metadata change, if it is running.
     pub(crate) fn order(&self, change: MetadataChange) {
         self.orders.send_replace(Some(change));
     }
 
-    /// Cuts the power of a host whose node runs no more: of what its disk was told and has not
-    /// synced, as much survives as `random` says.
+    /// Cuts the power of a stopped host. A random prefix of the unsynced writes survives.
     pub(crate) fn lose_power(&self, random: &Random) {
         self.disk.crash(random.below(self.disk.unsynced_bytes() + 1));
     }
 
-    /// What the node has on disk.
+    /// Returns the node's disk.
     pub(crate) fn disk(&self) -> &MemoryDisk {
         &self.disk
     }
 
-    /// Puts an empty disk in.
+    /// Replaces the disk with an empty one.
     pub(crate) fn empty(&self) {
         self.disk.wipe();
         self.new_disks.set(self.new_disks.get() + 1);
     }
 
-    /// How many empty disks the node was given after the first one.
+    /// Returns the number of disk replacements.
     pub(crate) fn new_disks(&self) -> u32 {
         self.new_disks.get()
     }
 
-    /// Fills the disk of the node, or makes room.
+    /// Sets the free space of the disk.
     pub(crate) fn set_room(&self, room: Room) {
         self.disk.set_room(room);
     }
 
-    /// Sets the wall clock ahead by so much, or back; the monotonic clock continues.
+    /// Moves the wall clock forward or back by `by_us`. The monotonic clock is not affected.
     pub(crate) fn jump(&self, by_us: i64) {
         self.clock.skew_us.fetch_add(by_us, Ordering::Relaxed);
     }
 
-    /// Lets every group of commits take so much longer.
+    /// Adds `by` to the duration of every group commit.
     pub(crate) fn slow_down(&self, by: Duration) {
         self.slowness.send_replace(by);
     }
 
-    /// Another sequence for each host and each of its starts.
+    /// Returns a different random sequence for each host and each start.
     fn random(&self) -> Random {
         let start = self.starts.get() << 8 | u64::from(self.node);
         Random::seeded(self.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ start)
@@ -236,7 +235,7 @@ impl Host {
             config.gc.age = age;
         }
         if self.seed.is_multiple_of(2) {
-            // A row that vanishes from a disk is missed only where no cache remembers it.
+            // The row cache would hide a row that vanishes from the disk.
             config.store.cache_bytes = ByteSize::mib(0);
         }
         config.testing.forget_hints = match plan {
@@ -248,7 +247,7 @@ impl Host {
     }
 }
 
-/// A host's clock: the simulated time, and how wrong the wall clock is.
+/// A host's clock: the simulated time plus a wall clock skew.
 #[derive(Debug)]
 struct HostClock {
     skew_us: AtomicI64,

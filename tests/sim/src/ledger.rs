@@ -1,4 +1,4 @@
-//! What all clients of a run share: how far it has come, and what was promised to whom.
+//! State shared by all clients of a run: the current stage and the history of their operations.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,24 +15,24 @@ use tokio::time::sleep;
 use crate::record::Record;
 use crate::tables::Table;
 
-/// How far a run has come.
+/// The stage of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// The cluster forms, and the tables are made.
+    /// The cluster forms and the tables are created.
     Preparing,
-    /// Clients work while things fail.
+    /// Clients run their workload while faults are injected.
     Working,
-    /// All is whole again, and what was promised is looked for.
+    /// All faults are healed, and the final state is checked against the history.
     Checking,
 }
 
 /// A row of a table, by its key.
 pub(crate) type RowId = (Table, usize);
 
-/// What all clients share.
+/// The shared history of a run.
 pub(crate) struct Ledger {
     pub(crate) stage: Cell<Stage>,
-    /// How many clients are done with their work.
+    /// Number of clients that have finished.
     pub(crate) done: Cell<u8>,
     pub(crate) acknowledged: Cell<u32>,
     pub(crate) statements: Cell<u32>,
@@ -40,14 +40,14 @@ pub(crate) struct Ledger {
     siblings: RefCell<BTreeMap<RowId, SiblingRow>>,
     latest: RefCell<BTreeMap<RowId, LatestRow>>,
     echoes: RefCell<BTreeMap<RowId, EchoRow>>,
-    /// What became of tables that were made while things fail, by name.
+    /// Outcomes of the CREATE TABLE statements issued during faults, by table name.
     pub(crate) definitions: RefCell<BTreeMap<String, Fate>>,
-    /// What became of logged batches, by name.
+    /// Outcomes of logged batches, by name.
     pub(crate) batches: RefCell<BTreeMap<String, Fate>>,
     /// Rows of which a replica has lost its copy.
     damaged: RefCell<BTreeSet<RowId>>,
-    /// Those of them whose replica does not know it: a quorum of the others may have missed what it
-    /// knew, so until the run has ended reads are not held to what was acknowledged.
+    /// The damaged rows whose replica is unaware of the loss. A quorum may then miss an
+    /// acknowledged write, so reads are not checked for staleness until the end of the run.
     weakened: RefCell<BTreeSet<RowId>>,
     record: Record,
 }
@@ -71,7 +71,7 @@ impl Ledger {
         })
     }
 
-    /// Waits until the run has come so far.
+    /// Waits until the run reaches `stage`.
     pub(crate) async fn reach(&self, stage: Stage) {
         while self.stage.get() < stage {
             sleep(Duration::from_millis(20)).await;
@@ -90,32 +90,32 @@ impl Ledger {
         act(self.echoes.borrow_mut().entry(row).or_default())
     }
 
-    /// The rows of a table that somebody has written or read.
+    /// Returns the keys of a table that any client has written or read.
     pub(crate) fn keys_of(&self, table: Table) -> BTreeSet<usize> {
         let (siblings, latest) = (self.siblings.borrow(), self.latest.borrow());
         let rows = siblings.keys().chain(latest.keys());
         rows.filter(|row| row.0 == table).map(|row| row.1).collect()
     }
 
-    /// How many tables were made while things fail.
+    /// Returns the number of tables created during faults.
     pub(crate) fn defined(&self) -> usize {
         let definitions = self.definitions.borrow();
         definitions.values().filter(|fate| **fate == Fate::Acknowledged).count()
     }
 
-    /// Notes that a replica has lost its copy of a row, and will find out when it starts: it has to have all
-    /// again before it answers.
+    /// Records that a replica has lost its copy of a row and will detect that at startup. It must
+    /// recover the row before it serves reads.
     pub(crate) fn damage(&self, row: RowId) {
         self.damaged.borrow_mut().insert(row);
     }
 
-    /// Notes that a replica has lost its copy of a row, and does not know it.
+    /// Records that a replica has silently lost its copy of a row.
     pub(crate) fn weaken(&self, row: RowId) {
         self.damage(row);
         self.weakened.borrow_mut().insert(row);
     }
 
-    /// Whether a read of the row must show what was acknowledged before it began.
+    /// Whether a read of the row must return every write acknowledged before the read began.
     pub(crate) fn is_held_to(&self, row: RowId) -> bool {
         row.0.is_strict() && !self.weakened.borrow().contains(&row)
     }
@@ -125,12 +125,12 @@ impl Ledger {
         self.damaged.borrow().contains(&row)
     }
 
-    /// Notes a promise that was not kept.
+    /// Records a violated guarantee for a row.
     pub(crate) fn wrong(&self, row: RowId, wrong: impl fmt::Display) {
         self.is_wrong(format!("{} {}: {wrong}", row.0.name(), row.1));
     }
 
-    /// Notes something else that should not be.
+    /// Records any other violation.
     pub(crate) fn is_wrong(&self, wrong: String) {
         self.record.note(format_args!("wrong {wrong}"));
         self.wrong.borrow_mut().push(wrong);

@@ -1,21 +1,27 @@
-//! Whole nodes in one thread, on a simulated network, clock and disk, under one seed.
+//! Deterministic simulation: complete nodes in one thread, on a simulated network, clock and disk.
 //!
 //! ```text
-//! main ─ many ──> a process a seed, on all cores
-//!      └ run  ──> turmoil : a runtime a host, one clock        fabric: connections, traced, cut, meddled with
-//!                 host    : server::node::run_on over store::memory
-//!                 writer  : a client, through the CQL port       tables: what each table promises
-//!                 chaos   : when something goes wrong            trouble: what, and how it is mended
-//!                 members : who holds what                       plan: what the seed is about
-//!                 scenarios : what random faults hardly ever bring about
-//!                 copies  : what is on the disks
-//!                 form    : where a run's values are
-//!                 ledger  : what the clients were promised; tests::promise says whether it was kept
+//! main ─ many ──> one process per seed, on all cores
+//!      └ run  ──> turmoil   : one runtime per host, one clock
+//!                 fabric    : connections, with tracing, cuts, duplication and reordering
+//!                 host      : server::node::run_on over store::memory
+//!                 writer    : a client, through the CQL port
+//!                 tables    : the tables and their guarantees
+//!                 form      : regular or static columns
+//!                 plan      : the focus of a seed
+//!                 chaos     : the fault schedule
+//!                 trouble   : how each fault is injected and healed
+//!                 members   : membership and replication changes
+//!                 scenarios : scripted fault sequences that random faults rarely produce
+//!                 copies    : inspection of the disks
+//!                 ledger    : the clients' history, checked by tests::promise
 //! ```
 //!
-//! A process is one seed, for randomness that is read behind our back (hash maps of the standard
-//! library, chitchat's choices) has to follow the seed from the first number on; see `entropy`. Two
-//! runs of one seed leave one trace, byte for byte. `tests/sim/tests/sim.rs` runs many.
+//! Each seed runs in its own process, because the randomness that libraries use (std hash maps,
+//! chitchat) must be seeded before its first use; see `entropy`. `tests/sim/tests/sim.rs` runs many
+//! seeds.
+//!
+//! Invariant: two runs of one seed produce the same trace, byte for byte.
 
 mod chaos;
 mod client;
@@ -44,20 +50,20 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, bail};
 use server::faults::Fault;
 
-/// What the program is asked for.
+/// Command-line options.
 #[derive(Debug, Clone)]
 struct Options {
-    /// Decides everything.
+    /// The seed, which determines the whole run.
     seed: u64,
-    /// Many seeds instead, each in a process of its own.
+    /// A range of seeds to run instead, each in its own process.
     seeds: Option<RangeInclusive<u64>>,
-    /// Whether many seeds end with the first that finds something: the bug is planted.
+    /// Whether to stop at the first seed that finds a violation. Used with a planted bug.
     is_search: bool,
-    /// What is wrong with the nodes.
+    /// The bug to plant in the nodes.
     planted: Option<(Fault, &'static str)>,
-    /// Where the trace goes.
+    /// The file to write the trace to.
     trace: Option<PathBuf>,
-    /// What nodes log, such as `debug`; errors are always looked for.
+    /// Filter for the nodes' logs, such as `debug`. Logged errors are always checked.
     log: Option<String>,
 }
 
@@ -78,7 +84,7 @@ impl Options {
                 "--planted" => options.planted = Some(planted_bug(&value()?)?),
                 "--trace" => options.trace = Some(value()?.into()),
                 "--log" => options.log = Some(value()?),
-                _ => bail!("{word}: known are {USAGE}"),
+                _ => bail!("unknown option {word}; usage: {USAGE}"),
             }
         }
         Ok(options)
@@ -118,7 +124,7 @@ fn run_one(options: &Options) -> ExitCode {
     let shown = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         shown(panic);
-        // A task that panics would be forgotten otherwise.
+        // A panic in a task would otherwise go unnoticed.
         say(&format!("SEED={seed} make sim: a node panicked"), ());
         std::process::exit(1);
     }));
@@ -128,7 +134,7 @@ fn run_one(options: &Options) -> ExitCode {
     }
 }
 
-/// Prints a line; whoever closed the output does not want it.
+/// Prints a line, and ignores a closed stdout.
 fn say<T>(line: &str, outcome: T) -> T {
     let _ = writeln!(std::io::stdout(), "{line}");
     outcome

@@ -1,8 +1,7 @@
-//! Many seeds, each in a process of its own, as many at once as there are cores.
+//! Runs many seeds, each in its own process, one process per core.
 //!
-//! Prints a line for each seed that found something, and one at the end. Without `--search` it
-//! succeeds when no seed found anything; with it, when one found a broken promise, and it stops
-//! there.
+//! Prints one line for each failing seed, then a summary. Without `--search`, it succeeds if no
+//! seed fails. With `--search`, it stops and succeeds at the first seed that finds a violation.
 
 use std::ops::RangeInclusive;
 use std::process::{Command, ExitCode};
@@ -16,19 +15,19 @@ use anyhow::{Context as _, Result};
 use crate::figures::Figures;
 use crate::{Options, say};
 
-/// What became of all seeds so far.
+/// The results of all seeds so far.
 #[derive(Debug, Default)]
 struct Outcomes {
     runs: u32,
     found: u32,
     sum: Figures,
-    /// The dearest of all, and the one that took longest to settle.
+    /// The maximum CPU time, convergence time and memory of any seed.
     most: Duration,
     most_settled: Duration,
     most_mib: u64,
 }
 
-/// Runs the seeds, and says what they found.
+/// Runs the seeds and prints the results.
 pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
     let (next, last) = (AtomicU64::new(*seeds.start()), *seeds.end());
     let (outcomes, is_over) = (Mutex::new(Outcomes::default()), AtomicBool::new(false));
@@ -58,7 +57,7 @@ pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
     say(&outcomes.summary(), if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The last line of a seed's process.
+/// Runs one seed in a child process and returns its last line of output.
 fn run_one(seed: u64, options: &Options) -> Result<String> {
     let mut program = Command::new(std::env::current_exe()?);
     program.args(["--seed", &seed.to_string()]);
@@ -67,11 +66,11 @@ fn run_one(seed: u64, options: &Options) -> Result<String> {
     }
     let output = program.output()?;
     let text = String::from_utf8_lossy(&output.stdout);
-    Ok(text.lines().last().context("it ended without a word")?.to_owned())
+    Ok(text.lines().last().context("the process printed nothing")?.to_owned())
 }
 
 impl Outcomes {
-    /// Adds a run; whether it found something, in a search a broken promise.
+    /// Adds a run. Returns whether it failed; in a search, only a violated guarantee counts.
     fn note(&mut self, line: &Result<String>, is_search: bool) -> bool {
         self.runs += 1;
         let line = line.as_deref().unwrap_or_default();

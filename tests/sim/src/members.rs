@@ -1,7 +1,7 @@
-//! Who holds what while things fail: nodes give away what they hold and take it back, leave and come again as
-//! others, or lose their disks; and a keyspace gets other numbers of copies.
+//! Membership and replication changes during faults: nodes change weight, are decommissioned and
+//! replaced, or lose their disks, and the keyspace's replication factor changes.
 //!
-//! What an operator asks for is asked for again until it is done, also when all else is mended.
+//! The simulated operator retries a removal until it completes, also after all faults are healed.
 
 use std::time::Duration;
 
@@ -16,27 +16,28 @@ use crate::plan::{Mover, Plan};
 use crate::tables::KEYSPACE;
 use crate::trouble::{Trouble, World};
 
-/// How often the operator asks.
+/// The operator's retry interval.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// The members, as they are to be.
+/// The planned and pending membership changes.
 pub(crate) struct Members {
     plan: Plan,
     seed: u64,
-    /// How many changes there will be at most.
+    /// Maximum number of remaining changes.
     left: u32,
     going: Option<Going>,
     /// Whether some disk was lost.
     pub(crate) has_lost_disk: bool,
 }
 
-/// A member that is to be one no more.
+/// A member that is being removed.
 #[derive(Clone, Copy)]
 struct Going {
     node: u8,
     host: HostId,
     leaving: Leaving,
-    /// The newest metadata in which it was seen: a disk that is lost may have had the only copy of them.
+    /// The newest metadata epoch that listed the member. A lost disk may have held the only copy of
+    /// that metadata.
     epoch: u64,
     next_at: Duration,
 }
@@ -47,17 +48,17 @@ impl Members {
         Self { plan, seed, left: plan.moves(seed), going: None, has_lost_disk: false }
     }
 
-    /// Whether there are changes to come.
+    /// Whether more changes are allowed.
     pub(crate) fn may_change(&self) -> bool {
         self.left > 0
     }
 
-    /// Whether all is done that was asked for.
+    /// Whether all requested removals are complete.
     pub(crate) fn is_settled(&self) -> bool {
         self.going.is_none()
     }
 
-    /// Changes who holds what; whether anything was changed, and what is wrong then.
+    /// Makes a random change. Returns whether anything changed, and the fault that it caused.
     pub(crate) fn change(
         &mut self,
         world: &World,
@@ -80,8 +81,7 @@ impl Members {
         }
     }
 
-    /// Has a node give away all that it holds, or take its share again, at the request of an operator who asks
-    /// another one.
+    /// Toggles a node's weight between zero and the default. The node `asked` proposes the change.
     fn weigh(
         &self,
         world: &World,
@@ -91,13 +91,13 @@ impl Members {
     ) -> bool {
         let Some(host) = self.host_of(metadata, node) else { return false };
         let weight = if metadata.value.stays(host) { 0 } else { WEIGHT };
-        world.record.note_at(now, format_args!("{node} gets weight {weight} by way of {asked}"));
+        world.record.note_at(now, format_args!("{node} gets weight {weight} through {asked}"));
         world.host(node).set_weight(weight);
         world.host(asked).order(MetadataChange::Weigh { host, weight });
         true
     }
 
-    /// Gives all rows another number of copies.
+    /// Changes the replication factor.
     fn replicate(&self, world: &World, metadata: &Snapshot, asked: u8, now: Duration) -> bool {
         let Some(keyspace) = metadata.keyspaces.get(KEYSPACE) else { return false };
         let before = keyspace.placement.strategy().replication_factor();
@@ -105,7 +105,7 @@ impl Members {
             self.plan.factors(self.seed).iter().copied().filter(|it| u32::from(*it) != before);
         let others: Vec<u8> = others.collect();
         let Some(factor) = others.get(world.random.below(others.len())) else { return false };
-        world.record.note_at(now, format_args!("{factor} copies by way of {asked}"));
+        world.record.note_at(now, format_args!("replication factor {factor} through {asked}"));
         let strategy = Strategy::Simple { replication_factor: *factor };
         world.host(asked).order(MetadataChange::AlterKeyspace {
             name: KEYSPACE.to_owned(),
@@ -117,7 +117,7 @@ impl Members {
         true
     }
 
-    /// Has a node hand over all that it has; then another one comes to its place.
+    /// Decommissions a node. A new node then starts at its address.
     fn leave(&mut self, metadata: &Snapshot, node: u8, now: Duration) -> bool {
         let Some(host) = self.host_of(metadata, node).filter(|_| self.going.is_none()) else {
             return false;
@@ -132,7 +132,7 @@ impl Members {
         true
     }
 
-    /// Puts an empty disk into a node; another node comes to its place.
+    /// Wipes a node's disk. A new node then starts at its address.
     fn lose_disk(
         &mut self,
         world: &World,
@@ -151,7 +151,7 @@ impl Members {
         Some(world.lose_disk(sim, node))
     }
 
-    /// The member that a node is; none where it is about to be another one.
+    /// Returns a node's host id, or `None` if the node is being replaced.
     fn host_of(&self, metadata: &Snapshot, node: u8) -> Option<HostId> {
         let is_going = |host| self.going.as_ref().is_some_and(|going| going.host == host);
         let mut members = metadata.value.members.iter();
@@ -159,7 +159,7 @@ impl Members {
         found.map(|member| member.host)
     }
 
-    /// Asks again for what is not done yet.
+    /// Retries the pending removal.
     pub(crate) fn pass_time(&mut self, world: &World, sim: &mut Sim<'_>) {
         let now = sim.elapsed();
         if let Some(node) = (0..NODES).find(|node| world.host(*node).take_leave())
@@ -174,7 +174,7 @@ impl Members {
         if metadata.epoch() < epoch {
             return;
         }
-        // One that leaves before a dead node has taken its place is a lost member until then.
+        // A node that leaves before a down node has taken over is listed as lost until then.
         let is_first = leaving == Leaving::HandsOver && metadata.value.is_lost(host);
         if metadata.member(host).is_some() && !(is_first && world.host(node).has_ended()) {
             if metadata.value.leaving.get(&host) != Some(&leaving) && !is_first {
@@ -183,13 +183,14 @@ impl Members {
             return;
         }
         if leaving == Leaving::HandsOver {
-            // Its process has ended, or is about to.
+            // The node's process has exited or is about to.
             world.replace(sim, node);
         }
         self.going = None;
     }
 
-    /// Says that a member is to go. Where too few others own something, one of them gets its share first.
+    /// Proposes the removal of a member. If another node has zero weight, may restore that first,
+    /// so that enough owners remain.
     fn ask(&self, world: &World, metadata: &Snapshot, now: Duration) {
         let Some(Going { node, host, leaving, .. }) = self.going else { return };
         let mut others = (0..NODES).filter(|other| *other != node);
@@ -203,13 +204,13 @@ impl Members {
                 world.host(other).set_weight(WEIGHT);
                 MetadataChange::Weigh { host, weight: WEIGHT }
             }
-            // As a node proposes it that sees another one down.
+            // This is the change that a leaving node proposes when it sees another node down.
             None if leaving == Leaving::HandsOver && (node % 2 == 0 || self.plan.is_scenario()) => {
                 MetadataChange::GiveWay { host }
             }
             None => MetadataChange::Stand { host, leaving: Some(leaving) },
         };
-        world.record.note_at(now, format_args!("{node} is to go, {asked} is told: {change:?}"));
+        world.record.note_at(now, format_args!("removing {node}, {asked} proposes {change:?}"));
         world.host(asked).order(change);
     }
 }

@@ -1,31 +1,31 @@
-//! What a seed is about.
+//! Chooses the focus of a run from its seed.
 //!
 //! ```text
-//! most seeds       rows
-//! seed mod 8 = 0   rows, and tables that are made while things fail; once a run two seeds are parted from
-//!                  all others, and come back as one that is down and one whose log was cut
-//! seed mod 8 = 2   rows with one replica, for which others stand in: time and again one node is alone, on a
-//!                  slow disk, and nobody else has what it keeps for the others
-//! seed mod 8 = 3   rows that two nodes alone have taken when the log of one is cut and the other goes down: the one
-//!                  that lost them must wait for the other before it answers
-//! seed mod 8 = 4   rows whose last traces are purged soon: no clock jumps, for the age of a purge must
-//!                  exceed what clocks are wrong by, and no cut outlasts the age of a context
-//! seed mod 8 = 5   few rows, stamped by two nodes whose power is cut while they commit, time and again, and that
-//!                  are back before others have told them what they had sent
-//! seed mod 8 = 6   rows of which owners keep no hints, so that only comparing makes replicas equal, and
-//!                  digests that are trusted permanently, so that no row may vanish
-//! seed mod 8 = 7   rows, while partitions move all the time: links are slow and cut, so that some have missed
-//!                  what was written, and others do not know yet who is to hold it. Of four such seeds nodes give
-//!                  away all that they hold and take it back in two, in one rows get other numbers of copies, and
-//!                  in one all of this happens
-//! seed mod 32 = 17 rows, and logged batches over some of them
-//! seed mod 16 = 9  one of a few scenarios while a partition moves, each in its turn, and no random faults
-//! seed mod 128 = 97, 99   the scenario of a repair that fails: in reads of a partition, and of a row
-//! seed mod 128 = 98       the scenario of a partition that comes back to a node that has just dropped it
+//! default          Reads and writes of rows.
+//! seed mod 8 = 0   Tables are also created during faults. Once per run, two seed nodes are
+//!                  isolated; then one goes down and the other loses the end of its WAL.
+//! seed mod 8 = 2   Replication factor 1 with stand-ins. One node is repeatedly isolated on a slow
+//!                  disk, and holds the only copies of the hinted rows.
+//! seed mod 8 = 3   Only two nodes accept some rows; then one loses the end of its WAL and the
+//!                  other goes down. The first must wait for the second before it serves reads.
+//! seed mod 8 = 4   Tombstones are purged early. Clocks do not jump, because the purge age must
+//!                  exceed the clock skew, and no cut outlasts the lifetime of a context.
+//! seed mod 8 = 5   Two nodes stamp a few rows and repeatedly lose power during commits. They
+//!                  restart before their peers can send those writes back.
+//! seed mod 8 = 6   Replicas keep no hints, so convergence depends on anti-entropy. Digests are
+//!                  trusted for the whole run, so no row is dropped from a disk.
+//! seed mod 8 = 7   Ring partitions move constantly over slow and cut links, so some nodes miss
+//!                  writes and others have outdated replica sets. Of four such seeds, two change
+//!                  weights, one changes the replication factor, and one makes all these changes.
+//! seed mod 32 = 17        Logged batches also write some of the rows.
+//! seed mod 16 = 9         One of the scenarios, in rotation, with no random faults.
+//! seed mod 128 = 97, 99   The scenario in which read repair fails, for partition and row reads.
+//! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
 //! ```
 //!
-//! In most seeds of the kinds 4 to 6, and in those with batches, partitions move now and then too, nodes leave, and
-//! one loses its disk. With those of kind 7 and the scenarios that makes half of all seeds.
+//! Most seeds of kinds 4 to 6, and the seeds with batches, also make occasional membership changes,
+//! including decommissions and a lost disk. With kind 7 and the scenarios, ring partitions move in
+//! half of all seeds.
 
 use std::time::Duration;
 
@@ -35,39 +35,39 @@ use crate::host::NODES;
 use crate::scenarios::{PURGE_AGE, Scenario};
 use crate::tables::Table;
 
-/// What a seed is about.
+/// The focus of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Plan {
-    /// Rows.
+    /// Reads and writes of rows.
     Rows,
-    /// Rows and metadata.
+    /// Rows and schema changes.
     Definitions,
-    /// Rows that others keep for dead replicas.
+    /// Rows that stand-ins keep for replicas that are down.
     StandIns,
-    /// Rows of which one node has the last copy, and is down.
+    /// Rows whose last copy is on a node that is down.
     LastCopies,
-    /// Rows that are removed and purged.
+    /// Rows that are deleted and purged.
     Purges,
-    /// Rows on nodes that end while they commit.
+    /// Rows on nodes that crash during commits.
     Crashes,
-    /// Rows of which no hints are kept.
+    /// Rows without hinted handoff.
     Unhinted,
-    /// Rows whose partitions go from node to node.
+    /// Rows whose ring partitions move between nodes.
     Moves,
-    /// Rows of a partition for which something certain goes wrong, mostly just when it moves.
+    /// A scripted fault sequence, usually while a ring partition moves.
     Scenario(Scenario),
 }
 
-/// Why partitions move.
+/// The cause of a ring partition move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mover {
-    /// A node gives away all that it holds, or takes its share again.
+    /// A node's weight is set to zero or restored.
     Weight,
-    /// Rows get another number of copies.
+    /// The replication factor changes.
     Factor,
-    /// A node leaves, and another one comes.
+    /// A node is decommissioned and a new one joins.
     Leave,
-    /// A node loses its disk, and another one comes to its place.
+    /// A node loses its disk and a new one replaces it.
     Disk,
 }
 
@@ -89,17 +89,17 @@ impl Plan {
         }
     }
 
-    /// Whether clients write batches too: in half of the seeds that are about nothing but rows.
+    /// Whether clients also write batches, as they do in some of the seeds of [`Self::Rows`].
     pub(crate) fn writes_batches(self, seed: u64) -> bool {
         self == Self::Rows && seed % 32 == 17
     }
 
-    /// Whether all that goes wrong is part of a scenario.
+    /// Whether the run has only a scenario's faults and no random ones.
     pub(crate) fn is_scenario(self) -> bool {
         matches!(self, Self::Scenario(_))
     }
 
-    /// How often something has partitions move in the run of a seed, beside all else.
+    /// Returns the maximum number of membership and replication changes in the run.
     pub(crate) fn moves(self, seed: u64) -> u32 {
         match self {
             Self::Definitions
@@ -113,7 +113,7 @@ impl Plan {
         }
     }
 
-    /// Why partitions move next.
+    /// Picks the cause of the next move.
     pub(crate) fn mover(self, seed: u64, random: &Random) -> Mover {
         match (self, (seed / 8) % 4) {
             (Self::Moves, 0 | 2) => Mover::Weight,
@@ -122,7 +122,7 @@ impl Plan {
         }
     }
 
-    /// The numbers of copies that rows may have.
+    /// Returns the replication factors that the run may use.
     pub(crate) fn factors(self, seed: u64) -> &'static [u8] {
         match self {
             Self::StandIns => &[1],
@@ -133,7 +133,7 @@ impl Plan {
         }
     }
 
-    /// The age of removed rows at which they are purged, if that is to happen within a run.
+    /// Returns the age at which tombstones are purged, if the run purges them.
     pub(crate) fn purge_age(self) -> Option<Duration> {
         match self {
             Self::Purges => Some(Duration::from_secs(10)),
@@ -142,8 +142,8 @@ impl Plan {
         }
     }
 
-    /// The time between two rounds of anti-entropy: long where what one replica has missed is to stay missed until
-    /// partitions have moved.
+    /// Returns the anti-entropy interval. It is long in runs where a replica must stay stale until
+    /// ring partitions have moved.
     pub(crate) fn repair_interval(self) -> Duration {
         Duration::from_secs(match self {
             Self::Scenario(_) => 20,
@@ -152,19 +152,19 @@ impl Plan {
         })
     }
 
-    /// How many copies a row has to begin with.
+    /// Returns the initial replication factor.
     pub(crate) fn replicas(self) -> u8 {
         if self == Self::StandIns { 1 } else { 3 }
     }
 
-    /// How long a digest is trusted: where rows vanish not long, so that a run need not wait for one
-    /// to be missed.
+    /// Returns how long a cached digest is trusted. It is short in runs that drop rows from disks,
+    /// so that the loss is detected soon.
     pub(crate) fn scrub_interval(self) -> Duration {
         if self == Self::Unhinted { Duration::from_hours(1) } else { Duration::from_secs(5) }
     }
 
-    /// The number of what a client does next: where others stand in, nothing on the first of the tables
-    /// where they may not; where last copies count, only what is acknowledged with two of them.
+    /// Draws a client's next action. [`Self::StandIns`] skips the strict siblings table, and
+    /// [`Self::LastCopies`] uses only that table, whose writes need two replicas.
     pub(crate) fn act(self, random: &Random) -> usize {
         match self {
             Self::StandIns => 16 + random.below(24),
@@ -173,13 +173,13 @@ impl Plan {
         }
     }
 
-    /// Whether all clients write the same few rows by way of the same two nodes, which are also those that
-    /// fail: so that more often a row is written when its node has just lost or returned it.
+    /// Whether all clients write the same few rows through the two nodes that also fail. This makes
+    /// it more likely that a row is written just after its node has lost it or handed it off.
     fn is_narrow(self) -> bool {
         matches!(self, Self::StandIns | Self::Crashes)
     }
 
-    /// How many rows of a table clients write.
+    /// Returns the number of rows that clients write in a table.
     pub(crate) fn rows(self, table: Table) -> usize {
         match self {
             Self::StandIns | Self::Crashes => 2,
@@ -187,13 +187,13 @@ impl Plan {
         }
     }
 
-    /// A node that clients speak to.
+    /// Picks a coordinator.
     pub(crate) fn coordinator(self, random: &Random) -> u8 {
         let count = if self.is_narrow() { 2 } else { NODES };
-        u8::try_from(random.below(count.into())).expect("there are few nodes")
+        u8::try_from(random.below(count.into())).expect("a node index fits in u8")
     }
 
-    /// How long a client thinks between two things that it does, at most.
+    /// Returns a client's maximum think time between actions.
     pub(crate) fn think_max(self) -> Duration {
         match self {
             Self::Purges => Duration::from_millis(400),
@@ -202,9 +202,9 @@ impl Plan {
         }
     }
 
-    /// How many things a client does, and for how long at most where so much fails that it takes longer.
+    /// Returns a client's number of actions, and its time limit in case faults slow it down.
     pub(crate) fn work(self) -> (usize, Duration) {
-        // Until a node answers that has lost its log.
+        // `LastCopies` must last until the node that lost its WAL serves requests again.
         match self {
             Self::LastCopies => (72, Duration::from_secs(11)),
             Self::Moves => (120, Duration::from_secs(16)),
@@ -212,7 +212,7 @@ impl Plan {
         }
     }
 
-    /// How long nothing passes between two nodes, at most.
+    /// Returns the maximum duration of a link cut, in milliseconds.
     pub(crate) fn cut_ms_max(self) -> u64 {
         if self == Self::Purges { 2_000 } else { 7_000 }
     }

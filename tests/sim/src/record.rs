@@ -1,6 +1,6 @@
-//! The trace of a run: every frame that was sent or received, every fault, every answer to a client.
+//! The trace of a run: every frame sent or received, every fault and every client response.
 //!
-//! It is kept only where somebody asks for it: of most runs nobody reads it.
+//! The trace is recorded only on request, because most runs do not need it.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Lines in the order in which things happened, or nothing; clones share them.
+/// Trace lines in event order, or `None` if tracing is off. Clones share the lines.
 #[derive(Clone)]
 pub(crate) struct Record(Option<Arc<Mutex<String>>>);
 
@@ -23,32 +23,32 @@ impl Record {
         Self(is_kept.then(Arc::default))
     }
 
-    /// Whether anything is noted.
+    /// Whether tracing is on.
     pub(crate) fn is_kept(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Notes what happens now on a simulated host.
+    /// Records an event at the current time of the simulated host.
     pub(crate) fn note(&self, what: fmt::Arguments<'_>) {
         self.note_at(turmoil::sim_elapsed().unwrap_or_default(), what);
     }
 
-    /// Notes what happens at a moment of the simulation.
+    /// Records an event at the simulated time `now`.
     pub(crate) fn note_at(&self, now: Duration, what: fmt::Arguments<'_>) {
         let Some(lines) = &self.0 else { return };
-        let mut lines = lines.lock().expect("nothing panics while it holds this lock");
+        let mut lines = lines.lock().expect("the lock is not poisoned");
         let written = writeln!(lines, "{:>10} {what}", now.as_micros());
-        written.expect("a String takes everything");
+        written.expect("writing to a String cannot fail");
     }
 
     /// The whole trace.
     pub(crate) fn text(&self) -> String {
         let Some(lines) = &self.0 else { return String::new() };
-        lines.lock().expect("nothing panics while it holds this lock").clone()
+        lines.lock().expect("the lock is not poisoned").clone()
     }
 }
 
-/// A number for bytes, the same in every run.
+/// Hashes bytes, with the same result in every run.
 pub(crate) fn digest(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);

@@ -1,4 +1,4 @@
-//! One run: a cluster that forms from nothing, clients at work while things fail, and the check.
+//! One run: forms a cluster, runs the clients under faults, heals, and checks the result.
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -25,36 +25,35 @@ use crate::scenarios::Testbed;
 use crate::trouble::LATENCY_MAX;
 use crate::writer::{self, WRITERS, Writer};
 
-/// How long a host runs before the next one does. A message takes one such turn, or some.
+/// The time slice of each host. A message takes one or more ticks.
 const TICK: Duration = Duration::from_millis(5);
 
-/// How long a run may take, in its own time.
+/// Maximum simulated duration of a run.
 const RUN_MAX: Duration = Duration::from_mins(5);
 
-/// How long the cluster has at least to find together after everything is mended: until each node that has just
-/// started asks for its share. And how long at most until all replicas are equal and nobody holds anything for
-/// others.
+/// Minimum wait after healing, which lets restarted nodes request their weight. `SETTLE_MAX` is the
+/// deadline for all replicas to converge and all hints to be delivered.
 const SETTLE: Duration = Duration::from_secs(1);
 const SETTLE_OF_MOVES: Duration = Duration::from_secs(5);
 const SETTLE_MAX: Duration = Duration::from_mins(1);
 
-/// How often it is looked whether they are.
+/// Interval between convergence checks.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// More memory than this is too much for a handful of rows.
+/// Memory limit of a run, generous for its few rows.
 const MEMORY_MIB_MAX: u64 = 100;
 
-/// Things fail until the clients are done, and until this many have.
+/// Faults continue until the clients finish and at least this many have been injected.
 const FAULTS_MIN: u32 = 5;
 
-/// Errors that a node logs for what is done to it here.
+/// Logged errors that the injected faults are expected to cause.
 const LISTED: [&str; 3] = [
     "testing.planted: this node has a deliberate bug",
     "testing.forget_hints: replicas will miss",
     "error=the disk is full",
 ];
 
-/// Runs a seed to its end; the answer says what there was.
+/// Runs one seed and returns its statistics.
 pub(crate) fn run(options: &Options) -> Result<Figures> {
     let errors = log(options)?;
     let record = Record::new(options.trace.is_some());
@@ -147,11 +146,11 @@ fn simulate(options: &Options, record: &Record) -> Result<Figures> {
     })
 }
 
-/// The time after everything is mended.
+/// The convergence phase after all faults are healed.
 struct Settling {
     since: Duration,
     next_look: Duration,
-    /// How long it took until all replicas were equal.
+    /// Time until the replicas converged.
     took: Duration,
 }
 
@@ -160,7 +159,7 @@ impl Settling {
         Self { since: now, next_look: now + settle, took: Duration::ZERO }
     }
 
-    /// Whether all is as it should be; what is not when the time is up is noted.
+    /// Returns whether the phase is over. At the deadline, records what has not converged.
     fn is_over(
         &mut self,
         now: Duration,
@@ -176,7 +175,7 @@ impl Settling {
         self.took = now.saturating_sub(self.since);
         let mut open = copies::open_repairs(hosts);
         if !is_settled {
-            open.push("a member is still to go".to_owned());
+            open.push("a member removal is pending".to_owned());
         }
         record.note_at(now, format_args!("open repairs: {open:?}"));
         let is_late = self.took > SETTLE_MAX;
@@ -189,20 +188,20 @@ impl Settling {
     }
 }
 
-/// What nodes log as errors.
+/// The nodes' error log lines.
 #[derive(Clone, Default)]
 struct Errors(Arc<Mutex<Vec<u8>>>);
 
 impl Errors {
     fn text(&self) -> String {
-        let bytes = self.0.lock().expect("nothing panics while it holds this lock");
+        let bytes = self.0.lock().expect("the lock is not poisoned");
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }
 
 impl std::io::Write for Errors {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().expect("nothing panics while it holds this lock").extend_from_slice(bytes);
+        self.0.lock().expect("the lock is not poisoned").extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -211,7 +210,7 @@ impl std::io::Write for Errors {
     }
 }
 
-/// The time of the simulation.
+/// Formats log timestamps as simulated time.
 struct Simulated;
 
 impl FormatTime for Simulated {
@@ -220,7 +219,7 @@ impl FormatTime for Simulated {
     }
 }
 
-/// Collects errors, and shows what the options ask for.
+/// Collects logged errors, and prints the logs that the options select.
 fn log(options: &Options) -> Result<Errors> {
     let errors = Errors::default();
     let writer = errors.clone();
@@ -229,8 +228,8 @@ fn log(options: &Options) -> Result<Errors> {
         .with_timer(Simulated)
         .with_writer(move || writer.clone())
         .with_filter(tracing_subscriber::filter::LevelFilter::ERROR);
-    // There is always a filter: its maps draw random numbers, and so a run would not be the same with
-    // its logs as it is without.
+    // Always build a filter: its hash maps draw random numbers, so a run would otherwise differ
+    // with and without logs.
     let filter = EnvFilter::try_new(options.log.as_deref().unwrap_or("off"))?;
     let shown =
         tracing_subscriber::fmt::layer().with_ansi(false).with_timer(Simulated).with_filter(filter);

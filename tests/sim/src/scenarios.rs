@@ -1,8 +1,9 @@
-//! Scenarios: what random faults hardly ever bring about, done on purpose, most while a partition moves.
+//! Scripted fault sequences that random faults rarely produce, most of them during a move.
 //!
-//! A scenario waits for a certain step of the move, cuts nodes off from others, and writes and reads what must not
-//! be lost. The seed decides which nodes, partition and rows these are, what clients do before and after, and how
-//! long all of this takes. A node passes every scenario, unless the bug of the scenario is planted in it.
+//! A scenario waits for a given step of a ring partition's move, isolates nodes, and then writes
+//! and reads rows that must not be lost. The seed picks the nodes, the ring partition, the rows,
+//! the timing and the clients' work before and after. Every scenario passes unless its bug is
+//! planted.
 
 mod dropped_and_back;
 mod fewer_and_more;
@@ -34,48 +35,48 @@ use crate::record::Record;
 use crate::tables::{KEYSPACE, Table};
 use crate::writer::Writer;
 
-/// How often it is looked how far a move has come.
+/// Polling interval for the progress of a move.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// How long a scenario waits for a step of a move.
+/// Timeout for one step of a move.
 const STEP_MAX: Duration = Duration::from_secs(4);
 
-/// How long a node takes at most to fetch what nobody has written meanwhile.
+/// Maximum time that a node needs to stream rows that no client is writing.
 const FETCHED_AFTER: Duration = Duration::from_millis(300);
 
-/// How many other things each client does before a scenario, and after it, at most.
+/// Maximum number of random actions per client before a scenario, and again after it.
 const ACTS_MAX: usize = 6;
 
-/// The keys of a scenario's rows begin here: nothing else writes them.
+/// The first row key of scenarios. The random workload uses only lower keys.
 const FIRST_KEY: usize = 100;
 
 pub(crate) use self::purged::PURGE_AGE;
 
-/// What is done.
+/// A scripted fault sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scenario {
-    /// The old list and the new one do not hear each other.
+    /// The old and the new replica set cannot reach each other.
     TwoSides,
-    /// A replica hears of another list while a write waits for its disk.
+    /// A replica learns of a new replica set while a write waits for its disk.
     LateAnswer,
-    /// A read shows what only a part of the old list has.
+    /// A read returns a write that only part of the old replica set has.
     ShownOnce,
-    /// Copies become fewer, and the one that stays lacks something.
+    /// The replication factor drops, and the remaining replica is missing a write.
     FewerCopies,
-    /// Copies become fewer and more again, and one of those who stay lacks something.
+    /// The replication factor drops and rises, and a remaining replica is missing a write.
     FewerAndMore,
-    /// A row is purged while a node is away that has copied it ahead.
+    /// A row is purged while a node that has pre-copied it is unreachable.
     Purged,
-    /// A node leaves while another one is down, and has the only copy of what that one has missed.
+    /// A node leaves while another is down, and has the only copy of the writes that one missed.
     LeftFirst,
-    /// A read finds a replica behind that cannot be repaired.
+    /// A read finds a stale replica that cannot be repaired.
     SpareRepair,
-    /// A node drops a partition at once, and is to hold it again a moment later.
+    /// A node drops a whole ring partition and becomes its replica again a moment later.
     DroppedAndBack,
 }
 
 impl Scenario {
-    /// Those of seven in eight numbers, in turn.
+    /// The scenarios that rotate through seven of every eight numbers.
     const MOST: [Self; 6] = [
         Self::TwoSides,
         Self::LateAnswer,
@@ -85,7 +86,7 @@ impl Scenario {
         Self::Purged,
     ];
 
-    /// The scenario with this number, over and over again.
+    /// Returns the scenario for a number. The sequence repeats.
     pub(crate) fn numbered(number: u64) -> Self {
         if number % 8 == 5 {
             return Self::LeftFirst;
@@ -95,7 +96,7 @@ impl Scenario {
     }
 }
 
-/// The nodes, the network and chance, as scenarios use them.
+/// The hosts, network and random source that scenarios control.
 pub(crate) struct Testbed {
     pub(crate) hosts: Vec<Rc<Host>>,
     pub(crate) fabric: Fabric,
@@ -105,7 +106,7 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
-    /// Runs a scenario between other work of the clients, and mends all that it has cut.
+    /// Runs a scenario between random client actions, and heals all its cuts.
     pub(crate) async fn run(&self, scenario: Scenario, clients: &mut [Writer]) {
         self.act_at_random(clients).await;
         let has_come = match scenario {
@@ -135,7 +136,7 @@ impl Testbed {
         copies::metadata(&self.hosts)
     }
 
-    /// The metadata as they would be after some changes.
+    /// Returns the metadata that `changes` would produce.
     fn after(&self, changes: &[&MetadataChange]) -> Option<Snapshot> {
         let mut value = self.metadata()?.value.clone();
         for change in changes {
@@ -148,26 +149,26 @@ impl Testbed {
         &self.hosts[usize::from(node)]
     }
 
-    /// How many of these rows are on the disk of a node.
+    /// Counts how many of `rows` are on a node's disk.
     fn count_at(&self, metadata: &Snapshot, node: u8, rows: &[RowId]) -> usize {
         let keys = copies::rows(self.host(node)).into_keys();
         keys.filter_map(|key| copies::row_of(metadata, &key)).filter(|it| rows.contains(it)).count()
     }
 
-    /// Has a node propose a change.
+    /// Makes a node propose a metadata change.
     fn order(&self, by: u8, change: MetadataChange) {
-        self.record.note(format_args!("{by} is told: {change:?}"));
+        self.record.note(format_args!("{by} proposes {change:?}"));
         self.host(by).order(change);
     }
 
-    /// The same, and waits until the metadata are other ones.
+    /// Like [`Self::order`], but waits until the metadata epoch advances.
     async fn agree(&self, by: u8, change: MetadataChange) -> Option<()> {
         let epoch = self.metadata()?.epoch();
         self.order(by, change);
         self.until(|now| now.epoch() > epoch).await
     }
 
-    /// Waits until the newest metadata are so; none where that takes too long.
+    /// Waits until the newest metadata satisfies `is_so`. Returns `None` on timeout.
     async fn until(&self, is_so: impl Fn(&Snapshot) -> bool) -> Option<()> {
         let known = RefCell::default();
         self.until_at_most(STEP_MAX, || {
@@ -178,7 +179,7 @@ impl Testbed {
         .await
     }
 
-    /// Waits until something is so; none where that takes too long.
+    /// Waits until `is_so` returns `true`. Returns `None` on timeout.
     async fn until_at_most(&self, most: Duration, is_so: impl Fn() -> bool) -> Option<()> {
         for _ in 0..most.as_millis() / LOOK_EVERY.as_millis() {
             if is_so() {
@@ -189,12 +190,12 @@ impl Testbed {
         None
     }
 
-    /// Waits until two lists count for a partition.
+    /// Waits until a ring partition is joint: both its old and new replica sets count.
     async fn until_joint(&self, partition: PartitionId) -> Option<()> {
         self.until(|now| placement(now).is_some_and(|it| it.is_moving(partition))).await
     }
 
-    /// Waits until exactly these nodes hold a partition.
+    /// Waits until exactly `nodes` are the replicas of a ring partition.
     async fn until_held(&self, partition: PartitionId, nodes: &[u8]) -> Option<()> {
         self.until(|now| {
             let Some(placement) = placement(now) else { return false };
@@ -204,7 +205,7 @@ impl Testbed {
         .await
     }
 
-    /// Waits until some nodes know the newest metadata.
+    /// Waits until `nodes` have the newest metadata.
     async fn until_known(&self, nodes: &[u8]) -> Option<()> {
         self.until_at_most(STEP_MAX, || {
             let newest = self.metadata().map(|now| now.epoch());
@@ -213,12 +214,12 @@ impl Testbed {
         .await
     }
 
-    /// Waits at least so long, and at most twice.
+    /// Sleeps for between `least` and twice as long.
     async fn pause(&self, least: Duration) {
         sleep(least + self.random.up_to(least)).await;
     }
 
-    /// Lets nothing pass between some nodes and others.
+    /// Blocks all traffic between `some` and `others`.
     fn part(&self, some: &[u8], others: &[u8]) {
         let now = turmoil::sim_elapsed().unwrap_or_default();
         for (one, other) in pairs(some, others) {
@@ -226,7 +227,7 @@ impl Testbed {
         }
     }
 
-    /// Lets everything pass again.
+    /// Unblocks all traffic between `some` and `others`.
     fn join(&self, some: &[u8], others: &[u8]) {
         let now = turmoil::sim_elapsed().unwrap_or_default();
         for (one, other) in pairs(some, others) {
@@ -234,12 +235,12 @@ impl Testbed {
         }
     }
 
-    /// So many new rows of a partition, half of them of siblings.
+    /// Returns `count` unused rows of a ring partition, half of them in a siblings table.
     fn rows(&self, partition: PartitionId, count: usize) -> Option<Vec<RowId>> {
         self.rows_of(&[Table::Flock, Table::Latest], partition, count)
     }
 
-    /// So many new rows of a partition, of these tables in turn.
+    /// Returns `count` unused rows of a ring partition, cycling through `tables`.
     fn rows_of(
         &self,
         tables: &[Table],
@@ -248,7 +249,7 @@ impl Testbed {
     ) -> Option<Vec<RowId>> {
         let partitions = self.metadata()?.ring.partitions();
         let is_in = |key: &usize| {
-            let key = i32::try_from(*key).expect("it is small");
+            let key = i32::try_from(*key).expect("the key fits in i32");
             partitions.partition_of(Token::of_key(&key.to_be_bytes())) == partition
         };
         let keys = (FIRST_KEY + self.random.below(FIRST_KEY)..).filter(is_in);
@@ -257,7 +258,7 @@ impl Testbed {
     }
 }
 
-/// Has all rows get another number of copies.
+/// Returns the metadata change that sets the replication factor.
 fn copies_of_all(replication_factor: u8) -> MetadataChange {
     MetadataChange::AlterKeyspace {
         name: KEYSPACE.to_owned(),
@@ -268,28 +269,28 @@ fn copies_of_all(replication_factor: u8) -> MetadataChange {
     }
 }
 
-/// Has each client write one of the rows.
+/// Makes each client write one of the rows.
 async fn write(clients: &mut [Writer], rows: &[RowId]) {
     join_all(clients.iter_mut().zip(rows).map(|(client, row)| client.write_to(*row))).await;
 }
 
-/// Has each client read one of the rows, and check what it finds.
+/// Makes each client read and check one of the rows.
 async fn read(clients: &mut [Writer], rows: &[RowId]) {
     join_all(clients.iter_mut().zip(rows).map(|(client, row)| client.read_of(*row))).await;
 }
 
-/// Both ways between some nodes and others.
+/// Returns the links between `some` and `others`, in both directions.
 fn pairs(some: &[u8], others: &[u8]) -> impl Iterator<Item = (u8, u8)> {
     let pairs = some.iter().flat_map(move |one| others.iter().map(move |other| (*one, *other)));
     pairs.filter(|(one, other)| one != other).flat_map(|(one, other)| [(one, other), (other, one)])
 }
 
-/// How the rows of all clients are placed.
+/// Returns the replica placement of the test keyspace.
 fn placement(metadata: &Snapshot) -> Option<&Placement> {
     Some(metadata.keyspaces.get(KEYSPACE)?.placement.as_ref())
 }
 
-/// The node that a member is; one that there is not where it is none.
+/// Returns a member's node index, or `NODES` if the host is not a member.
 fn node_of(metadata: &Snapshot, host: HostId) -> u8 {
     let at = metadata.member(host).map(|member| member.internode.ip());
     (0..NODES).find(|node| Some(address(*node)) == at).unwrap_or(NODES)

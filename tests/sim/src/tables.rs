@@ -1,10 +1,10 @@
-//! The tables that clients work on, and what each of them promises.
+//! The tables of the workload, and the guarantees of each.
 //!
 //! ```text
-//! flock, latest    true replicas, QUORUM writes and QUORUM reads: what is acknowledged is read at once,
-//!                  and what was read once is read from then on
-//! crowd, drift     stand-ins, every level: what is acknowledged is there when all is whole again
-//! echo             stand-ins, every level, equal content without contexts
+//! flock, latest    strict QUORUM writes and reads: acknowledged writes are visible at once,
+//!                  and reads are monotonic
+//! crowd, drift     sloppy quorum, every level: acknowledged writes are present after healing
+//! echo             sloppy quorum, every level, identical values written without contexts
 //! ```
 
 use server::clock::Random;
@@ -24,12 +24,12 @@ pub(crate) enum Table {
     Crowd,
     /// Last write wins, at every level.
     Drift,
-    /// Siblings of equal content that nobody replaces, at every level.
+    /// Siblings with identical values that are never replaced, at every level.
     Echo,
 }
 
 impl Table {
-    /// All of them.
+    /// All tables.
     pub(crate) const ALL: [Self; 5] =
         [Self::Flock, Self::Latest, Self::Crowd, Self::Drift, Self::Echo];
 
@@ -48,7 +48,7 @@ impl Table {
         Self::ALL.into_iter().find(|table| table.name() == name)
     }
 
-    /// The table with these columns.
+    /// Returns the CREATE TABLE statement with these columns.
     pub(crate) fn definition(self, columns: &str) -> String {
         let conflict = if self.keeps_siblings() { "siblings" } else { "lww" };
         let name = self.name();
@@ -63,12 +63,12 @@ impl Table {
         !matches!(self, Self::Latest | Self::Drift)
     }
 
-    /// Whether reads show what was acknowledged before, also while things fail.
+    /// Whether reads must return earlier acknowledged writes even during faults.
     pub(crate) fn is_strict(self) -> bool {
         matches!(self, Self::Flock | Self::Latest)
     }
 
-    /// How many rows clients share: few, so that they meet.
+    /// Returns the number of shared rows. It is small so that writes conflict.
     pub(crate) fn rows(self) -> usize {
         match self {
             Self::Flock | Self::Crowd => 5,
@@ -77,12 +77,12 @@ impl Table {
         }
     }
 
-    /// The level of a write.
+    /// Picks the consistency level of a write.
     pub(crate) fn write_level(self, random: &Random) -> Consistency {
         self.level(&WRITE_LEVELS, random)
     }
 
-    /// The level of a read.
+    /// Picks the consistency level of a read.
     pub(crate) fn read_level(self, random: &Random) -> Consistency {
         self.level(&READ_LEVELS, random)
     }

@@ -1,4 +1,4 @@
-//! One fault at a time: how it begins and how it is mended.
+//! The individual faults: how each is injected and healed.
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -17,36 +17,36 @@ use crate::ledger::Ledger;
 use crate::record::Record;
 use crate::writer;
 
-/// How long a message takes on a link that is slow.
+/// Maximum latency of a slow link.
 const SLOW_LINK: Duration = Duration::from_millis(700);
 
-/// How long a message takes on any other, at most.
+/// Maximum latency of a normal link.
 pub(crate) const LATENCY_MAX: Duration = Duration::from_millis(16);
 
-/// How much longer a slow disk takes, and one on which hardly a write is in time.
+/// Extra latency of a slow disk, and of one so slow that most writes time out.
 pub(crate) const SLOW_DISK: Duration = Duration::from_millis(300);
 pub(crate) const SLOWEST_DISK: Duration = Duration::from_millis(600);
 
 /// How far a wall clock jumps.
 const JUMP_US: i64 = 3_600_000_000;
 
-/// Something that is wrong now.
+/// An active fault.
 pub(crate) enum Trouble {
-    /// Nothing passes in these directions.
+    /// These directions are blocked.
     Cut(Vec<(IpAddr, IpAddr)>),
     /// A node is down.
     Down(u8),
-    /// The disk of a node takes long, and then its power is cut.
+    /// A node's disk is slow, and its power is about to be cut.
     Dying(u8),
-    /// Messages between two nodes take long.
+    /// The link between two nodes is slow.
     SlowLink(u8, u8),
-    /// The disk of a node takes long.
+    /// A node's disk is slow.
     SlowDisk(u8),
-    /// Messages between two nodes come twice and out of order.
+    /// Messages between two nodes are duplicated and reordered.
     Meddled(u8, u8),
     /// The wall clock of a node is wrong by this many microseconds.
     ClockAhead(u8, i64),
-    /// The disk of a node takes no rows.
+    /// A node's disk is full.
     FullDisk(u8),
 }
 
@@ -57,7 +57,7 @@ impl Trouble {
     }
 }
 
-/// What faults are made in.
+/// The hosts and the network that faults act on.
 pub(crate) struct World {
     pub(crate) hosts: Vec<Rc<Host>>,
     pub(crate) fabric: Fabric,
@@ -67,14 +67,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Parts the nodes into two groups that do not hear each other.
+    /// Splits the network into two random groups of nodes.
     pub(crate) fn split(&self, now: Duration) -> Option<Trouble> {
         let sides = self.random.next_u64();
         let left: Vec<u8> = (0..NODES).filter(|node| sides >> node & 1 == 0).collect();
         self.part(&left, now)
     }
 
-    /// Parts some nodes from all the others; clients hear both.
+    /// Isolates some nodes from the rest. Clients still reach both sides.
     pub(crate) fn part(&self, some: &[u8], now: Duration) -> Option<Trouble> {
         let rest = (0..NODES).filter(|node| !some.contains(node));
         let pairs = rest.flat_map(|other| some.iter().map(move |one| (*one, other)));
@@ -86,7 +86,7 @@ impl World {
         self.cut(vec![(address(from), address(to))], now)
     }
 
-    /// Cuts a node off from two others; the rest hears all.
+    /// Cuts a node off from two others, and leaves all other links intact.
     pub(crate) fn cut_off(&self, node: u8, others: [u8; 2], now: Duration) -> Option<Trouble> {
         let others = others.into_iter().filter(|other| *other != node);
         let both = |other| [(address(node), address(other)), (address(other), address(node))];
@@ -100,14 +100,14 @@ impl World {
         (!ways.is_empty()).then_some(Trouble::Cut(ways))
     }
 
-    /// Ends a node as SIGKILL does: its connections end, and the disk has what it was told.
+    /// Kills a node as SIGKILL does: its connections close, and unsynced writes survive.
     pub(crate) fn kill(&self, sim: &mut Sim<'_>, node: u8) -> Trouble {
         self.record.note_at(sim.elapsed(), format_args!("kill {node}"));
         sim.crash(address(node));
         Trouble::Down(node)
     }
 
-    /// Ends a node as a cut of its power does: nobody is told, and what was not synced is lost.
+    /// Cuts a node's power: its peers are not notified, and unsynced writes may be lost.
     pub(crate) fn cut_power(&self, sim: &mut Sim<'_>, node: u8) -> Trouble {
         let now = sim.elapsed();
         self.record.note_at(now, format_args!("cut the power of {node}"));
@@ -120,14 +120,14 @@ impl World {
         Trouble::Down(node)
     }
 
-    /// Ends a node in good order.
+    /// Shuts a node down gracefully.
     pub(crate) fn stop(&self, node: u8, now: Duration) -> Trouble {
         self.record.note_at(now, format_args!("stop {node}"));
         self.host(node).stop();
         Trouble::Down(node)
     }
 
-    /// Ends a node and puts an empty disk into it: another one starts there later.
+    /// Kills a node and wipes its disk. A new node starts on the host later.
     pub(crate) fn lose_disk(&self, sim: &mut Sim<'_>, node: u8) -> Trouble {
         self.record.note_at(sim.elapsed(), format_args!("the disk of {node} is lost"));
         if let Some(metadata) = copies::metadata(&self.hosts) {
@@ -141,7 +141,7 @@ impl World {
         Trouble::Down(node)
     }
 
-    /// Starts another node in the place of one that has left.
+    /// Starts a new node on the host of one that has left.
     pub(crate) fn replace(&self, sim: &mut Sim<'_>, node: u8) {
         if sim.is_host_running(address(node)) {
             sim.crash(address(node));
@@ -155,9 +155,9 @@ impl World {
         self.host(node).set_weight(WEIGHT);
     }
 
-    /// Any node.
+    /// Picks a random node.
     pub(crate) fn node(&self) -> u8 {
-        u8::try_from(self.random.below(NODES.into())).expect("there are few nodes")
+        u8::try_from(self.random.below(NODES.into())).expect("a node index fits in u8")
     }
 
     pub(crate) fn slow_link(&self, sim: &mut Sim<'_>, one: u8, other: u8) -> Trouble {
@@ -172,13 +172,13 @@ impl World {
         Trouble::SlowDisk(node)
     }
 
-    /// Lets a disk take long, so that the node will most likely end while it commits.
+    /// Slows a node's disk, so that the following crash most likely interrupts a commit.
     pub(crate) fn let_die(&self, node: u8, now: Duration) -> Trouble {
         self.slow_disk(node, SLOW_DISK, now);
         Trouble::Dying(node)
     }
 
-    /// Doubles and holds back messages between two nodes.
+    /// Duplicates and reorders messages between two nodes.
     pub(crate) fn meddle(&self, one: u8, other: u8, now: Duration) -> Trouble {
         self.record.note_at(now, format_args!("meddle {one} {other}"));
         self.fabric.meddle(address(one), address(other), true);
@@ -193,7 +193,7 @@ impl World {
         Trouble::ClockAhead(node, by_us)
     }
 
-    /// Leaves a node nothing but its reserve, or nothing at all.
+    /// Fills a node's disk, either up to the reserve or completely.
     pub(crate) fn fill_disk(&self, node: u8, now: Duration) -> Trouble {
         let room = if self.random.below(3) == 0 { Room::None } else { Room::ReserveOnly };
         self.record.note_at(now, format_args!("full disk {node}: {room:?}"));
@@ -201,10 +201,10 @@ impl World {
         Trouble::FullDisk(node)
     }
 
-    /// Takes a row from the disk of a node behind its back; whether there was one to take.
+    /// Silently drops a row from a node's disk. Returns whether an eligible row existed.
     ///
-    /// No row loses more than one copy in a run, and none the only copy of something: what was
-    /// acknowledged by one node alone is where that node has it, and nowhere else.
+    /// No row loses more than one copy in a run. The only copy of a write is never dropped, because
+    /// a write acknowledged by a single node may exist nowhere else.
     pub(crate) fn lose_row(&self, node: usize, now: Duration) -> bool {
         let Some(metadata) = copies::metadata(&self.hosts) else { return false };
         let rows = copies::rows(&self.hosts[node]).into_keys();
@@ -220,8 +220,8 @@ impl World {
         true
     }
 
-    /// Whether no row loses its second copy in this run, and none the only copy of something, when
-    /// a disk goes back to what it was.
+    /// Whether a disk can be rolled back to `earlier` without dropping a second copy of any row in
+    /// this run, or the only copy of any write.
     pub(crate) fn may_lose_since(&self, node: u8, earlier: &MemoryDisk) -> bool {
         let Some(metadata) = copies::metadata(&self.hosts) else { return false };
         let node = usize::from(node);
@@ -231,7 +231,7 @@ impl World {
         })
     }
 
-    /// Whether a node has taken rows, since its disk was copied, that another replica has as well.
+    /// Whether, since the snapshot `earlier`, a node has stored rows that another replica also has.
     pub(crate) fn has_shared_since(&self, node: u8, earlier: &MemoryDisk) -> bool {
         let Some(metadata) = copies::metadata(&self.hosts) else { return false };
         let node = usize::from(node);
@@ -239,7 +239,7 @@ impl World {
         copies::changed(&self.hosts[node], earlier).iter().any(is_shared)
     }
 
-    /// Ends a node, and cuts its log short: what it had synced since is gone.
+    /// Kills a node and truncates its WAL to the snapshot `earlier`, losing synced writes.
     pub(crate) fn cut_log(&self, sim: &mut Sim<'_>, node: u8, earlier: &MemoryDisk) -> Trouble {
         self.record.note_at(sim.elapsed(), format_args!("cut the log of {node}"));
         sim.crash(address(node));
@@ -281,16 +281,16 @@ impl World {
         let now = sim.elapsed();
         self.record.note_at(now, format_args!("start {node}"));
         if sim.is_host_running(address(node)) {
-            // It was told to stop and still drains; the supervisor is impatient.
+            // The node is still draining after a shutdown request, so the supervisor kills it.
             sim.crash(address(node));
         }
         for other in others(node) {
-            // Whoever still has a connection to the node before finds that this one does not.
+            // Reset the peers' connections to the previous process.
             self.fabric.break_between(address(node), other);
             self.fabric.mend(address(node), other, now);
             self.fabric.mend(other, address(node), now);
         }
-        // On a disk without any room a node does not start: its supervisor waits for room.
+        // A node cannot start on a completely full disk, so its supervisor waits for space.
         self.host(node).set_room(Room::Ample);
         sim.bounce(address(node));
     }
@@ -300,7 +300,7 @@ impl World {
     }
 }
 
-/// Everybody but one node.
+/// Returns the addresses of the other nodes and of the clients.
 fn others(node: u8) -> impl Iterator<Item = IpAddr> {
     let nodes = (0..NODES).filter(move |other| *other != node).map(address);
     nodes.chain([writer::ADDRESS])

@@ -1,4 +1,4 @@
-//! A client at work: it writes, reads, resolves and removes, and checks what it reads.
+//! The client workload: writes, reads, resolves siblings and deletes, and checks every read.
 
 mod batches;
 mod beside;
@@ -28,27 +28,26 @@ use crate::record::Record;
 use crate::scenarios::Testbed;
 use crate::tables::{KEYSPACE, Table};
 
-/// How many clients work at the same time.
+/// Number of concurrent clients.
 pub(crate) const WRITERS: u8 = 8;
 
-/// With fewer acknowledged writes a run proves nothing: until there are this many, all clients
-/// continue.
+/// All clients continue until this many writes are acknowledged. With fewer, a run proves nothing.
 const ACKNOWLEDGED_MIN: u32 = 10;
 
-/// How far from the present the times are that clients give their writes, at most.
+/// How far ahead of the current time a client's write timestamp may be.
 const AHEAD_MAX: Duration = Duration::from_millis(400);
 
-/// How many different contents there are in the table of equal content.
+/// Number of distinct values in the `echo` table.
 const ECHOES: usize = 2;
 
-/// One of this many acts makes a table, where the seed is about that as well.
+/// In runs with schema changes, one action in this many creates a table.
 const DEFINING_EVERY: usize = 16;
 
-/// How often the client that prepares and checks tries again, and how long it waits between.
+/// Retry limit and delay for setup and final checks.
 const TRIES_MAX: usize = 100;
 const TRY_AGAIN: Duration = Duration::from_millis(200);
 
-/// The address of all clients: a simulated host costs as much time as the work that it does.
+/// The address that all clients share. Each extra simulated host would slow the run down.
 pub(crate) const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 1, 1));
 
 /// One client.
@@ -59,7 +58,7 @@ pub(crate) struct Writer {
     record: Record,
     random: Random,
     connected: Option<Client>,
-    /// The only node that it speaks to, if there is one.
+    /// The only coordinator that this client uses, if it is pinned.
     only: Option<u8>,
     written: u32,
     seed: u64,
@@ -67,7 +66,7 @@ pub(crate) struct Writer {
     form: Form,
 }
 
-/// A row of a siblings table as it was read.
+/// The result of reading a row of a siblings table.
 struct Seen {
     context: Vec<u8>,
     names: Vec<String>,
@@ -96,8 +95,8 @@ impl Writer {
         }
     }
 
-    /// The first client: makes the tables, and lets all of them work. After that each table is checked by
-    /// one of them.
+    /// Runs the first client, which creates the tables and starts all clients. At the end, one
+    /// client checks each table.
     pub(crate) async fn lead(mut self, others: Vec<Self>, testbed: Testbed) -> turmoil::Result {
         let keyspace = format!(
             "CREATE KEYSPACE IF NOT EXISTS {KEYSPACE} WITH replication = \
@@ -136,7 +135,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Waits until every node knows the tables, as drivers do after each of these statements.
+    /// Waits until every node knows the tables, as drivers do after a schema change.
     async fn await_tables(&mut self) -> Result<()> {
         let [.., last] = Table::ALL;
         for node in 0..NODES {
@@ -160,14 +159,14 @@ impl Writer {
         {
             acts += 1;
             sleep(self.random.up_to(self.plan.think_max())).await;
-            // An error is an answer that did not come: what is not known is not checked.
+            // An error leaves the outcome unknown, so there is nothing to check.
             let _ = self.act().await;
         }
         self.ledger.done.set(self.ledger.done.get() + 1);
         self
     }
 
-    /// Does so many things.
+    /// Performs `count` random actions.
     pub(crate) async fn act_some(&mut self, count: usize) {
         for _ in 0..count {
             sleep(self.random.up_to(self.plan.think_max())).await;
@@ -176,19 +175,19 @@ impl Writer {
         }
     }
 
-    /// Speaks to one node only from now on.
+    /// Pins the client to one coordinator.
     pub(crate) fn speak_to(&mut self, node: u8) {
         (self.connected, self.only) = (None, Some(node));
     }
 
-    /// Speaks to any node again.
+    /// Unpins the client.
     pub(crate) fn speak_to_all(&mut self) {
         (self.connected, self.only) = (None, None);
     }
 
     /// Writes a row.
     pub(crate) async fn write_to(&mut self, row: RowId) {
-        // What has become of it is in the ledger, as far as it is known.
+        // The ledger records the outcome, if it is known.
         let _ = if row.0.keeps_siblings() {
             self.insert(row).await
         } else {
@@ -196,7 +195,7 @@ impl Writer {
         };
     }
 
-    /// Removes a row.
+    /// Deletes a row.
     pub(crate) async fn erase(&mut self, row: RowId) {
         let _ = if row.0.keeps_siblings() {
             self.remove(row).await
@@ -205,7 +204,7 @@ impl Writer {
         };
     }
 
-    /// Reads a row, and notes what is wrong with it; whether the read was answered.
+    /// Reads a row and records any violation. Returns whether the read succeeded.
     pub(crate) async fn read_of(&mut self, row: RowId) -> bool {
         if row.0.keeps_siblings() {
             self.read_siblings(row).await.is_ok()
@@ -250,7 +249,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes one version in the place of all that it has read.
+    /// Reads a row and replaces all its siblings with one version.
     async fn resolve(&mut self, row: RowId) -> Result<()> {
         if self.resolve_beside(row).await? {
             return Ok(());
@@ -271,7 +270,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes all that it has read.
+    /// Reads a row and deletes all its siblings.
     async fn remove(&mut self, row: RowId) -> Result<()> {
         let seen = self.read_siblings(row).await?;
         let (name, context) = (self.name(), blob_literal(&seen.context));
@@ -313,7 +312,7 @@ impl Writer {
         self.change_latest(row, None).await
     }
 
-    /// Writes a row or removes it; chance decides where nothing is said.
+    /// Writes or deletes a row. If `is_removal` is `None`, picks at random.
     async fn change_latest(&mut self, row: RowId, is_removal: Option<bool>) -> Result<()> {
         let time = i64::try_from((elapsed() + self.random.up_to(AHEAD_MAX)).as_micros())?;
         let is_removal = is_removal.unwrap_or_else(|| self.random.below(6) == 0);
@@ -349,7 +348,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes what was written before, most likely, without having read it.
+    /// Writes a value without a context. The row most likely has that value already.
     async fn echo(&mut self, row: RowId) -> Result<()> {
         let content = format!("echo {}", self.random.below(ECHOES));
         let number = self.ledger.echo(row, |row| row.begin(&content));
@@ -368,7 +367,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes a table.
+    /// Creates a table.
     async fn define(&mut self) -> Result<()> {
         let name = format!("made_{}", self.name().replace('-', "_"));
         self.ledger.definitions.borrow_mut().insert(name.clone(), Fate::Open);
@@ -381,7 +380,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Compares what all replicas hold of a table with all that was promised.
+    /// Reads every row of a table at ALL and checks it against the history.
     async fn check_settled(mut self, table: Table) -> Result<()> {
         let keys: BTreeSet<usize> = (0..self.plan.rows(table)).collect();
         for key in &keys | &self.ledger.keys_of(table) {
@@ -393,7 +392,7 @@ impl Writer {
     async fn check_row(&mut self, row: RowId) -> Result<()> {
         let Reply::Rows(rows) = self.insist(&self.form.select(row, "v"), Consistency::All).await?
         else {
-            bail!("a SELECT was answered without rows");
+            bail!("a SELECT did not return a row set");
         };
         let found = rows.texts("v")?;
         let latest = found.first().map(String::as_str);
@@ -411,7 +410,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Carries out a write, and says what the client knows of it then.
+    /// Executes a write and returns its outcome as the client sees it.
     async fn write(&mut self, row: RowId, statement: &str) -> Fate {
         let level = row.0.write_level(&self.random);
         let Ok(reply) = self.ask(statement, level).await else { return Fate::Open };
@@ -444,9 +443,9 @@ impl Writer {
         }
     }
 
-    /// Why a refusal fits none of the numbers of copies that the row may have.
+    /// Returns a reason if the error is invalid for every replication factor of this run.
     fn objection(&self, asked: Asked, level: Consistency, refusal: &Refusal) -> Option<String> {
-        // A node may hear of a new table a moment after others.
+        // A node may learn of a new table slightly later than others.
         if refusal.message.starts_with("unconfigured table") {
             return None;
         }
@@ -455,7 +454,7 @@ impl Writer {
         objections.collect::<Option<Vec<_>>>()?.pop()
     }
 
-    /// Tries a statement again, at any node, until it is answered.
+    /// Retries a statement on any node until it succeeds.
     async fn insist(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
         let mut last = None;
         for _ in 0..TRIES_MAX {
@@ -467,12 +466,12 @@ impl Writer {
             self.connected = None;
             sleep(TRY_AGAIN).await;
         }
-        let last = last.context("it was tried")?;
-        Err(last.context(format!("never answered: {statement}")))
+        let last = last.context("no attempt was made")?;
+        Err(last.context(format!("all retries failed: {statement}")))
     }
 
-    /// Executes a statement at the node that this client is connected to; some other next time if
-    /// that one does not answer, or refuses.
+    /// Executes a statement on the connected node. After an error or a timeout, the next statement
+    /// picks a new coordinator.
     async fn ask(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
         let me = self.me;
         self.record.note(format_args!("client {me} asks {statement} at {level}"));
@@ -502,12 +501,12 @@ impl Writer {
     }
 }
 
-/// The time of the simulation.
+/// Returns the simulated time.
 fn elapsed() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()
 }
 
-/// Of a row that nobody has written the context is empty, and there is no version.
+/// Extracts the context and the siblings. Both are empty for a row that was never written.
 fn seen(rows: &Rows) -> Result<Seen> {
     let context = rows.cells.first().and_then(|row| row[0].clone()).unwrap_or_default();
     Ok(Seen { context, names: rows.texts("v")? })

@@ -1,7 +1,8 @@
-//! Whole nodes in a simulation: a process a seed, partitions, crashes, power cuts and lost rows in each.
+//! Runs the simulation: one process per seed, with network splits, crashes, power cuts and lost
+//! rows.
 //!
-//! The program is this package's own. What a seed finds it finds again: `SEED=7 make sim` shows the nodes'
-//! logs and leaves the trace. `make sim SEEDS=1000` runs more of them, `make prove` ten thousand.
+//! Every failure is reproducible: `SEED=7 make sim` prints the nodes' logs and saves the trace.
+//! `make sim SEEDS=1000` runs more seeds, and `make prove` runs ten thousand.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use server::faults::Fault;
 use tests::place::scratch;
 
-/// How many seeds a run of the tests takes; more with `SIM_SEEDS`.
+/// Default number of seeds. `SIM_SEEDS` overrides it.
 const SEEDS: u64 = 300;
 
 /// Seeds that are run twice.
@@ -19,18 +20,18 @@ const TWICE: [u64; 3] = [3, 11, 42];
 /// A planted bug must be found by one of this many seeds.
 const SEARCHED: u64 = 1_000;
 
-/// The seeds that have found the planted bugs last. What a seed does changes with the code: where
-/// one finds its bug no more the search begins again, and says which seed to note here.
+/// The seed that last found each planted bug. Code changes alter what a seed does. If a seed no
+/// longer finds its bug, the test searches again and prints the seed to record.
 const RECORDED: &str = include_str!("../planted.txt");
 
-/// What the program has printed, and whether it was content.
+/// The output of the simulator, and whether it succeeded.
 struct Outcome {
     text: String,
     is_good: bool,
 }
 
 impl Outcome {
-    /// The line that sums up.
+    /// Returns the summary line.
     fn last(&self) -> &str {
         self.text.lines().last().unwrap_or_default()
     }
@@ -42,10 +43,10 @@ fn sim(arguments: &[&str]) -> Result<Outcome> {
     Ok(Outcome { text, is_good: output.status.success() })
 }
 
-#[expect(clippy::disallowed_methods, reason = "how long people want to wait is theirs to say")]
+#[expect(clippy::disallowed_methods, reason = "the user chooses the number of seeds")]
 fn seeds_wanted() -> Result<u64> {
     match std::env::var("SIM_SEEDS") {
-        Ok(count) => count.parse().with_context(|| format!("SIM_SEEDS={count} is no number")),
+        Ok(count) => count.parse().with_context(|| format!("SIM_SEEDS={count} is not a number")),
         Err(_) => Ok(SEEDS),
     }
 }
@@ -63,7 +64,7 @@ fn two_runs_of_a_seed_leave_one_trace_with_logs_and_without() -> Result<()> {
     let home = scratch("sim")?;
     let trace = |seed: u64, name: &str, more: &[&str]| -> Result<String> {
         let path = home.path().join(name);
-        let written = path.to_str().context("a path of ours is text")?;
+        let written = path.to_str().context("the path is not UTF-8")?;
         sim(&[&["--seed", &seed.to_string(), "--trace", written], more].concat())?;
         read(&path)
     };
@@ -76,7 +77,7 @@ fn two_runs_of_a_seed_leave_one_trace_with_logs_and_without() -> Result<()> {
     }
     ensure!(
         trace(TWICE[0], "one", &[])? != trace(TWICE[1], "other", &[])?,
-        "a seed decides nothing"
+        "different seeds produced the same trace"
     );
     Ok(())
 }
@@ -98,7 +99,7 @@ fn planted_bugs_are_found() -> Result<()> {
     Ok(())
 }
 
-/// How a planted bug was found: by its recorded seed, or by another.
+/// Returns the output line that reports a planted bug. Tries the recorded seed, then searches.
 fn find(bug: &str) -> Result<Option<String>> {
     if let Some(seed) = recorded(bug)? {
         let outcome = sim(&["--seed", seed, "--planted", bug])?;
@@ -116,7 +117,7 @@ fn recorded(bug: &str) -> Result<Option<&'static str>> {
     let mut lines = RECORDED.lines().filter(|line| !line.starts_with('#'));
     let line = lines.find_map(|line| line.strip_prefix(bug)?.strip_prefix(' '));
     let seed = line.map(str::trim);
-    ensure!(seed.is_none_or(|seed| seed.parse::<u64>().is_ok()), "{bug:?} is recorded badly");
+    ensure!(seed.is_none_or(|seed| seed.parse::<u64>().is_ok()), "invalid seed for {bug:?}");
     Ok(seed)
 }
 

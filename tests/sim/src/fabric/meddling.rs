@@ -1,4 +1,4 @@
-//! The near end of a connection between nodes whose messages come twice or out of order.
+//! The receiving end of an internode connection that duplicates and reorders messages.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -12,19 +12,19 @@ use tokio::time::{Sleep, sleep};
 
 use super::TracedReader;
 
-/// How long a message is held back where no other one comes.
+/// Maximum delay of a held message if no other message follows it.
 const HELD_MAX: Duration = Duration::from_millis(400);
 
-/// How much is read at a time.
+/// Size of the read buffer.
 const READ_BYTES: usize = 8 << 10;
 
-/// What one node hears from another: whole frames, some of them twice or out of order.
+/// A reader that yields whole frames, some of them duplicated or out of order.
 pub(super) struct MeddlingReader {
     inner: TracedReader,
     meddler: Meddler,
-    /// What was passed on and not read yet.
+    /// Bytes that are released but not yet read.
     ready: Vec<u8>,
-    /// When what is held back comes although nothing has come behind it.
+    /// Timer that releases the held frames if no other frame arrives.
     release_at: Option<Pin<Box<Sleep>>>,
 }
 
@@ -34,7 +34,7 @@ impl MeddlingReader {
         Self { inner, meddler, ready, release_at: None }
     }
 
-    /// Reads on until something is ready; false at the end of the connection.
+    /// Reads until bytes are ready. Returns `false` at the end of the stream.
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let mut bytes = [MaybeUninit::uninit(); READ_BYTES];
         while self.ready.is_empty() {

@@ -1,8 +1,8 @@
-//! A node drops a partition at once, and is to hold it again a moment later.
+//! A node drops a whole ring partition and becomes its replica again a moment later.
 //!
 //! ```text
-//! A B C are to become A B. C gives its rows, for which it digests them, and drops them all at once
-//! A B are to become A B C                                  C must not take its digests for rows
+//! 1. A B C become A B. C digests its rows to stream them, then drops them as one range.
+//! 2. A B become A B C. C must not trust its cached digests, because the rows are gone.
 //! ```
 
 use super::roles::lists;
@@ -30,7 +30,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     testbed.until(|now| now.value.is_settled()).await?;
     testbed.until_held(partition, &all).await?;
     if count() < had {
-        testbed.ledger.is_wrong("a replica lacks rows that it has dropped before".to_owned());
+        testbed.ledger.is_wrong("a replica did not regain the rows that it dropped".to_owned());
     }
     read(clients, &rows).await;
     Some(())

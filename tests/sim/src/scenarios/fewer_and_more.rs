@@ -1,10 +1,10 @@
-//! Copies become fewer and more again, and one of those who stay lacks something.
+//! The replication factor drops and rises, and a remaining replica is missing a write.
 //!
 //! ```text
-//! A B C hold a partition. B and C take a write, for A's disk is full
-//! A and B are to hold it. B has everything, and A does not hear C     A must not say that it has everything too
-//! B D E are to hold it. D and E ask A alone, which goes and is half of the list
-//! a read asks D and E
+//! 1. A B C are the replicas. Only B and C accept a write, because A's disk is full.
+//! 2. A B are the new replicas. B is complete. A cannot reach C and must not report completion.
+//! 3. B D E are the new replicas. D and E stream only from A, which is leaving and is half the set.
+//! 4. A read goes to D and E.
 //! ```
 
 use ring::PartitionId;
@@ -16,11 +16,11 @@ use super::{Testbed, copies_of_all, read, write};
 use crate::host::{NODES, address};
 use crate::writer::Writer;
 
-/// Which node does what.
+/// The role of each node.
 #[derive(Debug, Clone, Copy)]
 struct Roles {
     partition: PartitionId,
-    /// Lacks what was written, and is asked for it.
+    /// The node that misses the write and is later streamed from.
     lacks: u8,
     has: u8,
     leaves: u8,
@@ -48,7 +48,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         place.joint.is_some() && !place.told.is_empty()
     };
     testbed.until(has_told).await?;
-    // What it has asked is lost: it has to ask again.
+    // Drop its pending request, so that it has to retry.
     testbed.fabric.break_between(address(lacks), address(leaves));
     testbed.until_held(partition, &[lacks, has]).await?;
     for node in [lacks, leaves] {
@@ -73,7 +73,7 @@ fn roles_in(metadata: &Snapshot, partition: PartitionId) -> Option<Roles> {
     let [first, second] = new[..] else { return None };
     let leaves = old.iter().copied().find(|node| !new.contains(node))?;
     let come: Vec<u8> = (0..NODES).filter(|node| !old.contains(node)).collect();
-    // Neighbouring partitions are copied from different nodes.
+    // Adjacent ring partitions are streamed from different nodes.
     let (lacks, has) =
         if partition.index().is_multiple_of(2) { (first, second) } else { (second, first) };
     let is_fit = proposer(metadata) != Some(leaves);

@@ -1,10 +1,10 @@
-//! Copies become fewer, and the one that stays lacks something.
+//! The replication factor drops, and the remaining replica is missing a write.
 //!
 //! ```text
-//! A has held a partition alone before, and said then that it had everything
-//! A B C hold it. B and C take a write, for A's disk is full
-//! A has room again and does not hear B and C; it alone is to hold the partition
-//! A must not say that it has everything before it hears both
+//! 1. A was once the only replica, and reported completion then.
+//! 2. A B C are the replicas. Only B and C accept a write, because A's disk is full.
+//! 3. A has space again but cannot reach B and C. It is to become the only replica.
+//! 4. A must not report completion until it has streamed from both.
 //! ```
 
 use server::store::memory::Room;

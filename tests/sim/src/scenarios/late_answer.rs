@@ -1,10 +1,10 @@
-//! A replica hears of another list while a write waits for its disk.
+//! A replica learns of a new replica set while a write waits for its disk.
 //!
 //! ```text
-//! A B C are to become A B D. Two lists count, and B hears nobody but C, whose disk is slow
-//! C has noted that two lists count; writes that B has sent meanwhile wait for the next turn of the disk
-//! D asks A and C, and has everything: the new list stands alone
-//! the writes are on the disks of B and C. C knows of the new list by now, and has to say so
+//! 1. A B C are becoming A B D. The partition is joint. B reaches only C, whose disk is slow.
+//! 2. C has stored the joint state. B's writes wait for C's next commit.
+//! 3. D streams from A and C and is complete, so only the new replica set counts.
+//! 4. The writes reach the disks of B and C. C now knows the new set and must say so in its reply.
 //! ```
 
 use std::time::Duration;
@@ -18,14 +18,14 @@ use crate::copies;
 use crate::host::SEEDS;
 use crate::writer::Writer;
 
-/// How much longer the disk takes. Two turns of it are less than the timeout of a write.
+/// Extra commit latency. Two commits still take less than the write timeout.
 const SLOW: Duration = Duration::from_millis(400);
 
-/// How long after the beginning of the move writes begin: its news have come to the disk before them.
+/// Delay from the start of the move to the writes, so that the metadata reaches the disk first.
 const NEWS: Duration = Duration::from_millis(80);
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
-    // The slow disk is to hold up no vote, and its node is to hear the proposer.
+    // The slow disk must not delay a vote, and its node must reach the proposer.
     let proposer = proposer(&testbed.metadata()?)?;
     let suits = |roles: &Roles| roles.leaves >= SEEDS && roles.comes != proposer;
     let (roles, change) = Roles::find_where(testbed, suits).or_else(|| Roles::find(testbed))?;
@@ -39,7 +39,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     let joint_since = testbed.metadata()?.epoch();
     testbed.host(leaves).slow_down(SLOW);
     testbed.part(&[unasked], &[stays, comes, other]);
-    // Else its question would wait for the same turn of the disk as the writes.
+    // Otherwise the new replica's request would wait for the same commit as the writes.
     testbed.part(&[leaves], &[comes]);
     let writes = clients.iter_mut().zip(&rows).map(async |(client, row)| {
         sleep(NEWS + testbed.random.up_to(SLOW / 2)).await;
@@ -51,7 +51,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         testbed.join(&[leaves], &[comes]);
         let is_held = testbed.until_held(partition, &[stays, unasked, comes]).await;
         testbed.until_known(&[stays, comes]).await;
-        // Else it would give them what it has taken.
+        // Otherwise the old replica would pass the writes on to them.
         testbed.part(&[leaves], &[stays, comes, other]);
         is_held
     };

@@ -1,10 +1,11 @@
-//! A node leaves while another one is down, and has the only copy of what that one has missed.
+//! A node leaves while another is down, and has the only copy of the writes that one missed.
 //!
 //! ```text
-//! A B D hold a partition. D is down, and L stands in for it
-//! L does not hear A and B just then, and takes writes alone. It is told to leave
-//! L hears A and B again, and goes before D is back       it must not go, nor forget a row, before A or B has it
-//! D is back
+//! 1. A B D are the replicas. D is down, and L is its stand-in.
+//! 2. L cannot reach A and B, and accepts writes alone. Its decommission begins.
+//! 3. L reaches A and B again, and leaves before D is back.
+//!    It must not leave or delete a row until A or B has that row.
+//! 4. D comes back.
 //! ```
 
 use std::time::Duration;
@@ -18,14 +19,14 @@ use crate::host::NODES;
 use crate::tables::Table;
 use crate::writer::Writer;
 
-/// How long it takes until a node that nobody hears is taken for dead, about.
+/// Approximate time until an unreachable node is marked down.
 const DEAD_AFTER: Duration = Duration::from_secs(5);
 
-/// How long the leaver hears neither of the living replicas, at least: until nothing that it has sent them can still
-/// come.
+/// Minimum time for which the leaving node is cut off from both live replicas. After it, none of
+/// its earlier messages can still arrive.
 const APART: Duration = Duration::from_secs(5);
 
-/// How often a step may take as long as others do at most, until the leaver is gone.
+/// Time allowed for the decommission, in multiples of the step timeout.
 const STEPS_TO_GO: usize = 4;
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {

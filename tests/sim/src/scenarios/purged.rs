@@ -1,9 +1,9 @@
-//! A row is deleted and purged while a node is away that has copied it ahead.
+//! A row is deleted and purged while a node that has pre-copied it is unreachable.
 //!
 //! ```text
-//! A B C are to become A B D. D has copied the rows, and is cut off
-//! the rows are deleted, which A B C note              the last traces must not go before D has said that it has none
-//! D is back, and becomes a replica
+//! 1. A B C are becoming A B D. D has pre-copied the rows and is cut off.
+//! 2. The rows are deleted on A B C. The tombstones must stay until D reports that it has no copy.
+//! 3. D comes back and becomes a replica.
 //! ```
 
 use std::time::Duration;
@@ -13,10 +13,10 @@ use super::{STEP_MAX, Testbed, read, write};
 use crate::host::NODES;
 use crate::writer::Writer;
 
-/// The age at which removed rows are purged.
+/// The age at which tombstones are purged.
 pub(crate) const PURGE_AGE: Duration = Duration::from_secs(4);
 
-/// How long it takes until they are, at most.
+/// Maximum time until they are purged.
 const PURGED_AFTER: Duration = Duration::from_secs(9);
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {

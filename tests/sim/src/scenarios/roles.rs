@@ -1,4 +1,4 @@
-//! Which node does what in a scenario: nodes and a partition whose lists of replicas fit.
+//! Assigns scenario roles: finds nodes and a ring partition with suitable replica sets.
 
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
@@ -6,28 +6,28 @@ use schema::{MetadataChange, Snapshot};
 use super::{Testbed, node_of, placement};
 use crate::host::{NODES, SEEDS};
 
-/// One node of a partition gives way to another one.
+/// A move in which one replica of a ring partition is replaced by another node.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Roles {
     pub(super) partition: PartitionId,
-    /// Stays, and is asked by the newcomer.
+    /// A remaining replica that the new replica streams from.
     pub(super) stays: u8,
-    /// Stays, and is not asked.
+    /// A remaining replica that the new replica does not stream from.
     pub(super) unasked: u8,
     pub(super) leaves: u8,
     pub(super) comes: u8,
-    /// Has no part in it.
+    /// A node in neither replica set.
     pub(super) other: u8,
 }
 
 impl Roles {
-    /// Finds a node that can give away all that it holds, and a partition for which that is as a scenario needs it.
-    /// With the change that has it do so.
+    /// Finds a node whose weight can be set to zero, and a ring partition whose resulting move
+    /// suits a scenario. Also returns the weight change.
     pub(super) fn find(testbed: &Testbed) -> Option<(Self, MetadataChange)> {
         Self::find_where(testbed, |_| true)
     }
 
-    /// The same for a scenario that asks more of the roles.
+    /// Like [`Self::find`], but the roles must also satisfy `suits`.
     pub(super) fn find_where(
         testbed: &Testbed,
         suits: impl Fn(&Self) -> bool,
@@ -56,8 +56,8 @@ impl Roles {
         Some(Self { partition, stays, unasked, leaves, comes, other })
     }
 
-    /// Whether the nodes but the leaver and the one that is not asked agree on metadata by themselves, and the
-    /// newcomer needs neither for any of its partitions once it has heard the leaver.
+    /// Whether the cluster can change metadata without `leaves` and `unasked`, and whether the new
+    /// replica needs neither for any ring partition once it has streamed from `leaves`.
     fn is_fit(self, metadata: &Snapshot) -> bool {
         let Self { stays, unasked, leaves, comes, other, .. } = self;
         let partitions = metadata.ring.partitions().iter();
@@ -67,7 +67,7 @@ impl Roles {
     }
 }
 
-/// The nodes that hold a partition, and those that are to hold it.
+/// Returns the current and the target replica set of a ring partition.
 pub(super) fn lists(metadata: &Snapshot, partition: PartitionId) -> Option<(Vec<u8>, Vec<u8>)> {
     let placement = placement(metadata)?;
     let [old, new] = [placement.old(partition), placement.goal(partition)]
@@ -75,13 +75,13 @@ pub(super) fn lists(metadata: &Snapshot, partition: PartitionId) -> Option<(Vec<
     Some((old, new))
 }
 
-/// Whether some nodes agree on metadata while they hear nobody else, and at once.
+/// Whether `nodes` can change metadata without delay while isolated from the rest.
 pub(super) fn agree(metadata: &Snapshot, nodes: &[u8]) -> bool {
     let seeds = (0..SEEDS).filter(|seed| nodes.contains(seed)).count();
     2 * seeds > usize::from(SEEDS) && proposer(metadata).is_some_and(|node| nodes.contains(&node))
 }
 
-/// The node that proposes for all others while it is alive.
+/// Returns the node that proposes for all others while it is live.
 pub(super) fn proposer(metadata: &Snapshot) -> Option<u8> {
     let store = metadata.value.acceptors.now().as_slice().first()?;
     let member = metadata.value.members.iter().find(|member| member.store == *store)?;

@@ -1,11 +1,12 @@
-//! A read shows what only a part of the old list has, and the next one asks the new list.
+//! A read returns a write that only part of the old replica set has; the next uses the new set.
 //!
 //! ```text
-//! A B C are to become A D E. Two lists count; D and E have everything of B, and E waits for C
-//! a write comes to A and B alone, for all other disks are full: nobody is promised anything
-//! a read finds it at A and B, and not at D                         it must not answer before D has it too
-//! the disks have room again, E hears C, and the new list stands alone      D has kept what it fetched long ago
-//! a read asks D and E
+//! 1. A B C are becoming A D E. The partition is joint. D and E have B's rows; E waits for C.
+//! 2. A write reaches only A and B, because all other disks are full. It is not acknowledged.
+//! 3. A read finds it on A and B but not on D. It must not return until D has the write too.
+//! 4. The disks have space again, E reaches C, and only the new set counts.
+//!    D must still have the rows that it streamed earlier.
+//! 5. A read goes to D and E.
 //! ```
 
 use ring::PartitionId;
@@ -17,7 +18,7 @@ use super::{FETCHED_AFTER, Testbed, read, write};
 use crate::host::NODES;
 use crate::writer::Writer;
 
-/// Two nodes of a partition give way to two others.
+/// A move in which two replicas of a ring partition are replaced.
 #[derive(Debug, Clone, Copy)]
 struct Roles {
     partition: PartitionId,
@@ -65,7 +66,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     Some(())
 }
 
-/// Two nodes that can give away all that they hold, and a partition that both hold.
+/// Finds two nodes whose weights can be set to zero, and a ring partition that both replicate.
 fn find(testbed: &Testbed) -> Option<(Roles, [MetadataChange; 2])> {
     let (metadata, first) = (testbed.metadata()?, testbed.random.below(NODES.into()));
     let mut members = metadata.value.members.iter().cycle().skip(first);

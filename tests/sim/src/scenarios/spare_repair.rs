@@ -1,10 +1,10 @@
-//! A read finds a replica behind that cannot be repaired. Nothing moves.
+//! A read finds a stale replica that cannot be repaired. No ring partition moves.
 //!
 //! ```text
-//! a write comes to A alone, for the disks of B and C are full: nobody is promised anything
-//! C has room again; the disk of B stays full, or hangs
-//! a read asks A and B                                   it must be answered, and not before C has the row
-//! A is cut off, and a read asks B and C
+//! 1. A write reaches only A, because the disks of B and C are full. It is not acknowledged.
+//! 2. C has space again. B's disk stays full, or hangs.
+//! 3. A read goes to A and B. It must succeed, but only after C has the row.
+//! 4. A is cut off, and a read goes to B and C.
 //! ```
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::roles::lists;
 use super::{Testbed, read, write};
 use crate::writer::Writer;
 
-/// How much longer a disk takes that hangs: more than the timeout of a read.
+/// Extra latency of a hanging disk, more than the read timeout.
 const HANGS: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {

@@ -1,11 +1,11 @@
-//! The old list and the new one of a partition do not hear each other.
+//! The old and the new replica set of a ring partition cannot reach each other.
 //!
 //! ```text
-//! A B C are to become A B D. Two lists count, and B is cut off before it hears of that
-//! D has fetched everything of C, and waits for A. Now C is cut off from all but B
-//! D hears A: the new list stands alone, and neither B nor C knows it
-//!     writes by way of B, reads by way of A        B C are a majority of the old list, and must not take anything
-//!     writes by way of A, reads by way of B        nor answer
+//! 1. A B C are becoming A B D. The partition turns joint, but B is cut off before it learns that.
+//! 2. D has streamed from C and waits for A. C is then cut off from all nodes but B.
+//! 3. D reaches A, so only the new set counts. Neither B nor C knows that.
+//! 4. Clients write through B and read through A, and vice versa.
+//!    B and C are a majority of the old set, but must not accept writes or serve reads.
 //! ```
 
 use futures::future::join;

@@ -1,8 +1,8 @@
-//! Logged batches over several partitions: all of them happens, or nothing.
+//! Checks that logged batches over several CQL partitions are atomic.
 //!
 //! ```text
-//! flock, latest    rows that other clients write too: a batch promises what every write does
-//! left, right      a row of its own in each: in the end it is in both or in none
+//! flock, latest    rows shared with other clients: a batch has the guarantees of any write
+//! left, right      one unique row in each table: in the end both rows exist, or neither
 //! ```
 
 use std::collections::BTreeSet;
@@ -15,13 +15,13 @@ use tests::{Consistency, Reply};
 use super::{AHEAD_MAX, Writer, elapsed, insert};
 use crate::tables::{KEYSPACE, Table};
 
-/// The two tables of rows that belong together, and what becomes of concurrent writes in each.
+/// The two tables of paired rows, with their conflict modes.
 const HALVES: [(&str, &str); 2] = [("left", "siblings"), ("right", "lww")];
 
-/// One of this many acts is a batch.
+/// One action in this many is a batch.
 pub(super) const BATCH_EVERY: usize = 4;
 
-/// The statements that make the tables.
+/// Returns the statements that create the tables.
 pub(super) fn definitions() -> [String; 2] {
     HALVES.map(|(name, conflict)| {
         format!(
@@ -32,7 +32,7 @@ pub(super) fn definitions() -> [String; 2] {
 }
 
 impl Writer {
-    /// Writes rows of four partitions together; half of the time in the place of what it has read.
+    /// Writes four CQL partitions in one batch. Half of the batches replace siblings read first.
     pub(super) async fn batch(&mut self) -> Result<()> {
         let shared = (Table::Flock, self.random.below(self.plan.rows(Table::Flock)));
         let latest = (Table::Latest, self.random.below(self.plan.rows(Table::Latest)));
@@ -51,7 +51,7 @@ impl Writer {
         if is_latest {
             statements.push(insert(latest, &name, &format!(" USING TIMESTAMP {time}")));
         }
-        // One key in two tables would be one partition.
+        // The same key in two tables would count as one partition.
         statements.extend(HALVES.iter().zip([key, -key]).map(|((table, _), key)| {
             format!("INSERT INTO {KEYSPACE}.{table} (k, v) VALUES ({key}, '{name}')")
         }));
@@ -66,19 +66,19 @@ impl Writer {
         Ok(())
     }
 
-    /// Compares the halves of all batches with each other, and with what was promised.
+    /// Checks that each batch wrote both halves or neither, consistently with its outcome.
     pub(super) async fn check_batches(&mut self) -> Result<()> {
         let mut halves = Vec::new();
         for (table, _) in HALVES {
             let select = format!("SELECT v FROM {KEYSPACE}.{table}");
             let Reply::Rows(rows) = self.insist(&select, Consistency::All).await? else {
-                bail!("a SELECT was answered without rows");
+                bail!("a SELECT did not return a row set");
             };
             let mut names = rows.texts("v")?;
             names.sort();
             halves.push(names);
         }
-        let [left, right] = halves.try_into().expect("there are two");
+        let [left, right] = halves.try_into().expect("there are two tables");
         if left != right {
             let lacks = |some: &[String], other: &[String]| {
                 let lacking = some.iter().filter(|name| !other.contains(name));

@@ -1,4 +1,4 @@
-//! What clients do to rows that stand beside static columns.
+//! Client actions on the regular rows of a CQL partition that has static columns.
 
 use std::collections::BTreeSet;
 
@@ -9,25 +9,25 @@ use super::{KEYSPACE, Writer, seen};
 use crate::form::{Form, insert_beside};
 use crate::ledger::RowId;
 
-/// What the context of a row begins with that covers the static columns beside it too.
+/// First byte of a row context that also covers the static columns.
 const COVERS_STATIC: u8 = 2;
 
-/// One of this many acts removes the rows of a partition.
+/// One action in this many deletes the regular rows of a CQL partition.
 const CLEARING_EVERY: usize = 4;
 
 impl Writer {
-    /// Removes the rows of a partition now and then, where there are static columns that must stay.
+    /// Occasionally deletes the regular rows of a CQL partition. The static columns must survive.
     pub(super) async fn clear_beside(&mut self, row: RowId) {
         let Some(statement) = self.form.clear_beside(row) else { return };
         if self.random.below(CLEARING_EVERY) == 0 {
             let level = row.0.write_level(&self.random);
-            // What is not known of rows that nobody checks need not be.
+            // These rows are not checked, so the outcome does not matter.
             let _ = self.ask(&statement, level).await;
         }
     }
 
-    /// Writes a row and a value under the context of the row: it replaces the value that was shown, if
-    /// that was all there was. Whether it has done so.
+    /// Writes a regular row and a static value under the row's context. This replaces the static
+    /// value that was read, if it had no siblings. Returns whether a write was issued.
     pub(super) async fn resolve_beside(&mut self, row: RowId) -> Result<bool> {
         if self.form == Form::Rows || self.random.below(2) == 0 {
             return Ok(false);
