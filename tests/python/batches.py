@@ -3,8 +3,8 @@
 usage: batches.py NODE,NODE,... DATACENTER
 
 Expects tables app.siblings and app.lww (p int, c int, v text, PRIMARY KEY (p, c)). Prints
-{"warnings": [...]}, those of one large UNLOGGED batch; anything that reads back differently from
-how it was written ends the script with an error.
+{"warnings": [...]}, from one large UNLOGGED batch; exits with an error if any value reads back
+differently from how it was written.
 """
 
 import json
@@ -42,7 +42,7 @@ def rows(session, table, p):
 
 def one_partition(session, table):
     insert = session.prepare(f"INSERT INTO {table} (p, c, v) VALUES (?, ?, ?)")
-    batch = BatchStatement()  # Logged, as people send them.
+    batch = BatchStatement()  # Logged, the default.
     batch.add(insert, (1, 1, "a"))
     batch.add(f"INSERT INTO {table} (p, c, v) VALUES (1, 2, 'b')")
     batch.add(SimpleStatement(f"UPDATE {table} SET v = %s WHERE p = 1 AND c = 3"), ("c",))

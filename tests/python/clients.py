@@ -2,8 +2,8 @@
 
 usage: clients.py NODE,NODE,... DATACENTER
 
-Prints {"pages": [rows per page], "reads": [[table, token, coordinator], ...]}; anything that
-reads back differently from how it was written ends the script with an error.
+Prints {"pages": [rows per page], "reads": [[table, token, coordinator], ...]}; exits with an
+error if any value reads back differently from how it was written.
 """
 
 import datetime
@@ -69,7 +69,7 @@ def values_come_back(session):
 
 
 def contexts_are_blobs(session):
-    """A conflict is made and resolved with bind markers only."""
+    """Creates and resolves a conflict with only bind markers."""
     session.execute("CREATE TABLE carts (id int PRIMARY KEY, items text)")
     insert = session.prepare("INSERT INTO carts (id, items) VALUES (?, ?)")
     read = session.prepare("SELECT context(), items FROM carts WHERE id = ?")
@@ -104,7 +104,7 @@ def page_sizes(session):
 
 
 def routed_reads(cluster, session):
-    """Reads with the driver's own routing: the token it computed and the node that it asked."""
+    """Reads with token-aware routing, and reports each token and coordinator."""
     session.execute("CREATE TABLE simple (id text PRIMARY KEY, v int)")
     session.execute("CREATE TABLE composite (a int, b text, v int, PRIMARY KEY ((a, b)))")
     statements = {

@@ -1,10 +1,10 @@
-"""The unmodified Python driver hears of what others do, and asks for nothing by itself.
+"""The unmodified Python driver learns of changes from server events, without polling.
 
 usage: events.py NODE VICTIM
 
-Connects to NODE, creates the keyspace `listening` to say that it listens, and waits until its
-metadata follow what is done through other nodes: the keyspace `app` with the table `stays` and
-without the table `gone`, and VICTIM down and up again. Prints the events as they came.
+Connects to NODE, creates the keyspace `listening` to signal that it is ready, and waits until its
+metadata reflects changes made through other nodes: the keyspace `app` has the table `stays` but not
+the table `gone`, and VICTIM has gone down and come back. Prints the events in order of arrival.
 """
 
 import json
@@ -57,7 +57,7 @@ def until(what, is_so):
     end = time.monotonic() + PATIENCE_S
     while not is_so():
         if time.monotonic() > end:
-            raise AssertionError(f"waited {PATIENCE_S} s in vain for {what}")
+            raise AssertionError(f"timed out after {PATIENCE_S} s waiting for {what}")
         time.sleep(0.05)
 
 

@@ -2,8 +2,8 @@
 
 usage: models.py NODE VERSION
 
-VERSION is that of the protocol. Makes tables from models, changes them, and makes the keyspace
-again from the script that the driver exports. Prints what is in the rows.
+VERSION is the protocol version. Creates tables from models, alters them, and recreates the keyspace
+from the script that the driver exports. Prints the contents of the rows.
 """
 
 import json
@@ -46,7 +46,7 @@ class LongPhone(UserType):
 
 
 class Citizen(Model):
-    """The same table after the application has grown."""
+    """A later version of the model, with more columns."""
 
     __keyspace__ = KEYSPACE
     __table_name__ = "person"
@@ -84,7 +84,7 @@ def read():
 
 
 def remake(cluster, session):
-    """Makes the keyspace again from what the driver exports, and compares."""
+    """Recreates the keyspace from the driver's export, and compares the schemas."""
     script = cluster.metadata.keyspaces[KEYSPACE].export_as_string()
     management.drop_keyspace(KEYSPACE)
     for statement in script.split(";\n"):

@@ -2,8 +2,8 @@
 
 usage: prepared.py NODE,NODE,... CHANGE CHANGE...
 
-Makes each change and prints the columns that the statement, prepared after the first of them, has
-then on every node: [[name, ...], ...]; none where the table is gone.
+Prepares the statement after the first change. After each change, prints the columns that it returns
+on every node: [[name, ...], ...]. The list is empty while the table is dropped.
 """
 
 import json
@@ -37,7 +37,7 @@ def main(nodes, changes):
 
 
 def columns(session, select, nodes):
-    """The columns of the result: the same at every node, and the row as it was written."""
+    """Returns the result columns, after checking them and the row on every node."""
     try:
         results = [session.execute(select, [1]) for _ in range(nodes)]
     except InvalidRequest:

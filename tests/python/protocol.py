@@ -2,8 +2,8 @@
 
 usage: protocol.py NODE,NODE,... [COMPRESSION]
 
-Prints the versions that the driver settles on when it is told none, and when it is told 5; anything
-that reads back differently from how it was written ends the script with an error.
+Prints the protocol versions that the driver uses by default and when 5 is requested. Exits with an
+error if any value reads back differently from how it was written.
 """
 
 import json
@@ -53,7 +53,7 @@ def main(nodes, compression):
 
 
 def large_values(session):
-    """Much longer than a segment; random bytes cannot be compressed."""
+    """Values much larger than a segment, including incompressible random bytes."""
     session.execute("CREATE TABLE blobs (k int PRIMARY KEY, v blob)")
     insert = session.prepare("INSERT INTO blobs (k, v) VALUES (?, ?)")
     select = session.prepare("SELECT v FROM blobs WHERE k = ?")
@@ -65,7 +65,7 @@ def large_values(session):
 
 
 def large_results(session):
-    """All in one answer, and in pages."""
+    """A large result, in one response and in pages."""
     session.execute("CREATE TABLE lines (p int, c int, v text, PRIMARY KEY (p, c))")
     insert = session.prepare("INSERT INTO lines (p, c, v) VALUES (1, ?, ?)")
     rows = [(c, f"{c} " * 1000) for c in range(2000)]
@@ -76,7 +76,7 @@ def large_results(session):
 
 
 def altered_tables(session, nodes):
-    """A prepared statement shows the columns that there are, on every node."""
+    """A prepared statement returns the current columns, on every node."""
     session.execute("CREATE TABLE altered (k int PRIMARY KEY, d int, z text)")
     select = session.prepare("SELECT * FROM altered WHERE k = ?")
     insert = session.prepare("INSERT INTO altered (k, d) VALUES (?, ?)")
@@ -112,7 +112,7 @@ def keyspaces(session, other):
 
 
 def many_at_once(session):
-    """Short answers, many of which leave together."""
+    """Many small responses that are sent together."""
     session.execute("CREATE TABLE numbers (k int PRIMARY KEY, v int)")
     insert = session.prepare("INSERT INTO numbers (k, v) VALUES (?, ?)")
     select = session.prepare("SELECT v FROM numbers WHERE k = ?")
@@ -137,7 +137,7 @@ class QueryAt(QueryMessage):
 
 
 def times(cluster, session, keyspace):
-    """A request may say which time it is for what expires."""
+    """A request may set the current time used for TTL expiry."""
     table = f"{keyspace}.expiring"
     session.execute(f"CREATE TABLE {table} (k int PRIMARY KEY, v int)")
     host = cluster.metadata.all_hosts()[0]
@@ -152,9 +152,9 @@ def times(cluster, session, keyspace):
     (v, ttl), = at(500, select)
     assert v == 1 and 490 <= ttl <= 502, ttl
     assert at(1100, select) == [], "it has expired by then"
-    assert session.execute(select).one().v == 1, "and not yet for others"
+    assert session.execute(select).one().v == 1, "it is still live for other requests"
     at(-2000, f"INSERT INTO {table} (k, v) VALUES (2, 2) USING TTL 1000")
-    assert not list(session.execute(f"SELECT v FROM {table} WHERE k = 2")), "its time is over"
+    assert not list(session.execute(f"SELECT v FROM {table} WHERE k = 2")), "its TTL has expired"
     connection.close()
 
 

@@ -1,10 +1,10 @@
-"""The unmodified Python driver: edge values of every type, there and back.
+"""The unmodified Python driver: round trips of edge values of every type.
 
 usage: values.py NODE OPTIONS
 
-OPTIONS is what stands behind CREATE TABLE, be it empty. Each value is written through a prepared
-statement and, where it is short enough, as a literal of the driver's making; anything that reads
-back differently ends the script with an error. Prints the bytes that the driver itself encodes:
+OPTIONS is the CREATE TABLE suffix, which may be empty. Each value is written through a prepared
+statement and, if it is short enough, as a literal that the driver formats. Exits with an error if
+any value reads back differently. Prints the bytes that the driver itself encodes:
 {"values": [[column, key, hexadecimal digits or null], ...]}.
 """
 
@@ -141,7 +141,7 @@ def values_come_back(session, options):
 
 
 def literal(session, value):
-    # The driver makes a float of a decimal, and so another number.
+    # The driver would convert a decimal to a float, which changes its value.
     if isinstance(value, Decimal):
         return str(value)
     if isinstance(value, util.SortedSet):
@@ -182,7 +182,7 @@ def keys_come_back_in_order(session, options):
 
 
 def plain(value):
-    """The value without what makes equal values differ, and with what makes different ones equal."""
+    """Normalizes a value for comparison, so that NaN equals NaN and -0.0 differs from 0.0."""
     if isinstance(value, util.SortedSet):
         return ("set", [plain(element) for element in value])
     if isinstance(value, Mapping):

@@ -1,4 +1,4 @@
-//! What a node tells its operators over HTTP.
+//! A client for a node's admin HTTP API.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,52 +11,54 @@ use uuid::Uuid;
 
 use crate::place::ADMIN_PORT;
 
-/// Counts the fsyncs of the log.
+/// Counts WAL fsyncs.
 pub const LOG_SYNCS: &str = "starling_commit_log_syncs_total";
-/// Counts the mutations that a store was handed.
+/// Counts the mutations submitted to a store.
 pub const MUTATIONS: &str = "starling_commit_mutations_total";
 
-/// Counts the rows that a store read by their key.
+/// Counts point reads of a store.
 pub const STORE_READS: &str = "starling_store_reads_total";
 
-/// Counts how often a node took another one for dead.
+/// Counts how often a node marked a peer down.
 pub const DEATHS: &str = "starling_nodes_taken_for_dead_total";
-/// Counts the connections between nodes that ended for corrupted bytes.
+/// Counts internode connections closed because of corrupt data.
 pub const CORRUPT: &str = "starling_peer_connections_corrupt_total";
-/// Counts the connections between nodes that were open and silent.
+/// Counts internode connections closed because they were unresponsive.
 pub const SILENT: &str = "starling_peer_connections_silent_total";
-/// Counts the reads that asked one replica more because others were slow.
+/// Counts speculative retries of reads.
 pub const SPARES: &str = "starling_speculative_reads_total";
-/// Counts those of them that this has helped.
+/// Counts the speculative retries that helped their read.
 pub const SPARES_WON: &str = "starling_speculative_reads_won_total";
 
-/// No answer of the admin port takes longer: digests of a million rows are computed for it.
+/// Request timeout. It is long because some requests digest a million rows.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// Whether the node says that it serves.
+/// Whether the node reports that it is ready.
 pub fn is_ready(node: IpAddr) -> bool {
     get(node, "/ready").is_ok_and(|(status, _)| status == 200)
 }
 
-/// The answer to `/ready`: its status and its text.
+/// Returns the status code and body of `/ready`.
 pub fn readiness(node: IpAddr) -> Result<(u16, String)> {
     get(node, "/ready")
 }
 
-/// The answer to `/api/…` as JSON.
+/// Returns the JSON response of `GET /api/…`.
 pub fn api(node: IpAddr, path: &str) -> Result<Value> {
     let (status, body) = get(node, &format!("/api/{path}"))?;
     ensure!(status == 200, "{node} answered /api/{path} with {status}: {body}");
-    serde_json::from_str(&body).with_context(|| format!("/api/{path} of {node} is no JSON: {body}"))
+    serde_json::from_str(&body)
+        .with_context(|| format!("invalid JSON from {node}/api/{path}: {body}"))
 }
 
-/// Asks for a change by `POST /api/…`; the answer as JSON.
+/// Sends `POST /api/…` and returns the JSON response.
 pub fn change(node: IpAddr, path: &str, body: &Value) -> Result<Value> {
     let url = format!("http://{node}:{ADMIN_PORT}/api/{path}");
     let mut answer = agent().post(url).send_json(body)?;
     let (status, text) = (answer.status().as_u16(), answer.body_mut().read_to_string()?);
     ensure!(status == 200, "{node} answered /api/{path} with {status}: {text}");
-    serde_json::from_str(&text).with_context(|| format!("/api/{path} of {node} is no JSON: {text}"))
+    serde_json::from_str(&text)
+        .with_context(|| format!("invalid JSON from {node}/api/{path}: {text}"))
 }
 
 /// The sum of a counter over all its labels.
@@ -69,26 +71,26 @@ pub fn counter(node: IpAddr, name: &str) -> Result<u64> {
     sum(&body, name)?.with_context(|| format!("{node} has no counter {name}"))
 }
 
-/// A gauge, which is no sum of events.
+/// Returns the value of a gauge.
 ///
 /// # Errors
-/// If the node has none of this name.
+/// If the node has no metric of this name.
 pub fn gauge(node: IpAddr, name: &str) -> Result<u64> {
     counter(node, name)
 }
 
-/// What a node says of itself and of what the cluster agreed on.
+/// A node's identity and its view of the cluster metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// The node's name.
+    /// The node's host id.
     pub host: Uuid,
-    /// Minted when the cluster was formed.
+    /// The cluster id, generated when the cluster was formed.
     pub cluster: Uuid,
     /// The epoch of the metadata that the node serves from.
     pub epoch: u64,
-    /// This life of the node's data directory.
+    /// The store id, which identifies this incarnation of the data directory.
     pub store: String,
-    /// The stores that agree on the next metadata.
+    /// The ids of the stores that vote on the next metadata change.
     pub acceptors: Vec<String>,
 }
 
@@ -105,21 +107,21 @@ pub fn status(node: IpAddr) -> Result<Status> {
     })
 }
 
-/// What a node takes each member for, `up` or `down`, by host id.
+/// Returns a node's view of each member, `up` or `down`, by host id.
 pub fn states(node: IpAddr) -> Result<BTreeMap<Uuid, String>> {
     let value = api(node, "status")?;
     let members = list(&value, "members")?.iter();
     members.map(|member| Ok((text(member, "host_id")?.parse()?, text(member, "state")?))).collect()
 }
 
-/// The digest of each epoch's value, as a node learned them.
+/// Returns the digest of the metadata for each epoch that a node has learned.
 pub fn epochs(node: IpAddr) -> Result<BTreeMap<u64, String>> {
     let value = api(node, "epochs")?;
     let records = list(&value, "epochs")?.iter();
     records.map(|record| Ok((number(record, "epoch")?, text(record, "digest")?))).collect()
 }
 
-/// The ring that a node places keys by: its members and the owners of its partitions.
+/// Returns a node's ring: the members and the owners of the ring partitions.
 pub fn ring(node: IpAddr) -> Result<Ring> {
     let status = api(node, "status")?;
     let members = list(&status, "members")?.iter().map(|member| {
@@ -128,7 +130,7 @@ pub fn ring(node: IpAddr) -> Result<Ring> {
     });
     let value = api(node, "ring")?;
     let tokens = list(&value, "partitions")?;
-    // One after the other come the owners of a partition in all data centers.
+    // A ring partition's owners in all data centers are listed consecutively.
     let mut owners: BTreeMap<u64, Vec<HostId>> = BTreeMap::new();
     for token in tokens {
         let owner = HostId(text(token, "owner")?.parse()?);
@@ -141,7 +143,7 @@ pub fn ring(node: IpAddr) -> Result<Ring> {
     let ring = Ring::of_datacenters(epoch, members.collect::<Result<_>>()?, owners)?;
     for ((_, token, _), shown) in ring.tokens().zip(tokens) {
         let end = shown.get("end").and_then(Value::as_i64);
-        ensure!(end == Some(token.value()), "{shown} ends elsewhere");
+        ensure!(end == Some(token.value()), "unexpected end token in {shown}");
     }
     Ok(ring)
 }
@@ -156,7 +158,7 @@ fn text(value: &Value, key: &str) -> Result<String> {
 }
 
 fn as_text(value: &Value) -> Result<String> {
-    value.as_str().map(str::to_owned).with_context(|| format!("no text: {value}"))
+    value.as_str().map(str::to_owned).with_context(|| format!("not a string: {value}"))
 }
 
 fn number(value: &Value, key: &str) -> Result<u64> {
@@ -164,7 +166,7 @@ fn number(value: &Value, key: &str) -> Result<u64> {
     field.with_context(|| format!("no number {key} in {value}"))
 }
 
-/// Lines read `name value` or `name{labels} value`.
+/// Sums a metric. Lines have the form `name value` or `name{labels} value`.
 fn sum(metrics: &str, name: &str) -> Result<Option<u64>> {
     let mut total = None;
     for line in metrics.lines().filter(|line| !line.starts_with('#')) {

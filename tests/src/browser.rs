@@ -1,7 +1,7 @@
-//! Chromium without a window, driven over a pipe as its developer tools are.
+//! Headless Chromium, controlled through the Chrome `DevTools` Protocol.
 //!
-//! Source: the protocol of Chrome's developer tools, with `--remote-debugging-pipe`: JSON messages that end
-//! with a zero byte, to descriptor 3 and from descriptor 4.
+//! With `--remote-debugging-pipe`, Chromium reads NUL-terminated JSON messages from descriptor 3
+//! and writes them to descriptor 4.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::IpAddr;
@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use crate::wait;
 
-/// How long a page may take to show something.
+/// Timeout for a page to show the expected text.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// One page in a browser of its own.
+/// One page in a dedicated browser process.
 #[derive(Debug)]
 pub struct Browser {
     process: Child,
@@ -24,12 +24,12 @@ pub struct Browser {
     from: BufReader<ChildStdout>,
     session: Value,
     last: u64,
-    /// What the page has asked for and complained of.
+    /// The page's network, console and exception events.
     events: Vec<Value>,
 }
 
 impl Browser {
-    /// Whether there is a browser on this machine.
+    /// Whether Chromium is installed.
     pub fn is_installed() -> bool {
         let version = Command::new("chromium").arg("--version").output();
         version.is_ok_and(|answer| answer.status.success())
@@ -40,7 +40,7 @@ impl Browser {
         Self::start(url, width, height, &[])
     }
 
-    /// Opens a page while every name leads to this address, whatever the network says.
+    /// Opens a page with every host name resolving to `address`.
     pub fn open_rebound(url: &str, address: IpAddr) -> Result<Self> {
         Self::start(url, 1200, 900, &[&format!("--host-resolver-rules=MAP * {address}")])
     }
@@ -72,7 +72,7 @@ impl Browser {
         Ok(browser)
     }
 
-    /// What an expression of the page's language gives.
+    /// Evaluates a JavaScript expression in the page.
     pub fn value(&mut self, expression: &str) -> Result<Value> {
         let asked = json!({
             "expression": expression, "awaitPromise": true, "returnByValue": true
@@ -90,13 +90,13 @@ impl Browser {
         })
     }
 
-    /// Every address that the page has asked.
+    /// Returns every URL that the page has requested.
     pub fn requests(&self) -> Vec<&str> {
         let sent = self.events.iter().filter(|it| it["method"] == "Network.requestWillBeSent");
         sent.filter_map(|event| event["params"]["request"]["url"].as_str()).collect()
     }
 
-    /// What went wrong in the page's script, and what its policy has forbidden.
+    /// Returns the page's script errors and content security policy violations.
     pub fn complaints(&self) -> Vec<String> {
         let bad = self.events.iter().filter(|event| {
             event["method"] == "Runtime.exceptionThrown"
@@ -118,7 +118,7 @@ impl Browser {
         loop {
             let mut answer = Vec::new();
             self.from.read_until(0, &mut answer)?;
-            ensure!(answer.pop() == Some(0), "the browser has ended");
+            ensure!(answer.pop() == Some(0), "the browser has exited");
             let mut answer: Value = serde_json::from_slice(&answer)?;
             if answer["id"] == self.last {
                 ensure!(answer.get("error").is_none(), "{method}: {answer}");
@@ -131,7 +131,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The browser may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,17 +1,16 @@
-//! What writers of a last-write-wins table were promised, cell by cell, and the check that it was
-//! kept.
+//! Checks a last-write-wins table against its write history, cell by cell.
 //!
-//! Every write has a timestamp that the checker knows. A cell holds the write with the greatest one;
-//! among writes of one timestamp the database chooses, by statement: it takes all cells of one of
-//! them. A DELETE of a row covers what is not newer than itself.
+//! The checker knows the timestamp of every write. A cell holds the write with the greatest
+//! timestamp. On a tie, the database picks one statement and takes all its cells. A row DELETE
+//! covers every cell that is not newer than it.
 //!
 //! ```text
 //! acknowledged a@5, acknowledged a@7, unknown delete@6
 //! found a@7    ok               found a@5    a@7 is lost
-//! found a@9    a phantom        found none   a@7 is lost: no delete@7 or later was ever tried
+//! found a@9    a phantom        found none   a@7 is lost: no delete@7 or later was attempted
 //! ```
 //!
-//! Law: an acknowledged write is there, unless a write that beats it was tried. Pure.
+//! Invariant: an acknowledged write is present unless a write that supersedes it was attempted.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +26,7 @@ pub enum Act {
     SetA,
     /// Sets the cell `b`.
     SetB,
-    /// Removes the row.
+    /// Deletes the row.
     Delete,
 }
 
@@ -49,28 +48,28 @@ pub struct Write {
     pub name: String,
     /// What it does.
     pub act: Act,
-    /// The microseconds of its USING TIMESTAMP.
+    /// Its USING TIMESTAMP, in microseconds.
     pub timestamp: i64,
-    /// Whether its client was promised it.
+    /// Whether the write was acknowledged.
     pub is_acknowledged: bool,
 }
 
-/// All writes that were tried, by row.
+/// All attempted writes, by row.
 #[derive(Debug, Clone, Default)]
 pub struct CellHistory {
     writes: BTreeMap<Row, Vec<Write>>,
 }
 
-/// A cell as a read shows it: the name of the write that it holds, and that write's timestamp.
+/// A cell as read: the name and the timestamp of the write that it holds.
 pub type Found = Option<(String, i64)>;
 
 impl CellHistory {
-    /// Notes a write with what became of it.
+    /// Records a write and its outcome.
     pub fn note(&mut self, row: Row, write: Write) {
         self.writes.entry(row).or_default().push(write);
     }
 
-    /// Takes over what another client noted.
+    /// Merges in another client's history.
     pub fn absorb(&mut self, other: Self) {
         for (row, writes) in other.writes {
             self.writes.entry(row).or_default().extend(writes);
@@ -82,12 +81,12 @@ impl CellHistory {
         self.writes.values().flatten().filter(|write| write.is_acknowledged).count()
     }
 
-    /// How many writes ended without a promise.
+    /// How many writes have an unknown outcome.
     pub fn unknown_count(&self) -> usize {
         self.writes.values().flatten().filter(|write| !write.is_acknowledged).count()
     }
 
-    /// What is wrong with the rows that a complete read found; nothing, where every promise was kept.
+    /// Returns the violations in the result of a full table read.
     pub fn check(&self, found: &BTreeMap<Row, [Found; 2]>) -> Vec<String> {
         let mut wrong = Vec::new();
         for row in found.keys().filter(|row| !self.writes.contains_key(row)) {
@@ -119,7 +118,7 @@ fn judge(writes: &[Write], cell: usize, shown: Option<&(String, i64)>) -> Option
             return Some(format!("{name} at {timestamp} is a phantom"));
         }
     }
-    // A removed cell may hold the last removal that was tried, acknowledged or not.
+    // The latest attempted DELETE, acknowledged or not, may explain a missing cell.
     let removed_at = writes.iter().filter(|write| write.act == Act::Delete);
     let removed_at = removed_at.map(|write| write.timestamp).max();
     let reached = shown.map(|(_, timestamp)| *timestamp);
@@ -131,7 +130,7 @@ fn judge(writes: &[Write], cell: usize, shown: Option<&(String, i64)>) -> Option
     Some(format!("{} of {} is lost: found {shown:?}", lost.name, lost.timestamp))
 }
 
-/// Whether both cells are of one timestamp and of different statements that set both.
+/// Whether the cells share a timestamp but come from different statements that each set both.
 fn is_torn(writes: &[Write], a: &(String, i64), b: &(String, i64)) -> bool {
     let sets_both =
         |name: &str| writes.iter().any(|write| write.name == name && write.act == Act::SetBoth);
@@ -156,7 +155,7 @@ mod tests {
         history
     }
 
-    /// The judgement over one row with these cells.
+    /// Returns the violations for one row with these cells.
     fn wrong(history: &CellHistory, a: Option<(&str, i64)>, b: Option<(&str, i64)>) -> Vec<String> {
         let shown = |cell: Option<(&str, i64)>| cell.map(|(name, at)| (name.to_owned(), at));
         history.check(&BTreeMap::from([(ROW, [shown(a), shown(b)])]))

@@ -1,54 +1,53 @@
-//! Chance in tests: a seed that is printed, and choices that follow from it.
+//! Reproducible randomness for tests, from a seed that is printed.
 
 use anyhow::{Context as _, Result};
 
 use crate::wait;
 
-/// A generator of choices; the same seed makes the same ones.
+/// A seeded random number generator.
 #[derive(Debug, Clone)]
 pub struct Chance(u64);
 
 impl Chance {
-    /// Choices of a seed that was never used, which is printed with what it is for.
+    /// Creates a generator with a fresh seed, and prints the seed with the label `what`.
     pub fn new(what: &str) -> Self {
         let seed = wait::wall_us().cast_unsigned();
         eprintln!("SEED={seed} of {what}");
         Self::of(seed)
     }
 
-    /// Choices of the seed that the environment names, or else of one that was never used; either
-    /// is printed.
+    /// Like [`Self::new`], but uses the seed in the environment variable `name` if it is set.
     pub fn asked_for(name: &str, what: &str) -> Result<Self> {
-        #[expect(clippy::disallowed_methods, reason = "a person repeats a run by its seed")]
+        #[expect(clippy::disallowed_methods, reason = "a user can replay a seed")]
         let Ok(asked) = std::env::var(name) else { return Ok(Self::new(what)) };
-        let seed = asked.parse().with_context(|| format!("{name}={asked} is no seed"))?;
+        let seed = asked.parse().with_context(|| format!("invalid seed: {name}={asked}"))?;
         eprintln!("SEED={seed} of {what}, as asked for");
         Ok(Self::of(seed))
     }
 
-    /// Other choices that follow from these.
+    /// Derives another generator from this one.
     #[must_use]
     pub fn split(&mut self) -> Self {
         Self::of(self.next())
     }
 
-    /// The choices of a seed.
+    /// Creates a generator from a seed.
     pub fn of(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// Any number below this one, which must not be 0.
+    /// Returns a random number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: usize) -> usize {
-        let bound = u64::try_from(bound).expect("tests choose among few");
+        let bound = u64::try_from(bound).expect("the bound is small");
         usize::try_from(self.next() % bound).expect("it is below a usize")
     }
 
-    /// One of these, which must not be none.
+    /// Returns a random element of `choices`, which must not be empty.
     pub fn of_these<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         &choices[self.below(choices.len())]
     }
 
-    /// The step of splitmix64.
+    /// One step of `SplitMix64`.
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;

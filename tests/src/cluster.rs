@@ -1,4 +1,4 @@
-//! A cluster of real processes: started, killed, paused and stopped at will.
+//! A test cluster of real processes, which a test can start, kill, pause and stop.
 //!
 //! ```text
 //! let mut cluster = Cluster::builder("durability").nodes(3).listed(log::PEER_LOSS).start()?;
@@ -9,9 +9,9 @@
 //! cluster.finish()                             // reads the logs
 //! ```
 //!
-//! Law: dropping a cluster kills every process of it. A cluster that is dropped before
-//! [`Cluster::finish`] belongs to a test that fails: it prints the ends of its logs and leaves
-//! its directory.
+//! Invariant: dropping a cluster kills all its processes. A cluster dropped before
+//! [`Cluster::finish`] belongs to a failed test, so it prints the tail of each log and keeps its
+//! directory.
 
 mod node;
 
@@ -32,16 +32,16 @@ use crate::{Chance, log, wait};
 
 pub use node::Node;
 
-/// No cluster of a test takes longer to start than this, on the busiest machine.
+/// Startup timeout, sized for a heavily loaded machine.
 pub const READY_LIMIT: Duration = Duration::from_mins(1);
 
-/// No command of an operator takes longer than this.
+/// Timeout of an admin command.
 const COMMAND_LIMIT: Duration = Duration::from_secs(30);
 
 /// How many lines of each log a failing test prints.
 const TAIL_LINES: usize = 40;
 
-/// What a cluster is made of.
+/// The configuration of a test cluster.
 #[must_use]
 #[derive(Debug)]
 pub struct Builder {
@@ -57,7 +57,7 @@ pub struct Builder {
     listed: Vec<String>,
 }
 
-/// Nodes that know each other, their network, and their directory.
+/// The nodes of a test cluster, with their network and their directory.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -68,13 +68,13 @@ pub struct Cluster {
 }
 
 impl Builder {
-    /// How many nodes; 3 unless told otherwise.
+    /// Sets the number of nodes. The default is 3.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
     }
 
-    /// How many of the first nodes are seeds; otherwise 3 where there are enough nodes, else 1.
+    /// Makes the first `seeds` nodes seeds. The default is 3, or 1 with fewer than 3 nodes.
     pub fn seeds(mut self, seeds: usize) -> Self {
         self.seeds = Some(seeds);
         self
@@ -92,31 +92,31 @@ impl Builder {
         self
     }
 
-    /// A command that runs each node, such as a tracer with its options.
+    /// Runs each node under a wrapper command, such as a tracer with its options.
     pub fn under(mut self, command: &[&str]) -> Self {
         self.prefix = command.iter().map(|&word| word.to_owned()).collect();
         self
     }
 
-    /// Another program than the one under test, such as an earlier release.
+    /// Runs a different binary, such as an earlier release.
     pub fn program(mut self, program: &Path) -> Self {
         self.program = Some(program.to_owned());
         self
     }
 
-    /// A proxy before the internode port of each node.
+    /// Puts a proxy in front of each node's internode port.
     pub fn behind_proxies(mut self) -> Self {
         self.is_behind_proxies = true;
         self
     }
 
-    /// A disk under each node whose power can be cut.
+    /// Gives each node a disk whose power can be cut.
     pub fn on_power_disks(mut self) -> Self {
         self.has_power_disks = true;
         self
     }
 
-    /// Phrases of warnings and errors that this test causes.
+    /// Allows logged warnings and errors that contain these phrases.
     pub fn listed(mut self, phrases: &[&str]) -> Self {
         self.listed.extend(phrases.iter().map(|&phrase| phrase.to_owned()));
         self
@@ -131,7 +131,7 @@ impl Builder {
         Ok(cluster)
     }
 
-    /// The nodes with their directories, none of them started.
+    /// Creates the nodes and their directories without starting them.
     pub fn build(self) -> Result<Cluster> {
         let network = Network::take()?;
         let directory = place::scratch(&self.name)?;
@@ -178,7 +178,7 @@ impl Builder {
 }
 
 impl Cluster {
-    /// A cluster to be described; the name is that of its directory.
+    /// Returns a builder. `name` names the cluster's directory.
     pub fn builder(name: &str) -> Builder {
         Builder {
             name: name.to_owned(),
@@ -204,10 +204,10 @@ impl Cluster {
         &self.nodes
     }
 
-    /// What lies between the nodes.
+    /// Returns the proxied links between the nodes.
     ///
     /// # Panics
-    /// Unless they are behind proxies.
+    /// If the nodes are not behind proxies.
     pub fn links(&self) -> &Links {
         self.links.as_ref().expect("this cluster is behind proxies")
     }
@@ -217,17 +217,17 @@ impl Cluster {
         self.nodes.iter().map(Node::address).collect()
     }
 
-    /// The nodes whose processes run.
+    /// Returns the running nodes.
     pub fn running(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.is_running())
     }
 
-    /// Starts every node that does not run, all at the same moment.
+    /// Starts all stopped nodes at once.
     pub fn start_all(&mut self) -> Result<()> {
         self.nodes.iter_mut().filter(|node| !node.is_running()).try_for_each(Node::start)
     }
 
-    /// Kills every node that runs, with SIGKILL, all at the same moment.
+    /// Kills all running nodes at once, with SIGKILL.
     pub fn kill_all(&mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| node.is_running()) {
             node.send_kill()?;
@@ -235,7 +235,7 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(Node::reap)
     }
 
-    /// Waits until every running node says that it is ready.
+    /// Waits until every running node is ready.
     pub fn wait_ready(&mut self) -> Result<()> {
         self.nodes
             .iter_mut()
@@ -243,15 +243,15 @@ impl Cluster {
             .try_for_each(|node| node.wait_ready(READY_LIMIT))
     }
 
-    /// Changes the schema by these statements and waits until every running node shows the result.
+    /// Executes DDL statements and waits for schema agreement.
     pub fn define(&self, statements: &[&str]) -> Result<()> {
-        let first = self.running().next().context("no node runs")?;
+        let first = self.running().next().context("no node is running")?;
         let mut client = first.client()?;
         statements.iter().try_for_each(|statement| client.run(statement))?;
         self.wait_schema()
     }
 
-    /// Waits until every running node shows the same version of the schema.
+    /// Waits until all running nodes report the same schema version.
     pub fn wait_schema(&self) -> Result<()> {
         settle("one version of the schema", || {
             let versions: BTreeSet<_> =
@@ -267,14 +267,15 @@ impl Cluster {
         command.args(words).arg("--host").arg(self.nodes[node].address().to_string());
         let outcome = wait::run(&mut command, COMMAND_LIMIT)?;
         let (status, stderr) = (outcome.status, &outcome.stderr);
-        ensure!(status.success(), "{command:?} ended with {status}: {stderr}");
+        ensure!(status.success(), "{command:?} failed with {status}: {stderr}");
         Ok(outcome.stdout)
     }
 
-    /// Ends the test: stops all nodes and reads what they logged.
+    /// Ends the test: stops all nodes and checks their logs.
     ///
     /// # Errors
-    /// If a node does not stop when asked to, or logged an alarm that the test does not list.
+    /// If a node does not shut down cleanly, or logged a warning or error that the test does not
+    /// allow.
     pub fn finish(mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| node.is_running()) {
             node.stop()?;
@@ -286,13 +287,13 @@ impl Cluster {
                 writeln!(alarms, "{}: {line}", node.address())?;
             }
         }
-        ensure!(alarms.is_empty(), "alarms that this test does not list:\n{alarms}");
+        ensure!(alarms.is_empty(), "unexpected warnings or errors in the logs:\n{alarms}");
         self.nodes.iter_mut().for_each(Node::drop_disk);
-        let directory = self.directory.take().context("a cluster ends once")?;
+        let directory = self.directory.take().context("the cluster was already finished")?;
         directory.close().context("cannot remove the directory of the cluster")
     }
 
-    /// What a person needs to see of a test that failed.
+    /// Prints the tail of each node's log, for a failed test.
     fn report(&self) {
         for node in &self.nodes {
             let log = node.log().unwrap_or_else(|error| format!("no log: {error}"));
@@ -315,7 +316,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Waits until the nodes see what a test did to one of them.
+/// Retries `probe` for up to 30 s, until the nodes have noticed a change.
 pub fn settle<T>(what: &str, probe: impl FnMut() -> Result<T>) -> Result<T> {
     wait::until_ok(what, Duration::from_secs(30), probe)
 }

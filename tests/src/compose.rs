@@ -1,7 +1,8 @@
-//! The five nodes of `docker/compose.yaml` on a real engine, each test in a project of its own.
+//! Runs the five nodes of `docker/compose.yaml` on Docker, in one Compose project per test.
 //!
-//! Law: nothing outlives its [`Compose`], and nobody outside of the project's own network is asked: where
-//! containers take other addresses the network stays, so that old ones lead nowhere else.
+//! Invariant: no container outlives its [`Compose`], and no node contacts an address outside of the
+//! project's network. The network is kept when containers change addresses, so stale addresses
+//! still point into it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,14 +16,14 @@ use crate::{admin, place, wait};
 /// The nodes by name, those of the first data center first.
 pub const NODES: [&str; 5] = ["north1", "north2", "north3", "south1", "south2"];
 
-/// The image that the tests make of the program under test.
+/// The image that the tests build from the binary under test.
 const IMAGE: &str = "starling:under-test";
-/// Names an image that is tested in its place.
+/// Environment variable that names a different image to test.
 const OTHER_IMAGE: &str = "CONTAINER_IMAGE";
-/// That of Debian's Prometheus.
+/// The image built from Debian's Prometheus.
 pub const PROMETHEUS: &str = "prometheus:under-test";
 
-/// How long the engine may take for one thing.
+/// Timeout for one Docker operation.
 const LIMIT: Duration = Duration::from_mins(2);
 
 /// Five nodes in containers.
@@ -30,11 +31,11 @@ const LIMIT: Duration = Duration::from_mins(2);
 pub struct Compose {
     project: String,
     environment: BTreeMap<&'static str, String>,
-    /// Containers that are no nodes.
+    /// Containers that are not members of the cluster.
     strangers: Vec<String>,
 }
 
-/// Whether an engine answers on this machine, and has its `compose`.
+/// Whether Docker and Compose are available.
 pub fn is_there() -> bool {
     let answers = |words: &[&str]| {
         let asked = Command::new(words[0]).args(&words[1..]).output();
@@ -43,7 +44,7 @@ pub fn is_there() -> bool {
     answers(&["docker", "info"]) && answers(&composer(&["version"]))
 }
 
-/// `docker compose`, or the program that did the same before.
+/// Returns the command line for `docker compose`, or for the older `docker-compose`.
 fn composer<'a>(words: &[&'a str]) -> Vec<&'a str> {
     let is_plugin = Command::new("docker").args(["compose", "version"]).output();
     let is_plugin = is_plugin.is_ok_and(|answer| answer.status.success());
@@ -65,9 +66,9 @@ fn docker(words: &[&str]) -> Result<String> {
 }
 
 impl Compose {
-    /// A project without containers, with the program under test as its image.
+    /// Builds the image of the binary under test and creates a project without containers.
     pub fn new(name: &str) -> Result<Self> {
-        // The layers are the same for every test, and the engine makes them once.
+        // All tests share the image layers, so Docker builds them once.
         let _one_at_a_time = place::lock("image")?;
         let (script, program) = (place::repository().join("docker/image"), place::binary()?);
         let other = std::env::var_os(OTHER_IMAGE);
@@ -76,8 +77,8 @@ impl Compose {
             None => vec![script.to_str(), program.to_str(), Some(IMAGE)],
         };
         let words: Option<Vec<&str>> = words.into_iter().collect();
-        run(&words.context("a path is no text")?, &BTreeMap::new())?;
-        // Ports that the engine chooses: several projects may run at once.
+        run(&words.context("the path is not UTF-8")?, &BTreeMap::new())?;
+        // Let Docker choose the ports, because several projects may run at once.
         let environment = [
             ("STARLING_IMAGE", IMAGE),
             ("CQL_PORT", "0"),
@@ -91,32 +92,32 @@ impl Compose {
         Ok(Self { project, environment, strangers: Vec::new() })
     }
 
-    /// What `compose` says to these words.
+    /// Runs `compose` with these arguments and returns its output.
     pub fn run(&self, words: &[&str]) -> Result<String> {
         let file = place::repository().join("docker/compose.yaml");
-        let file = file.to_str().context("a path is no text")?;
+        let file = file.to_str().context("the path is not UTF-8")?;
         let all = [&["--project-name", &self.project, "--file", file], words].concat();
         run(&composer(&all), &self.environment)
     }
 
-    /// Starts all nodes, and waits until the engine finds all of them healthy.
+    /// Starts all nodes and waits until Docker reports them healthy.
     pub fn up(&self) -> Result<()> {
         self.run(&[&["up", "--detach", "--no-build"][..], &NODES].concat())?;
         self.wait_healthy()
     }
 
-    /// Removes all containers, with what they have on disk.
+    /// Removes all containers and their volumes.
     pub fn clear(&self) -> Result<()> {
         self.run(&["--profile", "observe", "down", "--volumes", "--timeout", "5"]).map(drop)
     }
 
-    /// Has so many nodes run beside the five, as `--scale` alone does it.
+    /// Runs `nodes` extra nodes, using only `--scale`.
     pub fn scale(&self, nodes: usize) -> Result<()> {
         let scale = format!("node={nodes}");
         self.run(&["up", "--detach", "--no-build", "--scale", &scale]).map(drop)
     }
 
-    /// Waits until the engine finds all nodes healthy.
+    /// Waits until Docker reports all nodes healthy.
     pub fn wait_healthy(&self) -> Result<()> {
         wait::until("five healthy containers", LIMIT, || {
             let states = NODES.map(|node| self.inspect(node, "{{.State.Health.Status}}"));
@@ -125,7 +126,7 @@ impl Compose {
         })
     }
 
-    /// Waits until all nodes say that they serve clients; the engine asks them only now and then.
+    /// Polls the nodes directly until all are ready. Docker's health checks are infrequent.
     pub fn wait_ready(&self) -> Result<()> {
         wait::until("five nodes to be ready", LIMIT, || {
             let are_ready = NODES.iter().all(|node| self.address(node).is_ok_and(admin::is_ready));
@@ -133,7 +134,7 @@ impl Compose {
         })
     }
 
-    /// The engine's name of a node's container.
+    /// Returns the id of a node's container.
     pub fn container(&self, node: &str) -> Result<String> {
         let id = self.run(&["ps", "--quiet", node])?;
         let id = id.trim();
@@ -141,7 +142,7 @@ impl Compose {
         Ok(id.to_owned())
     }
 
-    /// What the engine knows of a node's container; `what` is one of its templates.
+    /// Runs `docker inspect` on a node's container, with the format template `what`.
     pub fn inspect(&self, node: &str, what: &str) -> Result<String> {
         Ok(docker(&["inspect", "--format", what, &self.container(node)?])?.trim().to_owned())
     }
@@ -153,7 +154,7 @@ impl Compose {
         address.parse().with_context(|| format!("{node} has the address {address:?}"))
     }
 
-    /// Has the engine do something to the containers of nodes: `kill`, `pause`, `start`.
+    /// Runs a Docker command such as `kill`, `pause` or `start` on the nodes' containers.
     pub fn act(&self, act: &str, nodes: &[&str]) -> Result<()> {
         for node in nodes {
             docker(&[act, &self.container(node)?])?;
@@ -166,14 +167,13 @@ impl Compose {
         docker(&["network", "disconnect", &self.network(), &self.container(node)?]).map(drop)
     }
 
-    /// Brings it back, at the same address or another one.
+    /// Reconnects a node, possibly at a different address.
     pub fn connect(&self, node: &str) -> Result<()> {
         let (network, container) = (self.network(), self.container(node)?);
         docker(&["network", "connect", "--alias", node, &network, &container]).map(drop)
     }
 
-    /// Takes a running node off its network and brings it back at another address, while a node of another
-    /// cluster has the old one.
+    /// Moves a running node to a new address, and gives the old one to a node of another cluster.
     pub fn move_one(&mut self, node: &str) -> Result<()> {
         let before = self.address(node)?;
         self.disconnect(node)?;
@@ -187,8 +187,8 @@ impl Compose {
         format!("{}_default", self.project)
     }
 
-    /// Makes all containers again, on their old volumes, while nodes of another cluster have their old
-    /// addresses.
+    /// Recreates all containers on their volumes, and gives their old addresses to nodes of another
+    /// cluster.
     pub fn move_all(&mut self) -> Result<()> {
         self.run(&["rm", "--stop", "--force"])?;
         for _ in NODES {
@@ -198,7 +198,7 @@ impl Compose {
         self.wait_ready()
     }
 
-    /// A node of another cluster, at the first address that is free.
+    /// Starts a node of another cluster at the first free address.
     fn start_stranger(&mut self) -> Result<()> {
         let name = format!("{}-stranger{}", self.project, self.strangers.len());
         let network = self.network();
@@ -215,7 +215,7 @@ impl Compose {
         Ok(docker(&["image", "inspect", "--format", "{{.Size}}", IMAGE])?.trim().parse()?)
     }
 
-    /// What a node has logged.
+    /// Returns a node's log.
     pub fn log(&self, node: &str) -> Result<String> {
         let output = Command::new("docker").args(["logs", &self.container(node)?]).output()?;
         Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
@@ -226,7 +226,7 @@ impl Drop for Compose {
     fn drop(&mut self) {
         let strangers: Vec<&str> = self.strangers.iter().map(String::as_str).collect();
         if !strangers.is_empty() {
-            // They may have ended already.
+            // They may have exited already.
             let _ = docker(&[&["rm", "--force", "--volumes"], strangers.as_slice()].concat());
         }
         if let Err(error) = self.clear() {

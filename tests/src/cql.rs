@@ -1,7 +1,7 @@
-//! A client of native protocol v4 that does one thing at a time and hides nothing.
+//! A minimal synchronous client for native protocol v4.
 //!
-//! One connection to one node, so the test chooses the coordinator; no retries, no pool, no
-//! timestamps, and the bytes of a frame can be anything. Shares no code with the server.
+//! It has one connection to one node, so the test chooses the coordinator. It has no retries, pool
+//! or automatic timestamps, and can send arbitrary bytes. It shares no code with the server.
 
 mod reply;
 
@@ -17,51 +17,51 @@ use crate::place::CQL_PORT;
 
 pub use reply::{Refusal, Reply, Rows, read as read_reply};
 
-/// How long a connection waits for an answer; every timeout of the server is shorter.
+/// Response timeout, longer than every server timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
-/// The longest answer that a client takes.
+/// Maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Version, flags, stream (two bytes), opcode, length (four bytes).
 pub const HEADER_BYTES: usize = 9;
 
 /// The opcodes that tests send and read.
 pub mod opcode {
-    /// The server refuses.
+    /// An error response.
     pub const ERROR: u8 = 0x00;
-    /// A client opens.
+    /// Initializes a connection.
     pub const STARTUP: u8 = 0x01;
-    /// The server lets it.
+    /// The connection is ready.
     pub const READY: u8 = 0x02;
-    /// A client asks what the server can.
+    /// Requests the supported options.
     pub const OPTIONS: u8 = 0x05;
-    /// What the server can.
+    /// Lists the supported options.
     pub const SUPPORTED: u8 = 0x06;
-    /// A statement in text.
+    /// Executes statement text.
     pub const QUERY: u8 = 0x07;
-    /// Rows, nothing, or a change of the schema.
+    /// The result of a statement.
     pub const RESULT: u8 = 0x08;
-    /// A statement to be kept.
+    /// Prepares a statement.
     pub const PREPARE: u8 = 0x09;
-    /// A kept statement.
+    /// Executes a prepared statement.
     pub const EXECUTE: u8 = 0x0A;
-    /// A client wants events.
+    /// Subscribes to events.
     pub const REGISTER: u8 = 0x0B;
-    /// The server tells unasked.
+    /// An event pushed by the server.
     pub const EVENT: u8 = 0x0C;
-    /// Several statements.
+    /// Executes a batch.
     pub const BATCH: u8 = 0x0D;
 }
 
-/// A frame as it came.
+/// A raw frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// Protocol version; the highest bit says that it is an answer.
+    /// Protocol version. The highest bit marks a response.
     pub version: u8,
     /// Bit 8: the body begins with warnings.
     pub flags: u8,
-    /// The number that the request carried.
+    /// The stream id of the request.
     pub stream: i16,
-    /// What the body is.
+    /// The message type.
     pub opcode: u8,
     /// The body.
     pub body: Vec<u8>,
@@ -76,19 +76,19 @@ pub struct Client {
     events: VecDeque<String>,
 }
 
-/// How a statement is asked for.
+/// The options of a QUERY request.
 #[derive(Debug, Clone, Copy)]
 pub struct Ask<'a> {
     /// The consistency level of the request.
     pub level: Consistency,
-    /// Rows of one page, if the client wants pages.
+    /// The page size, if the result is paged.
     pub page_rows: Option<i32>,
-    /// Where the page before this one ended.
+    /// The paging state from the previous page.
     pub paging_state: Option<&'a [u8]>,
 }
 
 impl Ask<'_> {
-    /// Everything at once, at this level.
+    /// Returns options for an unpaged query at `level`.
     pub fn at(level: Consistency) -> Self {
         Self { level, page_rows: None, paging_state: None }
     }
@@ -117,7 +117,7 @@ pub enum BatchStatement<'a> {
 }
 
 impl Client {
-    /// A TCP connection on which nothing was said yet.
+    /// Opens a TCP connection without sending STARTUP.
     pub fn dial(node: IpAddr) -> Result<Self> {
         let address = SocketAddr::new(node, CQL_PORT);
         let socket = TcpStream::connect_timeout(&address, ANSWER_LIMIT)
@@ -137,50 +137,50 @@ impl Client {
         }
     }
 
-    /// This end of the connection.
+    /// Returns the local address of the connection.
     pub fn local_address(&self) -> Result<SocketAddr> {
         Ok(self.socket.local_addr()?)
     }
 
-    /// Says STARTUP.
+    /// Sends STARTUP.
     pub fn startup(&mut self) -> Result<Reply> {
         self.exchange(opcode::STARTUP, &startup_body())
     }
 
-    /// Executes a statement at QUORUM and takes whatever is answered.
+    /// Executes a statement at QUORUM and returns the response, which may be an error.
     pub fn query(&mut self, statement: &str) -> Result<Reply> {
         self.query_at(statement, Consistency::Quorum)
     }
 
-    /// Executes a statement at a level and takes whatever is answered.
+    /// Like [`Self::query`], but at `level`.
     pub fn query_at(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
         self.ask(statement, &Ask::at(level))
     }
 
-    /// Executes a statement and takes whatever is answered.
+    /// Like [`Self::query`], but with the given options.
     pub fn ask(&mut self, statement: &str, ask: &Ask<'_>) -> Result<Reply> {
         self.exchange(opcode::QUERY, &query_body(statement, ask))
             .with_context(|| format!("no answer to {statement}"))
     }
 
-    /// Has a statement kept for execution and takes whatever is answered.
+    /// Prepares a statement and returns the response, which may be an error.
     pub fn prepare(&mut self, statement: &str) -> Result<Reply> {
         let mut body = Vec::new();
         put_long_string(&mut body, statement);
         self.exchange(opcode::PREPARE, &body)
     }
 
-    /// Executes a BATCH request and takes whatever is answered.
+    /// Executes a BATCH request and returns the response, which may be an error.
     pub fn batch(&mut self, batch: &Batch<'_>) -> Result<Reply> {
         self.exchange(opcode::BATCH, &batch_body(batch))
     }
 
-    /// Executes a statement at QUORUM that must not be refused.
+    /// Executes a statement at QUORUM and requires success.
     pub fn run(&mut self, statement: &str) -> Result<()> {
         self.run_at(statement, Consistency::Quorum)
     }
 
-    /// Executes a statement at a level that must not be refused.
+    /// Executes a statement at `level` and requires success.
     pub fn run_at(&mut self, statement: &str, level: Consistency) -> Result<()> {
         match self.query_at(statement, level)? {
             Reply::Refused(refusal) => bail!("{statement} at {level}: {refusal:?}"),
@@ -188,17 +188,17 @@ impl Client {
         }
     }
 
-    /// The rows that a statement answers with at QUORUM.
+    /// Executes a statement at QUORUM and returns its rows.
     pub fn rows(&mut self, statement: &str) -> Result<Rows> {
         self.rows_at(statement, Consistency::Quorum)
     }
 
-    /// The rows that a statement answers with at a level.
+    /// Executes a statement at `level` and returns its rows.
     pub fn rows_at(&mut self, statement: &str, level: Consistency) -> Result<Rows> {
         self.rows_asked(statement, &Ask::at(level))
     }
 
-    /// The rows, or the page of rows, that a statement answers with.
+    /// Executes a statement with the given options and returns its rows, or one page of them.
     pub fn rows_asked(&mut self, statement: &str, ask: &Ask<'_>) -> Result<Rows> {
         match self.ask(statement, ask)? {
             Reply::Rows(rows) => Ok(rows),
@@ -206,25 +206,25 @@ impl Client {
         }
     }
 
-    /// The refusal that a statement earns at QUORUM.
+    /// Executes a statement at QUORUM that must fail, and returns the error.
     pub fn refusal(&mut self, statement: &str) -> Result<Refusal> {
         self.refusal_at(statement, Consistency::Quorum)
     }
 
-    /// The refusal that a statement earns at a level.
+    /// Executes a statement at `level` that must fail, and returns the error.
     pub fn refusal_at(&mut self, statement: &str, level: Consistency) -> Result<Refusal> {
         match self.query_at(statement, level)? {
             Reply::Refused(refusal) => Ok(refusal),
-            reply => bail!("{statement} at {level}: wanted a refusal, got {reply:?}"),
+            reply => bail!("{statement} at {level}: expected an error, got {reply:?}"),
         }
     }
 
-    /// The warnings that came with the last answer.
+    /// Returns the warnings of the last response.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Sends one request and reads its answer.
+    /// Sends one request and reads its response.
     pub fn exchange(&mut self, opcode: u8, body: &[u8]) -> Result<Reply> {
         self.stream = (self.stream + 1) % 1_000;
         self.send(&frame_bytes(4, self.stream, opcode, body))?;
@@ -233,13 +233,13 @@ impl Client {
             self.note_event(&frame)?;
             frame = self.receive()?;
         }
-        ensure!(frame.stream == self.stream, "an answer to stream {}", frame.stream);
+        ensure!(frame.stream == self.stream, "unexpected response on stream {}", frame.stream);
         let (reply, warnings) = reply::read(&frame)?;
         self.warnings = warnings;
         Ok(reply)
     }
 
-    /// Asks for events of these kinds.
+    /// Subscribes to events of these kinds.
     pub fn register(&mut self, kinds: &[&str]) -> Result<()> {
         let mut body = u16::try_from(kinds.len())?.to_be_bytes().to_vec();
         for kind in kinds {
@@ -251,10 +251,10 @@ impl Client {
         }
     }
 
-    /// The next event in words, such as `STATUS_CHANGE DOWN 127.0.0.1:9042`.
+    /// Returns the next event as text, such as `STATUS_CHANGE DOWN 127.0.0.1:9042`.
     ///
     /// # Errors
-    /// If none comes within the limit.
+    /// If no event arrives within `limit`.
     pub fn next_event(&mut self, limit: Duration) -> Result<String> {
         if self.events.is_empty() {
             self.socket.set_read_timeout(Some(limit))?;
@@ -262,7 +262,7 @@ impl Client {
             self.socket.set_read_timeout(Some(ANSWER_LIMIT))?;
             self.note_event(&frame?)?;
         }
-        self.events.pop_front().context("an event was noted")
+        self.events.pop_front().context("the event queue is empty")
     }
 
     fn note_event(&mut self, frame: &Frame) -> Result<()> {
@@ -271,12 +271,12 @@ impl Client {
         Ok(())
     }
 
-    /// Sends bytes, whatever they are.
+    /// Sends raw bytes.
     pub fn send(&mut self, bytes: &[u8]) -> Result<()> {
         Ok(self.socket.write_all(bytes)?)
     }
 
-    /// Says that nothing more will be sent.
+    /// Shuts down the sending half of the connection.
     pub fn finish_sending(&mut self) -> Result<()> {
         Ok(self.socket.shutdown(std::net::Shutdown::Write)?)
     }
@@ -284,45 +284,45 @@ impl Client {
     /// Reads one frame.
     pub fn receive(&mut self) -> Result<Frame> {
         let mut header = [0; HEADER_BYTES];
-        self.socket.read_exact(&mut header).context("no header of an answer")?;
+        self.socket.read_exact(&mut header).context("cannot read the response header")?;
         let [version, flags, stream @ .., opcode, _, _, _, _] = header;
         let length = u32::from_be_bytes([header[5], header[6], header[7], header[8]]);
         let length = usize::try_from(length)?;
-        ensure!(length <= ANSWER_BYTES_MAX, "an answer of {length} bytes");
+        ensure!(length <= ANSWER_BYTES_MAX, "response too large: {length} bytes");
         let mut body = vec![0; length];
-        self.socket.read_exact(&mut body).context("no body of an answer")?;
+        self.socket.read_exact(&mut body).context("cannot read the response body")?;
         Ok(Frame { version, flags, stream: i16::from_be_bytes(stream), opcode, body })
     }
 
-    /// Reads until the server hangs up.
+    /// Reads until the server closes the connection.
     ///
     /// # Errors
-    /// If it says nothing for too long and does not hang up.
+    /// If a read times out first.
     pub fn drain(&mut self) -> Result<()> {
         let mut bytes = [0; 4096];
         loop {
             match self.socket.read(&mut bytes) {
                 Ok(0) => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(()),
-                read => read.context("the server does not hang up")?,
+                read => read.context("the server did not close the connection")?,
             };
         }
     }
 
-    /// Reads the answer to whatever was sent: a refusal, or nothing because the server hung up.
+    /// Reads an error response. Returns `None` if the server closed the connection instead.
     ///
     /// # Errors
-    /// If the server neither answers nor hangs up, or answers with something else.
+    /// If the read times out, or the response is not an error.
     pub fn refusal_or_end(&mut self) -> Result<Option<Refusal>> {
         let mut first = [0; 1];
         match self.socket.peek(&mut first) {
             Ok(0) => return Ok(None),
             Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(None),
-            peeked => peeked.context("neither an answer nor the end")?,
+            peeked => peeked.context("no response and no disconnect")?,
         };
         match reply::read(&self.receive()?)?.0 {
             Reply::Refused(refusal) => Ok(Some(refusal)),
-            reply => bail!("wanted a refusal or the end, got {reply:?}"),
+            reply => bail!("expected an error or a disconnect, got {reply:?}"),
         }
     }
 }
@@ -414,11 +414,11 @@ pub fn put_string(out: &mut Vec<u8>, text: &str) {
     out.extend(text.as_bytes());
 }
 
-/// A blob as CQL writes it.
+/// Formats a CQL blob literal.
 pub fn blob_literal(bytes: &[u8]) -> String {
     use std::fmt::Write as _;
     bytes.iter().fold("0x".to_owned(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a String takes everything");
+        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
         text
     })
 }

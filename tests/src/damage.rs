@@ -1,9 +1,9 @@
-//! Damage to one file of a data directory, as disks and people do it.
+//! Corrupts one file of a data directory.
 //!
 //! ```text
-//! flip       one bit                     a disk, a bus, memory
-//! copy       4 KiB over other 4 KiB      a write that went astray
-//! truncate   everything from a place on  a file system that lost its mind
+//! flip       one bit                     models a faulty disk, bus or memory
+//! copy       4 KiB over another 4 KiB    models a misdirected write
+//! truncate   the tail of the file        models a file system failure
 //! ```
 
 use std::fmt;
@@ -15,15 +15,15 @@ use anyhow::{Context as _, Result};
 
 use crate::Chance;
 
-/// How many bytes go astray together.
+/// Size of a misdirected write.
 const CHUNK: usize = 4096;
 
-/// What is done to a file.
+/// A kind of corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
-    /// One bit is another one.
+    /// One bit is flipped.
     Flip,
-    /// A chunk lies over another one.
+    /// One chunk overwrites another.
     Copy,
     /// The end is missing.
     Truncate,
@@ -32,19 +32,19 @@ pub enum Damage {
 /// The kinds of files of a data directory; `rows` holds all but the identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Rows in tables.
+    /// An `SSTable`.
     Table,
-    /// Rows in the log.
+    /// A WAL file.
     Log,
-    /// Which tables there are.
+    /// The manifest, which lists the `SSTable` files.
     Manifest,
-    /// Which manifest counts.
+    /// The pointer to the current manifest.
     Current,
-    /// How the store was configured.
+    /// The storage engine's options.
     Options,
-    /// How far the log was synced.
+    /// The synced position of the WAL.
     Watermark,
-    /// Whose store it is.
+    /// The identity of the store.
     Identity,
 }
 
@@ -59,7 +59,7 @@ pub const KINDS: [Kind; 7] = [
     Kind::Identity,
 ];
 
-/// What was done, for whoever reads of a test that failed.
+/// A corruption that was applied, for failure reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Done {
     damage: Damage,
@@ -69,7 +69,8 @@ pub struct Done {
 }
 
 impl Done {
-    /// Gives the file its sound bytes back, if it is still there: a table that nobody has read since.
+    /// Restores the original bytes if the file is an `SSTable` that still exists, which means that
+    /// the node has not read the corrupt part.
     pub fn undo(&self) -> Result<()> {
         let is_table = self.file.extension().is_some_and(|found| found == "sst");
         match OpenOptions::new().write(true).open(&self.file) {
@@ -103,7 +104,7 @@ impl Kind {
         }
     }
 
-    /// The files of this kind, which hold something.
+    /// Returns the non-empty files of this kind.
     fn files(self, data: &Path) -> Result<Vec<PathBuf>> {
         let directory = if self == Self::Identity { data.to_owned() } else { data.join("rows") };
         let mut found = Vec::new();
@@ -119,7 +120,7 @@ impl Kind {
     }
 }
 
-/// Damages one file of this kind in the data directory; none where there is no such file.
+/// Corrupts one file of this kind. Returns `None` if there is no such file.
 pub fn damage(data: &Path, kind: Kind, chance: &mut Chance) -> Result<Option<Done>> {
     let files = kind.files(data)?;
     if files.is_empty() {
@@ -149,7 +150,7 @@ pub fn damage(data: &Path, kind: Kind, chance: &mut Chance) -> Result<Option<Don
     Ok(Some(Done { damage, file, at, sound }))
 }
 
-/// Flips a bit in the middle of the largest table: in a block of rows, which is a small part of it.
+/// Flips a bit in the middle of the largest `SSTable`, which corrupts one of its data blocks.
 pub fn flip_in_largest_table(data: &Path) -> Result<()> {
     let mut tables = Kind::Table.files(data)?;
     tables.sort_by_key(|path| fs::metadata(path).map_or(0, |metadata| metadata.len()));
@@ -180,7 +181,7 @@ mod tests {
             let changed: Vec<_> =
                 paths.iter().filter(|path| fs::read(path).unwrap() != sound).collect();
             let done = done.unwrap();
-            // A chunk may have been copied over one like it: over itself.
+            // A chunk may have been copied onto itself.
             assert!(changed.is_empty() && done.damage == Damage::Copy || changed == [&done.file]);
             assert!(done.file.extension().unwrap() == "sst", "{done}");
             done.undo().unwrap();

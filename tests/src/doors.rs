@@ -1,5 +1,5 @@
-//! How a driver finds nodes that are behind proxies: they advertise their fronts, and only internode
-//! connections go through these.
+//! Address translation for drivers. Nodes behind proxies advertise the proxy's address, but only
+//! internode connections go through the proxy.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use scylla::errors::TranslationError;
 use scylla::policies::address_translator::{AddressTranslator, UntranslatedPeer};
 
-/// A node behind a proxy listens on an address so far behind that of the proxy.
+/// Offset from the last octet of a proxy's address to that of its node.
 pub(crate) const BEHIND_PROXIES: u8 = 100;
 
-/// Finds the node behind a front.
+/// Translates a proxy's address to its node's.
 #[derive(Debug, Clone, Copy)]
 pub struct BehindProxies;
 
@@ -24,7 +24,7 @@ impl AddressTranslator for BehindProxies {
     }
 }
 
-/// The node behind a front; a node is where it is.
+/// Returns the node's address for a proxy's address. A node's address is unchanged.
 fn behind(address: SocketAddr) -> SocketAddr {
     let IpAddr::V4(front) = address.ip() else { return address };
     let [a, b, c, last] = front.octets();

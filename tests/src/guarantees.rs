@@ -1,28 +1,28 @@
-//! What a session is owed of one row, and the check of a history against it.
+//! Checks the history of one row against the four session guarantees.
 //!
-//! Every value is written once, and by its write is known which values it replaced. A state holds a
-//! value if the value lives there, or if one that lives replaced it, directly or by way of others.
+//! Every value is written once, and each write records which values it replaced. A state contains a
+//! value if the value is live in it, or if a live value replaced it, directly or transitively.
 //!
 //! ```text
-//! read your writes      what a session has written is held by all states that it reads later
-//! monotonic reads       what a session has read is held by all states that it reads later
-//! monotonic writes      a state that holds a write holds what its session had written before
-//! writes follow reads   a state that holds a write holds what its session had read before
+//! read your writes      every state that a session reads contains its earlier writes
+//! monotonic reads       every state that a session reads contains its earlier reads
+//! monotonic writes      a state that contains a write contains its session's earlier writes
+//! writes follow reads   a state that contains a write contains its session's earlier reads
 //! ```
 //!
-//! A write whose outcome is unknown is owed to nobody, but what holds it is held to the last two.
-//! Pure: no I/O, no clock.
+//! A write with an unknown outcome need not be visible, but a state that contains it must satisfy
+//! the last two guarantees. This module is pure: no I/O, no clock.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What happened to one row, in an order in which nothing was read before it was begun.
+/// The operations on one row, ordered so that no write is read before it began.
 #[derive(Debug, Clone, Default)]
 pub struct RowHistory {
     writes: Vec<Write>,
     by_name: BTreeMap<String, usize>,
     reads: Vec<Read>,
-    /// What each session knows.
+    /// What each session has written and read.
     known: BTreeMap<usize, Known>,
 }
 
@@ -30,47 +30,47 @@ pub struct RowHistory {
 struct Write {
     name: String,
     session: usize,
-    /// All that it replaced.
+    /// The values that the write replaced, transitively.
     past: Bits,
-    /// What its session knew when it began.
+    /// The session's writes and reads before this write began.
     known: Known,
 }
 
 #[derive(Debug, Clone)]
 struct Read {
     session: usize,
-    /// All that the state holds.
+    /// The values that the returned state contains.
     state: Bits,
-    /// What its session knew when it began.
+    /// The session's writes and reads before this read began.
     known: Known,
 }
 
-/// What a session was promised or shown.
+/// A session's acknowledged writes and the values that it has read.
 #[derive(Debug, Clone, Default)]
 struct Known {
     written: Bits,
     read: Bits,
 }
 
-/// A promise that a session has.
+/// A session guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
-    /// It reads what it has written.
+    /// A session sees its own writes.
     ReadYourWrites,
-    /// It reads what it has read.
+    /// A session never sees an older state than before.
     MonotonicReads,
-    /// Its writes come in its order.
+    /// A session's writes become visible in order.
     MonotonicWrites,
-    /// Its writes come after what it had read.
+    /// A session's writes become visible only with the values that it had read.
     WritesFollowReads,
 }
 
-/// A promise that was broken.
+/// A violation of a session guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broken {
-    /// Which one.
+    /// The violated guarantee.
     pub guarantee: Guarantee,
-    /// Whose.
+    /// The affected session.
     pub session: usize,
     /// The value that is missing.
     pub missing: String,
@@ -84,10 +84,10 @@ impl fmt::Display for Broken {
 }
 
 impl RowHistory {
-    /// A session is about to write a value over those that it has read.
+    /// Records the start of a write that replaces the values `over`.
     ///
     /// # Panics
-    /// If the value was written before, or one that is replaced never was.
+    /// If the value was written before, or a value in `over` was never written.
     pub fn begin_write(&mut self, session: usize, name: &str, over: &[String]) {
         let past = self.state(over);
         let known = self.known.entry(session).or_default().clone();
@@ -96,18 +96,18 @@ impl RowHistory {
         self.writes.push(Write { name: name.to_owned(), session, past, known });
     }
 
-    /// The write was acknowledged.
+    /// Records that a write was acknowledged.
     pub fn acknowledge(&mut self, session: usize, name: &str) {
         let at = self.by_name[name];
         self.known.entry(session).or_default().written.set(at);
     }
 
-    /// What a session knows now, for the read that it begins.
+    /// Starts a read, capturing the session's earlier writes and reads.
     pub fn begin_read(&self, session: usize) -> ReadBegun {
         ReadBegun { session, known: self.known.get(&session).cloned().unwrap_or_default() }
     }
 
-    /// The read has shown these values.
+    /// Records the values that a read returned.
     pub fn end_read(&mut self, begun: ReadBegun, found: &[String]) {
         let ReadBegun { session, known } = begun;
         let state = self.state(found);
@@ -125,7 +125,7 @@ impl RowHistory {
         self.known.values().map(|known| known.written.count()).sum()
     }
 
-    /// All promises that were broken, one for each read and guarantee at most.
+    /// Returns all violations, at most one per read and guarantee.
     pub fn check(&self) -> Vec<Broken> {
         self.reads.iter().flat_map(|read| self.check_read(read)).collect()
     }
@@ -147,7 +147,7 @@ impl RowHistory {
         [own, seen, order, cause].into_iter().flatten().collect()
     }
 
-    /// All that a state holds in which these values live.
+    /// Returns the values contained in a state whose live values are `living`.
     fn state(&self, living: &[String]) -> Bits {
         let mut state = Bits::default();
         for name in living {
@@ -159,7 +159,7 @@ impl RowHistory {
     }
 }
 
-/// A read that is under way.
+/// A read in progress.
 #[derive(Debug)]
 pub struct ReadBegun {
     session: usize,
@@ -201,7 +201,7 @@ impl Bits {
         self.0.iter().enumerate().flat_map(bits)
     }
 
-    /// The first that the other set has and this one has not.
+    /// Returns the first element of `other` that is not in this set.
     fn first_missing(&self, other: &Self) -> Option<usize> {
         other.0.iter().enumerate().find_map(|(word, theirs)| {
             let missing = theirs & !self.0.get(word).copied().unwrap_or_default();

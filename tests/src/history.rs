@@ -1,8 +1,7 @@
-//! What clients were promised, and the check that it was kept.
+//! A set checker: compares attempted and acknowledged writes with a final read.
 //!
-//! Each element is written once, by one client. An acknowledged element must be there
-//! afterwards, exactly once; one whose writer got an error may be there or not; one that nobody
-//! tried to write must not be.
+//! Each element is written once, by one client. An acknowledged element must be present exactly
+//! once. An element whose write failed may be present or absent. Any other element must be absent.
 //!
 //! ```text
 //!              tried  acknowledged      found 0   found 1   found 2
@@ -11,49 +10,49 @@
 //! never tried                             ok      phantom   phantom
 //! ```
 //!
-//! Pure: no I/O, no clock.
+//! This module is pure: no I/O, no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Elements that were tried and those that were acknowledged.
+/// The attempted and the acknowledged elements.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
     tried: BTreeSet<String>,
     acknowledged: BTreeSet<String>,
 }
 
-/// Where a store differs from what its clients were promised. Empty in each field: nothing wrong.
+/// The violations that a check found. All fields are empty if the check passed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// Acknowledged and not there.
+    /// Acknowledged but missing.
     pub lost: Vec<String>,
-    /// There more than once.
+    /// Present more than once.
     pub twins: Vec<String>,
-    /// There although nobody tried to write it.
+    /// Present but never written.
     pub phantoms: Vec<String>,
 }
 
 impl Verdict {
-    /// Whether every promise was kept.
+    /// Whether the check passed.
     pub fn is_clean(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl History {
-    /// Notes that a client is about to write an element.
+    /// Records that a client is about to write an element.
     pub fn try_write(&mut self, element: &str) {
         let is_new = self.tried.insert(element.to_owned());
         assert!(is_new, "{element} was written before: the checker needs unique elements");
     }
 
-    /// Notes that a client was promised an element.
+    /// Records that the write of an element was acknowledged.
     pub fn acknowledge(&mut self, element: &str) {
         assert!(self.tried.contains(element), "{element} was acknowledged and never tried");
         self.acknowledged.insert(element.to_owned());
     }
 
-    /// Takes over what another client noted.
+    /// Merges in another client's history.
     pub fn absorb(&mut self, other: Self) {
         for element in &other.tried {
             self.try_write(element);
@@ -66,7 +65,7 @@ impl History {
         self.acknowledged.len()
     }
 
-    /// How many writes ended without a promise.
+    /// How many writes have an unknown outcome.
     pub fn unknown_count(&self) -> usize {
         self.tried.len() - self.acknowledged.len()
     }
@@ -76,7 +75,7 @@ impl History {
         self.acknowledged.iter().map(String::as_str)
     }
 
-    /// Compares the promises with everything that a complete read found.
+    /// Checks the result of a full read against the history.
     pub fn check<'a>(&self, found: impl IntoIterator<Item = &'a str>) -> Verdict {
         let mut counts = BTreeMap::<&str, usize>::new();
         for element in found {

@@ -1,6 +1,6 @@
-//! What a long proof has shown so far, in a file, so that it continues where it was interrupted.
+//! Saves the progress of a long test run in a file, so that an interrupted run can resume.
 //!
-//! `PROVE` names a directory; without it a proof is short, keeps no book, and begins at 0.
+//! `PROVE` names the directory. Without it, the run is short, saves nothing and starts at 0.
 //!
 //! ```text
 //! target/prove/power-cuts-of-three    25 cuts, 80112 acknowledged, 0 lost
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 
-/// How much of a proof is done. A line begins with how much of it that line has shown.
+/// The progress of a long run. Each line of the file starts with the amount that it adds.
 #[derive(Debug)]
 pub struct Ledger {
     path: Option<PathBuf>,
@@ -33,20 +33,20 @@ impl Ledger {
         let text = if path.exists() { fs::read_to_string(&path)? } else { String::new() };
         let counts = text.lines().filter_map(|line| line.split(' ').next());
         let done = counts.map(str::parse::<usize>).sum::<Result<_, _>>();
-        let done = done.with_context(|| format!("{} is no ledger", path.display()))?;
+        let done = done.with_context(|| format!("invalid ledger {}", path.display()))?;
         Ok(Self { path: Some(path), done })
     }
 
-    /// How much was shown, over all runs.
+    /// Returns the total progress over all runs.
     pub fn done(&self) -> usize {
         self.done
     }
 
-    /// Notes that so much more was shown.
+    /// Records additional progress.
     pub fn note(&mut self, more: usize, figures: &str) -> Result<()> {
         self.done += more;
         let Some(path) = &self.path else { return Ok(()) };
-        fs::create_dir_all(path.parent().context("a ledger lies in a directory")?)?;
+        fs::create_dir_all(path.parent().context("the ledger path has no parent")?)?;
         let mut file = File::options().create(true).append(true).open(path)?;
         Ok(writeln!(file, "{more} {figures}")?)
     }

@@ -1,15 +1,13 @@
-//! What a node may log in a test: a warning or an error must be listed by the test that causes it.
-//!
-//! Pure: takes the text of a log.
+//! Checks node logs: a test must list every warning and error that it expects.
 
-/// What the living say when another node dies or comes back; for tests that kill.
+/// Phrases that live nodes log when a peer goes down or comes back.
 pub const PEER_LOSS: &[&str] = &["is down", "unreachable", "connection", "cannot connect"];
 
-/// What a node says whose data directory is older than what its peers have seen of it.
+/// The phrase that a node logs if its data directory is older than its peers remember.
 pub const ROLLED_BACK: &str = "the data directory was rolled back";
 
-/// What nodes say where a greeting was long under way, or waited in a node or on a machine that was stopped:
-/// it looks like a clock that is behind. That may happen in any test.
+/// The phrase that nodes log when a handshake was delayed, in transit or by a paused process or
+/// machine. The delay looks like clock skew, and can occur in any test.
 pub const LATE_GREETING: &str = "the clocks of two nodes differ";
 
 /// The warnings, errors and panics of a log that contain none of the listed phrases.
@@ -26,7 +24,7 @@ pub fn tail(log: &str, lines: usize) -> &str {
     newline.map_or(log, |(at, _)| &log[at + 1..])
 }
 
-/// A line reads `TIME LEVEL target: message`.
+/// Whether a line is a warning, error or panic. The format is `TIME LEVEL target: message`.
 fn is_alarm(line: &str) -> bool {
     matches!(line.split_whitespace().nth(1), Some("WARN" | "ERROR")) || is_panic(line)
 }

@@ -1,43 +1,42 @@
-//! Frames of the internode protocol, passed on twice or out of order.
+//! Duplicates and reorders frames of the internode protocol.
 //!
-//! A connection keeps order and doubles nothing, so what a network of datagrams may do to messages
-//! is done here, between two frames: a frame is passed on, passed on twice, or held until the next
-//! one has passed. The first frame of a direction is the greeting and is left alone. Every message
-//! behind it carries the number of its request, so all of them may legally come so.
+//! A connection neither reorders nor duplicates data, so this module does so at frame boundaries.
+//! Each frame is forwarded, forwarded twice, or held until the next one has passed. The first frame
+//! in each direction is the handshake and is not touched. Every later message carries its request
+//! id, so the protocol must tolerate duplication and reordering.
 //!
 //! ```text
 //! [length u32 big endian][length bytes]        in: 1 2 3 4        out: 1 3 2 4 3
 //! ```
 //!
-//! Law: of every frame at least one copy is passed on, at the latest behind the next one that is
-//! not held, or when whoever calls has waited long enough. Pure: the caller decides what happens to a
-//! frame.
+//! Invariant: every frame is forwarded at least once, at the latest after the next frame that is
+//! not held, or when the caller releases it. This module is pure: the caller chooses each action.
 
 /// How many frames are held at most.
 const HELD_MAX: usize = 8;
 
-/// What happens to a frame.
+/// The action for one frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Meddling {
-    /// It is passed on.
+    /// Forward it.
     Pass,
-    /// It is passed on, and once more behind the next one.
+    /// Forward it now, and again after the next frame.
     Repeat,
-    /// It is passed on behind the next one.
+    /// Forward it after the next frame.
     Hold,
 }
 
 /// One direction of a connection.
 #[derive(Debug, Default)]
 pub struct Meddler {
-    /// The beginning of a frame whose end has not come yet.
+    /// The bytes of an incomplete frame.
     partial: Vec<u8>,
     held: Vec<Vec<u8>>,
     is_greeted: bool,
 }
 
 impl Meddler {
-    /// Takes bytes in and answers what is to be passed on; `choose` is asked once a frame.
+    /// Consumes bytes and returns the bytes to forward. Calls `choose` once per frame.
     pub fn pass(&mut self, bytes: &[u8], mut choose: impl FnMut() -> Meddling) -> Vec<u8> {
         self.partial.extend_from_slice(bytes);
         let mut out = Vec::with_capacity(self.partial.len());
@@ -54,7 +53,7 @@ impl Meddler {
                 }
                 Meddling::Hold if is_full => out.extend_from_slice(&frame),
                 Meddling::Hold => {
-                    // Those that were held before wait on, behind a frame that passes.
+                    // Frames held earlier keep waiting until a frame is forwarded.
                     self.held = before;
                     self.held.push(frame);
                     continue;
@@ -72,7 +71,7 @@ impl Meddler {
         !self.held.is_empty()
     }
 
-    /// Passes on what waits, although no other frame has come.
+    /// Returns the held frames without waiting for another frame.
     pub fn release(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.held).concat()
     }
@@ -97,7 +96,7 @@ mod tests {
         contents.iter().flat_map(|content| [0, 0, 0, 1, *content]).collect()
     }
 
-    /// What comes out behind the greeting when frames 1, 2, … are meddled with so.
+    /// Returns the output after the handshake when these actions apply to frames 1, 2, ….
     fn passed(meddlings: &[Meddling]) -> Vec<u8> {
         let mut meddler = Meddler::default();
         assert_eq!(meddler.pass(&frames(&[0]), || Hold), frames(&[0]), "a greeting passes");

@@ -1,18 +1,18 @@
-//! A disk whose power can be cut: a file system in this process, which forgets what was not synced.
+//! A disk whose power can be cut: an in-process FUSE file system that loses unsynced data.
 //!
-//! SIGKILL never proves durability, for the page cache outlives the process. This one does: what its
-//! [`disk`] was not asked to sync is gone after [`PowerDisk::cut`], or torn as real disks tear it.
+//! SIGKILL cannot test durability, because the page cache outlives the process. Here, data that was
+//! not synced to the [`disk`] is lost or torn by [`PowerDisk::cut`], as on a real disk.
 //!
 //! ```text
-//! node ── write, fsync ──> kernel ── /dev/fuse ──> serve ──> disk (in memory): now | on disk
-//! cut:  requests wait, the disk is what was synced │ SIGKILL │ requests are refused, mounted again
+//! node ── write, fsync ──> kernel ── /dev/fuse ──> serve ──> disk (in memory): cached | durable
+//! cut:  requests block, unsynced data is lost │ SIGKILL │ requests fail, remount
 //! ```
 //!
-//! Law: the cut is one instant. A write that was answered before it was synced before it or is lost,
-//! and nothing that is answered after it reaches the disk. Nothing stays mounted: not after a panic,
-//! and not after this process was killed, for a guard of its own waits for its end.
+//! Invariant: the cut is instantaneous. A write that completed before it is either synced or may be
+//! lost, and no later write reaches the disk. Nothing stays mounted, even after a panic or a kill
+//! of this process, because a guard process unmounts the disk.
 //!
-//! It needs `/dev/fuse` and root, and says so where it lacks one of them.
+//! Mounting requires `/dev/fuse` and root, and the error says so.
 
 mod content;
 mod disk;
@@ -32,10 +32,10 @@ pub use mount::Mounted;
 use crate::Chance;
 use serve::{Powered, Server};
 
-/// What the file system calls itself.
+/// The name of the file system in the mount table.
 const NAME: &str = "starling-power";
 
-/// A directory on a disk of its own, whose power can be cut.
+/// A directory on a dedicated disk whose power can be cut.
 #[derive(Debug)]
 pub struct PowerDisk {
     place: PathBuf,
@@ -44,7 +44,7 @@ pub struct PowerDisk {
     session: Option<Session>,
 }
 
-/// The disk while it can be reached.
+/// An active mount of the disk.
 #[derive(Debug)]
 struct Session {
     mounted: Mounted,
@@ -52,10 +52,10 @@ struct Session {
 }
 
 impl PowerDisk {
-    /// An empty disk, mounted at `place`, which is made when it is missing.
+    /// Mounts an empty disk at `place`, creating the directory if needed.
     ///
     /// # Errors
-    /// Without `/dev/fuse`, or without the right to mount.
+    /// If `/dev/fuse` is missing or mounting is not permitted.
     pub fn mount(place: &Path, chance: Chance) -> Result<Self> {
         std::fs::create_dir_all(place)?;
         let powered = Arc::<Powered>::default();
@@ -64,8 +64,8 @@ impl PowerDisk {
         Ok(disk)
     }
 
-    /// Cuts the power. Whoever uses the disk now is stuck until [`PowerDisk::restore`], and must be
-    /// killed by `kill`, which need not wait for its end.
+    /// Cuts the power. Processes that use the disk block, and `kill` must kill them; it need not
+    /// wait for them to exit. The disk is unusable until [`PowerDisk::restore`].
     pub fn cut(&mut self, tear: Tear, kill: impl FnOnce() -> Result<()>) -> Result<()> {
         self.powered.cut(tear, &mut self.chance);
         let killed = kill();
@@ -73,16 +73,15 @@ impl PowerDisk {
         killed
     }
 
-    /// Gives the power back, once everybody is dead who used the disk before.
+    /// Restores the power. All previous users of the disk must have exited.
     pub fn restore(&mut self) -> Result<()> {
         self.detach()?;
         self.powered.restore();
         self.attach()
     }
 
-    /// Lets this many syncs succeed and fails all that follow, until [`PowerDisk::restore`]. What
-    /// they were to sync is read back all the same until the power is cut, as from the cache of a
-    /// kernel.
+    /// Lets `syncs` more syncs succeed, and fails all later ones until [`PowerDisk::restore`]. The
+    /// unsynced data stays readable until the power is cut, as from the page cache.
     pub fn fail_syncs_after(&self, syncs: u64) {
         self.powered.fail_syncs_after(syncs);
     }
@@ -94,7 +93,7 @@ impl PowerDisk {
         let server = Server(Arc::clone(&self.powered));
         let place = &self.place;
         let serving = fuser::spawn_mount(server, place, &config).with_context(|| {
-            format!("cannot mount at {}: root may, with /dev/fuse", place.display())
+            format!("cannot mount at {}: requires root and /dev/fuse", place.display())
         })?;
         let mounted = Mounted::guard(place)?;
         self.session = Some(Session { mounted, serving });
@@ -105,7 +104,7 @@ impl PowerDisk {
         let Some(Session { mounted, serving }) = self.session.take() else { return Ok(()) };
         drop(mounted);
         match serving.join() {
-            // It was still in use, and was taken away all the same.
+            // The mount was still in use and was forcibly unmounted.
             Err(error) if error.kind() == ErrorKind::ConnectionAborted => Ok(()),
             ended => ended.context("the power disk ended with an error"),
         }
@@ -114,7 +113,7 @@ impl PowerDisk {
 
 impl Drop for PowerDisk {
     fn drop(&mut self) {
-        // Whoever is stuck must not stay so.
+        // Release any blocked requests.
         self.powered.refuse();
         if let Err(error) = self.detach() {
             eprintln!("{}: {error:#}", self.place.display());

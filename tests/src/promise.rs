@@ -1,18 +1,18 @@
-//! What clients were promised of each row, and the checks that it was kept.
+//! Per-row consistency checkers, used by the simulation and by tests of real processes.
 //!
 //! ```text
-//! siblings   exactly the writes that nobody replaced, of those that were acknowledged and any of
-//!            those whose outcome is unknown
-//! latest     the promised write with the greatest time, or a later one
-//! echoes     equal content that was written n times is there n times
-//! refusals   a client hears only of what can be, with numbers that fit, and nothing was done where
-//!            it is told so
-//! replicas   after healing all copies are equal, byte for byte
+//! siblings   a row has exactly the unreplaced writes, out of all acknowledged writes and any
+//!            subset of those with an unknown outcome
+//! latest     a row has the acknowledged write with the greatest timestamp, or a later one
+//! echoes     a value that was written n times is present n times
+//! refusals   errors are of an allowed kind, have consistent counts, and say truthfully whether
+//!            the write was applied
+//! replicas   after healing, all replicas are equal, byte for byte
 //! ```
 //!
-//! Every check says what is [`Wrong`]. A read has to account for what was promised when it began:
-//! so a client asks a row what is [owed](siblings::SiblingRow::owed) before it reads. Used by the
-//! simulation and by tests of real processes. Pure: no I/O, no clock.
+//! Every check reports violations as [`Wrong`]. A read must reflect the writes acknowledged before
+//! it began, so a client captures what is [owed](siblings::SiblingRow::owed) before it reads. The
+//! checkers are pure: no I/O, no clock.
 
 use std::fmt;
 
@@ -22,36 +22,36 @@ pub mod refusals;
 pub mod replicas;
 pub mod siblings;
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// The client waits, or will never know.
+    /// The write is in flight, or its outcome is unknown.
     Open,
-    /// The client was promised it.
+    /// The write was acknowledged.
     Acknowledged,
-    /// The client was told that nothing was done.
+    /// The write was rejected and not applied.
     Refused,
 }
 
-/// What is wrong with what was found.
+/// A consistency violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wrong {
-    /// All is whole again, and a promised write is neither there nor replaced.
+    /// After healing, an acknowledged write is neither present nor replaced.
     Lost(String),
-    /// A read did not show a promised write that nobody has replaced.
+    /// A read missed an acknowledged write that was not replaced.
     Stale(String),
-    /// What was replaced is there.
+    /// A replaced write has reappeared.
     Risen {
-        /// What was replaced.
+        /// The replaced write.
         old: String,
         /// The write that has replaced it.
         by: String,
     },
-    /// An earlier read had shown that it was replaced, or a later write, and it is there.
+    /// A write has reappeared after an earlier read showed it as replaced or superseded.
     Flickering(String),
-    /// Nobody wrote it, or it was refused.
+    /// A value is present that was never written, or whose write was rejected.
     Phantom(String),
-    /// It is there once more than it was written.
+    /// A value is present more often than it was written.
     Twin(String),
 }
 

@@ -1,17 +1,17 @@
-//! The network between the nodes of a test, one link for each ordered pair of them, and what goes
-//! wrong on it.
+//! Fault-injecting TCP proxies between test nodes, with one link per ordered pair of nodes.
 //!
 //! ```text
-//! node 0 ── dials from its own address ──> front of node 1:7000 ── proxy ──> node 1:7000
-//!            requests on link 0 -> 1                  answers on link 1 -> 0
+//! node 0 ── connects from its own address ──> front of node 1:7000 ── proxy ──> node 1:7000
+//!            requests on link 0 -> 1                  responses on link 1 -> 0
 //! ```
 //!
-//! Each node advertises its front and listens behind it. Nodes dial from the address that they listen
-//! on, so a front knows who dials. A link is a direction, whoever dialled: what node 0 says to node 1
-//! is on link 0 -> 1, a request or an answer. Whoever else dials is let through.
+//! Each node advertises its proxy's address (its front) and listens on another one. Nodes connect
+//! from their listen address, so the proxy can identify the source. A link is a direction: all data
+//! from node 0 to node 1 uses link 0 -> 1, regardless of which node opened the connection.
+//! Connections from other sources pass unchanged.
 //!
-//! Law: what is not lost arrives in order; a connection of which bytes were lost is reset when its
-//! link heals, for TCP would have given it up.
+//! Invariant: delivered bytes arrive in order. A connection that lost bytes is reset when its link
+//! heals, because TCP would have timed out.
 
 mod condition;
 mod pump;
@@ -33,10 +33,10 @@ use self::condition::Role;
 use self::pump::{Ended, Pump};
 use crate::place::INTERNODE_PORT;
 
-/// How long a front tries to reach its node.
+/// Timeout for a proxy to connect to its node.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-/// A link now.
+/// The current state of a link.
 #[derive(Debug, Clone, Default)]
 struct State {
     condition: Condition,
@@ -44,33 +44,33 @@ struct State {
     resets: u64,
 }
 
-/// A node before and behind the proxy.
+/// The proxy address and the real address of a node.
 #[derive(Debug, Clone, Copy)]
 pub struct Door {
-    /// Where others find it.
+    /// The proxy's address, which the node advertises.
     pub front: IpAddr,
-    /// Where it listens, and dials from.
+    /// The address that the node listens on and connects from.
     pub node: IpAddr,
 }
 
-/// The links between all nodes. They end with their value.
+/// The links between all nodes. Dropping this value stops the proxies.
 #[derive(Debug)]
 pub struct Links {
     net: Arc<Net>,
-    /// What the proxies run on, beside the test.
+    /// The runtime that runs the proxies in the background.
     _runtime: Runtime,
 }
 
 #[derive(Debug)]
 struct Net {
     doors: Vec<Door>,
-    /// By who speaks and then by who hears; the last of each is everybody else.
+    /// Indexed by sender, then by receiver. The last index stands for all non-nodes.
     links: Vec<Vec<watch::Sender<State>>>,
     flips: Arc<AtomicU64>,
 }
 
 impl Links {
-    /// Opens the front of every node.
+    /// Starts a proxy for every node.
     pub fn start(doors: Vec<Door>) -> Result<Self> {
         let parties = doors.len() + 1;
         let row = || (0..parties).map(|_| watch::Sender::default()).collect();
@@ -92,25 +92,25 @@ impl Links {
         self.net.doors.len()
     }
 
-    /// What befalls all that one node says to another, from now on.
+    /// Sets the condition of the link from one node to another.
     pub fn set(&self, from: usize, to: usize, condition: &Condition) {
         self.net.links[from][to].send_modify(|link| link.condition = condition.clone());
     }
 
-    /// What befalls all that two nodes say to each other.
+    /// Sets the condition of both links between two nodes.
     pub fn set_between(&self, a: usize, b: usize, condition: &Condition) {
         self.set(a, b, condition);
         self.set(b, a, condition);
     }
 
-    /// What befalls all that anybody says to anybody else.
+    /// Sets the condition of all links.
     pub fn set_all(&self, condition: &Condition) {
         for (from, to) in self.pairs() {
             self.set(from, to, condition);
         }
     }
 
-    /// Cuts every link between nodes of different groups; who is in no group is a group of its own.
+    /// Cuts every link between nodes of different groups. A node in no group is isolated.
     pub fn part(&self, groups: &[&[usize]]) {
         let group_of = |node: usize| groups.iter().position(|group| group.contains(&node));
         for (from, to) in self.pairs() {
@@ -121,12 +121,12 @@ impl Links {
         }
     }
 
-    /// Resets every connection that one node dialled to another.
+    /// Resets every connection that `from` opened to `to`.
     pub fn reset(&self, from: usize, to: usize) {
         self.net.links[from][to].send_modify(|link| link.resets += 1);
     }
 
-    /// Lets everything pass again.
+    /// Heals all links.
     pub fn heal(&self) {
         self.set_all(&Condition::default());
     }
@@ -143,7 +143,7 @@ impl Links {
 }
 
 impl Net {
-    /// The node that dials from this address; everybody else is one more.
+    /// Returns the index of the node with this source address, or the node count for any other.
     fn dialler(&self, address: IpAddr) -> usize {
         let known = self.doors.iter().position(|door| door.node == address);
         known.unwrap_or(self.doors.len())
@@ -154,19 +154,19 @@ impl Net {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "one task a connection, beside the test")]
+#[expect(clippy::disallowed_methods, reason = "one background task per connection")]
 async fn accept(listener: TcpListener, to: usize, net: Arc<Net>) {
     loop {
         let Ok((socket, address)) = listener.accept().await else { continue };
         let (net, from) = (Arc::clone(&net), net.dialler(address.ip()));
         tokio::spawn(async move {
-            // Whoever dials sees a connection that ends; nobody else wants to know.
+            // The connecting side sees the connection close, so the error needs no report.
             let _ = connect(socket, from, to, &net).await;
         });
     }
 }
 
-/// Serves one connection that `from` has dialled.
+/// Proxies one connection that `from` opened.
 async fn connect(mut dialler: TcpStream, from: usize, to: usize, net: &Net) -> std::io::Result<()> {
     let (there, back) = (net.watch(from, to), net.watch(to, from));
     let ended = match dial(&dialler, net.doors[to].node, there.clone()).await {
@@ -197,8 +197,8 @@ async fn connect(mut dialler: TcpStream, from: usize, to: usize, net: &Net) -> s
     Ok(())
 }
 
-/// Reaches the node, as soon as its link lets dials pass; none where the dialler's connection is to
-/// be reset instead.
+/// Connects to the node once the link allows it. Returns `None` if the incoming connection must be
+/// reset instead.
 async fn dial(
     dialler: &TcpStream,
     node: IpAddr,
@@ -222,7 +222,7 @@ async fn dial(
 /// Waits until the other end has closed or broken the connection.
 async fn gone(socket: &TcpStream) {
     let mut byte = [0];
-    // What it says meanwhile stays where it is, and so this waits for its end only once.
+    // `peek` leaves pending data in place, so poll with a delay instead of spinning.
     while let Ok(1) = socket.peek(&mut byte).await {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

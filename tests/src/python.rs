@@ -1,6 +1,6 @@
-//! Python clients as their users install them: from PyPI, in a virtual environment.
+//! Runs Python clients installed from PyPI into a virtual environment.
 //!
-//! Scripts lie in `python/`, take arguments, and print one JSON value as their last line.
+//! The scripts in `python/` take arguments and print one JSON value as their last line.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,26 +12,26 @@ use serde_json::Value;
 
 use crate::{place, wait};
 
-/// The driver that Cassandra's users have.
+/// Cassandra's Python driver.
 pub const DRIVER: &str = "cassandra-driver==3.30.1";
 
-/// The same with what it compresses with.
+/// The Python driver with LZ4 support.
 pub const DRIVER_WITH_LZ4: &str = "cassandra-driver==3.30.1 lz4==4.4.4";
 
 /// Cassandra's shell.
 pub const CQLSH: &str = "cqlsh==6.2.2";
 
-/// How long making the environment may take, downloads included.
+/// Timeout for creating an environment, including downloads.
 const INSTALL_LIMIT: Duration = Duration::from_mins(5);
 
-/// A virtual environment that has one package, or several with a space between them.
+/// A virtual environment with one package, or a space-separated list of them.
 #[derive(Debug)]
 pub struct Python {
     interpreter: PathBuf,
 }
 
 impl Python {
-    /// The environment with these packages; made once per target directory.
+    /// Returns the environment with these packages, created once per target directory.
     pub fn with(package: &str) -> Result<Self> {
         let _lock = place::lock("python")?;
         let home =
@@ -45,7 +45,7 @@ impl Python {
         Ok(Self { interpreter })
     }
 
-    /// A program that the package has brought with it.
+    /// Returns a command for a program that the package installed.
     pub fn command(&self, program: &str) -> Command {
         Command::new(self.interpreter.with_file_name(program))
     }
@@ -65,7 +65,7 @@ impl Python {
 
 fn make(home: &Path, interpreter: &Path, package: &str) -> Result<()> {
     if home.exists() {
-        fs::remove_dir_all(home)?; // What an interrupted run left.
+        fs::remove_dir_all(home)?; // Left by an interrupted run.
     }
     succeed(Command::new("python3").args(["-m", "venv"]).arg(home))?;
     succeed(

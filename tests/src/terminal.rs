@@ -1,4 +1,4 @@
-//! A person at a terminal: a program on a pseudo-terminal of its own, keys in, characters out.
+//! Runs an interactive program on its own pseudo-terminal, sends it keys and reads its output.
 //!
 //! ```text
 //! let mut shell = Terminal::start(&mut command)?;
@@ -6,8 +6,8 @@
 //! shell.type_in("SELECT 1;\r")?;
 //! ```
 //!
-//! Law: what the program writes is looked at once and in order; a wait that is in vain says what stood on
-//! the terminal instead. The program is killed with its terminal.
+//! Invariant: output is consumed once and in order. A wait that times out reports the output that
+//! it saw instead. Dropping the terminal kills the program.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -30,12 +30,12 @@ pub const CTRL_C: &str = "\x03";
 pub const CTRL_D: &str = "\x04";
 /// Ctrl-R, as a key.
 pub const CTRL_R: &str = "\x12";
-/// The arrow that points up.
+/// The up arrow key.
 pub const UP: &str = "\x1b[A";
-/// The arrow that points to the right.
+/// The right arrow key.
 pub const RIGHT: &str = "\x1b[C";
 
-/// No program takes longer to answer a key, on the busiest machine.
+/// Timeout for a program's output, sized for a heavily loaded machine.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A program and its terminal.
@@ -44,9 +44,9 @@ pub struct Terminal {
     program: Child,
     keys: File,
     written: Receiver<Vec<u8>>,
-    /// What was written and not looked at yet.
+    /// Output that has not been consumed yet.
     pending: String,
-    /// Bytes at the end that are no whole character yet.
+    /// Trailing bytes of an incomplete UTF-8 character.
     rest: Vec<u8>,
 }
 
@@ -95,7 +95,7 @@ impl Terminal {
         Ok(self.keys.write_all(keys.as_bytes())?)
     }
 
-    /// Waits until the program has written this, and takes everything up to its end.
+    /// Waits for `wanted` in the output, and consumes the output up to the end of the match.
     pub fn expect(&mut self, wanted: &str) -> Result<String> {
         let begun = wait::now();
         loop {
@@ -107,17 +107,16 @@ impl Terminal {
             match self.written.recv_timeout(left) {
                 Ok(bytes) => self.take(&bytes),
                 Err(RecvTimeoutError::Timeout) => {
-                    bail!("waited {LIMIT:?} in vain for {wanted:?}; there is {:?}", self.pending)
+                    bail!("no {wanted:?} within {LIMIT:?}; output: {:?}", self.pending)
                 }
                 Err(RecvTimeoutError::Disconnected) => {
-                    bail!("the program ended before {wanted:?}; there is {:?}", self.pending)
+                    bail!("the program exited before {wanted:?}; output: {:?}", self.pending)
                 }
             }
         }
     }
 
-    /// Waits until what the program has written, and wrote nothing behind for a moment, is as wanted;
-    /// takes it all.
+    /// Waits until the output pauses and satisfies `is_wanted`, and consumes all of it.
     pub fn settle(&mut self, is_wanted: impl Fn(&str) -> bool) -> Result<String> {
         const QUIET: Duration = Duration::from_millis(100);
         let begun = wait::now();
@@ -128,11 +127,11 @@ impl Terminal {
             if is_wanted(&self.pending) {
                 return Ok(std::mem::take(&mut self.pending));
             }
-            ensure!(begun.elapsed() < LIMIT, "waited {LIMIT:?}; there is {:?}", self.pending);
+            ensure!(begun.elapsed() < LIMIT, "timeout after {LIMIT:?}; output: {:?}", self.pending);
         }
     }
 
-    /// Takes what was written within a while without a pause.
+    /// Consumes output until none has arrived for `quiet`.
     pub fn read_for(&mut self, quiet: Duration) -> String {
         while let Ok(bytes) = self.written.recv_timeout(quiet) {
             self.take(&bytes);
@@ -140,12 +139,12 @@ impl Terminal {
         std::mem::take(&mut self.pending)
     }
 
-    /// Waits for the end of the program.
+    /// Waits for the program to exit.
     pub fn wait_end(&mut self) -> Result<ExitStatus> {
         wait::until("the program to end", LIMIT, || Ok(self.program.try_wait()?))
     }
 
-    /// Waits for the end of the program, which must be a good one.
+    /// Waits for the program to exit, and requires success.
     pub fn finish(mut self) -> Result<()> {
         let status = self.wait_end()?;
         ensure!(status.success(), "the program ended with {status}: {:?}", self.pending);
@@ -156,7 +155,7 @@ impl Terminal {
         self.rest.extend_from_slice(bytes);
         let whole = match std::str::from_utf8(&self.rest) {
             Ok(_) => self.rest.len(),
-            // What is no beginning of a character either is shown as it is.
+            // Invalid UTF-8 cannot be completed by later bytes, so pass it on.
             Err(error) if error.error_len().is_some() => self.rest.len(),
             Err(error) => error.valid_up_to(),
         };
@@ -167,19 +166,19 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The program may have exited already.
         let _ = self.program.kill();
         let _ = self.program.wait();
     }
 }
 
-/// Reads what the program writes, on a thread of its own that ends with the program.
+/// Reads the program's output on a thread that ends with the program.
 fn listen(person: OwnedFd) -> Result<Receiver<Vec<u8>>> {
     let (sender, written) = mpsc::channel();
     let mut person = File::from(person);
     thread::Builder::new().name("terminal".to_owned()).spawn(move || {
         let mut buffer = [0; 4096];
-        // The read fails when no program holds the other side any more.
+        // The read fails once no process has the other side open.
         while let Ok(length @ 1..) = person.read(&mut buffer) {
             if sender.send(buffer[..length].to_vec()).is_err() {
                 return;
@@ -189,7 +188,7 @@ fn listen(person: OwnedFd) -> Result<Receiver<Vec<u8>>> {
     Ok(written)
 }
 
-/// The text without the signs by which terminals are commanded: colours, cursor, modes.
+/// Strips terminal escape sequences (colours, cursor movement, modes) from the text.
 pub fn plain(text: &str) -> String {
     let mut plain = String::new();
     let mut chars = text.chars().peekable();
@@ -224,7 +223,7 @@ mod tests {
     #[test]
     fn ctrl_c_interrupts_the_program() {
         let mut command = Command::new("sh");
-        // A Ctrl-C while a shell forks may be lost on the child, for which the shell then waits.
+        // Use `exec`: if Ctrl-C arrives during a fork, the child may miss it and the shell waits.
         command.arg("-c").arg("echo ready; exec sleep 60");
         let mut terminal = Terminal::start(&command).unwrap();
         terminal.expect("ready").unwrap();

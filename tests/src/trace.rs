@@ -1,25 +1,23 @@
-//! What a node asked the kernel for, in which order; read from the output of `strace`.
+//! Parses `strace` output to check the order of a node's system calls.
 //!
-//! The tracer stops a thread at the begin and at the end of each call and writes both down one
-//! after another, so the order of its lines keeps every cause before its effect. A client marks
-//! each write with a text of its own, which is in the request and in the record of the log.
+//! `strace` stops a thread at the start and end of each call and logs these events serially, so its
+//! line order respects causality. A client tags each write with a unique marker, which appears in
+//! both the request and the WAL record.
 //!
 //! ```text
 //! read(socket, mark) ends | write(log, mark) ends | fdatasync(log) begins .. ends | write(socket)
 //!       arrived                  logged                      synced                  answered
 //! ```
 //!
-//! Law checked: of every write these four happen in this order. A client has at most one request
-//! under way on a connection.
-//!
-//! Pure: takes the text of the trace.
+//! Checked invariant: these four events occur in this order for every write. A client has at most
+//! one request in flight per connection.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The tracer with its options; the output file and the command follow.
+/// The `strace` command line. The output file and the traced command follow.
 ///
-/// The node stays a direct child of the test (`-D`) and stops at the traced calls only.
+/// The node stays a direct child of the test (`-D`) and stops only at the traced calls.
 pub const COMMAND: &[&str] = &[
     "strace",
     "-D",
@@ -37,13 +35,13 @@ const READS: &[&str] = &["read", "readv", "recvfrom", "recvmsg"];
 const WRITES: &[&str] = &["write", "writev", "pwrite64", "sendto", "sendmsg"];
 const SYNCS: &[&str] = &["fdatasync", "fsync"];
 
-/// One call that came to its end.
+/// A completed system call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
     name: String,
-    /// The file or the connection, as the tracer names it.
+    /// The file or connection, as `strace` names it.
     object: String,
-    /// Everything that the tracer says of it, the bytes that were moved included.
+    /// The full trace text of the call, including the transferred bytes.
     text: String,
     /// The line at which it began.
     begin: usize,
@@ -52,18 +50,18 @@ pub struct Call {
     result: i64,
 }
 
-/// A request and its answer on one connection.
+/// A request and its response on one connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exchange {
-    /// The bytes of the request, as the tracer writes them.
+    /// The bytes of the request, as `strace` prints them.
     request: String,
     /// When the last byte of the request was read.
     arrived: usize,
-    /// When the first byte of the answer was given to the kernel.
+    /// When the first byte of the response was passed to the kernel.
     answered: usize,
 }
 
-/// The calls of a trace that came to their end, in the order in which they began.
+/// Returns the completed calls of a trace, in order of their start.
 pub fn calls(trace: &str) -> Vec<Call> {
     let mut pending = BTreeMap::<&str, Call>::new();
     let mut calls = Vec::new();
@@ -108,14 +106,14 @@ pub fn exchanges(calls: &[Call], client_port: u16) -> Vec<Exchange> {
     exchanges
 }
 
-/// How many times the log was synced.
+/// Counts the syncs of the WAL.
 pub fn sync_count(calls: &[Call]) -> usize {
     calls.iter().filter(|call| is_log_sync(call)).count()
 }
 
-/// Whether the request with this mark was logged and then synced between arrival and answer.
+/// Whether the request with this marker was logged and then synced before its response.
 ///
-/// `None` if no exchange has the mark.
+/// Returns `None` if no exchange contains the marker.
 pub fn is_synced(calls: &[Call], exchanges: &[Exchange], mark: &str) -> Option<bool> {
     let exchange = exchanges.iter().find(|exchange| exchange.request.contains(mark))?;
     let is_log_write = |call: &&Call| WRITES.contains(&call.name.as_str()) && is_log(&call.object);
@@ -138,7 +136,7 @@ fn is_log(object: &str) -> bool {
     Path::new(object).extension().is_some_and(|extension| extension == "log")
 }
 
-/// `name(3<object>, …` with or without its result.
+/// Parses `name(3<object>, …`, with or without a result.
 fn begun(event: &str, at: usize) -> Option<Call> {
     let (name, arguments) = event.split_once('(')?;
     let (_, object) = arguments.split_once('<')?;
@@ -154,7 +152,7 @@ fn begun(event: &str, at: usize) -> Option<Call> {
     })
 }
 
-/// The number after the last `= `; an error of the kernel is -1.
+/// Parses the number after the last `= `. A failed call yields -1.
 fn result(event: &str) -> i64 {
     let number = event.rsplit_once("= ").map(|(_, result)| result.split(' ').next());
     number.flatten().and_then(|number| number.parse().ok()).unwrap_or(-1)

@@ -1,4 +1,4 @@
-//! Time in tests: every wait has a limit, and says what it waited for when it fails.
+//! Clocks and polling for tests. Every wait has a timeout, and its error says what it waited for.
 
 use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, bail};
 
-/// How often a condition is looked at again.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The monotonic clock.
@@ -26,26 +26,26 @@ pub fn wall_us() -> i64 {
     i64::try_from(since.as_micros()).expect("no test runs in 292 000 years")
 }
 
-/// How long a test runs: as many seconds as the environment names, or else the usual time.
+/// Reads a duration in seconds from the environment variable `name`, defaulting to `usual`.
 pub fn duration_of(name: &str, usual: Duration) -> Result<Duration> {
-    #[expect(clippy::disallowed_methods, reason = "a long run asks for more than a short one")]
+    #[expect(clippy::disallowed_methods, reason = "long runs are configured by the environment")]
     match std::env::var(name) {
         Ok(seconds) => {
             let seconds = seconds.parse();
-            Ok(Duration::from_secs(seconds.with_context(|| format!("{name} is no number"))?))
+            Ok(Duration::from_secs(seconds.with_context(|| format!("{name} is not a number"))?))
         }
         Err(_) => Ok(usual),
     }
 }
 
-/// How often a test does something: as often as the environment asks for, or else as usual.
+/// Reads a count from the environment variable `name`, defaulting to `usual`.
 pub fn count_of(name: &str, usual: usize) -> Result<usize> {
     let Some(count) = std::env::var_os(name) else { return Ok(usual) };
     let count = count.to_str().and_then(|count| count.parse().ok());
-    count.with_context(|| format!("{name} is no number"))
+    count.with_context(|| format!("{name} is not a number"))
 }
 
-/// Looks again and again until `probe` has an answer; an error of `probe` ends the wait.
+/// Polls until `probe` returns a value. An error from `probe` ends the wait.
 pub fn until<T>(
     what: &str,
     limit: Duration,
@@ -57,38 +57,38 @@ pub fn until<T>(
             return Ok(found);
         }
         if start.elapsed() > limit {
-            bail!("waited {limit:?} in vain for {what}");
+            bail!("timed out after {limit:?} waiting for {what}");
         }
         thread::sleep(PAUSE);
     }
 }
 
-/// Looks again and again until `probe` succeeds, and passes on its last error.
+/// Retries `probe` until it succeeds. On timeout, returns its last error.
 pub fn until_ok<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Result<T>) -> Result<T> {
     let start = now();
     loop {
         match probe() {
             Ok(found) => return Ok(found),
             Err(error) if start.elapsed() > limit => {
-                return Err(error.context(format!("waited {limit:?} in vain for {what}")));
+                return Err(error.context(format!("timed out after {limit:?} waiting for {what}")));
             }
             Err(_) => thread::sleep(PAUSE),
         }
     }
 }
 
-/// What a command that ran to its end left behind.
+/// The result of a finished command.
 #[derive(Debug)]
 pub struct Outcome {
-    /// How it ended.
+    /// The exit status.
     pub status: ExitStatus,
-    /// What it wrote to stdout.
+    /// The standard output.
     pub stdout: String,
-    /// What it wrote to stderr.
+    /// The standard error output.
     pub stderr: String,
 }
 
-/// Runs a command to its end, and kills it at the limit.
+/// Runs a command to completion, and kills it after `limit`.
 pub fn run(command: &mut Command, limit: Duration) -> Result<Outcome> {
     let (stdout, stderr) = (tempfile::NamedTempFile::new()?, tempfile::NamedTempFile::new()?);
     let mut child = command

@@ -1,14 +1,14 @@
-//! One process that adds and removes items of a cart through the driver, and says what it does:
-//! `shopper NAME SEED HOST…`. It ends when its stdin does.
+//! A client process that adds and removes cart items through the driver and logs each step. Usage:
+//! `shopper NAME SEED HOST…`. It exits when stdin closes.
 //!
 //! ```text
-//! add tried ITEM      before it writes      siblings N      how many versions it saw
-//! add done ITEM       acknowledged          revived ITEM    an item that it had seen removed is back
+//! add tried ITEM      before the write      siblings N      number of versions seen
+//! add done ITEM       acknowledged          revived ITEM    a removed item has reappeared
 //! remove tried ITEM                         refused WHY     nothing was written
-//! remove done ITEM                          unknown WHY     the write may live on
+//! remove done ITEM                          unknown WHY     the write may have been applied
 //! ```
 
-#![expect(clippy::print_stdout, reason = "its parent reads what it says")]
+#![expect(clippy::print_stdout, reason = "the parent process reads stdout")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use starling_tests::doors::BehindProxies;
 use starling_tests::{Chance, Consistency};
 use tokio::io::AsyncReadExt as _;
 
-/// How long it rests between two acts.
+/// Pause between two actions.
 const REST: Duration = Duration::from_millis(15);
-/// No node takes longer to answer.
+/// Request timeout, longer than any server timeout.
 const REQUEST_LIMIT: Duration = Duration::from_secs(12);
 
 #[derive(Debug, Default, DeserializeRow, SerializeRow)]
@@ -50,7 +50,7 @@ async fn main() -> Result<()> {
 }
 
 async fn wait_for_end(is_over: &AtomicBool) {
-    // It ends, or it fails: either way nobody listens any more.
+    // End of input and a read error both mean that the parent is gone.
     let _ = tokio::io::stdin().read(&mut [0]).await;
     is_over.store(true, Ordering::Relaxed);
 }
@@ -60,7 +60,7 @@ struct Shopper {
     chance: Chance,
     session: CausalSession,
     added: usize,
-    /// What this session has seen leave the cart.
+    /// The items that this session has removed.
     gone: BTreeSet<String>,
 }
 
@@ -91,7 +91,7 @@ impl Shopper {
         Ok(left)
     }
 
-    /// Removes one of the items that are there, whoever has added it.
+    /// Removes a random item, which any shopper may have added.
     async fn remove(&mut self) -> Result<Versions<Cart>, TableError> {
         let (chance, mut taken) = (&mut self.chance, None);
         let take = |cart: &mut Cart| {
@@ -111,7 +111,7 @@ impl Shopper {
         Ok(left)
     }
 
-    /// Looks at what a write has left.
+    /// Reports the sibling count and any revived items after a write.
     fn look(&self, left: Versions<Cart>) {
         println!("siblings {}", left.len());
         let cart = left.resolve(&joined()).unwrap_or_default();
@@ -125,7 +125,7 @@ fn cart(session: &CausalSession) -> driver::RowRef<'_, (&'static str,)> {
     session.table("shop.carts").at(Consistency::One).key(("family",))
 }
 
-/// How two carts become one.
+/// Returns the resolver that merges sibling carts.
 fn joined() -> impl resolve::Resolve<Cart> {
     resolve::union_of(|cart: &mut Cart| &mut cart.items)
 }

@@ -1,5 +1,4 @@
-//! One `starling serve` process, its data directory and its log; and the disk of that directory, if its
-//! power can be cut.
+//! One `starling serve` process with its data directory, its log and an optional power-cut disk.
 
 use std::fs::{self, File};
 use std::net::IpAddr;
@@ -12,7 +11,7 @@ use uuid::Uuid;
 
 use crate::{Chance, Client, Consistency, PowerDisk, Tear, admin, log, wait};
 
-/// SIGTERM ends a node within 10 s; three times that on a busy machine.
+/// Shutdown timeout. SIGTERM stops a node within 10 s; a busy machine gets three times that.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// How a node is run.
@@ -26,7 +25,7 @@ pub(super) struct Plan {
     pub settings: Vec<String>,
 }
 
-/// One node: a process now and then, and what outlives it.
+/// One node: its process, if it is running, and the state that outlives the process.
 #[derive(Debug)]
 pub struct Node {
     plan: Plan,
@@ -40,13 +39,13 @@ impl Node {
         Ok(Self { plan, process: None, disk: None })
     }
 
-    /// Puts the data directory on a disk of its own, whose power can be cut.
+    /// Puts the data directory on a dedicated disk whose power can be cut.
     pub(super) fn take_disk(&mut self, chance: Chance) -> Result<()> {
         self.disk = Some(PowerDisk::mount(&self.data_dir(), chance)?);
         Ok(())
     }
 
-    /// Gives that disk up, with all that is on it.
+    /// Unmounts the power-cut disk and discards its contents.
     pub(super) fn drop_disk(&mut self) {
         self.disk = None;
     }
@@ -56,12 +55,12 @@ impl Node {
         self.plan.address
     }
 
-    /// Where the node keeps everything.
+    /// Returns the data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.plan.home.join("data")
     }
 
-    /// Where the node's stdout and stderr go, over all its starts.
+    /// Returns the file that collects the node's stdout and stderr over all its starts.
     pub fn log_path(&self) -> PathBuf {
         self.plan.home.join("log")
     }
@@ -76,29 +75,29 @@ impl Node {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Whether the node was started and not ended since.
+    /// Whether the node has been started and not stopped since.
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
     /// The id of the process.
     pub fn process_id(&self) -> Result<u32> {
-        Ok(self.process.as_ref().context("the node does not run")?.id())
+        Ok(self.process.as_ref().context("the node is not running")?.id())
     }
 
-    /// Gives this node another seed than its cluster has, from its next start on.
+    /// Replaces one of this node's seed addresses, from its next start on.
     pub fn replace_seed(&mut self, index: usize, seed: &str) {
         seed.clone_into(&mut self.plan.seeds[index]);
     }
 
-    /// Gives this node another program, from its next start on.
+    /// Replaces this node's binary, from its next start on.
     pub fn replace_program(&mut self, program: PathBuf) {
         self.plan.binary = program;
     }
 
-    /// Starts the process, and waits for nothing.
+    /// Starts the process without waiting for readiness.
     pub fn start(&mut self) -> Result<()> {
-        ensure!(self.process.is_none(), "{} runs already", self.plan.address);
+        ensure!(self.process.is_none(), "{} is already running", self.plan.address);
         let log = File::options().append(true).create(true).open(self.log_path())?;
         let mut command = self.command();
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -107,21 +106,21 @@ impl Node {
         Ok(())
     }
 
-    /// Kills the process with SIGKILL and waits for its end.
+    /// Kills the process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) -> Result<()> {
         self.send_kill()?;
         self.reap()
     }
 
-    /// Kills the process, if it runs, at the moment at which its disk loses its power, and waits for
-    /// nothing.
+    /// Cuts the disk's power and kills the process, if it is running, at the same instant. Does not
+    /// wait for the exit.
     pub fn lose_power(&mut self, tear: Tear) -> Result<()> {
         let process = self.process.as_mut();
         let kill = || process.map_or(Ok(()), |process| Ok(process.kill()?));
         self.disk.as_mut().context("no power disk")?.cut(tear, kill)
     }
 
-    /// Waits for the end of the process, and gives its disk the power back.
+    /// Waits for the process to exit, then restores the disk's power.
     pub fn restore_power(&mut self) -> Result<()> {
         self.reap()?;
         self.disk.as_mut().context("no power disk")?.restore()
@@ -132,7 +131,7 @@ impl Node {
         self.disk.as_ref().context("no power disk")
     }
 
-    /// Asks the process to end, with SIGTERM, and wants it to do so in good order.
+    /// Sends SIGTERM and requires a clean exit.
     pub fn stop(&mut self) -> Result<()> {
         self.signal("TERM")?;
         let status = self.wait_end(STOP_LIMIT)?;
@@ -140,7 +139,7 @@ impl Node {
         Ok(())
     }
 
-    /// Stops the process for a while, with SIGSTOP.
+    /// Pauses the process with SIGSTOP.
     pub fn pause(&self) -> Result<()> {
         self.signal("STOP")
     }
@@ -158,7 +157,7 @@ impl Node {
         Ok(())
     }
 
-    /// Puts the copy in the place of the data directory of a node that is down.
+    /// Replaces the data directory of a stopped node with the copy from [`Node::back_up`].
     pub fn go_back(&self) -> Result<()> {
         self.empty()?;
         Ok(fs::rename(self.backup(), self.data_dir())?)
@@ -170,11 +169,11 @@ impl Node {
 
     /// Removes the data directory of a node that does not run.
     pub fn empty(&self) -> Result<()> {
-        ensure!(self.process.is_none(), "{} still runs", self.plan.address);
+        ensure!(self.process.is_none(), "{} is still running", self.plan.address);
         Ok(fs::remove_dir_all(self.data_dir())?)
     }
 
-    /// Waits until the node says that it is ready.
+    /// Waits until the node is ready.
     pub fn wait_ready(&mut self, limit: Duration) -> Result<()> {
         let address = self.plan.address;
         wait::until(&format!("{address} to be ready"), limit, || {
@@ -183,10 +182,10 @@ impl Node {
         })
     }
 
-    /// Waits until the process has ended by itself.
+    /// Waits until the process exits on its own.
     pub fn wait_end(&mut self, limit: Duration) -> Result<ExitStatus> {
         let address = self.plan.address;
-        let child = self.process.as_mut().context("the node does not run")?;
+        let child = self.process.as_mut().context("the node is not running")?;
         let status = wait::until(&format!("{address} to end"), limit, || Ok(child.try_wait()?))?;
         self.process = None;
         Ok(status)
@@ -197,7 +196,7 @@ impl Node {
         Client::connect(self.plan.address)
     }
 
-    /// The version of the schema that the node shows to drivers.
+    /// Returns the schema version that the node reports to drivers.
     pub fn schema_version(&self) -> Result<Uuid> {
         let query = "SELECT schema_version FROM system.local WHERE key = 'local'";
         self.client()?.rows_at(query, Consistency::One)?.uuid(0, "schema_version")
@@ -214,7 +213,7 @@ impl Node {
     }
 
     pub(super) fn send_kill(&mut self) -> Result<()> {
-        Ok(self.process.as_mut().context("the node does not run")?.kill()?)
+        Ok(self.process.as_mut().context("the node is not running")?.kill()?)
     }
 
     pub(super) fn reap(&mut self) -> Result<()> {
@@ -224,7 +223,7 @@ impl Node {
         Ok(())
     }
 
-    /// Kills and waits, whatever happens: nothing may outlive its test.
+    /// Kills and reaps the process, logging any error. No process may outlive its test.
     pub(super) fn drop_process(&mut self) {
         if let Some(mut child) = self.process.take() {
             let ended = child.kill().and_then(|()| child.wait());
@@ -265,7 +264,7 @@ impl Node {
     }
 
     fn expect_alive(&mut self) -> Result<()> {
-        let child = self.process.as_mut().context("the node does not run")?;
+        let child = self.process.as_mut().context("the node is not running")?;
         if let Some(status) = child.try_wait()? {
             self.process = None;
             let log = self.log()?;

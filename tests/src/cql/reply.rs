@@ -1,4 +1,4 @@
-//! What a node answers, read from the bytes of protocol v4.
+//! Decodes protocol v4 responses.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -15,14 +15,14 @@ const HAS_WARNINGS: u8 = 0x08;
 const GLOBAL_TABLE: i32 = 1;
 const MORE_PAGES: i32 = 2;
 
-/// An answer.
+/// A response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// To STARTUP.
+    /// The response to STARTUP.
     Ready,
-    /// To OPTIONS.
+    /// The response to OPTIONS.
     Supported,
-    /// Done, and nothing to say.
+    /// Success without a result.
     Void,
     /// Rows of a SELECT or of RETURNING.
     Rows(Rows),
@@ -32,7 +32,7 @@ pub enum Reply {
     Prepared(Vec<u8>),
     /// The schema changed.
     SchemaChange,
-    /// Not done.
+    /// An error.
     Refused(Refusal),
 }
 
@@ -41,20 +41,20 @@ pub enum Reply {
 pub struct Refusal {
     /// The code of the protocol, such as 0x2200 for an invalid statement.
     pub code: i32,
-    /// What people read.
+    /// The error message.
     pub message: String,
     /// For Unavailable: required and alive. For timeouts and failures: received and required.
     pub counts: Option<(i32, i32)>,
 }
 
-/// Rows as they came: cells are the bytes of the protocol, `None` for null.
+/// Raw rows. Cells are in protocol encoding, and `None` is null.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rows {
     /// The names of the columns.
     pub columns: Vec<String>,
-    /// The types of the columns; of a collection or tuple, those within it as well.
+    /// The type codes of each column, followed by those of nested types.
     pub types: Vec<Vec<u16>>,
-    /// The same as types of the language; none of a class that tests do not know.
+    /// The CQL type of each column, or `None` for an unknown custom class.
     pub kinds: Vec<Option<CqlType>>,
     /// Row by row, in the order of the columns.
     pub cells: Vec<Vec<Option<Vec<u8>>>>,
@@ -68,7 +68,7 @@ impl Rows {
         self.cells.len()
     }
 
-    /// Each row as people read it, `1 | a | null`.
+    /// Formats each row as text, such as `1 | a | null`.
     pub fn shown(&self) -> Result<Vec<String>> {
         let shown = |(at, cell): (usize, &Option<Vec<u8>>)| {
             let kind = self.kinds[at].as_ref();
@@ -104,7 +104,7 @@ impl Rows {
         Ok(i32::from_be_bytes(self.bytes(row, column)?.try_into()?))
     }
 
-    /// A whole number of four or eight bytes in the column at this place, counted from 0.
+    /// Returns a 4-byte or 8-byte integer from the column with this zero-based index.
     pub fn integer_at(&self, row: usize, column: usize) -> Result<i64> {
         let cell = self.cells.get(row).and_then(|row| row.get(column)).cloned().flatten();
         let bytes = cell.with_context(|| format!("no number in row {row}, column {column}"))?;
@@ -135,7 +135,7 @@ impl Rows {
     }
 }
 
-/// A value as people write it; a type that tests do not know yet shows its bytes.
+/// Formats a value as text. Values of unknown types are shown as blobs.
 fn show(types: &[u16], kind: Option<&CqlType>, bytes: &[u8]) -> Result<String> {
     Ok(match types {
         _ if kind.is_some_and(|kind| kind.is_empty_value(bytes)) => "''".to_owned(),
@@ -165,7 +165,7 @@ fn show(types: &[u16], kind: Option<&CqlType>, bytes: &[u8]) -> Result<String> {
     })
 }
 
-/// Reads an answer and the warnings that came with it.
+/// Decodes a response and its warnings.
 pub fn read(frame: &Frame) -> Result<(Reply, Vec<String>)> {
     let mut reader = Reader(&frame.body);
     let has_warnings = frame.flags & HAS_WARNINGS != 0;
@@ -175,12 +175,12 @@ pub fn read(frame: &Frame) -> Result<(Reply, Vec<String>)> {
         opcode::READY => Reply::Ready,
         opcode::SUPPORTED => Reply::Supported,
         opcode::RESULT => reader.result()?,
-        other => bail!("an answer with opcode {other:#04x}"),
+        other => bail!("unexpected response opcode {other:#04x}"),
     };
     Ok((reply, warnings))
 }
 
-/// An event in words.
+/// Decodes an event as text.
 pub(super) fn event(frame: &Frame) -> Result<String> {
     ensure!(frame.opcode == opcode::EVENT, "an event with opcode {:#04x}", frame.opcode);
     let mut reader = Reader(&frame.body);
@@ -200,7 +200,7 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count).context("the answer is cut short")?;
+        let (taken, rest) = self.0.split_at_checked(count).context("the response is truncated")?;
         self.0 = rest;
         Ok(taken)
     }
@@ -227,7 +227,7 @@ impl<'a> Reader<'a> {
     }
 
     fn inet(&mut self) -> Result<SocketAddr> {
-        let [length] = self.take(1)? else { bail!("one byte is one byte") };
+        let [length] = self.take(1)? else { bail!("expected one length byte") };
         let address: IpAddr = match self.take((*length).into())? {
             [a, b, c, d] => [*a, *b, *c, *d].into(),
             long => <[u8; 16]>::try_from(long)?.into(),
@@ -295,7 +295,7 @@ impl<'a> Reader<'a> {
         Ok(Rows { columns, types, kinds, cells, paging_state })
     }
 
-    /// Reads a type, and adds its number and those of the types within it.
+    /// Reads a type, and appends its code and those of its nested types to `found`.
     fn column_type(&mut self, found: &mut Vec<u16>) -> Result<Option<CqlType>> {
         let code = self.short()?;
         found.push(code);
@@ -329,7 +329,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The vector that a class of Cassandra's stands for, if it is one of a type without parameters.
+/// Parses Cassandra's class name of a vector whose element type is native.
 fn vector(class: &str) -> Option<CqlType> {
     let class = class.strip_prefix("org.apache.cassandra.db.marshal.VectorType(")?;
     let (of, len) = class.strip_suffix(')')?.split_once(" , ")?;

@@ -1,7 +1,7 @@
 use super::Guarantee::{MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads};
 use super::*;
 
-/// A history that is told in short.
+/// A builder for short histories.
 #[derive(Default)]
 struct Told(RowHistory);
 
@@ -54,7 +54,7 @@ fn a_session_that_sees_all_before_it_is_content() {
 fn a_read_without_the_sessions_own_write_is_found() {
     let told = Told::default().writes(1, "a", &[]).reads(1, &[]);
     assert_eq!(told.broken(), one(ReadYourWrites, 1, "a"));
-    // Another session was promised nothing.
+    // The guarantee does not apply to other sessions.
     assert_eq!(Told::default().writes(1, "a", &[]).reads(2, &[]).broken(), []);
 }
 

@@ -1,39 +1,39 @@
-//! The bytes of one file: as they are read now, and as they lie on the disk.
+//! The contents of one file, both as cached and as durable on disk.
 //!
-//! A write changes the first and marks pages; a sync copies the marked pages to the second. Without
-//! a sync the disk may have written any of the marked pages, and of a page any of its sectors.
+//! A write changes the cached copy and marks pages dirty. A sync copies the dirty pages to disk.
+//! Without a sync, the disk may have written any of the dirty pages, and any sectors of a page.
 //!
 //! ```text
-//! now      [page 0][page 1'][page 2 ]    written, read by everybody
-//! on disk  [page 0][page 1 ]             what a power cut leaves, or with page 1', or with page 2
+//! now      [page 0][page 1'][page 2 ]    visible to readers
+//! on disk  [page 0][page 1 ]             survives a power cut, possibly with page 1' or page 2
 //! dirty             1        2
 //! ```
 //!
-//! Pure: no I/O, no clock; chance is an argument.
+//! This module is pure: no I/O, no clock, and randomness is an argument.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::Chance;
 
-/// What is cached as a whole.
+/// The unit of caching.
 const PAGE: usize = 4096;
 
-/// What a disk writes as a whole.
+/// The unit of atomic disk writes.
 const SECTOR: usize = 512;
 
 type Page = Arc<[u8; PAGE]>;
 
-/// A file that is cached and lies on a disk.
+/// A file's cached and durable contents.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Content {
     now: Bytes,
     on_disk: Bytes,
-    /// Pages that differ between the two, or did at some time since the last sync.
+    /// Pages modified since the last sync.
     dirty: BTreeSet<usize>,
 }
 
-/// Bytes by pages; a page that is not there is full of zeros.
+/// Bytes stored by page. A missing page reads as zeros.
 #[derive(Debug, Clone, Default)]
 struct Bytes {
     len: usize,
@@ -41,7 +41,7 @@ struct Bytes {
 }
 
 impl Content {
-    /// How long the file is now.
+    /// Returns the current length of the file.
     pub(super) fn len(&self) -> usize {
         self.now.len
     }
@@ -63,7 +63,7 @@ impl Content {
         out
     }
 
-    /// Writes `bytes` at `offset`, behind the end too.
+    /// Writes `bytes` at `offset`, extending the file if needed.
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         if end > self.now.len {
@@ -80,20 +80,20 @@ impl Content {
         }
     }
 
-    /// Cuts the file off, or fills it up with zeros.
+    /// Truncates the file, or extends it with zeros.
     pub(super) fn resize(&mut self, len: usize) {
         let touched = len.min(self.now.len) / PAGE..self.now.pages.len().max(len.div_ceil(PAGE));
         self.now.resize(len);
         self.dirty.extend(touched);
     }
 
-    /// Whether a power cut now could change the file.
+    /// Whether the file has no unsynced changes.
     #[cfg(test)]
     pub(super) fn is_synced(&self) -> bool {
         self.dirty.is_empty()
     }
 
-    /// Brings everything to the disk.
+    /// Makes all changes durable.
     pub(super) fn sync(&mut self) {
         self.on_disk.resize(self.now.len);
         for page in std::mem::take(&mut self.dirty) {
@@ -101,14 +101,14 @@ impl Content {
         }
     }
 
-    /// The power is gone: what was not synced is lost.
+    /// Simulates a power cut that loses all unsynced changes.
     pub(super) fn lose(&mut self) {
         self.dirty.clear();
         self.now = self.on_disk.clone();
     }
 
-    /// The power is gone, but the disk had written some of the dirty pages: either the first ones,
-    /// the last of them only in part, or any. What of the file's growth was written counts.
+    /// Simulates a power cut after some dirty pages were written: a prefix or a random subset, the
+    /// last page possibly in part. The file grows to cover the written pages.
     pub(super) fn tear(&mut self, chance: &mut Chance) {
         let dirty: Vec<_> = std::mem::take(&mut self.dirty).into_iter().collect();
         let written: Vec<_> = if chance.below(2) == 0 {
@@ -236,7 +236,7 @@ mod tests {
             content.tear(&mut chance);
             let torn = all(&content);
             assert!(torn.len() >= 3 * PAGE && torn.len() <= 5 * PAGE);
-            assert!(torn[..2 * PAGE].iter().all(|byte| *byte == 1), "nobody wrote there again");
+            assert!(torn[..2 * PAGE].iter().all(|byte| *byte == 1), "synced pages are unchanged");
             for sector in torn[2 * PAGE..].chunks(SECTOR) {
                 assert!(sector.iter().all(|byte| *byte == sector[0]), "a sector is never torn");
             }

@@ -1,17 +1,18 @@
-//! A disk with a journaling file system: files and directories as they are seen now, and as a power
-//! cut would leave them.
+//! A model of a journaling file system, with the visible and the durable state of each file and
+//! directory.
 //!
 //! ```text
-//! fsync, fdatasync of a file     its bytes and its length are on the disk; its name need not be
-//! fsync of a directory           its names are on the disk; the bytes behind them need not be
-//! create, rename, unlink         seen at once, on the disk with the next fsync of the directory
+//! fsync, fdatasync of a file     makes its data and length durable, but not its directory entry
+//! fsync of a directory           makes its entries durable, but not the files' data
+//! create, rename, unlink         visible at once, durable after the next fsync of the directory
 //! ```
 //!
-//! Law: names reach the disk in the order in which they were changed, and a rename as a whole; bytes
-//! in any order; names and bytes independently. This is less than ext4 and XFS promise, and what POSIX
-//! does. A rename from one directory to another is refused, for it would tie two directories together.
+//! Invariant: directory changes become durable in order, and a rename is atomic. File data becomes
+//! durable in any order, independently of directory changes. This is what POSIX guarantees, and
+//! less than ext4 and XFS do. A rename across directories is rejected, because it would couple two
+//! directories.
 //!
-//! Pure: no I/O, no clock; chance is an argument. Caller: [`super::serve`].
+//! This module is pure: no I/O, no clock, and randomness is an argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -21,10 +22,10 @@ use rustix::io::Errno;
 use super::content::Content;
 use crate::Chance;
 
-/// The number of the directory that everything lies in.
+/// The inode number of the root directory.
 pub(super) const ROOT: u64 = 1;
 
-/// A file or a directory, by a number that is never used again.
+/// A file or a directory. Inode numbers are never reused.
 #[derive(Debug)]
 pub(super) enum Node {
     File(Content),
@@ -36,22 +37,22 @@ pub(super) enum Node {
 pub(super) struct Directory {
     names: Names,
     on_disk: Names,
-    /// What happened since the last sync, in order.
+    /// The changes since the last sync, in order.
     journal: Vec<Change>,
 }
 
 type Names = BTreeMap<OsString, u64>;
 
-/// Names that are set or taken away together.
+/// Directory entries that are set or removed atomically.
 #[derive(Debug, Clone)]
 struct Change(Vec<(OsString, Option<u64>)>);
 
-/// What a power cut leaves of that which was not synced.
+/// How much unsynced data survives a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tear {
     /// Nothing.
     Clean,
-    /// Whatever the disk had written by itself: some pages, and some of the changes of names.
+    /// A random part: some pages and some directory changes.
     Torn,
 }
 
@@ -60,9 +61,9 @@ pub enum Tear {
 pub(super) struct Disk {
     nodes: BTreeMap<u64, Node>,
     next: u64,
-    /// How often each file is open.
+    /// The number of open handles of each file.
     open: BTreeMap<u64, usize>,
-    /// Nodes that lost a name and may be nobody's by now.
+    /// Inodes that lost a directory entry and may now be unreferenced.
     nameless: BTreeSet<u64>,
 }
 
@@ -91,7 +92,7 @@ impl Disk {
         }
     }
 
-    /// The node of this name.
+    /// Looks up a name in a directory.
     pub(super) fn find(&self, parent: u64, name: &OsStr) -> Result<u64, Errno> {
         self.names(parent)?.get(name).copied().ok_or(Errno::NOENT)
     }
@@ -104,7 +105,7 @@ impl Disk {
         }
     }
 
-    /// Makes a file or a directory.
+    /// Creates a file or a directory.
     pub(super) fn make(&mut self, parent: u64, name: &OsStr, node: Node) -> Result<u64, Errno> {
         if self.names(parent)?.contains_key(name) {
             return Err(Errno::EXIST);
@@ -116,7 +117,7 @@ impl Disk {
         Ok(number)
     }
 
-    /// Takes a name of a file away.
+    /// Removes a file's directory entry.
     pub(super) fn unlink(&mut self, parent: u64, name: &OsStr) -> Result<(), Errno> {
         let number = self.find(parent, name)?;
         if matches!(self.node(number)?, Node::Directory(_)) {
@@ -125,7 +126,7 @@ impl Disk {
         self.forget(parent, name, number)
     }
 
-    /// Takes an empty directory away.
+    /// Removes an empty directory.
     pub(super) fn remove_directory(&mut self, parent: u64, name: &OsStr) -> Result<(), Errno> {
         let number = self.find(parent, name)?;
         if !self.names(number)?.is_empty() {
@@ -134,7 +135,7 @@ impl Disk {
         self.forget(parent, name, number)
     }
 
-    /// Gives a node another name, in the place of what has that name now.
+    /// Renames an entry, replacing any entry that has the new name.
     pub(super) fn rename(&mut self, parent: u64, old: &OsStr, new: &OsStr) -> Result<(), Errno> {
         let number = self.find(parent, old)?;
         if let Ok(replaced) = self.find(parent, new) {
@@ -159,7 +160,7 @@ impl Disk {
         }
     }
 
-    /// Brings the bytes of a file, or the names of a directory, to the disk.
+    /// Makes a file's data or a directory's entries durable.
     pub(super) fn sync(&mut self, number: u64) -> Result<(), Errno> {
         match self.nodes.get_mut(&number) {
             Some(Node::File(content)) => content.sync(),
@@ -173,7 +174,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The power is gone. What is left is what everybody sees from now on.
+    /// Simulates a power cut. The surviving state becomes the visible state.
     pub(super) fn cut_power(&mut self, tear: Tear, chance: &mut Chance) {
         for node in self.nodes.values_mut() {
             match (node, tear) {
@@ -204,7 +205,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Drops what nobody can come back to: it has no name, now or on the disk, and is not open.
+    /// Frees the inodes that are not open and have no entry, visible or durable.
     fn drop_nameless(&mut self) {
         loop {
             let mut named = BTreeSet::from([ROOT]);
@@ -234,7 +235,7 @@ impl Directory {
         self.journal.push(change);
     }
 
-    /// Loses all that was not synced, but for the first `written` changes.
+    /// Discards all unsynced changes except the first `written`.
     fn lose(&mut self, written: usize) {
         for change in self.journal.drain(..).take(written) {
             change.apply(&mut self.on_disk);
@@ -242,7 +243,7 @@ impl Directory {
         self.names.clone_from(&self.on_disk);
     }
 
-    /// What has a name here, or may have one after a power cut.
+    /// Returns the inodes that have an entry here, or may have one after a power cut.
     fn reachable(&self) -> impl Iterator<Item = u64> {
         let changed = self.journal.iter().flat_map(|change| &change.0);
         let changed = changed.filter_map(|(_, number)| *number);

@@ -1,4 +1,4 @@
-//! Something that is mounted, and is so no longer than the test that needs it.
+//! A mount that never outlives its test.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -10,20 +10,20 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::wait;
 
-/// How long whoever used a mount may take to let go of it.
+/// How long to wait for the users of a mount to release it.
 const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 
-/// A mounted directory; unmounted with this value, or when this process ends, however that ends.
+/// A mounted directory. It is unmounted on drop, or when this process exits for any reason.
 #[derive(Debug)]
 pub struct Mounted {
     place: PathBuf,
-    /// Waits for the end of its input, and unmounts what is still there then. It is in a process group
-    /// of its own, so that what kills the whole test does not kill it.
+    /// A process that unmounts the directory when its stdin closes. It has its own process group,
+    /// so it survives a kill of the whole test.
     guard: Child,
 }
 
 impl Mounted {
-    /// Takes over what is mounted at `place`.
+    /// Takes ownership of the mount at `place`.
     pub fn guard(place: &Path) -> Result<Self> {
         let script = r#"cat > /dev/null; umount -l "$0" 2> /dev/null"#;
         let guard = Command::new("sh")
@@ -38,27 +38,29 @@ impl Mounted {
         Ok(Self { place: place.to_owned(), guard })
     }
 
-    /// A file system in memory with room for this many bytes, mounted at `place`.
+    /// Mounts a tmpfs of `bytes` bytes at `place`.
     ///
     /// # Errors
-    /// Without the right to mount: only root has it.
+    /// If mounting is not permitted. It requires root.
     pub fn tmpfs(place: &Path, bytes: u64) -> Result<Self> {
         std::fs::create_dir_all(place)?;
         let options = std::ffi::CString::new(format!("size={bytes}"))?;
         mount("starling-test", place, "tmpfs", MountFlags::empty(), Some(options.as_c_str()))
-            .with_context(|| format!("cannot mount a tmpfs at {}: root may", place.display()))?;
+            .with_context(|| {
+                format!("cannot mount a tmpfs at {}: requires root", place.display())
+            })?;
         Self::guard(place)
     }
 }
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // The kernel gives back the files of a dead process a moment after its end.
+        // The kernel releases a process's files slightly after the process exits.
         let unmounted = wait::until_ok("the end of a mount", RELEASE_LIMIT, || {
             Ok(unmount(&self.place, UnmountFlags::empty())?)
         });
         if unmounted.is_err() {
-            // Somebody still uses it: their requests fail from now on, and nobody finds it any more.
+            // The mount is still busy: fail its pending requests and detach it.
             let _ = unmount(&self.place, UnmountFlags::FORCE);
             let _ = unmount(&self.place, UnmountFlags::DETACH);
         }

@@ -1,7 +1,7 @@
-//! The disk as the kernel asks for it.
+//! The FUSE server of the power-cut disk.
 //!
-//! Every request passes one gate: while the power is off it waits, so that nothing which happens after
-//! the cut is ever answered, and is refused once its process is dead. Caller: [`super`].
+//! Every request passes one gate. While the power is off, the request blocks, so no operation after
+//! the cut ever succeeds. It fails once its process has been killed.
 
 use std::ffi::{OsStr, OsString};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -18,14 +18,14 @@ use super::content::Content;
 use super::disk::{Directory, Disk, Node};
 use crate::Chance;
 
-/// Nobody changes the disk but by requests, so the kernel may remember all that it was told.
+/// The kernel's cache lifetime. It can be long because only FUSE requests change the disk.
 const FOR_EVER: Duration = Duration::from_hours(24);
 
 const BLOCK: u32 = 4096;
-/// What the disk says that it has; the tests never fill it.
+/// The reported capacity in blocks. The tests never fill it.
 const BLOCKS: u64 = 1 << 22;
 
-/// `FALLOC_FL_KEEP_SIZE`: room is asked for, or given back behind the end; no byte changes.
+/// `FALLOC_FL_KEEP_SIZE`: reserves or releases space past the end without changing the contents.
 const KEEPS_SIZE: i32 = 1;
 
 /// A disk, and whether it has power.
@@ -49,25 +49,25 @@ enum Power {
     On,
     /// Requests wait.
     Off,
-    /// Requests are refused: whoever made them is dead.
+    /// Requests fail, because their process has been killed.
     Refusing,
 }
 
 impl Powered {
-    /// From now on no request comes back.
+    /// Cuts the power. All later requests block.
     pub(super) fn cut(&self, tear: Tear, chance: &mut Chance) {
         let mut state = self.lock();
         state.power = Power::Off;
         state.disk.cut_power(tear, chance);
     }
 
-    /// Sends the requests away that wait for power, with an error that nobody lives to see.
+    /// Fails the blocked requests. Their process has been killed and never sees the error.
     pub(super) fn refuse(&self) {
         self.lock().power = Power::Refusing;
         self.changed.notify_all();
     }
 
-    /// Serves again, and syncs again.
+    /// Restores the power and lets syncs succeed again.
     pub(super) fn restore(&self) {
         let mut state = self.lock();
         state.power = Power::On;
@@ -92,7 +92,7 @@ impl Powered {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Carries out one request.
+    /// Executes one request.
     fn run<T>(&self, request: impl FnOnce(&mut Disk) -> Result<T, rustix::io::Errno>) -> Reply<T> {
         self.run_state(|state| request(&mut state.disk))
     }
@@ -114,7 +114,7 @@ impl Powered {
 
 type Reply<T> = Result<T, Errno>;
 
-/// What the kernel speaks with.
+/// The FUSE request handler.
 #[derive(Debug)]
 pub(super) struct Server(pub(super) Arc<Powered>);
 
@@ -151,9 +151,9 @@ fn settle(done: Reply<()>, reply: ReplyEmpty) {
     }
 }
 
-/// The size or the offset of a request, which the kernel keeps below what a test can hold.
+/// Converts a request's size or offset to `usize`.
 fn index(offset: u64) -> usize {
-    usize::try_from(offset).expect("this is a machine of 64 bits")
+    usize::try_from(offset).expect("usize has 64 bits")
 }
 
 impl Filesystem for Server {
@@ -302,8 +302,8 @@ impl Filesystem for Server {
         }
     }
 
-    /// A write through a descriptor with `O_SYNC` or `O_DSYNC` is followed by an `fsync`, which the
-    /// kernel asks for by itself; `sync_file_range` promises nothing and asks for nothing.
+    /// For `O_SYNC` and `O_DSYNC`, the kernel follows the write with an `fsync` request.
+    /// `sync_file_range` guarantees nothing and sends no request.
     fn write(
         &self,
         _: &Request,
@@ -327,7 +327,7 @@ impl Filesystem for Server {
     }
 
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
-        reply.ok(); // It is a `close`, which promises nothing.
+        reply.ok(); // A `close` does not imply a sync.
     }
 
     fn release(
@@ -375,7 +375,7 @@ impl Filesystem for Server {
         });
         match listed {
             Ok(mut entries) => {
-                // The number of an entry is its place: what is removed meanwhile moves nobody else.
+                // Use inode numbers as offsets, so that a concurrent unlink shifts no entry.
                 entries.sort_by_key(|(number, ..)| *number);
                 for (number, kind, name) in entries.into_iter().filter(|(it, ..)| *it > offset) {
                     if reply.add(INodeNo(number), number, kind, name) {

@@ -6,7 +6,7 @@ use std::thread;
 use super::*;
 use crate::place;
 
-/// A disk, and where it is.
+/// Returns a temporary directory and a disk mounted in it.
 fn disk() -> (tempfile::TempDir, PowerDisk) {
     let directory = place::scratch("power").unwrap();
     let disk = PowerDisk::mount(&directory.path().join("disk"), Chance::of(1)).unwrap();
@@ -98,7 +98,7 @@ fn whoever_writes_when_the_power_goes_is_not_answered_until_it_is_dead() {
         });
         disk.cut(Tear::Torn, || {
             thread::sleep(std::time::Duration::from_millis(50));
-            assert!(!writer.is_finished(), "nobody is refused before the end");
+            assert!(!writer.is_finished(), "requests block until the kill");
             Ok(())
         })
         .unwrap();

@@ -1,51 +1,49 @@
-//! Equal content that is written more than once, without a context.
+//! Checks identical values that are written more than once without a context.
 //!
-//! Writes without a context are siblings, whatever they hold: a merge that took two of them for one
-//! would lose both where two copies keep different ones. So each acknowledged write is there, and
-//! each unknown one may be.
+//! Writes without a context are siblings even if their values are equal. A merge that collapsed two
+//! of them would lose both when two replicas kept different ones. So every acknowledged write must
+//! be present, and every write with an unknown outcome may be.
 //!
 //! ```text
 //! acknowledged ≤ found ≤ acknowledged + unknown        fewer: stale or lost        more: twin
 //! ```
-//!
-//! Pure.
 
 use std::collections::BTreeMap;
 
 use super::{Fate, Wrong};
 
-/// The writes of one row of a siblings table that nobody replaces, by content.
+/// The writes of one siblings row, by value. These writes are never replaced.
 #[derive(Debug, Default, Clone)]
 pub struct EchoRow(BTreeMap<String, Vec<Fate>>);
 
-/// How often each content must be found at least.
+/// The minimum number of occurrences of each value.
 pub type Owed = BTreeMap<String, usize>;
 
 impl EchoRow {
-    /// Notes that a write of this content begins; the answer is its number for [`EchoRow::end`].
+    /// Records the start of a write. Returns its number for [`EchoRow::end`].
     pub fn begin(&mut self, content: &str) -> usize {
         let fates = self.0.entry(content.to_owned()).or_default();
         fates.push(Fate::Open);
         fates.len() - 1
     }
 
-    /// Notes how a write ended.
+    /// Records the outcome of a write.
     pub fn end(&mut self, content: &str, number: usize, fate: Fate) {
-        self.0.get_mut(content).expect("it has begun")[number] = fate;
+        self.0.get_mut(content).expect("begin was called for this write")[number] = fate;
     }
 
-    /// What a read has to account for that begins now.
+    /// Returns the writes that a read starting now must reflect.
     pub fn owed(&self) -> Owed {
         let acknowledged = |fates: &[Fate]| count(fates, |fate| fate == Fate::Acknowledged);
         self.0.iter().map(|(content, fates)| (content.clone(), acknowledged(fates))).collect()
     }
 
-    /// What is wrong with a read that has found these.
+    /// Returns the violations in a read result.
     pub fn check(&self, owed: &Owed, found: &[String]) -> Vec<Wrong> {
         self.examine(owed, found, Wrong::Stale)
     }
 
-    /// What is wrong with what is found in all replicas when everything is whole again.
+    /// Returns the violations in the final state after healing.
     pub fn check_settled(&self, found: &[String]) -> Vec<Wrong> {
         self.examine(&self.owed(), found, Wrong::Lost)
     }

@@ -1,57 +1,58 @@
-//! A row of a last-write-wins table, each of whose writes has a time of its own.
+//! Checks a row of a last-write-wins table whose writes all have distinct timestamps.
 //!
 //! ```text
-//! found: the promised write with the greatest time, or a later one     ok
-//! anything else                                                        stale or lost
+//! found: the acknowledged write with the greatest timestamp, or a later one     ok
+//! anything else                                                                 stale or lost
 //! ```
 //!
-//! So a promised write may be missing only where a stored, later-stamped one explains it. Where
-//! reads are monotonic, what one has shown is promised to all later ones. Pure.
+//! An acknowledged write may be missing only if a stored write with a later timestamp supersedes
+//! it. If reads are monotonic, a write that one read returned counts as acknowledged for later
+//! reads.
 
 use std::collections::BTreeMap;
 
 use super::{Fate, Wrong};
 
-/// The writes of one row, by their time; none is a removal.
+/// The writes of one row, by timestamp. A value of `None` is a DELETE.
 #[derive(Debug, Default, Clone)]
 pub struct LatestRow {
     writes: BTreeMap<i64, (Option<String>, Fate)>,
-    /// No later read may show anything older.
+    /// The newest timestamp that a monotonic read returned. No later read may return an older one.
     shown: Option<i64>,
 }
 
 impl LatestRow {
-    /// Notes that a write begins; false where another one has its time.
+    /// Records the start of a write. Returns `false` if another write has this timestamp.
     pub fn begin(&mut self, time: i64, value: Option<String>) -> bool {
         let is_new = !self.writes.contains_key(&time);
         self.writes.entry(time).or_insert((value, Fate::Open));
         is_new
     }
 
-    /// Notes how a write ended.
+    /// Records the outcome of a write.
     pub fn end(&mut self, time: i64, fate: Fate) {
-        self.writes.get_mut(&time).expect("it has begun").1 = fate;
+        self.writes.get_mut(&time).expect("begin was called for this write").1 = fate;
     }
 
-    /// The write that a read which begins now has to account for, by its time.
+    /// Returns the timestamp of the write that a read starting now must reflect.
     pub fn owed(&self) -> Option<i64> {
         let acknowledged = |(_, fate): &(Option<String>, Fate)| *fate == Fate::Acknowledged;
         let latest = self.writes.iter().rfind(|(_, write)| acknowledged(write));
         latest.map(|(time, _)| *time).max(self.shown)
     }
 
-    /// What is wrong with a read that has found this.
+    /// Returns the violation in a read result, if any.
     pub fn check(&self, owed: Option<i64>, found: Option<&str>) -> Option<Wrong> {
         self.examine(owed, found, Wrong::Stale)
     }
 
-    /// What is wrong with what is found in all replicas when everything is whole again.
+    /// Returns the violation in the final state after healing, if any.
     pub fn check_settled(&self, found: Option<&str>) -> Option<Wrong> {
         self.examine(self.owed(), found, Wrong::Lost)
     }
 
-    /// Takes what a read has found as promised to all that begin later. That there is nothing where nothing was
-    /// promised shows no write, least of all a removal that is under way and may be refused yet.
+    /// Requires all later reads to reflect this result. An empty result with no acknowledged write
+    /// is not evidence of a write. In particular, a DELETE in flight may still be rejected.
     pub fn remember(&mut self, owed: Option<i64>, found: Option<&str>) {
         if owed.is_none() && found.is_none() {
             return;
@@ -80,7 +81,7 @@ impl LatestRow {
         })
     }
 
-    /// The oldest write since the owed one that shows itself as what was found.
+    /// Returns the oldest write at or after `owed` that would produce `found`.
     fn explanation(&self, owed: Option<i64>, found: Option<&str>) -> Option<i64> {
         let explains = |(_, (value, fate)): &(&i64, &(Option<String>, Fate))| {
             value.as_deref() == found && *fate != Fate::Refused

@@ -1,13 +1,13 @@
-//! What a client may be refused, and what a refusal says of the write.
+//! Checks which errors a client may receive, and what each implies about the write.
 //!
 //! ```text
 //! read     unavailable, read timeout, overloaded, bootstrapping
-//! write    unavailable, write timeout, overloaded, bootstrapping; invalid where the context is old
+//! write    unavailable, write timeout, overloaded, bootstrapping; invalid if the context expired
 //! ```
 //!
-//! An unavailable or overloaded cluster has done nothing; after a timeout the write may live on.
-//! The numbers must fit: too few are alive or have answered, and the level says how many it needs.
-//! All replicas are in one data center. Pure.
+//! After an unavailable or overloaded error, nothing was written. After a timeout, the write may
+//! have been applied. The counts must be consistent: the required count matches the consistency
+//! level, and fewer replicas were live or responded. All replicas are in one data center.
 
 use types::Consistency;
 
@@ -21,16 +21,16 @@ const WRITE_TIMEOUT: i32 = 0x1100;
 const READ_TIMEOUT: i32 = 0x1200;
 const INVALID: i32 = 0x2200;
 
-/// What the client asked for.
+/// The kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asked {
-    /// Rows.
+    /// A read.
     Read,
-    /// A change of rows.
+    /// A write.
     Write,
 }
 
-/// What became of a write that was answered so.
+/// Returns the outcome of a write that received `reply`.
 pub fn fate(reply: &Reply) -> Fate {
     match reply {
         Reply::Refused(refusal) => match refusal.code {
@@ -41,7 +41,7 @@ pub fn fate(reply: &Reply) -> Fate {
     }
 }
 
-/// Why no client should hear this of a row with this many replicas; none where it may.
+/// Returns why the error is invalid for this replication factor, or `None` if it is allowed.
 pub fn objection(
     asked: Asked,
     level: Consistency,
@@ -54,8 +54,7 @@ pub fn objection(
         _ => second == needed && first < second,
     };
     let is_allowed = match (asked, refusal.code) {
-        // Of a logged batch that was not logged: the numbers are of those who were to do that, or
-        // of a read.
+        // A logged batch that was not logged: the counts refer to the batch log nodes or to a read.
         (Asked::Write, WRITE_TIMEOUT) if refusal.message.contains("nothing was written") => true,
         (_, OVERLOADED | BOOTSTRAPPING) => true,
         (_, UNAVAILABLE) | (Asked::Read, READ_TIMEOUT) | (Asked::Write, WRITE_TIMEOUT) => {
@@ -67,7 +66,7 @@ pub fn objection(
     (!is_allowed).then(|| format!("{asked:?} at {level} refused with {refusal:?}"))
 }
 
-/// How many of these replicas a level needs.
+/// Returns the number of replicas that a consistency level requires.
 fn needed(level: Consistency, replicas: i32) -> i32 {
     match level {
         Consistency::Any | Consistency::One | Consistency::LocalOne => 1,

@@ -1,11 +1,11 @@
-//! Whether all copies of the same rows are equal, byte for byte.
+//! Checks that all replicas of the same rows are equal, byte for byte.
 //!
-//! What one replica has and another lacks is a difference too, a tombstone or not: what is purged
-//! must be purged everywhere. Pure.
+//! A row that only some replicas have is a difference even if it is a tombstone: a purge must reach
+//! every replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What one replica holds of the rows that it should hold: stored bytes by stored key.
+/// The rows of one replica: stored bytes by stored key.
 pub type Copy = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A row that is not the same in all replicas.
@@ -15,7 +15,7 @@ pub struct Difference {
     pub key: Vec<u8>,
     /// The replicas that do not have it.
     pub lacking: Vec<String>,
-    /// How many different rows there are under the key.
+    /// The number of distinct values stored at the key.
     pub contents: usize,
 }
 

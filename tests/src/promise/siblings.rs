@@ -1,20 +1,20 @@
-//! A row of a siblings table: which versions may live after all that was written.
+//! Checks which versions of a siblings row may be live after a history of writes.
 //!
-//! Each write has a name of its own and knows the names that its context covers: its causal past is
-//! what these cover too. Let A be the promised writes and U those that may have happened. Then some
-//! part X of U has happened, and what is found must be the maximal writes of A ∪ X, removals left
-//! out. It is, for some X, if and only if
+//! Each write has a unique name and lists the writes that its context covers. Its causal past is
+//! the transitive closure of that list. Let A be the acknowledged writes and U those with an
+//! unknown outcome. Some subset X of U was applied, and a read must return the maximal writes of A
+//! ∪ X, without the DELETEs. Such an X exists if and only if:
 //!
 //! ```text
-//! nothing is found that a promised or a found write covers                      else risen again
-//! what is promised is found, or is covered by a found write, or by a removal
-//!     that may have happened and covers nothing that is found                   else stale or lost
-//! what is found was written, once, and was not refused                          else phantom, twin
+//! no returned write is covered by an acknowledged or returned write        else Risen
+//! each acknowledged write is returned, or covered by a returned write, or
+//!     by a DELETE that may have been applied and covers nothing returned   else Stale or Lost
+//! each returned write was attempted, was not rejected, and appears once    else Phantom or Twin
 //! ```
 //!
-//! Where reads are monotonic, what one has shown is promised to all later ones, and what it has
-//! shown to be gone must stay so: [`SiblingRow::remember`]. Source: the set checker of Jepsen, and
-//! the accounting of Preguiça et al., *Dotted Version Vectors*, arXiv:1011.5808. Pure.
+//! If reads are monotonic, a returned write counts as acknowledged for later reads, and a write
+//! seen to be gone must stay gone: [`SiblingRow::remember`]. Based on Jepsen's set checker and on
+//! Preguiça et al., *Dotted Version Vectors*, arXiv:1011.5808.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +24,9 @@ use super::{Fate, Wrong};
 #[derive(Debug, Default, Clone)]
 pub struct SiblingRow {
     writes: BTreeMap<String, Write>,
-    /// What some monotonic read has shown.
+    /// The writes that a monotonic read has returned.
     shown: BTreeSet<String>,
-    /// What some monotonic read should have shown unless it was replaced, and has not.
+    /// The acknowledged writes that a monotonic read did not return, which must have been replaced.
     gone: BTreeSet<String>,
 }
 
@@ -37,7 +37,7 @@ struct Write {
     fate: Fate,
 }
 
-/// What a read that begins at some moment has to account for. The default: nothing.
+/// The writes that a read must reflect, captured when it starts. The default is empty.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Owed {
     promised: BTreeSet<String>,
@@ -45,19 +45,19 @@ pub struct Owed {
 }
 
 impl SiblingRow {
-    /// Notes that a write begins whose context covers these others.
+    /// Records the start of a write whose context covers the writes `covers`.
     pub fn begin(&mut self, name: &str, covers: BTreeSet<String>, is_removal: bool) {
         let write = Write { covers, is_removal, fate: Fate::Open };
         let before = self.writes.insert(name.to_owned(), write);
         assert!(before.is_none(), "{name} is written once");
     }
 
-    /// Notes how a write ended.
+    /// Records the outcome of a write.
     pub fn end(&mut self, name: &str, fate: Fate) {
-        self.writes.get_mut(name).expect("it has begun").fate = fate;
+        self.writes.get_mut(name).expect("begin was called for this write").fate = fate;
     }
 
-    /// What a read has to account for that begins now.
+    /// Returns the writes that a read starting now must reflect.
     pub fn owed(&self) -> Owed {
         let acknowledged = |write: &&Write| write.fate == Fate::Acknowledged;
         let acknowledged = self.writes.iter().filter(|(_, write)| acknowledged(write));
@@ -66,17 +66,17 @@ impl SiblingRow {
         Owed { promised, gone: self.gone.clone() }
     }
 
-    /// What is wrong with a read that has found these.
+    /// Returns the violations in a read result.
     pub fn check(&self, owed: &Owed, found: &[String]) -> Vec<Wrong> {
         self.examine(owed, found, Wrong::Stale)
     }
 
-    /// What is wrong with what is found in all replicas when everything is whole again.
+    /// Returns the violations in the final state after healing.
     pub fn check_settled(&self, found: &[String]) -> Vec<Wrong> {
         self.examine(&self.owed(), found, Wrong::Lost)
     }
 
-    /// Takes what a read has found as promised to all that begin later.
+    /// Requires all later reads to reflect this result.
     pub fn remember(&mut self, owed: &Owed, found: &[String]) {
         let is_gone = |name: &&String| !found.contains(name) && !self.writes[*name].is_removal;
         self.gone.extend(owed.promised.iter().filter(is_gone).cloned());
@@ -109,7 +109,7 @@ impl SiblingRow {
         wrong
     }
 
-    /// What is found and was never written, or more than once.
+    /// Reports returned values that were never written or appear more than once.
     fn strangers(&self, found: &[String]) -> Vec<Wrong> {
         let (mut wrong, mut once) = (Vec::new(), BTreeSet::new());
         for name in found {
@@ -124,7 +124,8 @@ impl SiblingRow {
         wrong
     }
 
-    /// What removals cover that may have happened, since nothing of what they cover is found.
+    /// Returns the writes covered by any DELETE that may have been applied, which requires that
+    /// nothing it covers is in `found`.
     fn removed<'a>(&'a self, found: &BTreeSet<&str>) -> BTreeSet<&'a str> {
         let may_be = |write: &&Write| write.is_removal && write.fate != Fate::Refused;
         let removals = self.writes.iter().filter(|(_, write)| may_be(write));
@@ -132,7 +133,7 @@ impl SiblingRow {
         pasts.filter(|past| past.is_disjoint(found)).flatten().collect()
     }
 
-    /// What a write covers, what that covers, and so on.
+    /// Returns the causal past of a write.
     fn past<'a>(&'a self, name: &str) -> BTreeSet<&'a str> {
         let covers = |name: &str| self.writes.get(name).into_iter().flat_map(|it| &it.covers);
         let mut open: Vec<&String> = covers(name).collect();
@@ -153,7 +154,7 @@ mod tests {
 
     type Case<'a> = (&'a str, &'a [&'a str], Fate);
 
-    /// A row after these writes, each with what it covers; the names of removals begin with `-`.
+    /// Builds a row from writes and what each covers. Names of DELETEs start with `-`.
     fn row(writes: &[Case<'_>]) -> SiblingRow {
         let mut row = SiblingRow::default();
         for (name, covers, fate) in writes {

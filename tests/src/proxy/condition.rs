@@ -1,8 +1,8 @@
-//! What befalls the bytes on one directed link.
+//! The faults of one directed link.
 
 use std::time::Duration;
 
-/// What happens to what one node says to another; nothing, by default.
+/// The faults applied to data from one node to another. The default is a healthy link.
 #[must_use]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Condition {
@@ -26,39 +26,39 @@ enum Passage {
 /// Which half of a connection a byte belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// From who dialled.
+    /// From the side that opened the connection.
     Request,
-    /// From who was dialled.
+    /// From the side that accepted it.
     Answer,
 }
 
 impl Condition {
-    /// Everything is lost.
+    /// Drops all data.
     pub fn cut() -> Self {
         Self { passage: Passage::Cut, ..Self::default() }
     }
 
-    /// Nothing passes, and nothing is lost: it continues later.
+    /// Blocks all data without loss, until the link heals.
     pub fn stalled() -> Self {
         Self { passage: Passage::Stalled, ..Self::default() }
     }
 
-    /// Requests pass; answers are lost.
+    /// Delivers requests and drops responses.
     pub fn mute() -> Self {
         Self { passage: Passage::Mute, ..Self::default() }
     }
 
-    /// Connections are accepted, and what is asked on them never arrives.
+    /// Accepts connections and drops requests.
     pub fn half_open() -> Self {
         Self { passage: Passage::HalfOpen, ..Self::default() }
     }
 
-    /// Every byte takes so long.
+    /// Delays every byte by `delay`.
     pub fn slow(delay: Duration) -> Self {
         Self { delay, ..Self::default() }
     }
 
-    /// At most this many bytes a second pass.
+    /// Limits the bandwidth to `bytes_per_s`.
     pub fn narrow(bytes_per_s: u32) -> Self {
         Self { bytes_per_s: Some(bytes_per_s), ..Self::default() }
     }
@@ -68,7 +68,7 @@ impl Condition {
         Self { flip_one_in: Some(one_in), ..Self::default() }
     }
 
-    /// Up to so much is added to the delay, differently each time.
+    /// Adds a random delay of up to `jitter`.
     pub fn with_jitter(self, jitter: Duration) -> Self {
         Self { jitter, ..self }
     }
@@ -83,12 +83,12 @@ impl Condition {
         }
     }
 
-    /// Whether bytes wait for better times.
+    /// Whether data is blocked until the link heals.
     pub(super) fn is_stalled(&self) -> bool {
         self.passage == Passage::Stalled
     }
 
-    /// Whether nothing of this half arrives now.
+    /// Whether data of this half is currently blocked or dropped.
     pub(super) fn keeps(&self, role: Role) -> bool {
         self.is_stalled() || self.loses(role)
     }

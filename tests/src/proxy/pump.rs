@@ -1,4 +1,4 @@
-//! One half of one connection: reads what one end says, and says it to the other in its time.
+//! Copies one direction of a connection, applying the link's faults.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use super::State;
 use super::condition::{Condition, Role};
 use crate::{Chance, wait};
 
-/// How many bytes are on their way at once, unless the link is narrow.
+/// Maximum bytes in flight on a link without a bandwidth limit.
 const ON_THE_WAY_MAX: usize = 1 << 20;
 
-/// A narrow link has as many bytes on their way as pass in this part of a second.
+/// A rate-limited link buffers one second of data divided by this number.
 const NARROW_PART: usize = 4;
 
-/// How much is read at once.
+/// Size of the read buffer.
 const READ_MAX: usize = 64 << 10;
 
 /// How a connection ends.
@@ -28,11 +28,11 @@ const READ_MAX: usize = 64 << 10;
 pub(super) enum Ended {
     /// One end has closed it.
     Closed,
-    /// It breaks at both ends at once.
+    /// Both ends are reset.
     Reset,
 }
 
-/// Bytes on their way.
+/// Bytes in flight.
 struct Chunk {
     due: Instant,
     bytes: Vec<u8>,
@@ -46,11 +46,11 @@ pub(super) struct Pump {
     resets: u64,
     on_the_way: VecDeque<Chunk>,
     count: usize,
-    /// When a narrow link has passed all that it was given.
+    /// The time at which a rate-limited link will have sent all queued data.
     free_at: Instant,
     has_lost: bool,
     has_ended: bool,
-    /// How many bytes pass before the next flip, drawn for a rate.
+    /// The corruption rate, and the number of bytes until the next flip at that rate.
     next_flip: Option<(u32, u64)>,
     flips: Arc<AtomicU64>,
     chance: Chance,
@@ -108,7 +108,7 @@ impl Pump {
                 },
                 () = sleep_until(due), if passes && !is_due => {}
                 count = from.read(&mut read), if reads => match count {
-                    // Its end is lost like any other word.
+                    // The end of the stream can be lost like any data.
                     Ok(0) => { self.has_ended = true; self.has_lost = loses; }
                     Ok(_) if loses => self.has_lost = true,
                     Ok(count) => self.on_read(&read[..count], &condition),
@@ -130,7 +130,7 @@ impl Pump {
         let jitter_ms = self.chance.below(jitter_ms + 1);
         let due = now + condition.delay + Duration::from_millis(jitter_ms as u64);
         let due = due.max(if condition.bytes_per_s.is_some() { self.free_at } else { now });
-        // Nothing overtakes what was said before it.
+        // Keep the chunks in order.
         let due = self.on_the_way.back().map_or(due, |last| last.due.max(due));
         self.count += bytes.len();
         self.on_the_way.push_back(Chunk { due, bytes, written: 0 });
@@ -138,14 +138,14 @@ impl Pump {
 
     fn on_written(&mut self, count: usize) {
         self.count -= count;
-        let chunk = self.on_the_way.front_mut().expect("what is written is on the way");
+        let chunk = self.on_the_way.front_mut().expect("written bytes belong to a queued chunk");
         chunk.written += count;
         if chunk.written == chunk.bytes.len() {
             self.on_the_way.pop_front();
         }
     }
 
-    /// Flips a bit now and then.
+    /// Flips random bits at the link's corruption rate.
     fn corrupt(&mut self, bytes: &mut [u8], condition: &Condition) {
         let Some(one_in) = condition.flip_one_in else { return };
         let mut at = match self.next_flip {

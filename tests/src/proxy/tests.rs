@@ -1,4 +1,4 @@
-//! Each fault does what it says, to one direction only.
+//! Checks that each fault has its documented effect, in one direction only.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener as StdListener, TcpStream as StdStream};
@@ -8,13 +8,13 @@ use super::*;
 use crate::place::Network;
 use crate::wait;
 
-/// A silence this long is taken for one that does not end.
+/// A response that takes this long counts as lost.
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// Node 1 answers every byte with its successor; node 0 dials it. Their links begin as they are.
+/// Two nodes with healthy links. Node 0 connects, and node 1 echoes each byte plus one.
 struct Pair {
     links: Links,
-    /// Kept to the end, for the peer listens as long.
+    /// Leaked, because the echo server listens until the process exits.
     network: &'static Network,
 }
 
@@ -28,7 +28,7 @@ impl Pair {
         Self { links, network }
     }
 
-    /// Dials as node 0, and waits at most [`SILENCE`] for an answer.
+    /// Connects as node 0, with [`SILENCE`] as the read timeout.
     fn dial(&self) -> StdStream {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let socket = runtime.block_on(async {
@@ -43,7 +43,7 @@ impl Pair {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a peer of the test, a thread a connection")]
+#[expect(clippy::disallowed_methods, reason = "an echo server with a thread per connection")]
 fn echo(address: IpAddr) {
     let listener = StdListener::bind((address, INTERNODE_PORT)).unwrap();
     thread::spawn(move || {
@@ -70,7 +70,7 @@ fn ask(socket: &mut StdStream, byte: u8) -> Option<u8> {
     Some(answer[0])
 }
 
-/// How long a question takes.
+/// Measures one round trip.
 fn time(socket: &mut StdStream) -> Duration {
     let asked_at = wait::now();
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -133,7 +133,7 @@ fn a_delay_holds_up_its_direction_and_keeps_the_order() {
     let mut answers = [0; 100];
     reader.read_exact(&mut answers).unwrap();
     assert!(answers.iter().copied().eq(1..=100), "{answers:?}");
-    assert!(asked_at.elapsed() < 50 * DELAY, "they are on their way at the same time");
+    assert!(asked_at.elapsed() < 50 * DELAY, "the delays overlap");
     pair.links.heal();
     assert!(time(&mut socket) < DELAY);
 }
@@ -174,7 +174,7 @@ fn a_mute_node_hears_and_is_not_heard() {
     let mut socket = pair.dial();
     assert_eq!(ask(&mut socket, 1), Some(2));
     pair.links.set(0, 1, &Condition::mute());
-    assert_eq!(ask(&mut socket, 1), Some(2), "node 0 answers nobody");
+    assert_eq!(ask(&mut socket, 1), Some(2), "node 0 sends no responses");
     pair.links.set(1, 0, &Condition::mute());
     assert_eq!(ask(&mut socket, 1), None);
 }

@@ -29,7 +29,7 @@ fn an_answer_before_the_sync_ends_is_wrong() {
     assert_eq!(judge(&[ARRIVED, LOGGED, ANSWERED]), Some(false));
 }
 
-/// The sync of a group that was written before does not make this write durable.
+/// The sync of an earlier group commit does not make this write durable.
 #[test]
 fn a_sync_that_began_before_the_write_to_the_log_does_not_count() {
     assert_eq!(judge(&[ARRIVED, SYNCED, LOGGED, ANSWERED]), Some(false));

@@ -14,7 +14,7 @@ fn write(disk: &mut Disk, file: &str, bytes: &[u8]) -> u64 {
     number
 }
 
-/// What the file holds, if it is there.
+/// Returns the contents of the file, if it exists.
 fn read(disk: &mut Disk, file: &str) -> Option<Vec<u8>> {
     let number = disk.find(ROOT, name(file)).ok()?;
     Some(disk.file(number).unwrap().read(0, usize::MAX))
