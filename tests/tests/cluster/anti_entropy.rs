@@ -1,6 +1,6 @@
-//! Replicas that differ find it out and join what differs, at a cost that follows the difference.
+//! Anti-entropy finds and merges replica differences, at a cost proportional to the difference.
 //!
-//! `ANTI_ENTROPY_ROWS=1000000` tells how many rows there are; `make prove` wants a million.
+//! `ANTI_ENTROPY_ROWS` sets the number of rows; `make prove` uses a million.
 
 use std::net::IpAddr;
 use std::process::Command;
@@ -13,30 +13,30 @@ use starling_tests::cluster::settle;
 use starling_tests::cql::{Batch, BatchStatement, blob_literal};
 use starling_tests::{Client, Cluster, Consistency, Reply, admin, log, place, wait};
 
-/// Rows of one partition, written together.
+/// Rows per CQL partition, written in one batch.
 const PARTITION_ROWS: usize = 10;
-/// Clients that write at once.
+/// Number of concurrent clients.
 const WRITERS: usize = 16;
-/// The bytes of one value; a stored row with its key takes less than three times as many.
+/// Size of one value. A stored row with its key is less than three times as large.
 const VALUE_BYTES: usize = 100;
 const ROW_BYTES_MAX: u64 = 3 * VALUE_BYTES as u64;
-/// The buckets of a table, and the digest of a row in one of them.
+/// Number of Merkle tree leaves per table, and the size of one row digest.
 const BUCKETS: u64 = 1 << 14;
 const DIGEST_BYTES: u64 = 16;
-/// No round takes longer, of a million rows either.
+/// Timeout of a repair round, even with a million rows.
 const ROUND_LIMIT: Duration = Duration::from_mins(8);
 
-/// Nobody compares anything unless told to.
+/// Disables automatic anti-entropy for the length of a test.
 const NEVER: &str = "repair.interval=1day";
 const FORGETS: &str = "testing.forgets=true";
 
-#[expect(clippy::disallowed_methods, reason = "how large a proof is wanted is told from outside")]
+#[expect(clippy::disallowed_methods, reason = "the environment sets the test size")]
 fn row_count() -> usize {
     std::env::var("ANTI_ENTROPY_ROWS").ok().and_then(|rows| rows.parse().ok()).unwrap_or(100_000)
 }
 
 fn int(number: usize) -> Vec<u8> {
-    i32::try_from(number).expect("there are fewer rows").to_be_bytes().to_vec()
+    i32::try_from(number).expect("the row number fits in i32").to_be_bytes().to_vec()
 }
 
 fn define(cluster: &Cluster) -> Result<()> {
@@ -47,7 +47,7 @@ fn define(cluster: &Cluster) -> Result<()> {
     ])
 }
 
-/// Writes this many rows by way of one node, which stamps them all.
+/// Writes `rows` rows through one node, which stamps them all.
 fn load(node: IpAddr, rows: usize) -> Result<()> {
     let partitions = rows / PARTITION_ROWS;
     thread::scope(|scope| {
@@ -61,7 +61,7 @@ fn write(node: IpAddr, partitions: impl Iterator<Item = usize>) -> Result<()> {
     let mut client = Client::connect(node)?;
     let Reply::Prepared(id) = client.prepare("INSERT INTO app.t (p, n, v) VALUES (?, ?, ?)")?
     else {
-        anyhow::bail!("it is not prepared");
+        anyhow::bail!("PREPARE failed");
     };
     for partition in partitions {
         let values = |row| {
@@ -82,7 +82,7 @@ fn write(node: IpAddr, partitions: impl Iterator<Item = usize>) -> Result<()> {
     Ok(())
 }
 
-/// Removes one row of this many partitions from one node's disk, past all that notices writes.
+/// Silently drops one row from each of `rows` CQL partitions on one node's disk.
 fn forget(node: IpAddr, rows: usize, partitions: usize) -> Result<()> {
     let step = partitions / rows;
     let hex = |partition| {
@@ -96,7 +96,7 @@ fn forget(node: IpAddr, rows: usize, partitions: usize) -> Result<()> {
     Ok(())
 }
 
-/// What `starling repair --wait`, which must succeed, says in words.
+/// Runs `starling repair --wait`, which must succeed, and returns its output.
 fn repair_told(node: IpAddr, more: &[&str]) -> Result<String> {
     let mut command = Command::new(place::binary()?);
     command.args(["repair", "--wait", "--host"]).arg(node.to_string()).args(more);
@@ -105,7 +105,7 @@ fn repair_told(node: IpAddr, more: &[&str]) -> Result<String> {
     Ok(outcome.stdout)
 }
 
-/// The same as JSON.
+/// Like [`repair_told`], but returns the JSON output.
 fn repair(node: IpAddr, more: &[&str]) -> Result<Value> {
     let told = repair_told(node, &[&["--json"], more].concat())?;
     serde_json::from_str(&told).with_context(|| told.clone())
@@ -115,19 +115,19 @@ fn number(round: &Value, field: &str) -> Result<u64> {
     round[field].as_u64().with_context(|| format!("no {field} in {round}"))
 }
 
-/// Bytes that went between the node and each peer, both ways.
+/// Returns the bytes exchanged with each peer, in both directions.
 fn traffic(round: &Value) -> Result<Vec<u64>> {
     let peers = round["peers"].as_object().context("no peers")?.values();
     peers.map(|it| Ok(number(it, "bytes_sent")? + number(it, "bytes_received")?)).collect()
 }
 
-/// Waits until all nodes have the same digests of the same rows.
+/// Waits until all nodes report the same digests.
 fn wait_equal(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.addresses();
     wait::until_ok("equal digests", Duration::from_mins(2), || {
         let digests: Vec<_> =
             nodes.iter().map(|node| admin::api(*node, "digests")).collect::<Result<_>>()?;
-        ensure!(digests.iter().all(|it| *it == digests[0]), "they differ");
+        ensure!(digests.iter().all(|it| *it == digests[0]), "the digests differ");
         Ok(())
     })
 }
@@ -159,8 +159,8 @@ fn one_round_mends_exactly_what_is_missing_and_the_next_finds_nothing() -> Resul
         let bytes: u64 = traffic(&round)?.iter().sum();
         let took = number(&round, "took_ms")?;
         eprintln!("{missing:>6} rows missing: {bytes:>9} bytes, {took} ms, {round}");
-        // A hundred rows in a million cost no more than this; of more, each costs in the end the
-        // digests of its bucket as well.
+        // The bound holds for 100 rows in a million. Beyond that, each missing row also costs the
+        // row digests of its bucket.
         let digests =
             if missing > 100 { 2 * DIGEST_BYTES * (rows as u64 / BUCKETS + 1) } else { 0 };
         let bytes_max = count * (ROW_BYTES_MAX + digests) + (1 << 20);
@@ -206,18 +206,18 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
     let mut cluster = builder.listed(log::PEER_LOSS).start()?;
     define(&cluster)?;
     for node in cluster.addresses() {
-        ensure!(admin::api(node, "status")?["fenced"] == false, "a new cluster is free at once");
+        ensure!(admin::api(node, "status")?["fenced"] == false, "a new cluster must not be fenced");
     }
     load(cluster.addresses()[0], 5_000)?;
     wait_equal(&cluster)?;
     cluster.node(2).stop()?;
-    // All that it holds, but not its name: it owns the partitions still.
+    // Remove the rows but keep the identity, so the node still owns its ring partitions.
     std::fs::remove_dir_all(cluster.nodes()[2].data_dir().join("rows"))?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     let filled = cluster.addresses()[2];
-    ensure!(admin::api(filled, "status")?["fenced"] == false, "it is ready when it has all");
-    ensure!(fences_lowered(&cluster)? == 1, "it was behind a fence");
+    ensure!(admin::api(filled, "status")?["fenced"] == false, "the node is ready but still fenced");
+    ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
     wait_equal(&cluster)?;
     let mut client = Client::connect(filled)?;
     let rows = client.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
@@ -226,7 +226,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
     cluster.node(2).stop()?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    ensure!(fences_lowered(&cluster)? == 1, "a restart is no new store");
+    ensure!(fences_lowered(&cluster)? == 1, "a restart must not fence the node");
     cluster.finish()
 }
 
@@ -241,15 +241,15 @@ fn a_node_whose_data_went_back_is_filled_behind_its_fence() -> Result<()> {
     cluster.node(2).back_up()?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    // The node stamps what its earlier self has never heard of: siblings, and rows.
+    // The node stamps new siblings and new rows that are not in its backup.
     load(cluster.addresses()[2], 2_000)?;
     wait_equal(&cluster)?;
     cluster.node(2).stop()?;
     cluster.node(2).go_back()?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    ensure!(fences_lowered(&cluster)? == 1, "it was behind a fence");
-    // What it stamps now takes nothing's place.
+    ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
+    // Writes that the node stamps now must not replace any existing version.
     load(cluster.addresses()[2], 1_000)?;
     wait_equal(&cluster)?;
     for node in cluster.addresses() {

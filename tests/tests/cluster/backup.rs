@@ -1,5 +1,5 @@
-//! Backups of live clusters, and what comes of them in others: every acknowledged row with its versions, and
-//! nothing that was deleted.
+//! Backup and restore of live clusters. A restore contains every acknowledged row with all its
+//! versions, and no deleted row.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -15,10 +15,10 @@ use starling_tests::power::Mounted;
 use starling_tests::wait::Outcome;
 use starling_tests::{Client, Cluster, Node, admin, place, wait};
 
-/// No command of these takes longer on the busiest machine.
+/// Command timeout, sized for a heavily loaded machine.
 const LIMIT: Duration = Duration::from_mins(3);
 
-/// How many rows a partition of `app.many` has, which are written by one statement; and how many partitions.
+/// Rows per CQL partition of `app.many`, written in one batch, and the number of partitions.
 const TOGETHER: usize = 100;
 const PARTITIONS: usize = 1_000;
 
@@ -32,7 +32,7 @@ const DEFINITIONS: &[&str] = &[
     "CREATE TABLE app.many (p int, c int, v text, PRIMARY KEY (p, c))",
 ];
 
-/// What is written before the backup: siblings, collections, removals of each kind, and what expires.
+/// Writes before the backup: siblings, collections, every kind of DELETE, and TTLs.
 const WRITTEN: &[&str] = &[
     "INSERT INTO app.carts (who, items, note) VALUES ('alice', {'tea'}, 'first')",
     "INSERT INTO app.carts (who, items, note) VALUES ('alice', {'milk'}, 'second')",
@@ -50,7 +50,7 @@ const WRITTEN: &[&str] = &[
     "DELETE FROM app.visits WHERE page = '/gone'",
 ];
 
-/// What shows rows with all their versions: the write time of a version names it.
+/// Queries that show all versions of each row. The write time identifies a version.
 const SHOWN: &[&str] = &[
     "SELECT who, items, note, writetime(note), sibling_count() FROM app.carts",
     "SELECT page, at, seen, writetime(seen), tags FROM app.visits",
@@ -58,7 +58,7 @@ const SHOWN: &[&str] = &[
 
 type Cells = Vec<Vec<Option<Vec<u8>>>>;
 
-/// Everything that these statements show.
+/// Returns the results of these statements.
 fn shown(node: &Node, statements: &[&str]) -> Result<Vec<Cells>> {
     let mut client = node.client()?;
     statements.iter().map(|statement| Ok(client.rows(statement)?.cells)).collect()
@@ -83,7 +83,7 @@ fn done(node: &Node, words: &[&str]) -> Result<String> {
     Ok(stdout)
 }
 
-/// What a command says that must fail.
+/// Runs a command that must fail, and returns its stderr.
 fn refusal(node: &Node, words: &[&str]) -> Result<String> {
     let Outcome { status, stderr, stdout } = run(node, words)?;
     ensure!(!status.success(), "{words:?} did not fail: {stdout}");
@@ -100,7 +100,7 @@ fn fill(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
-/// Writes row after row while `work` runs, and counts those that are acknowledged.
+/// Writes rows sequentially while `work` runs, and counts the acknowledged ones.
 fn writing<T>(
     nodes: &[Node],
     acknowledged: &AtomicUsize,
@@ -124,14 +124,14 @@ fn writing<T>(
     })
 }
 
-/// Starts a restore and kills it when it has noted some rows.
+/// Starts a restore and kills it once it has saved some progress.
 fn interrupt(node: &Node, folder: &Path) -> Result<()> {
-    let words = ["restore", folder.to_str().context("a text")?];
+    let words = ["restore", folder.to_str().context("the path is not UTF-8")?];
     let mut restore =
         starling(node, &words)?.stderr(Stdio::null()).stdout(Stdio::null()).spawn()?;
     let note = folder.join("restored-all.json");
     let noted = wait::until("a restore to have begun", LIMIT, || {
-        ensure!(restore.try_wait()?.is_none(), "it has ended before it could be killed");
+        ensure!(restore.try_wait()?.is_none(), "the restore exited before it could be killed");
         let text = fs::read_to_string(&note).unwrap_or_default();
         Ok(text.contains("\"from\":[").then_some(()))
     });
@@ -147,9 +147,9 @@ fn parts(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(entries)
 }
 
-/// Damage and gaps are told before anything is sent.
+/// Checks that a restore reports corrupt or missing parts before it sends anything.
 fn check_refusals(node: &Node, folder: &Path) -> Result<()> {
-    let name = folder.to_str().context("a text")?;
+    let name = folder.to_str().context("the path is not UTF-8")?;
     let part = parts(folder)?.pop().context("a part")?;
     let away = folder.with_extension("away");
     fs::rename(&part, &away)?;
@@ -168,12 +168,15 @@ fn check_refusals(node: &Node, folder: &Path) -> Result<()> {
     for (content, cause) in [(&spoilt, "damaged"), (&content[1..].to_vec(), "bytes, and had")] {
         fs::write(table, content)?;
         let refused = refusal(node, &["restore", name])?;
-        let is_named = refused.contains(part.to_str().context("a text")?);
+        let is_named = refused.contains(part.to_str().context("the path is not UTF-8")?);
         ensure!(refused.contains(cause) && is_named, "{refused}");
     }
     fs::rename(&kept, table)?;
     let tables = node.client()?.rows("SELECT table_name FROM system_schema.tables")?;
-    ensure!(!tables.texts("table_name")?.contains(&"carts".to_owned()), "something was sent");
+    ensure!(
+        !tables.texts("table_name")?.contains(&"carts".to_owned()),
+        "a rejected restore created a table"
+    );
     Ok(())
 }
 
@@ -182,13 +185,13 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
 -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("monday");
-    let name = folder.to_str().context("a text")?;
+    let name = folder.to_str().context("the path is not UTF-8")?;
     let source = Cluster::builder("backup").nodes(5).start()?;
     source.define(DEFINITIONS)?;
     let mut client = source.nodes()[1].client()?;
     WRITTEN.iter().try_for_each(|statement| client.run(statement))?;
     fill(&mut client)?;
-    thread::sleep(Duration::from_secs(2)); // Until what expires has expired.
+    thread::sleep(Duration::from_secs(2)); // Let the short TTL expire.
     let before = shown(&source.nodes()[0], SHOWN)?;
     let acknowledged = AtomicUsize::new(0);
     let promised = writing(source.nodes(), &acknowledged, || {
@@ -221,11 +224,11 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
         let found = client.rows(&format!("SELECT v FROM app.many WHERE p = {partition}"))?;
         ensure!(found.count() == TOGETHER, "{} rows", found.count());
     }
-    // A table alone, beside the first one, which has moved on since.
+    // Restore a single table next to the original, which has changed since.
     client.run("DELETE FROM app.carts WHERE who = 'alice'")?;
     done(node, &["restore", name, "--table", "app.carts", "--into", "app.carts_monday"])?;
     let monday = SHOWN[0].replace("app.carts", "app.carts_monday");
-    ensure!(shown(node, &[&monday])? == before[..1], "the table is not what it was");
+    ensure!(shown(node, &[&monday])? == before[..1], "the restored table differs");
     done(node, &["restore", name, "--table", "app.carts"])?;
     let alice = client.rows("SELECT note FROM app.carts WHERE who = 'alice'")?;
     ensure!(alice.count() == 0, "a deleted row is back: {alice:?}");
@@ -236,7 +239,10 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
 fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let (folder, late) = (home.path().join("resumed"), home.path().join("late"));
-    let (name, late) = (folder.to_str().context("a text")?, late.to_str().context("a text")?);
+    let (name, late) = (
+        folder.to_str().context("the path is not UTF-8")?,
+        late.to_str().context("the path is not UTF-8")?,
+    );
     let cluster = Cluster::builder("resumed-backup").nodes(3).set("gc.age=20s").start()?;
     let one_copy = DEFINITIONS[0].replace(": 3", ": 1");
     cluster.define(&[&one_copy, DEFINITIONS[4]])?;
@@ -246,7 +252,7 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
     done(node, &["backup", late, "--this-node"])?;
     let begun = wait::now();
     done(node, &["backup", name])?;
-    // One node has finished, one has ended while it copied, and one never began.
+    // Simulate one node that finished, one that crashed while copying, and one that never began.
     let made = parts(&folder)?;
     let finished = fs::read(made[0].join("MANIFEST"))?;
     fs::remove_file(made[1].join("MANIFEST"))?;
@@ -265,12 +271,12 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
     cluster.finish()
 }
 
-/// Rows come back to the stores that stamped them, which must not count on where their rows stood.
+/// Rows return to the stores that stamped them, which must not reuse the dots of those rows.
 #[test]
 fn a_table_that_comes_back_to_its_own_cluster_keeps_all_that_is_written_to_it() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("own");
-    let name = folder.to_str().context("a text")?;
+    let name = folder.to_str().context("the path is not UTF-8")?;
     let cluster = Cluster::builder("own-backup").nodes(3).set("cluster.partitions=16").start()?;
     cluster.define(&DEFINITIONS[..2])?;
     let node = &cluster.nodes()[0];
@@ -300,7 +306,7 @@ fn a_table_that_comes_back_to_its_own_cluster_keeps_all_that_is_written_to_it() 
         ensure!(notes("carts", row)? == ["0/0", "0/1", "0/2", "1/0", "1/1", "1/2"], "{row}");
         ensure!(notes("copy", row)? == ["0/0", "0/1", "0/2", "2/0", "2/1", "2/2"], "{row}");
     }
-    // What the copy has is merged with what the first table has had since.
+    // The restored rows are merged with the rows written since.
     node.client()?.run("TRUNCATE app.carts")?;
     write("carts", 3)?;
     done(node, &["restore", name])?;
@@ -315,7 +321,7 @@ fn tables_come_back_with_their_types_into_any_keyspace() -> Result<()> {
     const COPIES: &str = "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("typed");
-    let name = folder.to_str().context("a text")?;
+    let name = folder.to_str().context("the path is not UTF-8")?;
     let cluster = Cluster::builder("typed-backup").nodes(1).seeds(0).start()?;
     cluster.define(&[
         &format!("CREATE KEYSPACE app {COPIES}"),
@@ -341,7 +347,7 @@ fn tables_come_back_with_their_types_into_any_keyspace() -> Result<()> {
             "{x: 2, y: null}",
         ),
     ] {
-        // The second time the table is there.
+        // On the second restore, the table already exists.
         (0..2)
             .try_for_each(|_| done(node, &[&["restore", name], &words[..]].concat()).map(drop))?;
         let (keyspace, _) = table.split_once('.').context("a keyspace")?;
@@ -372,10 +378,10 @@ fn tables_come_back_with_their_types_into_any_keyspace() -> Result<()> {
     cluster.finish()
 }
 
-/// The disk that runs full.
+/// Size of the disk that is filled.
 const DISK_BYTES: u64 = 64 << 20;
 
-/// Writes until there is no room.
+/// Writes a file until the disk is full.
 fn fill_disk(path: &Path) -> Result<()> {
     let (mut file, zeros) = (File::create(path)?, [0; 4096]);
     while file.write_all(&zeros).is_ok() {}
@@ -386,7 +392,7 @@ fn fill_disk(path: &Path) -> Result<()> {
 fn a_backup_on_a_full_disk_says_where_and_leaves_nothing_that_passes_for_whole() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("full");
-    let name = folder.to_str().context("a text")?;
+    let name = folder.to_str().context("the path is not UTF-8")?;
     let builder = Cluster::builder("backup-full").nodes(3).set("cluster.nodes_min=3");
     let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=4MiB");
     let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
@@ -411,9 +417,9 @@ fn a_backup_on_a_full_disk_says_where_and_leaves_nothing_that_passes_for_whole()
     ensure!(is_named && parts(&folder)?.len() == 2, "{refused}: {:?}", parts(&folder)?);
     let missing = refusal(first, &["restore", name, "--dry-run"])?;
     ensure!(missing.starts_with("no part of 127."), "{missing}");
-    // A copy is made of links, and lies on the disk of its node: on this one nothing is left.
+    // A backup consists of hard links on the node's own disk, which has no space left.
     let own = data.join("own");
-    let own_name = own.to_str().context("a text")?;
+    let own_name = own.to_str().context("the path is not UTF-8")?;
     let refused = refusal(full, &["backup", own_name, "--this-node"])?;
     ensure!(refused.contains("the disk is full") && !own.exists(), "{refused}");
     fs::remove_file(&ballast)?;
@@ -424,7 +430,7 @@ fn a_backup_on_a_full_disk_says_where_and_leaves_nothing_that_passes_for_whole()
     cluster.finish()
 }
 
-/// How many rows of a table there are in what `starling restore --dry-run` shows of a backup.
+/// Extracts a table's row count from the output of `starling restore --dry-run`.
 fn count_of(shown: &str, table: &str) -> Result<usize> {
     let line = shown.lines().find(|line| line.contains(table)).context("no such table")?;
     Ok(line.rsplit('|').next().context("a count")?.trim().parse()?)
@@ -446,16 +452,16 @@ fn a_backup_that_is_made_while_nodes_join_has_every_row_or_passes_for_none() -> 
         for number in 0.. {
             let promised = acknowledged.load(Ordering::Relaxed);
             let folder = home.path().join(number.to_string());
-            let name = folder.to_str().context("a text")?;
+            let name = folder.to_str().context("the path is not UTF-8")?;
             let taken = run(node, &["backup", name])?;
             let read = run(node, &["restore", name, "--dry-run"])?;
-            // Where partitions moved a moment after the copies, these are whole all the same.
+            // A backup is still complete if ring partitions moved only just after it was taken.
             if read.status.success() {
                 let found = count_of(&read.stdout, "app.log")?;
                 ensure!(found >= promised, "{name} has {found} of {promised} rows");
             }
             if taken.status.success() {
-                ensure!(read.status.success(), "it was no backup: {}", read.stderr);
+                ensure!(read.status.success(), "the backup is unusable: {}", read.stderr);
                 whole += 1;
             } else {
                 ensure!(taken.stderr.contains("partitions moved"), "{}", taken.stderr);
@@ -472,7 +478,7 @@ fn a_backup_that_is_made_while_nodes_join_has_every_row_or_passes_for_none() -> 
         Ok(())
     })?;
     eprintln!("{whole} backups while nodes joined, and {refused} refused");
-    ensure!(whole > 0, "no backup can be had while nodes join");
+    ensure!(whole > 0, "no backup succeeded while nodes joined");
     cluster.finish()
 }
 
@@ -482,7 +488,7 @@ fn a_restore_brings_back_what_was_purged_since_and_takes_nothing_away_that_is_ne
     const TABLES: [&str; 2] = ["keeps", "latest"];
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("older");
-    let name = folder.to_str().context("a text")?;
+    let name = folder.to_str().context("the path is not UTF-8")?;
     let builder = Cluster::builder("restore-purged").nodes(3).set("gc.age=4s");
     let cluster = builder.set("repair.interval=1s").start()?;
     cluster.define(&[
@@ -507,7 +513,7 @@ fn a_restore_brings_back_what_was_purged_since_and_takes_nothing_away_that_is_ne
     ])?;
     done(node, &["backup", name])?;
     thread::sleep(Duration::from_secs(3));
-    // What is removed of this life of the table may be purged by now, and nobody wants that back unasked.
+    // Tombstones of this table epoch may be purged by now, so a restore could silently revive rows.
     let lives_on = refusal(node, &["restore", name])?;
     ensure!(lives_on.contains("TRUNCATE it first"), "{lives_on}");
     each(&["TRUNCATE TABLE"])?;

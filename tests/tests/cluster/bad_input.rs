@@ -1,4 +1,5 @@
-//! Whatever a client sends: a clear error, a living server, and no memory that a header claims.
+//! Malformed input gets a clear error, does not crash the server, and cannot make it allocate
+//! memory for a merely declared length.
 
 mod frames;
 mod language;
@@ -13,12 +14,12 @@ use starling_tests::{Client, Cluster};
 /// A protocol error.
 const PROTOCOL: i32 = 0x000A;
 
-/// One node with tables whose names and columns are easy to find in a message.
+/// Starts one node with tables whose names and columns are easy to find in an error message.
 fn one_node(name: &str) -> Result<(Cluster, Client)> {
     one_node_of(Cluster::builder(name))
 }
 
-/// The same of a node with settings of its own.
+/// Like [`one_node`], but with a custom configuration.
 fn one_node_of(builder: Builder) -> Result<(Cluster, Client)> {
     let cluster = builder.nodes(1).seeds(0).start()?;
     cluster.define(&[
@@ -32,7 +33,7 @@ fn one_node_of(builder: Builder) -> Result<(Cluster, Client)> {
     Ok((cluster, client))
 }
 
-/// The node serves a new connection.
+/// Checks that the node serves a new connection.
 fn assert_alive(cluster: &Cluster) -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
     client.rows("SELECT body FROM app.notes WHERE note_id = 1")?;

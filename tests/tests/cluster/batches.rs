@@ -1,6 +1,6 @@
-//! BATCH on both kinds of tables, by hand and through unmodified drivers.
+//! BATCH on both kinds of tables, through the test client and through unmodified drivers.
 //!
-//! Three nodes, replication 3, QUORUM.
+//! Three nodes, replication factor 3, QUORUM.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -172,6 +172,6 @@ fn the_python_driver_sends_batches() -> Result<()> {
     let arguments = [nodes.join(","), "datacenter1".to_owned()];
     let found = driver.run("batches.py", &arguments, Duration::from_mins(1))?;
     let warnings = found["warnings"].as_array().context("warnings")?;
-    ensure!(warnings.len() == 2, "one of the size, one of the partitions: {warnings:?}");
+    ensure!(warnings.len() == 2, "expected size and partition warnings: {warnings:?}");
     cluster.finish()
 }

@@ -1,8 +1,8 @@
-//! Eight processes fill and empty one cart through the driver, at ONE, while nodes are killed and cut
-//! off. No item that was added is ever lost, none that was removed comes back, and there are never more
+//! Eight processes add and remove items of one cart through the driver, at ONE, while nodes are
+//! killed and isolated. No added item is lost, no removed item reappears, and there are never more
 //! siblings than processes.
 //!
-//! `CART_S` names another duration than 25 seconds, `CART_SEED` the seed of an earlier run.
+//! `CART_S` overrides the duration of 25 seconds. `CART_SEED` replays an earlier seed.
 
 mod ledger;
 mod shoppers;
@@ -25,7 +25,7 @@ const NODES: usize = 5;
 const SHOPPERS: usize = 8;
 const TIME: Duration = Duration::from_secs(25);
 
-/// How often all replicas are asked at the end.
+/// Maximum attempts of the final read at ALL.
 const TRIES_MAX: usize = 30;
 
 const DEFINITIONS: &[&str] = &[
@@ -61,28 +61,28 @@ fn no_item_is_lost_and_none_comes_back_while_nodes_are_killed_and_cut_off() -> R
     ensure!(wrong.is_empty(), "{wrong:#?}");
     let most = ledger.siblings_max().max(siblings);
     ensure!(most <= SHOPPERS, "{most} siblings of {SHOPPERS} processes");
-    ensure!(ledger.done_count() > 100, "too little was done to prove anything");
+    ensure!(ledger.done_count() > 100, "too few operations for a meaningful test");
     cluster.finish()
 }
 
-/// The cart as all its replicas together have it.
+/// Reads the cart at ALL.
 async fn read_all(cluster: &Cluster) -> Result<Versions<Cart>> {
     let builder = Session::builder().address_translator(Arc::new(BehindProxies));
     let nodes = cluster.addresses().into_iter();
     let builder = nodes.fold(builder, |builder, node| builder.contact(node.to_string()));
     let session = builder.connect().await?;
     let cart = session.table("shop.carts").at(Consistency::All).key(("family",));
-    // The nodes need a moment to find each other again.
+    // The nodes need a moment to reconnect.
     for _ in 0..TRIES_MAX {
         match cart.read().await {
             Err(error) if error.is_passing() => tokio::time::sleep(Duration::from_secs(1)).await,
             outcome => return Ok(outcome?),
         }
     }
-    bail!("not all replicas answer")
+    bail!("the read at ALL kept failing")
 }
 
-/// How two carts become one.
+/// Returns the resolver that merges sibling carts.
 fn joined() -> impl resolve::Resolve<Cart> {
     resolve::union_of(|cart: &mut Cart| &mut cart.items)
 }

@@ -1,8 +1,8 @@
-//! Five real nodes, four writers, and a fault every five seconds; then all is healed, nothing that
-//! was acknowledged is lost, and all replicas of every row are equal.
+//! Five real nodes, four writers, and a fault every five seconds. After healing, no acknowledged
+//! write is lost and all replicas of every row are equal.
 //!
-//! `CHAOS_S` names another duration than a minute, `CHAOS_SEED` the seed of an earlier run: the
-//! same faults and statements, though not at the same moments.
+//! `CHAOS_S` overrides the duration of one minute. `CHAOS_SEED` replays an earlier seed, with the
+//! same faults and statements but different timing.
 
 mod faults;
 pub(crate) mod load;
@@ -20,10 +20,10 @@ use load::Load;
 /// How long the writers write.
 const TIME: Duration = Duration::from_mins(1);
 
-/// A fault begins so often.
+/// Interval between the starts of two faults.
 const FAULT_EVERY: Duration = Duration::from_secs(5);
 
-/// So long it lasts.
+/// Duration of a fault.
 const FAULT_LASTS: Duration = Duration::from_secs(4);
 
 const NODES: usize = 5;

@@ -1,7 +1,7 @@
-//! Clients that nobody changed for us: the `scylla` crate and Python's `cassandra-driver`.
+//! Unmodified third-party clients: the `scylla` crate and Python's `cassandra-driver`.
 //!
-//! Five nodes, replication 3. The drivers route by the tokens in our system tables; what they
-//! make of them is compared with the ring that the nodes themselves use.
+//! Five nodes, replication factor 3. The drivers route by the tokens in the system tables. The
+//! tests compare that routing with the ring that the nodes use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -146,7 +146,7 @@ async fn the_scylla_driver_pages_through_a_partition() -> Result<()> {
     cluster.finish()
 }
 
-/// A conflict is made and resolved with bind markers only: no driver needs changing.
+/// Creates and resolves a conflict with only bind markers, so drivers need no changes.
 #[tokio::test]
 async fn the_scylla_driver_carries_contexts_as_blobs() -> Result<()> {
     let cluster = five_nodes("contexts")?;
@@ -296,13 +296,13 @@ fn network<const N: usize>(factors: [(&str, u8); N]) -> Strategy {
     Strategy::NetworkTopology(factors.map(|(name, factor)| (name.to_owned(), factor)).into())
 }
 
-/// The first and the last token of every partition have the replicas that the driver computes.
+/// Checks that the driver computes the same replicas for both ends of every ring partition.
 fn assert_same_replicas(ring: &Ring, placement: &Placement, state: &ClusterState, keyspace: &str) {
     for partition in ring.partitions().iter() {
         let tokens = ring.partitions().tokens_of(partition);
-        // The driver has no name for the least token, where only the empty key lies.
+        // The driver cannot represent the minimum token, which only the empty key has.
         let first = ring::Token::new(tokens.start().value().max(i64::MIN + 1));
-        // That of each further data center lies one token before, and what is between costs a hop.
+        // Each further data center's token is one lower. Keys in between cost an extra hop.
         let ends = ring.tokens().filter(|(of, _, _)| *of == partition).map(|(_, token, _)| token);
         let last = ends.min().expect("every partition has an owner");
         for token in [first, last] {
@@ -312,7 +312,7 @@ fn assert_same_replicas(ring: &Ring, placement: &Placement, state: &ClusterState
             if matches!(placement.strategy(), Strategy::Simple { .. }) {
                 assert_eq!(ours, theirs, "{keyspace}, {token:?}");
             }
-            // Of several data centers the driver gives one list after the other.
+            // The driver groups replicas by data center, so compare them as sets.
             let sorted = |list: &[Uuid]| list.iter().copied().collect::<BTreeSet<_>>();
             assert_eq!(sorted(&ours), sorted(&theirs), "{keyspace}, {token:?}");
             assert_eq!(ours.len(), theirs.len(), "{keyspace}, {token:?}");
@@ -320,7 +320,7 @@ fn assert_same_replicas(ring: &Ring, placement: &Placement, state: &ClusterState
     }
 }
 
-/// The replicas of every token where the one data center holds three, by our own ring.
+/// The nodes' own replica placement, for one data center with replication factor 3.
 struct Replicas {
     ring: Ring,
     placement: Placement,
@@ -336,7 +336,7 @@ impl Replicas {
     fn assert_contain(&self, token: ring::Token, coordinator: Uuid) -> Result<()> {
         let replicas = self.placement.replicas(self.ring.partition_of(token));
         let is_replica = replicas.contains(&HostId(coordinator));
-        ensure!(is_replica, "{coordinator} is no replica of {token:?}: {replicas:?}");
+        ensure!(is_replica, "{coordinator} is not a replica of {token:?}: {replicas:?}");
         Ok(())
     }
 }

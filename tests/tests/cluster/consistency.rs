@@ -1,12 +1,12 @@
-//! Levels mean what Cassandra's mean while nodes die and come back.
+//! Consistency levels behave as in Cassandra while nodes fail and recover.
 //!
-//! Three nodes, replication 3: QUORUM needs two of them.
+//! Three nodes, replication factor 3: QUORUM needs two of them.
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Client, Cluster, Consistency, Reply, log};
 
-/// Unavailable: refused before any node was asked to write.
+/// Unavailable: rejected before any replica received the write.
 const UNAVAILABLE: i32 = 0x1000;
 
 fn three_nodes(name: &str) -> Result<Cluster> {
@@ -27,7 +27,7 @@ fn read(client: &mut Client, key: i32, level: Consistency) -> Result<Vec<String>
     client.rows_at(&format!("SELECT v FROM app.t WHERE k = {key}"), level)?.texts("v")
 }
 
-/// Waits until every running node counts exactly this many of the three replicas as alive.
+/// Waits until every running node sees exactly `alive` of the three replicas as live.
 fn wait_alive(cluster: &Cluster, alive: i32) -> Result<()> {
     for node in cluster.running() {
         settle(&format!("{} to see {alive} nodes alive", node.address()), || {
@@ -101,7 +101,7 @@ fn with_two_of_three_dead_quorum_is_unavailable_and_one_works() -> Result<()> {
     cluster.finish()
 }
 
-/// What two replicas acknowledged is found by any two, whichever of the three is away.
+/// Any two replicas return a write that two acknowledged, whichever node is down.
 #[test]
 fn quorum_reads_see_quorum_writes_through_every_coordinator_whoever_is_away() -> Result<()> {
     const ROWS: i32 = 200;

@@ -1,5 +1,5 @@
-//! `docker/compose.yaml` on a real engine: how soon it is there, and what it loses when containers die, hang,
-//! are cut off and come back elsewhere.
+//! `docker/compose.yaml` on Docker: startup time, and durability when containers are killed,
+//! paused, disconnected or given new addresses.
 
 mod load;
 
@@ -17,12 +17,12 @@ use starling_tests::{Client, Consistency, admin, place, wait};
 
 use load::Load;
 
-/// From nothing to five healthy nodes, three times that on a busy machine.
+/// Target time from nothing to five healthy nodes. A busy machine gets three times that.
 const UP: Duration = Duration::from_secs(30);
 
 const IMAGE_BYTES_MAX: u64 = 60_000_000;
 
-/// How often `make docker-test` starts them.
+/// Environment variable with the number of starts, set by `make docker-test`.
 const STARTS: &str = "CONTAINER_STARTS";
 
 const DEFINITIONS: &[&str] = &[
@@ -31,7 +31,8 @@ const DEFINITIONS: &[&str] = &[
     "CREATE TABLE app.t (k bigint PRIMARY KEY, v text)",
 ];
 
-/// Whether there is an engine; says so where there is none, and fails where just these tests are asked for.
+/// Whether Docker is available. If not, prints a notice, or fails if these tests were requested
+/// explicitly.
 fn has_engine() -> Result<bool> {
     let is_there = compose::is_there();
     if !is_there {
@@ -87,7 +88,7 @@ fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Resul
             let begun = wait::now();
             compose.act("stop", &["north2"])?;
             eprintln!("an image of {} MB stops in {:.1?}", bytes / 1_000_000, begun.elapsed());
-            // The engine kills a node that takes too long, and that is another code.
+            // Docker kills a node that is too slow to stop, which changes the exit code.
             assert_eq!(compose.inspect("north2", "{{.State.ExitCode}}")?, "0");
             compose.act("start", &["north2"])?;
             compose.wait_ready()
@@ -152,11 +153,11 @@ fn nothing_acknowledged_is_lost_whatever_happens_to_the_containers() -> Result<(
         load.off("all containers move", || compose.move_all())?;
         load.find(&compose)
     })?;
-    // Before any read could repair them. Every node has a copy of everything.
-    wait::until_ok("all copies to be equal", Duration::from_mins(2), || {
+    // Check before any read can trigger read repair. Every node replicates every row.
+    wait::until_ok("all replicas to be equal", Duration::from_mins(2), || {
         let roots = NODES.map(|node| admin::api(compose.address(node)?, "digests"));
         let roots = roots.into_iter().collect::<Result<Vec<_>>>()?;
-        ensure!(roots.iter().all(|it| it["tables"] == roots[0]["tables"]), "they differ");
+        ensure!(roots.iter().all(|it| it["tables"] == roots[0]["tables"]), "the digests differ");
         Ok(())
     })?;
     find_all(&compose, &load)?;
@@ -185,7 +186,7 @@ fn five_nodes_become_seven_and_five_again_by_scale_alone() -> Result<()> {
                 wait_members(&compose, members)
             })?;
         }
-        // One that is stopped with all the others leaves before them, and joins again as a new one.
+        // An extra node that is stopped with the others leaves first, and rejoins as a new node.
         load.off("all containers stop and start", || {
             compose.run(&["stop"])?;
             compose.run(&["start"])?;
@@ -196,7 +197,7 @@ fn five_nodes_become_seven_and_five_again_by_scale_alone() -> Result<()> {
     find_all(&compose, &load)
 }
 
-/// Waits until all nodes know so many members, each up and with all that it is to hold.
+/// Waits until all nodes know `count` members, each up and done streaming.
 fn wait_members(compose: &Compose, count: usize) -> Result<()> {
     wait::until_ok(&format!("{count} members"), Duration::from_mins(2), || {
         for node in NODES {
@@ -213,10 +214,10 @@ fn wait_members(compose: &Compose, count: usize) -> Result<()> {
     })
 }
 
-/// Reads all copies of every row, and misses none that was acknowledged.
+/// Reads every row at ALL and checks that no acknowledged row is missing.
 fn find_all(compose: &Compose, load: &Load) -> Result<()> {
     let mut client = Client::connect(compose.address("south1")?)?;
-    wait::until_ok("all copies to answer", Duration::from_mins(1), || {
+    wait::until_ok("all replicas to respond", Duration::from_mins(1), || {
         let rows = client.rows_at("SELECT count(*) FROM app.t", Consistency::All)?;
         ensure!(rows.integer_at(0, 0)? >= i64::try_from(load.acknowledged().len())?);
         Ok(())
@@ -271,8 +272,8 @@ fn every_panel_of_the_dashboard_has_data_after_a_load() -> Result<()> {
     })
 }
 
-/// What `docker/Dockerfile` does before it compiles: needs no engine, and finds a manifest that names a file which
-/// `docker/without-sources` does not know.
+/// Runs the steps of `docker/Dockerfile` that precede compilation, without Docker. Detects a
+/// manifest that names a file unknown to `docker/without-sources`.
 #[test]
 fn the_image_can_build_its_dependencies_from_the_manifests_alone() -> Result<()> {
     let copy = place::scratch("manifests")?;
@@ -299,14 +300,14 @@ fn kubernetes_takes_the_manifests() -> Result<()> {
     Ok(())
 }
 
-/// The questions of all panels.
+/// Returns the queries of all dashboard panels.
 fn queries(dashboard: &Path) -> Result<Vec<String>> {
     let dashboard: Value = serde_json::from_slice(&std::fs::read(dashboard)?)?;
     let panels = dashboard["panels"].as_array().context("no panels")?;
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().into_iter().flatten());
     let queries = targets.filter_map(|target| target["expr"].as_str().map(str::to_owned));
     let queries: Vec<_> = queries.collect();
-    ensure!(queries.len() >= panels.len(), "a panel asks nothing");
+    ensure!(queries.len() >= panels.len(), "a panel has no query");
     Ok(queries)
 }
 

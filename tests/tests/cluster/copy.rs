@@ -1,4 +1,4 @@
-//! COPY on real processes: out and in again, interrupted, refused, beside cqlsh's.
+//! COPY on real processes: round trips, interruptions, rejected rows and cqlsh compatibility.
 
 mod cqlsh;
 mod interrupted;
@@ -19,7 +19,7 @@ use starling_tests::wait::Outcome;
 use starling_tests::{Cluster, admin, place, wait};
 use tempfile::TempDir;
 
-/// No COPY of these tests takes longer, a million rows neither.
+/// Timeout of a COPY, even of a million rows.
 const LIMIT: Duration = Duration::from_mins(20);
 
 /// A cluster and a directory that the shell runs in.
@@ -64,7 +64,7 @@ impl Place {
         wait::run(&mut self.shell(statement)?, LIMIT)
     }
 
-    /// Carries a statement out, which must succeed; what the shell says of it.
+    /// Executes a statement that must succeed, and returns the shell's stderr.
     fn run(&self, statement: &str) -> Result<String> {
         let outcome = self.outcome(statement)?;
         let (status, stderr) = (outcome.status, outcome.stderr);
@@ -72,35 +72,35 @@ impl Place {
         Ok(stderr)
     }
 
-    /// Carries a statement out, which must fail; what the shell says of it.
+    /// Executes a statement that must fail, and returns the shell's stderr.
     fn fail(&self, statement: &str) -> Result<String> {
         let outcome = self.outcome(statement)?;
         ensure!(outcome.status.code() == Some(1), "{statement} ended with {}", outcome.status);
         Ok(outcome.stderr)
     }
 
-    /// Begins a statement, which writes what it says into a file.
+    /// Starts a statement in the background, with stderr redirected to `said`.
     fn begin(&self, statement: &str, said: &Path) -> Result<Child> {
         let mut command = self.shell(statement)?;
         let said = fs::File::create(said)?;
         Ok(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(said).spawn()?)
     }
 
-    /// Dumps a table without contexts and counts its lines: the content, siblings included.
+    /// Exports a table without contexts and counts its lines, one per sibling.
     fn content(&self, table: &str) -> Result<BTreeMap<String, usize>> {
         let file = format!("{table}.content");
         self.run(&format!("COPY app.{table} TO '{file}'"))?;
         Ok(counted(&self.read(&file)?))
     }
 
-    /// Waits until all nodes have the same digests of the same rows.
+    /// Waits until all nodes report the same digests.
     fn wait_equal(&self) -> Result<()> {
         let nodes = self.cluster.addresses();
-        // Digests of a million rows take minutes, for a node rests as long as it has worked on them.
+        // Digesting a million rows takes minutes, because a node throttles it to half of the time.
         wait::until_ok("equal digests", Duration::from_mins(10), || {
             let digests: Vec<_> =
                 nodes.iter().map(|node| admin::api(*node, "digests")).collect::<Result<_>>()?;
-            ensure!(digests.iter().all(|it| *it == digests[0]), "they differ");
+            ensure!(digests.iter().all(|it| *it == digests[0]), "the digests differ");
             Ok(())
         })
     }
@@ -110,7 +110,7 @@ impl Place {
     }
 }
 
-/// Each line, and how often it is there.
+/// Counts the occurrences of each line.
 fn counted(text: &str) -> BTreeMap<String, usize> {
     let mut lines = BTreeMap::new();
     for line in text.lines() {
@@ -119,7 +119,7 @@ fn counted(text: &str) -> BTreeMap<String, usize> {
     lines
 }
 
-/// That two contents are the same, with a short word of what differs.
+/// Checks that two multisets of lines are equal, and shows a few differences if not.
 fn ensure_same(a: &BTreeMap<String, usize>, b: &BTreeMap<String, usize>) -> Result<()> {
     let only = |a: &BTreeMap<String, usize>, b: &BTreeMap<String, usize>| {
         let differ = a.iter().filter(|(line, count)| b.get(*line) != Some(count));
@@ -135,15 +135,15 @@ fn ensure_same(a: &BTreeMap<String, usize>, b: &BTreeMap<String, usize>) -> Resu
 
 /// How many rows the large tables have.
 fn row_count() -> Result<usize> {
-    #[expect(clippy::disallowed_methods, reason = "a long run asks for more than a short one")]
+    #[expect(clippy::disallowed_methods, reason = "long runs are configured by the environment")]
     match std::env::var("COPY_ROWS") {
-        Ok(rows) => rows.parse().context("COPY_ROWS is no number"),
+        Ok(rows) => rows.parse().context("COPY_ROWS is not a number"),
         Err(_) => Ok(100_000),
     }
 }
 
-/// The versions of this many rows: of every tenth there are two, of every hundredth three, and of
-/// every thousandth two that are equal.
+/// Generates CSV for `rows` rows. Every tenth has two siblings and every hundredth has three. In
+/// every thousandth, two siblings are equal.
 fn siblings(rows: usize) -> String {
     let mut text = String::new();
     for row in 0..rows {

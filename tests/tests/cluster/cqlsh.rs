@@ -1,8 +1,8 @@
-//! Cassandra's own shell, unmodified: it describes, traces and copies.
+//! DESCRIBE, tracing and COPY in Cassandra's unmodified shell.
 //!
-//! `cqlsh` 6.2.2 leaves DESCRIBE to the server, reads traces at the node that it speaks with, and
-//! copies tables with processes of its own over the Python driver. What it shows is compared with
-//! what it was told to make, and what it copies with what our own client reads.
+//! `cqlsh` 6.2.2 leaves DESCRIBE to the server, reads traces from the node that it is connected to,
+//! and runs COPY in worker processes over the Python driver. The tests compare its output with the
+//! schema that it created, and its copies with what the test client reads.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -18,13 +18,13 @@ use starling_tests::wait::{self, Outcome};
 use starling_tests::{Cluster, Reply, place};
 use types::Consistency;
 
-/// No script of these tests takes longer.
+/// Timeout of a script.
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// How many rows are copied.
 const ROWS: u32 = 20_000;
 
-/// `cqlsh`, and a home of its own for what it writes.
+/// `cqlsh` with a private home directory.
 struct Cqlsh {
     python: Python,
     home: tempfile::TempDir,
@@ -39,7 +39,7 @@ impl Cqlsh {
         self.home.path().join(name).display().to_string()
     }
 
-    /// Runs a script at a node, whatever becomes of its statements.
+    /// Runs a script, whose statements may fail.
     fn attempt(&self, node: IpAddr, script: &str) -> Result<Outcome> {
         let file = self.home.path().join("script.cql");
         fs::write(&file, format!("{script}\n"))?;
@@ -48,7 +48,7 @@ impl Cqlsh {
         wait::run(&mut command, LIMIT)
     }
 
-    /// Runs a script at a node of which every statement must succeed; what it has printed.
+    /// Runs a script whose statements must all succeed, and returns its output.
     fn run(&self, node: IpAddr, script: &str) -> Result<String> {
         let Outcome { status, stdout, stderr } = self.attempt(node, script)?;
         ensure!(status.success(), "{script} ended with {status}: {stdout}\n{stderr}");
@@ -56,10 +56,10 @@ impl Cqlsh {
         Ok(stdout)
     }
 
-    /// Runs a statement at a node that must be refused; the refusal.
+    /// Runs a statement that must fail, and returns the error output.
     fn refusal(&self, node: IpAddr, statement: &str) -> Result<String> {
         let Outcome { status, stdout, stderr } = self.attempt(node, statement)?;
-        ensure!(!status.success() || !stderr.is_empty(), "{statement} is answered: {stdout}");
+        ensure!(!status.success() || !stderr.is_empty(), "{statement} did not fail: {stdout}");
         Ok(stderr)
     }
 }
@@ -144,13 +144,13 @@ fn cqlsh_describes_everything_and_what_it_describes_makes_the_same_again() -> Re
     cluster.finish()
 }
 
-/// The name of the last trace that was shown.
+/// Extracts the session id of the last trace in the output.
 fn traced(shown: &str) -> Result<String> {
     let (_, rest) = shown.rsplit_once("Tracing session: ").context("no trace is shown")?;
     Ok(rest.lines().next().unwrap_or_default().trim().to_owned())
 }
 
-/// The rows of a trace that stand in a table: activity, source and elapsed microseconds.
+/// Parses a trace table into activity, source and elapsed microseconds.
 fn steps(shown: &str) -> Vec<(String, String, String)> {
     let cells = |line: &str| line.split('|').map(|cell| cell.trim().to_owned()).collect::<Vec<_>>();
     let rows = shown.lines().map(cells).filter(|cells| cells.len() == 5);
@@ -196,11 +196,11 @@ fn cqlsh_shows_what_every_replica_did_and_any_node_knows_the_trace() -> Result<(
     let kept = client.rows("SELECT session_id FROM system_traces.sessions")?.count();
     client.rows("SELECT v FROM app.t WHERE k = 1")?;
     let after = client.rows("SELECT session_id FROM system_traces.sessions")?.count();
-    assert_eq!(kept, after, "what nobody traces leaves no trace");
+    assert_eq!(kept, after, "an untraced query must not store a trace");
     cluster.finish()
 }
 
-/// Rows of the table `people` above, with nulls, and one of static columns.
+/// Rows for the table `people` above, with nulls and a static column.
 const PEOPLE: &str = "
 INSERT INTO \"Net\".people (town, name, home, work, phones, point, near, mayor) VALUES (1, 'ann',
     {street: 'Elm, 1', phones: {'cell': {country: 1, number: '5'}}}, {street: 'it''s', phones: {}},
@@ -234,7 +234,7 @@ fn row(n: u32) -> (String, String) {
     (csv, shown)
 }
 
-/// Every row as our own client reads it.
+/// Reads every row with the test client.
 fn read_all(node: IpAddr) -> Result<BTreeMap<i32, String>> {
     let mut client = Client::connect(node)?;
     let statement = "SELECT id, name, big, flag, raw, tags FROM app.rows";

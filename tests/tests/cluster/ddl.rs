@@ -1,4 +1,4 @@
-//! Changes of the schema from many clients at once, while seeds die: one history, nothing lost.
+//! Concurrent schema changes while seed nodes are killed: the history is linear and loses nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use starling_tests::{Client, Cluster, Consistency, Node, Reply, admin, log};
 use uuid::Uuid;
 
 const CLIENTS: usize = 8;
-/// How long the cluster is whole, and how long a seed stays dead, while the clients continue.
+/// Duration of each phase, with all seeds up or with one down, while the clients keep working.
 const PHASE: Duration = Duration::from_secs(3);
 /// Tables that all clients create at the same time.
 const SHARED: usize = 20;
@@ -19,12 +19,12 @@ const SHARED: usize = 20;
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
-/// What one client knows of the tables that only it creates and drops.
+/// One client's history of the tables that only it creates and drops.
 #[derive(Debug, Default)]
 struct Ledger {
-    /// Acknowledged, and never asked to be dropped.
+    /// Tables whose creation was acknowledged and that the client never tried to drop.
     created: BTreeSet<String>,
-    /// Dropped, and acknowledged.
+    /// Tables whose drop was acknowledged.
     dropped: BTreeSet<String>,
     /// Everything that this client tried to create.
     tried: BTreeSet<String>,
@@ -71,7 +71,8 @@ fn kill_in_turn(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// One client: creates a table of its own, joins the race for a shared one, drops an older one.
+/// Runs one client: repeatedly creates a private table, races for a shared one and drops an old
+/// one.
 fn change(client: usize, nodes: &[IpAddr], stop: &AtomicBool) -> Ledger {
     let mut ledger = Ledger::default();
     let mut connection: Option<Client> = None;
@@ -116,7 +117,7 @@ fn one_step(
     Ok(())
 }
 
-/// The value of every epoch that a node remembers; two values of one epoch are a split.
+/// Collects each metadata epoch's digest from all nodes. Two digests for one epoch are a fork.
 fn history(nodes: &[IpAddr]) -> Result<BTreeMap<u64, String>> {
     let mut history = BTreeMap::<u64, String>::new();
     for node in nodes {
@@ -130,14 +131,14 @@ fn history(nodes: &[IpAddr]) -> Result<BTreeMap<u64, String>> {
     Ok(history)
 }
 
-/// The tables of `app` as a node tells drivers, by name.
+/// Returns the tables of `app` that a node reports to drivers, by name.
 fn tables(node: &Node) -> Result<BTreeMap<String, Uuid>> {
     let query = "SELECT table_name, id FROM system_schema.tables WHERE keyspace_name = 'app'";
     let rows = node.client()?.rows_at(query, Consistency::One)?;
     let mut tables = BTreeMap::new();
     for row in 0..rows.count() {
         let is_new = tables.insert(rows.text(row, "table_name")?.to_owned(), rows.uuid(row, "id")?);
-        ensure!(is_new.is_none(), "a table is told twice");
+        ensure!(is_new.is_none(), "a table is listed twice");
     }
     Ok(tables)
 }
@@ -145,7 +146,7 @@ fn tables(node: &Node) -> Result<BTreeMap<String, Uuid>> {
 fn assert_one_schema(cluster: &Cluster, ledgers: &[Ledger]) -> Result<()> {
     let views = cluster.nodes().iter().map(tables).collect::<Result<Vec<_>>>()?;
     let tables = &views[0];
-    ensure!(views.iter().all(|view| view == tables), "the nodes tell of different tables");
+    ensure!(views.iter().all(|view| view == tables), "the nodes report different tables");
     let ids: BTreeSet<_> = tables.values().collect();
     ensure!(ids.len() == tables.len(), "two tables share an id");
     for ledger in ledgers {
@@ -156,7 +157,7 @@ fn assert_one_schema(cluster: &Cluster, ledgers: &[Ledger]) -> Result<()> {
     }
     let own: BTreeSet<_> = ledgers.iter().flat_map(|ledger| &ledger.tried).collect();
     let strange = tables.keys().find(|it| !own.contains(it) && !it.starts_with("shared_"));
-    ensure!(strange.is_none(), "nobody created {strange:?}");
+    ensure!(strange.is_none(), "no client created {strange:?}");
     Ok(())
 }
 
@@ -187,7 +188,7 @@ fn without_a_majority_of_seeds_data_is_served_and_the_schema_stands_still() -> R
     cluster.finish()
 }
 
-/// A race of eight for each name has one winner, and the others learn that they lost.
+/// Eight clients race to create each table. One succeeds, and the others get "already exists".
 #[test]
 fn a_table_is_created_once_however_many_ask_for_it() -> Result<()> {
     let cluster = Cluster::builder("race").start()?;

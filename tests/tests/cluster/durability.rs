@@ -1,5 +1,5 @@
-//! What was acknowledged is there after any number of SIGKILLs and power cuts, and was on disk when it
-//! was acknowledged.
+//! Acknowledged writes survive any number of SIGKILLs and power cuts, and are on disk before they
+//! are acknowledged.
 
 mod cells;
 mod corruption;

@@ -1,4 +1,4 @@
-//! Clients that have registered hear what changes, through whichever node it was changed.
+//! Registered clients receive events for changes made through any node.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use starling_tests::place::CQL_PORT;
 use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Consistency, log, wait};
 
-/// No event of something that is done already takes longer, on the busiest machine.
+/// Timeout for the event of a completed change, sized for a heavily loaded machine.
 const EVENT_LIMIT: Duration = Duration::from_secs(30);
 
 /// A connection to each running node that has registered for these kinds.
@@ -30,7 +30,7 @@ fn expect(client: &mut Client, event: &str) -> Result<()> {
     Ok(())
 }
 
-/// The next event about a node has to be this one.
+/// Requires the next event about `node` to be `change`.
 fn expect_of(client: &mut Client, node: IpAddr, change: &str) -> Result<()> {
     loop {
         let event = client.next_event(EVENT_LIMIT)?;
@@ -38,7 +38,7 @@ fn expect_of(client: &mut Client, node: IpAddr, change: &str) -> Result<()> {
             ensure!(event == format!("{change} {node}:{CQL_PORT}"), "wanted {change}, got {event}");
             return Ok(());
         }
-        // Others may have found each other only now.
+        // Other nodes may only just have connected to each other.
         ensure!(event.starts_with("STATUS_CHANGE UP "), "{event}");
     }
 }
@@ -50,7 +50,7 @@ fn create_keyspace(name: &str) -> String {
     )
 }
 
-/// Who hears of a table can use it on the same node at once.
+/// A client that receives a table's event can use the table on that node at once.
 #[test]
 fn a_change_of_the_schema_is_told_on_every_node_and_only_when_it_holds_there() -> Result<()> {
     let cluster = Cluster::builder("events-schema").start()?;
@@ -99,7 +99,7 @@ fn a_node_is_told_as_new_and_whenever_it_goes_down_or_serves_again() -> Result<(
         cluster.node(2).start()?;
         for listener in &mut listeners {
             expect_of(listener, third, "STATUS_CHANGE UP")?;
-            // No waiting: whoever is told that a node is up may go there.
+            // No retry: a client may connect as soon as it receives the UP event.
             let mut client = Client::connect(third)?;
             client.rows_at("SELECT key FROM system.local", Consistency::One)?;
         }
@@ -107,7 +107,7 @@ fn a_node_is_told_as_new_and_whenever_it_goes_down_or_serves_again() -> Result<(
     cluster.finish()
 }
 
-/// What the test below does while a driver listens.
+/// Makes the changes that the driver in the test below must observe.
 fn disturb(cluster: &mut Cluster) -> Result<()> {
     let mut client = cluster.nodes()[1].client()?;
     client.run(&create_keyspace("app"))?;
@@ -139,7 +139,7 @@ fn the_python_driver_learns_of_changes_without_asking() -> Result<()> {
             client.run("USE listening")
         })
         .and_then(|()| disturb(&mut cluster));
-        let seen = listening.join().expect("the thread that waits does not panic");
+        let seen = listening.join().expect("the listener does not panic");
         disturbed.and(seen)
     })?;
     eprintln!("{seen}");
@@ -148,7 +148,7 @@ fn the_python_driver_learns_of_changes_without_asking() -> Result<()> {
 
 async fn connect(cluster: &Cluster) -> Result<Session> {
     let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
-    // It reads again, this often, the keyspaces that events have named; no others.
+    // At this interval, the driver refreshes only the keyspaces that events have named.
     let refresh = Duration::from_secs(1);
     let builder = SessionBuilder::new().known_node(contact);
     Ok(builder.cluster_metadata_refresh_interval(refresh).build().await?)

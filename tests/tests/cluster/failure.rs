@@ -1,4 +1,4 @@
-//! Who is taken for dead, and who is not: real processes, and a network that does what it is told.
+//! Failure detection, with real processes and a fault-injecting network.
 
 mod kills;
 mod links;
@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use starling_tests::{Cluster, Node, admin, wait};
 use uuid::Uuid;
 
-/// SIGKILL is seen within this; three times that on a busy machine.
+/// Target time to detect a SIGKILL. A busy machine gets three times that.
 const SEEN: Duration = Duration::from_secs(3);
 
 /// The keyspace and the tables that these tests write to.
@@ -24,12 +24,12 @@ const DEFINITIONS: &[&str] = &[
     "CREATE TABLE app.load (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
 ];
 
-/// The names of all nodes, in their order.
+/// Returns the host ids of all nodes, in order.
 fn hosts(cluster: &Cluster) -> Result<Vec<Uuid>> {
     cluster.nodes().iter().map(|node| Ok(admin::status(node.address())?.host)).collect()
 }
 
-/// Waits until these nodes take `other` for this.
+/// Waits until all `watchers` report `other` in `state`.
 fn wait_seen<'a>(
     watchers: impl IntoIterator<Item = &'a Node>,
     other: Uuid,
@@ -45,12 +45,12 @@ fn wait_seen<'a>(
     Ok(())
 }
 
-/// Waits until every running node takes every node for alive.
+/// Waits until every running node reports every node as up.
 fn wait_all_up(cluster: &Cluster, hosts: &[Uuid]) -> Result<()> {
     hosts.iter().try_for_each(|host| wait_seen(cluster.running(), *host, "up"))
 }
 
-/// How often each running node took another one for dead.
+/// Returns how often each running node has marked a peer down.
 fn deaths(cluster: &Cluster) -> Result<BTreeMap<String, u64>> {
     let count = |node: &Node| {
         Ok((node.address().to_string(), admin::counter(node.address(), admin::DEATHS)?))
@@ -58,7 +58,7 @@ fn deaths(cluster: &Cluster) -> Result<BTreeMap<String, u64>> {
     cluster.running().map(count).collect()
 }
 
-/// Lets time pass in which nobody may be taken for dead.
+/// Checks that no node is marked down for the duration `time`.
 fn assert_all_live_on(cluster: &Cluster, hosts: &[Uuid], time: Duration) -> Result<()> {
     let before = deaths(cluster)?;
     let begun_at = wait::now();
@@ -67,10 +67,10 @@ fn assert_all_live_on(cluster: &Cluster, hosts: &[Uuid], time: Duration) -> Resu
         for node in cluster.running() {
             let states = admin::states(node.address())?;
             let dead: Vec<_> = hosts.iter().filter(|host| states[*host] != "up").collect();
-            ensure!(dead.is_empty(), "{} takes {dead:?} for dead", node.address());
+            ensure!(dead.is_empty(), "{} marked {dead:?} down", node.address());
         }
     }
     let after = deaths(cluster)?;
-    ensure!(before == after, "taken for dead in between: {before:?}, {after:?}");
+    ensure!(before == after, "a node was briefly marked down: {before:?}, {after:?}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A cluster forms once, as one, whatever the order in which its nodes come.
+//! A cluster forms exactly once, in whatever order its nodes start.
 
 mod first;
 mod lost_seed;
@@ -10,10 +10,10 @@ use anyhow::{Result, ensure};
 use starling_tests::{Cluster, Consistency, Node, admin};
 use uuid::Uuid;
 
-/// Five nodes form one ring within this, three times that on a busy machine.
+/// Target time for five nodes to form a ring. A busy machine gets three times that.
 const FORMED: Duration = Duration::from_secs(10);
 
-/// The owners of all tokens, as a node tells drivers.
+/// The tokens of each host, as a node reports them to drivers.
 type Tokens = BTreeMap<Uuid, BTreeSet<String>>;
 
 fn tokens(node: &Node) -> Result<Tokens> {
@@ -26,14 +26,14 @@ fn tokens(node: &Node) -> Result<Tokens> {
         for row in 0..rows.count() {
             let of_host = rows.text_set(row, "tokens")?.into_iter().collect();
             let is_new = tokens.insert(rows.uuid(row, "host_id")?, of_host).is_none();
-            ensure!(is_new, "a host is told twice");
+            ensure!(is_new, "a host is listed twice");
         }
     }
     Ok(tokens)
 }
 
-/// Every running node tells of the same hosts and tokens: all partitions, each with one owner,
-/// shared out evenly, in one cluster.
+/// Checks that all running nodes report the same cluster, hosts and tokens. Every ring partition
+/// must have one owner, and the owners must be balanced.
 fn assert_one_ring(cluster: &Cluster, hosts: usize, partitions: usize) -> Result<()> {
     let mut views = BTreeSet::new();
     let mut clusters = BTreeSet::new();

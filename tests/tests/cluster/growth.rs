@@ -1,7 +1,8 @@
-//! A cluster that grows, shrinks and replaces what it lost, while clients write: nothing acknowledged is lost, and
-//! every row is at three replicas in the end.
+//! Nodes join, leave and are replaced while clients write. No acknowledged write is lost, and every
+//! row ends up on three replicas.
 //!
-//! `GROWTH_ROUNDS` names how often it grows and shrinks, `GROWTH_SEED` the seed of an earlier run.
+//! `GROWTH_ROUNDS` sets the number of grow and shrink cycles. `GROWTH_SEED` replays an earlier
+//! seed.
 
 pub(crate) mod application;
 mod cost;
@@ -16,21 +17,21 @@ use starling_tests::{Chance, Client, Cluster, Consistency, Node, Reply, admin, l
 use super::chaos::load::{DEFINITIONS, Load};
 use super::chaos::settle;
 
-/// How long partitions may move after the last fault.
+/// Deadline for moves to finish after the last fault.
 const MOVED_WITHIN: Duration = Duration::from_mins(1);
 
-/// How long a node has to end when it has left.
+/// Deadline for a decommissioned node to exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
-/// Waits until so many members are left and nothing moves, as every running node sees it.
+/// Waits until every running node reports `members` members and no moves.
 pub(crate) fn wait_settled(cluster: &Cluster, members: usize) -> Result<()> {
     wait_settled_at(cluster.running(), members)
 }
 
-/// The same, as some nodes see it.
+/// Like [`wait_settled`], but only for `nodes`.
 fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize) -> Result<()> {
     let nodes: Vec<&Node> = nodes.collect();
-    wait::until_ok("partitions to come to rest", MOVED_WITHIN, || {
+    wait::until_ok("moves to finish", MOVED_WITHIN, || {
         for node in &nodes {
             let status = admin::api(node.address(), "status")?;
             let (moves, known) = (&status["moves"], status["members"].as_array());
@@ -44,7 +45,7 @@ fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize) ->
     })
 }
 
-/// Ends a node without a word and starts it again.
+/// Kills a node and restarts it, with random delays.
 fn bounce(cluster: &mut Cluster, node: usize, chance: &mut Chance) -> Result<()> {
     std::thread::sleep(Duration::from_millis(chance.below(1_500) as u64));
     cluster.node(node).kill()?;
@@ -74,7 +75,7 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> 
             for node in [3, 4] {
                 cluster.node(node).start()?;
             }
-            // Who comes, who gives, and who proposes.
+            // A joining node, a streaming source and the proposer.
             for node in [3, 1, 0] {
                 bounce(&mut cluster, node, &mut chance)?;
             }
@@ -98,7 +99,7 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> 
     cluster.finish()
 }
 
-/// Drivers hear that a node goes, but may still ask it; other clients know no other node.
+/// Drivers may still use a node after its removal event, and other clients know no other node.
 #[test]
 fn a_node_that_leaves_answers_its_own_clients_or_closes_their_connections() -> Result<()> {
     let builder = Cluster::builder("last-clients").nodes(4).listed(log::PEER_LOSS);
@@ -132,7 +133,7 @@ fn a_node_that_leaves_answers_its_own_clients_or_closes_their_connections() -> R
     cluster.finish()
 }
 
-/// A node whose `node.leave_on_stop` says so leaves whenever it is stopped, and its directory is that of a new node.
+/// With `node.leave_on_stop`, SIGTERM decommissions a node, and it restarts as a new node.
 #[test]
 fn a_node_that_comes_and_goes_leaves_on_sigterm_or_says_why_it_cannot() -> Result<()> {
     const STAYS: &str = "stopping without leaving the cluster";
@@ -152,13 +153,13 @@ fn a_node_that_comes_and_goes_leaves_on_sigterm_or_says_why_it_cannot() -> Resul
         wait_settled(&cluster, 4)?;
         let now = admin::status(cluster.nodes()[3].address())?.host;
         ensure!(now != host, "the node that has left came back as the same one");
-        // By SIGINT it stops as it is, and keeps its rows.
+        // SIGINT stops it without a decommission, and it keeps its rows.
         cluster.node(3).signal("INT")?;
         ensure!(cluster.node(3).wait_end(ENDS_WITHIN)?.success());
         cluster.node(3).start()?;
         wait_settled(&cluster, 4)?;
-        ensure!(admin::status(cluster.nodes()[3].address())?.host == now, "SIGINT had it leave");
-        // A second signal stops it while it hands over, and the next start continues with that.
+        ensure!(admin::status(cluster.nodes()[3].address())?.host == now, "SIGINT made it leave");
+        // A second signal interrupts the decommission, and the next start resumes it.
         cluster.node(3).signal("TERM")?;
         wait::until("the leave to be agreed on", ENDS_WITHIN, || {
             let status = admin::api(cluster.nodes()[0].address(), "status")?;
@@ -185,8 +186,8 @@ fn a_node_that_comes_and_goes_leaves_on_sigterm_or_says_why_it_cannot() -> Resul
     cluster.finish()
 }
 
-/// Writes and reads of both kinds of tables while one node is down and another one leaves: what the dead one is to take
-/// over from the leaver, and what the leaver keeps for it, the others have.
+/// Uses both kinds of tables while one node is down and another leaves. The remaining nodes must
+/// hold the rows that the down node inherits, and the hints that the leaving node kept for it.
 #[test]
 fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_is_back()
 -> Result<()> {
@@ -213,7 +214,7 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
             }
         }
         let hints = admin::api(cluster.nodes()[2].address(), "hints")?;
-        ensure!(hints["targets"][0]["pending"].as_u64() > Some(0), "nothing is kept: {hints}");
+        ensure!(hints["targets"][0]["pending"].as_u64() > Some(0), "no hints are pending: {hints}");
         cluster.command(2, &["leave", "--wait"])?;
         let ended = cluster.node(2).wait_end(ENDS_WITHIN)?;
         ensure!(ended.success(), "a node that has left ended with {ended}");
@@ -225,7 +226,7 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
     ensure!(wrong.is_empty(), "while a node left and another one was down: {wrong:#?}");
     settle::wait_equal(&cluster)?;
     settle::check(&cluster, &load)?;
-    // The one that was down has all rows by itself.
+    // The node that was down must have all rows locally.
     for node in [0, 1] {
         cluster.node(node).kill()?;
     }
@@ -242,8 +243,8 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
     cluster.finish()
 }
 
-/// The others cannot tell a node that is cut off from a dead one. What it promises meanwhile at QUORUM is nothing, and
-/// when it hears of the others again it ends.
+/// An isolated node looks the same as a crashed one. It must acknowledge no QUORUM write while
+/// isolated, and must exit when it reconnects.
 #[test]
 fn a_live_node_that_is_removed_as_lost_ends_and_comes_back_only_as_a_new_one() -> Result<()> {
     const REMOVED: &str = "this node was removed from the cluster as lost";
@@ -262,14 +263,14 @@ fn a_live_node_that_is_removed_as_lost_ends_and_comes_back_only_as_a_new_one() -
     let host = admin::status(cluster.nodes()[3].address())?.host.to_string();
     let wrong = load.run_while(|| {
         cluster.links().part(&[&[0, 1, 2]]);
-        wait::until_ok("the node to be taken for dead", MOVED_WITHIN, || {
+        wait::until_ok("the node to be marked down", MOVED_WITHIN, || {
             cluster.command(0, &["remove", &host]).map(|_| ())
         })?;
         let mut client = cluster.nodes()[3].client()?;
         for row in 0..10 {
             let insert = format!("INSERT INTO app.apart (k, v) VALUES ({row}, 1)");
             let written = client.run_at(&insert, Consistency::Quorum);
-            ensure!(written.is_err(), "a node that is cut off promises row {row} at QUORUM");
+            ensure!(written.is_err(), "an isolated node acknowledged row {row} at QUORUM");
         }
         wait_settled_at(cluster.nodes()[..3].iter(), 3)?;
         cluster.links().heal();

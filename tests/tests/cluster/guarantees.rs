@@ -1,10 +1,10 @@
-//! What a session is owed, at ONE, while nodes are cut off from each other.
+//! Session guarantees at ONE while nodes are isolated from each other.
 //!
-//! The same sessions do the same things to two tables, one after the other: with guarantees no promise
-//! is broken, and without them some are, so the checker can fail.
+//! The same workload runs on two tables in turn. Causal sessions must have no violations. Plain
+//! sessions must have some, which shows that the checker can fail.
 //!
-//! `GUARANTEES_S` names another duration than 15 seconds for each, `GUARANTEES_SEED` the seed of an
-//! earlier run.
+//! `GUARANTEES_S` overrides the duration of 15 seconds per table. `GUARANTEES_SEED` replays an
+//! earlier seed.
 
 mod sessions;
 
@@ -25,7 +25,7 @@ use sessions::{Mode, Sessions};
 
 const NODES: usize = 3;
 const TIME: Duration = Duration::from_secs(15);
-/// How long a node is cut off, and how long all are together.
+/// Duration of an isolation, and of the pause after it.
 const APART: Duration = Duration::from_millis(2_500);
 const TOGETHER: Duration = Duration::from_secs(1);
 
@@ -48,7 +48,7 @@ fn a_causal_session_never_sees_the_past_at_one_and_a_plain_one_does() -> Result<
     let causal = run(&runtime, &cluster, &Sessions::new(&session, Mode::Causal, &mut chance))?;
     ensure!(causal.is_empty(), "with guarantees: {causal:#?}");
     let plain = run(&runtime, &cluster, &Sessions::new(&session, Mode::Plain, &mut chance))?;
-    ensure!(!plain.is_empty(), "without guarantees nothing went wrong: nothing is proved");
+    ensure!(!plain.is_empty(), "plain sessions had no violations: the test is too weak");
     let kinds = count(&plain);
     eprintln!("without guarantees: {kinds:?}");
     ensure!(kinds.contains_key(&Guarantee::ReadYourWrites), "{kinds:?}");
@@ -67,7 +67,7 @@ async fn connect(cluster: &Cluster) -> Result<Arc<Session>> {
     Ok(Arc::new(builder.connect().await?))
 }
 
-/// Lets sessions read and write while nodes are cut off, and returns the promises that were broken.
+/// Runs the sessions while nodes are isolated, and returns the violations.
 fn run(runtime: &Runtime, cluster: &Cluster, sessions: &Sessions) -> Result<Vec<Broken>> {
     let time = wait::duration_of("GUARANTEES_S", TIME)?;
     let is_over = AtomicBool::new(false);
@@ -79,11 +79,11 @@ fn run(runtime: &Runtime, cluster: &Cluster, sessions: &Sessions) -> Result<Vec<
         runtime.block_on(sessions.run(&is_over));
     });
     eprintln!("{}", sessions.summary());
-    ensure!(sessions.read_count() > 300, "too little was read to prove anything");
+    ensure!(sessions.read_count() > 300, "too few reads for a meaningful test");
     Ok(sessions.check())
 }
 
-/// Cuts nodes off from the others, one after the other.
+/// Isolates each node in turn.
 fn disturb(cluster: &Cluster, time: Duration) {
     let begun_at = wait::now();
     let mut node = 0;

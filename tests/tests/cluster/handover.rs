@@ -1,4 +1,4 @@
-//! What replicas miss while they are down, and how they get it: hints, stand-ins, read repair.
+//! How replicas catch up after downtime: hinted handoff, stand-ins and read repair.
 
 mod hints;
 mod purge;
@@ -12,12 +12,12 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Client, Cluster, Consistency, admin, log};
 
-/// What the living say when others go and come back.
+/// Returns the log phrases that these tests expect.
 fn listed() -> Vec<&'static str> {
     [log::PEER_LOSS, &["testing.forget_hints"]].concat()
 }
 
-/// A cluster with the keyspace `app` of three replicas.
+/// Starts a cluster with the keyspace `app` at replication factor 3.
 fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Result<Cluster> {
     let builder = Cluster::builder(name).nodes(nodes).listed(&listed());
     let cluster = settings.iter().fold(builder, |builder, it| builder.set(it)).start()?;
@@ -39,7 +39,7 @@ fn wait_alive(cluster: &Cluster, alive: u64) -> Result<()> {
     Ok(())
 }
 
-/// How many hints all running nodes keep together.
+/// Returns the total number of hints on all running nodes.
 fn pending(cluster: &Cluster) -> Result<u64> {
     cluster.running().map(|node| pending_at(node.address())).sum()
 }
@@ -50,7 +50,7 @@ fn pending_at(node: IpAddr) -> Result<u64> {
     targets.iter().map(|target| target["pending"].as_u64().context("no count")).sum()
 }
 
-/// Lets several clients of one node work side by side; each gets its number.
+/// Runs `work` on several concurrent clients of one node, passing each its index.
 fn side_by_side(
     node: IpAddr,
     clients: usize,

@@ -1,4 +1,4 @@
-//! What an idle node costs, how soon it serves, and how it ends.
+//! Startup time, idle memory and shutdown of a node.
 
 use std::process::Command;
 use std::thread;
@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::READY_LIMIT;
 use starling_tests::{Client, Cluster, place, wait};
 
-/// A node on an empty directory is ready within this, three times that on a busy machine.
+/// Target startup time on an empty directory. A busy machine gets three times that.
 const READY: Duration = Duration::from_secs(1);
-/// SIGTERM ends a node within this.
+/// Deadline for a node to exit after SIGTERM.
 const STOPPED: Duration = Duration::from_secs(10);
-/// An idle node keeps less than this in memory.
+/// Limit on the resident memory of an idle node.
 const RESIDENT_BYTES: u64 = 64 << 20;
 
 #[test]
@@ -82,9 +82,9 @@ fn a_second_process_on_a_data_directory_is_told_who_holds_it() -> Result<()> {
     let outcome = wait::run(&mut second, READY_LIMIT)?;
     assert_eq!(outcome.status.code(), Some(1), "{}", outcome.stderr);
     let holder = node.process_id()?.to_string();
-    let last = outcome.stderr.lines().last().context("it says nothing")?;
+    let last = outcome.stderr.lines().last().context("stderr is empty")?;
     ensure!(last.contains(&holder), "it does not name process {holder}: {last}");
-    ensure!(last.contains(&node.data_dir().display().to_string()), "where? {last}");
+    ensure!(last.contains(&node.data_dir().display().to_string()), "no directory in: {last}");
     cluster.node(0).wait_ready(READY_LIMIT)?;
     cluster.finish()
 }

@@ -1,4 +1,4 @@
-//! What people install, run as a new user runs it: the tarball and the Debian package.
+//! Runs the tarball and the Debian package as a new user would.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use starling_tests::cluster::READY_LIMIT;
 use starling_tests::place::{self, Network};
 use starling_tests::{admin, wait};
 
-/// No command of these tests takes longer.
+/// Command timeout.
 const LIMIT: Duration = Duration::from_mins(2);
 
 #[test]
@@ -66,7 +66,7 @@ impl Packages {
     fn build(out: &Path) -> Result<Self> {
         let mut build = Command::new(place::repository().join("package/build"));
         build.env("STARLING", place::binary()?).env("OUT", out);
-        // They are read once.
+        // Skip compression, because the packages are read only once.
         succeed(build.env("DPKG_DEB_COMPRESSOR_LEVEL", "0"))?;
         let (version, architecture) = (env!("CARGO_PKG_VERSION"), architecture());
         Ok(Self {
@@ -76,7 +76,7 @@ impl Packages {
     }
 }
 
-/// What Debian calls this machine.
+/// Returns Debian's name for this architecture.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -85,7 +85,7 @@ fn architecture() -> &'static str {
     }
 }
 
-/// Opens a playground, and serves a node until it is ready.
+/// Runs the playground, then starts a node and waits until it is ready.
 fn runs(program: &Path, settings: &Path) -> Result<()> {
     let directory = place::scratch("installed")?;
     {

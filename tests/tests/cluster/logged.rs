@@ -1,4 +1,4 @@
-//! Logged batches over several partitions whose coordinator is killed: each is whole soon after.
+//! Multi-partition logged batches complete soon after their coordinator is killed.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -13,19 +13,17 @@ const DEFINITIONS: &[&str] = &[
     "CREATE TABLE app.cells (p int, part int, PRIMARY KEY (p)) WITH conflict = 'lww'",
 ];
 
-/// How many clients write at the same time, and into how many partitions of each table a batch
-/// goes.
+/// Number of concurrent clients, and of CQL partitions that a batch writes in each table.
 const CLIENTS: i32 = 16;
 const PARTS: i32 = 6;
 
 /// How often the coordinator is killed.
 const KILLS: i32 = 4;
 
-/// A replay begins after five seconds; three times that on a busy machine, and more.
+/// Deadline for all batches to complete. Replay starts after 5 s; the rest is for a busy machine.
 const WHOLE: Duration = Duration::from_secs(40);
 
-/// Writes batches one after the other until one is not answered; the numbers of those that were
-/// acknowledged.
+/// Writes batches until one fails, and returns the numbers of the acknowledged ones.
 fn write(mut client: Client, first: i32) -> Vec<i32> {
     let mut acknowledged = Vec::new();
     for batch in first.. {
@@ -74,14 +72,14 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
             acknowledged.extend(writer.join().expect("a client does not panic"));
         }
         let mut client = cluster.node(1).client()?;
-        wait::until_ok("all batches to be whole", WHOLE, || {
+        wait::until_ok("all batches to complete", WHOLE, || {
             for node in cluster.running() {
                 let waiting = admin::gauge(node.address(), "starling_logged_batches_waiting")?;
                 ensure!(waiting == 0, "{waiting} batches wait at {}", node.address());
             }
             let found = found(&mut client)?;
             let torn: Vec<_> = found.iter().filter(|(_, rows)| **rows != 2 * PARTS).collect();
-            ensure!(torn.is_empty(), "of {} batches some are not whole: {torn:?}", found.len());
+            ensure!(torn.is_empty(), "partial batches among {}: {torn:?}", found.len());
             let lost: Vec<_> = acknowledged.iter().filter(|it| !found.contains_key(it)).collect();
             ensure!(lost.is_empty(), "acknowledged and lost: {lost:?}");
             Ok(())

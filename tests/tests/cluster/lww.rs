@@ -1,6 +1,6 @@
-//! Tables of last-write-wins: each cell has the latest write, on every node alike.
+//! Last-write-wins tables: each cell holds the latest write, on every node.
 //!
-//! Three nodes, replication 3, QUORUM unless a test says otherwise.
+//! Three nodes, replication factor 3, QUORUM unless a test says otherwise.
 
 mod batches;
 mod blind;
@@ -12,7 +12,7 @@ mod ttl;
 use anyhow::{Context as _, Result};
 use starling_tests::{Client, Cluster};
 
-/// Invalid: the statement is understood and refused.
+/// Invalid: the statement parses but is rejected.
 const INVALID: i32 = 0x2200;
 
 /// Three nodes with keyspace `app` and these tables, and a client of each node.
@@ -27,12 +27,12 @@ fn three_nodes(name: &str, tables: &[&str]) -> Result<(Cluster, [Client; 3])> {
     Ok((cluster, clients))
 }
 
-/// What a SELECT shows, row by row.
+/// Returns the rows of a SELECT as text.
 fn shown(client: &mut Client, select: &str) -> Result<Vec<String>> {
     client.rows(select)?.shown().with_context(|| select.to_owned())
 }
 
-/// What a SELECT shows through every node.
+/// Checks the result of a SELECT through every node.
 fn assert_shown(clients: &mut [Client; 3], select: &str, wanted: &[&str]) -> Result<()> {
     for client in clients {
         assert_eq!(shown(client, select)?, wanted, "{select}");

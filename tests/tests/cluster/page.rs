@@ -1,4 +1,4 @@
-//! What operators see: the page on the admin port in a real browser, and the same in a terminal.
+//! The admin page in a real browser, and the same information on the command line.
 
 use std::net::IpAddr;
 use std::process::Output;
@@ -22,7 +22,7 @@ fn starling(node: IpAddr, command: &[&str]) -> Result<Output> {
 #[test]
 fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     if !Browser::is_installed() {
-        eprintln!("not tested: there is no chromium on this machine");
+        eprintln!("not tested: chromium is not installed");
         return Ok(());
     }
     let mut cluster = Cluster::builder("page").nodes(3).start()?;
@@ -44,7 +44,7 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     let mut narrow = Browser::open(&url, 390, 800)?;
     narrow.wait_for("app.t")?;
     let widths = narrow.value("[document.documentElement.scrollWidth, innerWidth]")?;
-    ensure!(widths == json!([390, 390]), "a telephone has to scroll sideways: {widths}");
+    ensure!(widths == json!([390, 390]), "the page overflows a phone screen: {widths}");
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;
     wide.wait_for("2 of 3 nodes are down")?;
@@ -55,7 +55,7 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
             .into_iter()
             .filter(|it| !it.starts_with(&url) && *it != "data:,")
             .collect();
-        ensure!(strange.is_empty(), "the page asks others: {strange:?}");
+        ensure!(strange.is_empty(), "the page made external requests: {strange:?}");
         ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
     }
     cluster.finish()
@@ -64,7 +64,7 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
 #[test]
 fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
     if !Browser::is_installed() {
-        eprintln!("not tested: there is no chromium on this machine");
+        eprintln!("not tested: chromium is not installed");
         return Ok(());
     }
     // The new node begins to copy only after the test.
@@ -93,7 +93,7 @@ fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
 #[test]
 fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<()> {
     if !Browser::is_installed() {
-        eprintln!("not tested: there is no chromium on this machine");
+        eprintln!("not tested: chromium is not installed");
         return Ok(());
     }
     let builder = Cluster::builder("rebound").nodes(1).seeds(0);
@@ -104,13 +104,13 @@ fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<(
     let mut page = Browser::open_rebound(&url("stranger.example"), node)?;
     page.wait_for("\"stranger.example\" is not a known name of this node")?;
     page.wait_for("admin.hosts")?;
-    // As its own origin the page may read every answer, and it looks as little like a browser as it can.
+    // The page is same-origin, so it could read any response. It also disguises its headers.
     let asked = "fetch('/api/status', {referrerPolicy: 'no-referrer', \
                  headers: {'User-Agent': 'curl/8.5.0', 'Accept-Language': '', 'Accept': '*/*'}})\
                  .then((answer) => answer.status)";
     let status = page.value(asked)?;
-    ensure!(status == 403, "a page of a stranger was answered with {status}");
-    // Programs call a node by whatever name leads there.
+    ensure!(status == 403, "a foreign origin got status {status}");
+    // Monitoring tools may use any host name that resolves to the node.
     for path in ["/metrics", "/ready"] {
         let url = format!("http://{node}:{}{path}", place::ADMIN_PORT);
         let program = ["--silent", "--fail", "--header", "Host: starling-1:7080", &url];
@@ -125,21 +125,21 @@ fn a_terminal_shows_what_dead_nodes_mean_and_the_exit_says_that_something_is_wro
     let mut cluster = Cluster::builder("status").nodes(3).start()?;
     cluster.define(DEFINITIONS)?;
     let node = cluster.node(0).address();
-    settle("a status without dead nodes", || {
+    settle("a status with all nodes up", || {
         let well = starling(node, &["status"])?;
         ensure!(well.status.success(), "{well:?}");
         Ok(())
     })?;
     ensure!(starling(node, &["status", "--ready"])?.stdout == b"ready\n");
     cluster.node(2).kill()?;
-    let ill = settle("the status to name the dead node", || {
+    let ill = settle("the status to name the down node", || {
         let ill = starling(node, &["status"])?;
         ensure!(ill.status.code() == Some(1), "{ill:?}");
         Ok(ill)
     })?;
     let text = String::from_utf8_lossy(&ill.stdout);
     ensure!(text.contains("1 of 3 nodes is down") && text.contains("ALL fails"), "{text}");
-    ensure!(starling(node, &["status", "--ready"])?.status.success(), "it serves all the same");
+    ensure!(starling(node, &["status", "--ready"])?.status.success(), "it must stay ready");
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     let log = cluster.node(0).log()?;

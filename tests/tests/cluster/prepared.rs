@@ -1,7 +1,7 @@
-//! Prepared statements of unmodified drivers while the tables under them change.
+//! Prepared statements of unmodified drivers while their tables change.
 //!
-//! `SELECT *` is what can go wrong: version 4 of the protocol has no way to say that a result has other
-//! columns than when it was prepared, and a driver that leaves them out would misread every row.
+//! `SELECT *` is the risky case. Protocol v4 cannot signal that a result's columns have changed
+//! since PREPARE, so a driver that skips result metadata would misread every row.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use starling_tests::python::{self, Python};
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
-/// What happens to the table, and the columns that `SELECT *` has then.
+/// Each schema change, with the columns that `SELECT *` returns after it.
 const CHANGES: &[(&str, &[&str])] = &[
     ("CREATE TABLE app.p (k int PRIMARY KEY, b text, d int)", &["k", "b", "d"]),
     ("ALTER TABLE app.p ADD (a int, c text)", &["k", "a", "b", "c", "d"]),
@@ -49,7 +49,7 @@ async fn the_scylla_driver_reads_the_columns_that_there_are() -> Result<()> {
     run(&session, CHANGES[0].0).await?;
     let mut all = session.prepare("SELECT * FROM app.p WHERE k = ?").await?;
     all.set_consistency(Consistency::Quorum);
-    // It asks for rows without their columns, and takes those of PREPARE where none come.
+    // The driver skips result metadata, and uses that of PREPARE if none is sent.
     all.set_use_cached_result_metadata(true);
     let named = session.prepare("SELECT b FROM app.p WHERE k = ?").await?;
     let insert = session.prepare("INSERT INTO app.p (k, d) VALUES (?, ?)").await?;
@@ -65,7 +65,7 @@ async fn the_scylla_driver_reads_the_columns_that_there_are() -> Result<()> {
         }
         let rows = usize::from(number < 4);
         let wanted: Vec<_> = wanted.iter().map(|name| (*name).to_owned()).collect();
-        // As often as there are nodes: each may have prepared it at another time.
+        // Repeat once per node, because each may have prepared the statement at a different time.
         for _ in 0..3 {
             assert_eq!(columns(&session, &all).await?, (wanted.clone(), rows), "{change}");
         }
@@ -73,7 +73,7 @@ async fn the_scylla_driver_reads_the_columns_that_there_are() -> Result<()> {
         let found = session.execute_unpaged(&named, (1,)).await;
         ensure!(found.is_ok() == has_b, "{change}: {found:?}");
     }
-    // Prepared for an int, and the column is a text now: prepared again it takes one.
+    // The column was an int and is now text. Once prepared again, the statement accepts text.
     let insert = session.prepare("INSERT INTO app.p (k, d) VALUES (?, ?)").await?;
     session.execute_unpaged(&insert, (1, "seven")).await?;
     let rows = session.execute_unpaged(&all, (1,)).await?.into_rows_result()?;

@@ -1,6 +1,6 @@
-//! The versions of the native protocol, through an unmodified driver that speaks all of them.
+//! Native protocol versions, through an unmodified driver that supports all of them.
 //!
-//! Three nodes, replication 3, QUORUM.
+//! Three nodes, replication factor 3, QUORUM.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use starling_tests::Cluster;
 use starling_tests::python::{self, Python};
 
-/// Large values and results, altered tables, keyspaces and times of single requests, many at once.
+/// Covers large values and results, altered tables, per-request keyspace and time, and pipelining.
 #[test]
 fn the_python_driver_speaks_version_5_plain_and_compressed() -> Result<()> {
     let driver = Python::with(python::DRIVER_WITH_LZ4)?;
@@ -19,7 +19,7 @@ fn the_python_driver_speaks_version_5_plain_and_compressed() -> Result<()> {
         let nodes = [nodes.join(",")].into_iter();
         let arguments: Vec<_> = nodes.chain(compression.map(str::to_owned)).collect();
         let found = driver.run("protocol.py", &arguments, Duration::from_mins(3))?;
-        // It finds the newest version by itself.
+        // The driver negotiates the newest version.
         assert_eq!(found, json!([5, 5]), "{compression:?}");
     }
     cluster.finish()

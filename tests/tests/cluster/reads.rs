@@ -1,4 +1,4 @@
-//! Reads of many rows by real nodes: what they cost, and how a client walks through their pages.
+//! Multi-row reads on real nodes: their cost, and paging.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use starling_tests::cql::{Ask, Batch, BatchStatement};
 use starling_tests::place::CQL_PORT;
 use starling_tests::{Client, Cluster, Consistency, Reply, admin, log};
 
-/// Rows that scans of a replica's store have shown.
+/// Counts the rows that scans of a store have returned.
 const ROWS_READ: &str = "starling_store_rows_read_total";
 /// Bytes of keys and values that a store has committed.
 const BYTES_WRITTEN: &str = "starling_commit_bytes_total";
@@ -41,7 +41,7 @@ async fn fill(session: &Session, count: i32) -> Result<()> {
     Ok(())
 }
 
-/// How far a counter of the first node moves meanwhile.
+/// Runs `act` and returns the increase of a counter on the first node.
 fn moves<T>(cluster: &Cluster, counter: &str, act: impl FnOnce() -> Result<T>) -> Result<(T, u64)> {
     let node = cluster.addresses()[0];
     let before = admin::counter(node, counter)?;
@@ -49,7 +49,7 @@ fn moves<T>(cluster: &Cluster, counter: &str, act: impl FnOnce() -> Result<T>) -
     Ok((done, admin::counter(node, counter)? - before))
 }
 
-/// The first page of a statement, or the one behind a state.
+/// Fetches the first page of a statement, or the page after `state`.
 fn page(
     client: &mut Client,
     statement: &str,
@@ -61,7 +61,7 @@ fn page(
     Ok((page.shown()?, page.paging_state))
 }
 
-/// All pages of a statement, each asked of the next client in turn.
+/// Fetches all pages of a statement, rotating through the clients.
 fn pages(clients: &mut [Client], statement: &str, rows: i32) -> Result<Vec<Vec<String>>> {
     let mut pages = Vec::new();
     let mut state: Option<Vec<u8>> = None;
@@ -92,7 +92,7 @@ async fn a_partition_of_100_000_rows_costs_each_page_its_rows_and_one_more() -> 
         assert_eq!(pages.len(), 1_000, "{order}");
         let found: BTreeSet<&String> = pages.iter().flatten().collect();
         assert_eq!((found.len(), pages.concat().len()), (100_000, 100_000), "{order}");
-        // A store says that a scan has more by showing it one row behind those that are asked for.
+        // A scan reads one extra row to find out whether more follow.
         ensure!(read <= 102 * 1_000, "{read} rows read for 1 000 pages of 100, {order}");
     }
     let one = "SELECT c FROM app.lines WHERE p = 1 AND c > 77000";
@@ -142,7 +142,7 @@ fn of_a_million_rows_a_write_touches_one_and_a_search_comes_in_pages() -> Result
         let mut all = |text: &str| Ok::<_, anyhow::Error>(pages(&mut clients, text, 100)?.concat());
         let found = all(&format!("SELECT c FROM {table} WHERE v = 7 ALLOW FILTERING"))?;
         assert_eq!(found, ["654321"], "{table} filtered");
-        // The version that the UPDATE did not know is a sibling.
+        // The UPDATE had no context, so the old version remains as a sibling.
         let grouped = all(&format!("SELECT v, count(*) FROM {table} GROUP BY p"))?;
         assert_eq!(grouped, [format!("0 | {}", 1_000_000 + reads)], "{table} grouped");
     }

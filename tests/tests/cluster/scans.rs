@@ -1,9 +1,9 @@
-//! Scans merge what the replicas hold: with one of three stale and another one dead, a client gets
-//! exactly the rows that a model of the table has, however the answer is cut into pages.
+//! Scans merge the replicas' rows. With one of three replicas stale and another down, a client gets
+//! exactly the rows of a model table, at any page size.
 //!
 //! ```text
-//! round: S is down while rows come and go at QUORUM, then S is back (stale) and D is killed:
-//!        whatever was written lives on one of the two replicas that answer
+//! round: S is down while rows are written and deleted at QUORUM. S returns stale and D is killed.
+//!        Every write is then on at least one of the two live replicas.
 //! ```
 
 use std::collections::BTreeMap;
@@ -17,12 +17,12 @@ use starling_tests::{Chance, Client, Cluster, Consistency, Rows, admin, log};
 const PARTITIONS: usize = 12;
 const ROWS: usize = 12;
 const ROUNDS: usize = 4;
-/// How many statements change the table while a replica is away.
+/// Number of statements that change the table while a replica is down.
 const CHANGES: usize = 150;
-/// How many questions of each kind are asked of each node in each round.
+/// Number of queries of each kind, per node and round.
 const QUESTIONS: usize = 12;
 
-/// A table and what should be in it.
+/// A table and its expected contents.
 struct Table {
     name: &'static str,
     is_siblings: bool,
@@ -48,7 +48,7 @@ impl Table {
 
     fn insert(&mut self, client: &mut Client, p: i32, c: i32) -> Result<()> {
         if self.is_siblings && self.rows.contains_key(&(p, c)) {
-            // One that has not been seen would become a sibling.
+            // Otherwise the blind insert would create a sibling.
             self.delete_row(client, p, c)?;
         }
         self.written += 1;
@@ -94,7 +94,7 @@ impl Table {
         rows
     }
 
-    /// Asks questions of every kind and compares the answers with the model.
+    /// Runs queries of every kind and compares the results with the model.
     fn verify(&self, client: &mut Client, chance: &mut Chance) -> Result<()> {
         let all = self.scanned();
         let select = format!("SELECT p, c, v FROM {}", self.name);
@@ -150,7 +150,7 @@ impl Table {
     }
 }
 
-/// Asks and compares what comes with what should.
+/// Runs a query and compares its result with `wanted`.
 fn compare(client: &mut Client, select: &str, page: Option<usize>, wanted: &[Row]) -> Result<()> {
     let found = pages(client, select, page)?;
     ensure!(found == wanted, "{select} in pages of {page:?}:\nfound  {found:?}\nwanted {wanted:?}");
@@ -162,10 +162,10 @@ fn token(p: i32) -> i64 {
 }
 
 fn number(chance: &mut Chance, bound: usize) -> i32 {
-    i32::try_from(chance.below(bound)).expect("tests choose among few")
+    i32::try_from(chance.below(bound)).expect("the bound is small")
 }
 
-/// All pages of a SELECT at QUORUM, none of them longer than was asked for.
+/// Fetches all pages of a SELECT at QUORUM, and checks that none exceeds the page size.
 fn pages(client: &mut Client, select: &str, page: Option<usize>) -> Result<Vec<Row>> {
     let page_rows = page.map(i32::try_from).transpose()?;
     let (mut found, mut state) = (Vec::new(), None::<Vec<u8>>);
@@ -188,7 +188,7 @@ fn read(rows: &Rows, row: usize) -> Result<Row> {
     Ok((rows.int(row, "p")?, rows.int(row, "c")?, rows.text(row, "v")?.to_owned()))
 }
 
-/// Waits until all running nodes know how many of them there are.
+/// Waits until every running node sees exactly the running nodes as live.
 fn wait_alive(cluster: &Cluster) -> Result<()> {
     let running = u64::try_from(cluster.running().count())?;
     for node in cluster.running() {

@@ -1,4 +1,4 @@
-//! The person's end: the shell and its commands as a person calls them, and what README promises.
+//! The shell and the command-line tools as a user runs them, and the examples in the README.
 
 mod editing;
 mod failover;
@@ -18,12 +18,12 @@ use starling_tests::terminal::plain;
 use starling_tests::wait::Outcome;
 use starling_tests::{Terminal, place, wait};
 
-/// No command of these tests takes longer.
+/// Command timeout.
 const LIMIT: Duration = Duration::from_mins(1);
 
 fn starling(arguments: &[&str]) -> Result<Outcome> {
     let mut command = Command::new(place::binary()?);
-    command.args(arguments).env("HOME", place::shared()?); // Not the person's own history.
+    command.args(arguments).env("HOME", place::shared()?); // Keep out of the user's history.
     wait::run(&mut command, LIMIT)
 }
 
@@ -34,13 +34,13 @@ fn succeed(arguments: &[&str]) -> Result<String> {
     Ok(outcome.stdout)
 }
 
-/// The rows among the lines of `--format json`, by one of their columns.
+/// Extracts one column from the rows in `--format json` output.
 fn rows(stdout: &str, column: &str) -> Vec<Value> {
     let values = stdout.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     values.filter_map(|row| row.get(column).cloned()).collect()
 }
 
-/// A shell in front of a person, whose home is `home`, up to its first prompt.
+/// Starts an interactive shell with `home` as its home directory, and waits for the prompt.
 fn person(host: &str, home: &Path) -> Result<Terminal> {
     let mut command = Command::new(place::binary()?);
     command.args(["shell", host]).env("HOME", home).env_remove("NO_COLOR");
@@ -50,16 +50,16 @@ fn person(host: &str, home: &Path) -> Result<Terminal> {
     Ok(shell)
 }
 
-/// What the editor writes when it takes the keys, when it has drawn a line, and when it gives them back.
-/// The prompt itself is drawn with every key, so that it says nothing.
+/// Escape sequences that the line editor writes when it takes over the terminal, finishes a redraw,
+/// and releases the terminal. The prompt is useless as a marker: every key redraws it.
 const TAKEN: &str = "\x1b[?2004h";
 const DRAWN: &str = "\x1b[?2026l";
 const GIVEN: &str = "\x1b[?2004l";
 
-/// Enters a line and waits until the next one can be; returns what came back, up to the next prompt.
+/// Enters a line and returns the output up to the next prompt.
 fn ask(shell: &mut Terminal, line: &str) -> Result<String> {
     shell.type_in(line)?;
-    // What is typed in together with Enter may be passed over by the editor.
+    // The editor may drop keys that arrive together with Enter.
     shell.read_for(QUIET);
     press(shell, "\r")
 }
@@ -72,13 +72,13 @@ fn press(shell: &mut Terminal, key: &str) -> Result<String> {
     Ok(plain(&seen))
 }
 
-/// How long a terminal is still when everything is drawn.
+/// A pause in the output this long means that drawing is complete.
 const QUIET: Duration = Duration::from_millis(50);
 
 /// The end of the prompt of a shell that uses no keyspace.
 const PROMPT: &str = "starling> ";
 
-/// A keyspace of one replica, and a table in it.
+/// A keyspace with replication factor 1, and a table in it.
 const SHOP: [&str; 2] = [
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
     "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",

@@ -1,6 +1,6 @@
-//! Concurrent writes of one row live side by side until somebody who has seen them resolves them.
+//! Concurrent writes of a row are kept as siblings until a client that has read them resolves them.
 //!
-//! Three nodes, replication 3, QUORUM unless a test says otherwise.
+//! Three nodes, replication factor 3, QUORUM unless a test says otherwise.
 
 mod conflicts;
 mod contexts;
@@ -18,7 +18,7 @@ use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
 use starling_tests::{Client, Cluster, Rows};
 
-/// Invalid: the statement is understood and refused.
+/// Invalid: the statement parses but is rejected.
 const INVALID: i32 = 0x2200;
 
 /// Three nodes with keyspace `app` and table `t`, and a client of each node.
@@ -42,16 +42,16 @@ fn clients(cluster: &Cluster) -> Result<[Client; 3]> {
     Ok([a.client()?, b.client()?, c.client()?])
 }
 
-/// What a SELECT of one row of `app.t` shows.
+/// The result of reading one row of `app.t`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Seen {
-    /// The context, as CQL writes it.
+    /// The context, as a CQL literal.
     context: String,
-    /// The value of each living version.
+    /// The value of each live version.
     values: BTreeSet<String>,
 }
 
-/// Reads a row with its context, and checks what must hold of every answer.
+/// Reads a row with its context, and checks the invariants of the response.
 fn look(client: &mut Client, key: i32) -> Result<Seen> {
     let rows =
         client.rows(&format!("SELECT context(), sibling_count(), v FROM app.t WHERE k = {key}"))?;
@@ -61,7 +61,7 @@ fn look(client: &mut Client, key: i32) -> Result<Seen> {
 /// Reads rows whose columns are context, number of siblings and value.
 fn seen(rows: &Rows) -> Result<Seen> {
     let contexts = column(rows, 0)?;
-    ensure!(!contexts.is_empty(), "a whole key and context() answer at least one row");
+    ensure!(!contexts.is_empty(), "context() with a full key returned no row");
     ensure!(contexts.iter().all(|it| *it == contexts[0]), "one row, two contexts: {contexts:?}");
     let values: Vec<_> = rows.texts("v")?;
     for row in 0..rows.count() {
@@ -72,17 +72,17 @@ fn seen(rows: &Rows) -> Result<Seen> {
     Ok(Seen { context: blob_literal(&context), values: distinct(values)? })
 }
 
-/// The cells of one column by its place.
+/// Returns the cells of the column with index `at`.
 fn column(rows: &Rows, at: usize) -> Result<Vec<Option<Vec<u8>>>> {
     let cells = rows.cells.iter().map(|row| row.get(at).cloned().context("no such column"));
     cells.collect()
 }
 
-/// The values as a set; a value that lives twice is a twin.
+/// Converts the values to a set. Fails on a duplicate.
 fn distinct(values: Vec<String>) -> Result<BTreeSet<String>> {
     let count = values.len();
     let set: BTreeSet<_> = values.into_iter().collect();
-    ensure!(set.len() == count, "a value lives twice: {set:?}");
+    ensure!(set.len() == count, "duplicate value: {set:?}");
     Ok(set)
 }
 

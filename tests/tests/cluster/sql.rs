@@ -1,9 +1,10 @@
-//! The language, as [scripts](script) of statements and what they answer.
+//! CQL tests, as [scripts](script) of statements with their expected results.
 //!
-//! `sql/*.cql` and `DIFFERENCES.md` say on which kind of tables they are. `sql/language/*.cql` is a tour of CQL
-//! and `sql/schemas/*.cql` are schemas as applications keep them. These run on both kinds; their answers are
-//! Cassandra's, but for what `DIFFERENCES.md` tells. After a change, or for a new script of mere statements,
-//! `SQL_ANSWERS=write` writes what is answered now into them, to be read over.
+//! `sql/*.cql` and `DIFFERENCES.md` choose their own kind of table. `sql/language/*.cql` is a tour
+//! of CQL, and `sql/schemas/*.cql` are typical application schemas. These two groups run on both
+//! kinds of tables. Their results match Cassandra's, except as `DIFFERENCES.md` describes. After a
+//! change, or for a new script, `SQL_ANSWERS=write` writes the current results into them for
+//! review.
 
 mod script;
 
@@ -17,7 +18,7 @@ use starling_tests::{Client, Cluster, Reply};
 
 use self::script::{Answer, Kind, Step, read, with_answers};
 
-/// Carries out a statement; the names that were remembered stand for their values.
+/// Executes a statement after substituting the script's variables.
 fn carry_out(
     client: &mut Client,
     step: &Step,
@@ -29,7 +30,7 @@ fn carry_out(
     let reply = client.query(&statement)?;
     if let (Reply::Rows(rows), Some(name)) = (&reply, &step.remember) {
         let first = rows.cells.first().and_then(|row| row.first()).cloned().flatten();
-        names.insert(name.clone(), blob_literal(&first.context("nothing to remember")?));
+        names.insert(name.clone(), blob_literal(&first.context("no value for the variable")?));
     }
     Ok(reply)
 }
@@ -48,10 +49,14 @@ fn scripts_in(folder: &Path) -> Result<Vec<PathBuf>> {
 
 /// The name of a script's keyspace.
 fn keyspace_of(script: &Path) -> Result<String> {
-    Ok(script.file_stem().and_then(|stem| stem.to_str()).context("a plain name")?.to_lowercase())
+    Ok(script
+        .file_stem()
+        .and_then(|stem| stem.to_str())
+        .context("the name is not UTF-8")?
+        .to_lowercase())
 }
 
-/// The script in a file; of a page, its blocks of statements, each on its own lines.
+/// Reads a script. From a Markdown page, extracts the SQL blocks and keeps their line numbers.
 fn script_in(path: &Path) -> Result<String> {
     let text = fs::read_to_string(path)?;
     if path.extension().is_none_or(|extension| extension != "md") {
@@ -92,7 +97,7 @@ fn scripts_answer_what_they_say() -> Result<()> {
     cluster.finish()
 }
 
-/// All replies to a script on one kind of tables, in a keyspace that exists meanwhile.
+/// Runs a script on one kind of table in a temporary keyspace, and returns all replies.
 fn replies(cluster: &Cluster, script: &Path, steps: &[Step], kind: Kind) -> Result<Vec<Reply>> {
     let name = &keyspace_of(script)?;
     let mut client = cluster.nodes()[0].client()?;
@@ -135,7 +140,7 @@ fn the_language_is_that_of_the_scripts_on_both_kinds_of_tables() -> Result<()> {
     cluster.finish()
 }
 
-/// What each step answers on each kind of tables; none where a second run answers something else.
+/// Returns each step's result on each kind of table, or `None` if it differs between two runs.
 fn answers(cluster: &Cluster, script: &Path, steps: &[Step]) -> Result<Vec<[Option<Answer>; 2]>> {
     let mut all = vec![[None, None]; steps.len()];
     for kind in Kind::ALL {

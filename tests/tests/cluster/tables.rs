@@ -47,7 +47,7 @@ fn what_a_dropped_column_held_is_never_shown_again() -> Result<()> {
     }
     let context = clients[0].rows("SELECT context() FROM app.t WHERE k = 1")?;
     let context = starling_tests::cql::blob_literal(context.bytes(0, "context()")?);
-    // The two differ in the column that was dropped, and in w, which is set: neither is in the way.
+    // The siblings differ only in the dropped column and in w, which is set, so the UPDATE works.
     let update = format!("UPDATE app.t USING CONTEXT {context} SET w = 6, v = 7 WHERE k = 1");
     clients[1].run(&update)?;
     clients[0].run("ALTER TABLE app.t RENAME k TO id")?;
@@ -79,7 +79,7 @@ fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()>
     cluster.finish()
 }
 
-/// Each client adds a column of its own, and all of them the same one: one of them wins.
+/// Each client adds its own column and a shared one. Exactly one succeeds with the shared one.
 #[test]
 fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
     let cluster = three_nodes("alter-race")?;
@@ -122,7 +122,7 @@ fn after_truncate_no_node_shows_an_older_row_and_newer_ones_stay() -> Result<()>
     }
     let context = clients[0].rows("SELECT context() FROM app.t WHERE k = 1")?;
     let context = starling_tests::cql::blob_literal(context.bytes(0, "context()")?);
-    ensure!(clients[1].query("TRUNCATE app.t")? == Reply::Void, "Cassandra answers nothing");
+    ensure!(clients[1].query("TRUNCATE app.t")? == Reply::Void, "expected a void result");
     for client in &mut clients {
         for key in 0..50 {
             let select = format!("SELECT v FROM app.t WHERE k = {key}");
@@ -144,7 +144,7 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
     let mut client = cluster.node(0).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     cluster.node(2).kill()?;
-    settle("the dead node to be noticed", || {
+    settle("the node to be marked down", || {
         let refusal = client.refusal_at("SELECT v FROM app.t WHERE k = 1", Consistency::All)?;
         ensure!(refusal.code == UNAVAILABLE, "{refusal:?}");
         Ok(())
@@ -159,9 +159,9 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
     cluster.finish()
 }
 
-/// A node that sleeps through the change wakes up behind, and is asked at once.
+/// A paused node misses the change, resumes with old metadata, and gets a request at once.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "one client waits while the others go on")]
+#[expect(clippy::disallowed_methods, reason = "one client blocks while the others continue")]
 fn truncate_waits_for_a_node_that_sleeps() -> Result<()> {
     let mut cluster = three_nodes("truncate-sleeper")?;
     let mut sleeper = cluster.node(2).client()?;
@@ -175,28 +175,28 @@ fn truncate_waits_for_a_node_that_sleeps() -> Result<()> {
     thread::sleep(Duration::from_secs(1));
     let has_waited = !truncating.is_finished();
     cluster.node(2).resume()?;
-    // It may have been planned for the rows of before; then it was carried out again.
+    // If the write was planned before the TRUNCATE, the node executes it again.
     sleeper.run("INSERT INTO app.t (k, v) VALUES (2, 'raced')")?;
     let mut awake = truncating.join().expect("TRUNCATE ends")?;
     ensure!(has_waited, "TRUNCATE answered although a node did not know of it");
     for client in [&mut awake, &mut sleeper] {
         let old = client.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::One)?;
-        ensure!(old.count() == 0, "a row of before is shown");
+        ensure!(old.count() == 0, "a truncated row is visible");
     }
     sleeper.run("INSERT INTO app.t (k, v) VALUES (3, 'after')")?;
     assert_eq!(awake.rows("SELECT v FROM app.t WHERE k = 3")?.texts("v")?, ["after"]);
     cluster.finish()
 }
 
-/// One acknowledged write of a row of its own.
+/// One acknowledged write of a unique row.
 struct Written {
     key: i32,
     began: Instant,
     acknowledged: Instant,
 }
 
-/// Writers on all nodes while the table is truncated again and again: what was acknowledged before
-/// the last TRUNCATE began is gone, and what began after its answer is there.
+/// Clients write through all nodes during repeated truncates. Writes acknowledged before the last
+/// TRUNCATE began must be gone, and writes begun after it returned must be present.
 #[test]
 fn writes_that_race_truncates_are_gone_or_there() -> Result<()> {
     let cluster = three_nodes("truncate-race")?;
@@ -241,7 +241,7 @@ fn writes_that_race_truncates_are_gone_or_there() -> Result<()> {
     cluster.finish()
 }
 
-/// When the last of several truncates began and ended.
+/// Truncates several times, and returns when the last TRUNCATE began and ended.
 #[expect(clippy::disallowed_methods, reason = "the test orders what it saw by real time")]
 fn truncate_often(node: std::net::IpAddr) -> Result<(Instant, Instant)> {
     let mut client = Client::connect(node)?;
@@ -266,7 +266,7 @@ fn write_until(node: std::net::IpAddr, writer: i32, stop: &AtomicBool) -> Result
         let key = writer * 1_000_000 + number;
         let began = Instant::now();
         let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'x')");
-        // Nothing is down: no truncate may make a write fail.
+        // No node is down, so a TRUNCATE must not make a write fail.
         client.run(&insert)?;
         written.push(Written { key, began, acknowledged: Instant::now() });
     }

@@ -18,7 +18,7 @@ const DEFINITIONS: &[&str] = &[
     "CREATE TABLE app.latest (who text PRIMARY KEY, note text) WITH conflict = 'lww'",
 ];
 
-/// All that a row of `people` has.
+/// All regular columns of `people`.
 #[derive(Debug, Clone, Default, PartialEq, DeserializeRow, SerializeRow)]
 struct Person {
     #[scylla(rename = "Name")]
@@ -28,7 +28,7 @@ struct Person {
     age: Option<i32>,
 }
 
-/// A part of it, with the key.
+/// A subset of the columns, including the key.
 #[derive(Debug, Clone, PartialEq, DeserializeRow, SerializeRow)]
 struct Age {
     who: String,
@@ -62,7 +62,7 @@ async fn siblings_are_read_as_values_and_replaced_by_who_has_seen_them() -> Resu
     alice.write(&person("Al", "a", 30), &Context::nothing()).await?;
     let both = alice.write(&person("Alice", "b", 31), nobody.context()).await?;
     assert_eq!(both.iter().map(|it| it.age).collect::<Vec<_>>(), [Some(31), Some(30)]);
-    assert_eq!(alice.read::<Person>().await?.len(), 2, "nobody had seen the other");
+    assert_eq!(alice.read::<Person>().await?.len(), 2, "the writes were concurrent");
 
     let tags = resolve::union_of(|person: &mut Person| &mut person.tags);
     let resolved = both.clone().resolve(&tags).unwrap();
@@ -97,7 +97,8 @@ async fn what_a_type_does_not_name_stays_as_it_is() -> Result<()> {
     let error = alice.write(&Age { who: "bob".to_owned(), age: None }, &Context::nothing()).await;
     assert_eq!(error, Err(TableError::AnotherKey { column: "who".to_owned() }));
 
-    // The type names all columns until there is one more: from then on it must not clear that one.
+    // After a column is added, the type no longer covers all columns and must not clear the new
+    // one.
     session.execute("ALTER TABLE app.people ADD mail text").await?;
     session.execute("UPDATE app.people SET mail = 'a@b' WHERE who = 'alice'").await?;
     session.refresh().await?;
@@ -196,7 +197,7 @@ async fn a_causal_session_writes_over_its_newest_state_only_and_can_be_handed_on
         assert_eq!(seen.into_iter().collect::<Vec<_>>(), [note("second")], "day {day}");
     }
 
-    // A context is good for its own row: a token that was tampered with is refused, not believed.
+    // Contexts are authenticated, so a tampered token is rejected.
     let mut bytes = second.token().to_bytes();
     *bytes.last_mut().unwrap() ^= 1;
     let forged = CausalSession::resume(Arc::clone(&session), &Token::from_bytes(bytes)?);
@@ -210,7 +211,7 @@ async fn a_causal_session_writes_over_its_newest_state_only_and_can_be_handed_on
     cluster.finish()
 }
 
-/// Each of them ends with an assertion of what it promises.
+/// Each example ends with an assertion of its result.
 #[test]
 fn the_examples_do_what_they_say() -> Result<()> {
     let cluster = Cluster::builder("driver-examples").start()?;

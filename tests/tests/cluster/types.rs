@@ -1,7 +1,7 @@
-//! Edge values of every type through drivers that nobody changed for us, there and back.
+//! Round trips of edge values of every type through unmodified drivers.
 //!
-//! Each value is written through a prepared statement and as a literal. What the driver reads back
-//! must be what it wrote, and the bytes that the server sends must be those that the driver encodes.
+//! Each value is written through a prepared statement and as a literal. The driver must read back
+//! what it wrote, and the server must send the same bytes that the driver encodes.
 
 mod derived;
 mod scylla_driver;
@@ -13,10 +13,10 @@ use serde_json::Value;
 use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Reply};
 
-/// What stands behind CREATE TABLE, for each kind of table that there is.
+/// The CREATE TABLE suffix for each kind of table.
 const TABLES: &[&str] = &["", " WITH conflict = 'lww'"];
 
-/// The bytes of the first cell of an answer.
+/// Returns the bytes of the first cell of a result.
 fn cell(client: &mut Client, select: &str) -> Result<Option<Vec<u8>>> {
     match client.query(select)? {
         Reply::Rows(rows) => {
@@ -27,13 +27,13 @@ fn cell(client: &mut Client, select: &str) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// The bytes that two hexadecimal digits each stand for.
+/// Decodes a hexadecimal string.
 fn unhex(digits: &str) -> Result<Vec<u8>> {
     let pairs = digits.as_bytes().chunks(2);
     pairs.map(|pair| Ok(u8::from_str_radix(std::str::from_utf8(pair)?, 16)?)).collect()
 }
 
-/// The first bytes, for a message that people read.
+/// Formats the first bytes for a failure message.
 fn shown(bytes: Option<&[u8]>) -> String {
     bytes.map_or("null".to_owned(), |bytes| {
         format!("{:02x?} ({} bytes)", &bytes[..bytes.len().min(40)], bytes.len())

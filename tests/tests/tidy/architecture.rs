@@ -1,4 +1,4 @@
-//! The map of the code shows what is there.
+//! Checks that the paths in `ARCHITECTURE.md` exist.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ fn is_path(span: &str) -> bool {
     is_plain && span.contains('/') && !is_built
 }
 
-/// Whether a path, or a module of that name, is one of the checkout or of a crate's sources.
+/// Whether a path or module exists in the repository root or in a crate's `src`.
 fn exists(path: &str) -> bool {
     let at = |folder: &Path| {
         folder.join(path).exists() || folder.join(path).with_added_extension("rs").exists()

@@ -1,17 +1,17 @@
-//! Inside the planner, imports run one way: a file and its folder import only what lies below them.
+//! Checks that the planner's top-level modules have no import cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rooms::imports;
 use super::{Source, assert_none, rust_files};
 
-/// The first name of a file below a crate's `src`.
+/// Returns the top-level module of a file.
 fn part(source: &Source) -> String {
-    let name = source.path.components().nth(3).expect("it lies below src");
+    let name = source.path.components().nth(3).expect("the file is in src");
     name.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
 }
 
-/// What a file imports of other parts of its crate.
+/// Returns the other top-level modules that a file imports.
 fn wanted(source: &Source) -> impl Iterator<Item = String> {
     let code = source.program().map(|(_, line)| line).collect::<Vec<_>>().join("\n");
     let mut found = imports(&code, "crate::");
@@ -25,7 +25,7 @@ fn wanted(source: &Source) -> impl Iterator<Item = String> {
     firsts.filter(move |first| *first != own)
 }
 
-/// The parts that import each other in a circle, with what they import of it.
+/// Returns the modules that are in or depend on an import cycle, with their imports among them.
 fn circles(mut imports: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, BTreeSet<String>> {
     loop {
         let left: BTreeSet<_> = imports.keys().cloned().collect();
@@ -55,7 +55,7 @@ fn parts_of_the_planner_import_one_way() {
     let through_root = through_root.filter(|(_, wanted)| !found.contains_key(*wanted));
     assert_none(
         &through_root
-            .map(|(part, it)| format!("{part}: name the file of {it}"))
+            .map(|(part, it)| format!("{part}: import {it} from its module"))
             .collect::<Vec<_>>(),
     );
     let circles = circles(found.clone());

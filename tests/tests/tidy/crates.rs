@@ -4,7 +4,7 @@ use toml::{Table, Value};
 
 use super::{CRATES, Source, assert_none};
 
-/// What each crate may import of ours.
+/// The workspace crates that each crate may depend on.
 const OURS: &[(&str, &[&str])] = &[
     ("cql/types", &[]),
     ("ring", &["types"]),
@@ -21,7 +21,7 @@ const OURS: &[(&str, &[&str])] = &[
     ("tests/sim", &["ring", "schema", "server", "tests", "types"]),
 ];
 
-/// What only some crates may import of others'.
+/// Third-party crates that only the listed crates may depend on.
 const THEIRS: &[(&str, &[&str])] = &[
     ("axum", &["server"]),
     ("rocksdb", &["server"]),
@@ -101,12 +101,12 @@ fn every_crate_takes_the_lints_and_the_versions_of_the_workspace() {
         let manifest = manifest(krate);
         let lints = manifest.get("lints").and_then(|lints| lints.get("workspace"));
         if lints != Some(&Value::Boolean(true)) {
-            findings.push(format!("{krate} does not take the lints of the workspace"));
+            findings.push(format!("{krate} does not inherit the workspace lints"));
         }
         for section in ["dependencies", "dev-dependencies"] {
             for key in keys(&manifest, section) {
                 if manifest[section][&key].get("workspace") != Some(&Value::Boolean(true)) {
-                    findings.push(format!("{krate}: {key} has a version of its own"));
+                    findings.push(format!("{krate}: {key} must use the workspace version"));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The rules of the house that no lint knows; each test names the rule it keeps.
+//! Project conventions that no lint enforces. Each test is named after the rule that it checks.
 
 mod architecture;
 mod circles;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use starling_tests::place::repository;
 
-/// The crates, as folders of the checkout.
+/// The crates, as directories of the repository.
 const CRATES: &[&str] = &[
     "cql/types",
     "cql/wire",
@@ -29,9 +29,9 @@ const CRATES: &[&str] = &[
     "tests/sim",
 ];
 
-/// A file of the checkout with its text.
+/// A file of the repository and its text.
 struct Source {
-    /// Relative to the checkout.
+    /// Relative to the repository root.
     path: PathBuf,
     text: String,
 }
@@ -43,13 +43,13 @@ impl Source {
         Self { path: path.to_owned(), text }
     }
 
-    /// Whether the file holds nothing but tests.
+    /// Whether the file contains only tests.
     fn is_test(&self) -> bool {
         self.path.file_name().is_some_and(|name| name == "tests.rs")
             || self.path.components().any(|part| part.as_os_str() == "tests")
     }
 
-    /// The lines of the program with their numbers: neither comments nor the tests at the end.
+    /// Returns the numbered lines of code, without comments and without the trailing tests.
     fn program(&self) -> impl Iterator<Item = (usize, &str)> {
         let lines = self.text.lines().take_while(|line| line.trim() != "#[cfg(test)]");
         let code = lines.map(|line| line.split("//").next().unwrap_or_default());
@@ -57,12 +57,12 @@ impl Source {
     }
 }
 
-/// Every Rust file of these folders.
+/// Returns every Rust file in these directories.
 fn rust_files(folders: &[&str]) -> Vec<Source> {
     files(folders).into_iter().filter(|path| has_extension(path, "rs")).map(read).collect()
 }
 
-/// Every file below these folders of the checkout, in order.
+/// Returns every file in these directories, sorted.
 fn files(folders: &[&str]) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for folder in folders {
@@ -80,7 +80,7 @@ fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
         if path.is_dir() {
             collect(&path, found);
         } else {
-            let relative = path.strip_prefix(repository()).expect("it lies in the checkout");
+            let relative = path.strip_prefix(repository()).expect("the path is in the repository");
             found.push(relative.to_owned());
         }
     }
@@ -90,7 +90,7 @@ fn has_extension(path: &Path, wanted: &str) -> bool {
     path.extension().is_some_and(|extension| extension == wanted)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it ends a chain of owned paths")]
+#[expect(clippy::needless_pass_by_value, reason = "used as a callback on owned paths")]
 fn read(path: PathBuf) -> Source {
     Source::read(&path)
 }

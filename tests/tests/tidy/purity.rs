@@ -1,6 +1,6 @@
-//! What the pure parts may not name: clocks, randomness, I/O, async, and maps without an order.
+//! Pure code must not mention clocks, randomness, I/O, async or unordered maps.
 //!
-//! Clippy bans the calls; this bans the words, so that no type brings them in by another name.
+//! Clippy bans the calls. This test bans the names, so that no type alias can bring them in.
 
 use super::{Source, assert_none, rust_files};
 
@@ -14,7 +14,7 @@ const PURE_CRATES: &[&str] = &[
     "cql/schema/src",
     "cql/plan/src",
 ];
-/// The pure room of the server. `coord/drive` is the one part of it that runs things.
+/// The server's pure module. Only its submodule `coord/drive` has side effects.
 const PURE_ROOM: &str = "server/src/coord";
 const DRIVER_OF_COORD: &str = "server/src/coord/drive";
 
@@ -35,10 +35,10 @@ const BANNED: &[&str] = &[
     "rand::",
     "println!",
 ];
-/// Where `now` is a number of microseconds, not an instant of this machine.
+/// Also banned in pure crates, where `now` is a number of microseconds.
 const BANNED_IN_CRATES: &[&str] = &["Instant"];
 
-/// Whether a line names a word, and not as a part of a longer one.
+/// Whether a line contains `word` as a whole word.
 fn names(line: &str, word: &str) -> bool {
     let is_part = |found: Option<char>| found.is_some_and(|it| it.is_alphanumeric() || it == '_');
     line.match_indices(word).any(|(at, _)| {

@@ -1,4 +1,4 @@
-//! Inside the server, imports run one way.
+//! Checks the layering of the server's top-level modules.
 //!
 //! ```text
 //! front --> coord ---> peer
@@ -6,19 +6,19 @@
 //!           register -> commits, peer
 //! ```
 //!
-//! `node` wires everything and `admin` reads everything; what lies below all rooms knows none.
+//! `node` wires everything together and `admin` reads everything. Base modules import no layer.
 
 use super::{Source, assert_none, rust_files};
 
-/// Everybody may import these; they import each other only.
+/// Base modules. Any module may import them, and they import only each other.
 const BASE: &[&str] =
     &["clock", "cluster", "config", "durations", "faults", "network", "outbox", "trace"];
 
-/// A room and the rooms that it may import, which all stand further down.
+/// Each layer and the layers that it may import, all of which are listed below it.
 const ROOMS: &[(&str, &[&str])] = &[
-    // The schema is changed by way of the register; how far the node has come refuses clients.
+    // Schema changes go through the register. The membership phase decides when to reject clients.
     ("front", &["coord", "register", "upkeep::membership::Phase"]),
-    // Copies of the store are taken as they are, and go back as rows of another replica do.
+    // A backup copies the store directly. A restore sends rows as another replica would.
     ("backup", &["coord", "peer", "replica", "register", "store"]),
     ("coord", &["peer", "replica", "register"]),
     ("upkeep", &["peer", "replica", "register", "store"]),
@@ -28,17 +28,17 @@ const ROOMS: &[(&str, &[&str])] = &[
     ("store", &[]),
 ];
 
-/// These may import every room.
+/// These modules may import every layer.
 const WIRING: &[&str] = &["lib", "node", "admin"];
 
-/// The room of a file: the first name below `server/src`.
+/// Returns the top-level module of a file in `server/src`.
 fn room(source: &Source) -> String {
     let below = source.path.strip_prefix("server/src").expect("it was found there");
     let first = below.components().next().expect("a file has a name");
     first.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
 }
 
-/// The paths that code names below `root`, with their places; groups are taken apart.
+/// Returns the paths that start with `root`, with their offsets. Groups are expanded.
 pub(super) fn imports(code: &str, root: &str) -> Vec<(usize, String)> {
     let starts = code.match_indices(root).map(|(at, found)| at + found.len());
     let mut found = Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn imports(code: &str, root: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Reads `a::b` or `a::{b, c::d}` at the begin of the text; returns what follows.
+/// Parses `a::b` or `a::{b, c::d}` at the start of the text, and returns the rest.
 fn read_path<'a>(text: &'a str, before: &str, found: &mut Vec<String>) -> &'a str {
     let text = text.trim_start();
     if let Some(mut members) = text.strip_prefix('{') {
@@ -69,7 +69,7 @@ fn read_path<'a>(text: &'a str, before: &str, found: &mut Vec<String>) -> &'a st
             found.push(path);
             let is_word = |it: char| it.is_alphanumeric() || it == '_';
             let rest = rest.strip_prefix(" as ").map_or(rest, |it| it.trim_start_matches(is_word));
-            // A name that is no identifier ends the reading instead of standing still.
+            // Skip a non-identifier, so that the parser always advances.
             rest.strip_prefix(['*', '#', '(']).unwrap_or(rest)
         }
     }

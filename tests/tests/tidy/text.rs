@@ -1,10 +1,10 @@
-//! What every file must or must not say.
+//! Checks on the text of source files and documentation.
 
 use starling_tests::place::repository;
 
 use super::{CRATES, Source, assert_none, files, has_extension, read, rust_files};
 
-/// Files outside of the crates that people read.
+/// Files outside of the crates that these checks also cover.
 const FILES: &[&str] = &["Cargo.toml", "Makefile", "clippy.toml", "deny.toml", ".ci/run"];
 
 #[test]
@@ -15,7 +15,9 @@ fn every_module_says_what_it_is() {
         !is_tests && !source.text.starts_with("//! ")
     });
     assert_none(
-        &silent.map(|source| format!("{}: no //! head", source.path.display())).collect::<Vec<_>>(),
+        &silent
+            .map(|source| format!("{}: no //! comment", source.path.display()))
+            .collect::<Vec<_>>(),
     );
 }
 
@@ -71,7 +73,7 @@ fn prose(page: &Source) -> impl Iterator<Item = (usize, &str)> {
 
 #[test]
 fn pages_are_plain_english_in_lines_that_fit() {
-    /// Words of a language of our own, which crept in before.
+    /// Phrases that are not ordinary technical English.
     const PRIVATE: &[&str] =
         &["for ever", " anew", "so many", "whoever", "stretch of", "null or over"];
     let mut findings = Vec::new();

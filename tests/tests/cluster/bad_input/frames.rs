@@ -1,4 +1,4 @@
-//! Bytes that are no frames, and frames that are no requests.
+//! Malformed frames and malformed request bodies.
 
 use anyhow::{Result, ensure};
 use starling_tests::cql::{self, Ask, HEADER_BYTES, frame_bytes, header_bytes, opcode, query_body};
@@ -6,10 +6,10 @@ use starling_tests::{Client, Cluster, Consistency, Reply};
 
 use super::{PROTOCOL, assert_alive, one_node};
 
-/// The longest body that a node takes unless it is told otherwise.
+/// The default limit of a request body.
 const BODY_BYTES_MAX: u32 = 16 << 20;
 
-/// One good request of each kind: opcode and body.
+/// Returns one valid request of each kind, as opcode and body.
 fn requests() -> Vec<(u8, Vec<u8>)> {
     let statement = "SELECT body FROM app.notes WHERE note_id = 1";
     let query = query_body(statement, &Ask::at(Consistency::One));
@@ -36,7 +36,7 @@ fn connect(cluster: &Cluster) -> Result<Client> {
     cluster.nodes()[0].client()
 }
 
-/// A generator of bytes that need not be good, only equal in every run.
+/// Returns pseudo-random bytes that are the same in every run.
 fn noise(seed: u64, length: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let mut next = || {
@@ -137,7 +137,7 @@ fn lengths_and_counts_that_lie_are_protocol_errors() -> Result<()> {
     cluster.finish()
 }
 
-/// It is told so at once, by its header; the next frame is known to begin, so the client continues.
+/// The header triggers the error at once. The frame's end is known, so the connection stays usable.
 #[test]
 fn a_body_over_the_limit_is_refused_and_thrown_away() -> Result<()> {
     let (cluster, mut client) = one_node("long")?;
@@ -186,7 +186,7 @@ fn unknown_versions_are_told_the_known_ones() -> Result<()> {
         let mut client = Client::dial(cluster.nodes()[0].address())?;
         client.send(&frame_bytes(version, 0x0101, opcode::OPTIONS, b""))?;
         let frame = client.receive()?;
-        // Drivers that offer a newer version look for the refusal there.
+        // Drivers that offer a newer version expect the error on stream 0.
         assert_eq!((frame.version, frame.stream, frame.opcode), (0x84, 0, opcode::ERROR));
         let text = String::from_utf8_lossy(&frame.body[4..]).into_owned();
         ensure!(text.contains("Invalid or unsupported protocol version"), "{version}: {text}");

@@ -1,9 +1,8 @@
-//! Types, keys in lists, orders, timestamps, batches, changes of tables: what cannot be done of
-//! them.
+//! Invalid uses of types, IN, ORDER BY, timestamps, batches and ALTER TABLE.
 
 use super::statements::{CONFIG, INVALID, SYNTAX, UNAUTHORIZED};
 
-/// The tables that the cases name beside those of every test here.
+/// Tables that these cases use in addition to the shared ones.
 pub(super) const TABLES: &[&str] = &[
     "CREATE TABLE app.things (id int PRIMARY KEY, tiny tinyint, small smallint, big bigint, \
      vast varint, exact decimal, near float, nearer double, flag boolean, raw blob, plain ascii, \
@@ -17,7 +16,7 @@ pub(super) const TABLES: &[&str] = &[
 
 /// Statement, code, phrase.
 pub(super) const CASES: &[(&str, i32, &str)] = &[
-    // A value of each type that is none.
+    // An invalid value of each type.
     ("INSERT INTO app.things (id, tiny) VALUES (1, 128)", INVALID, "tiny"),
     ("INSERT INTO app.things (id, small) VALUES (1, -32769)", INVALID, "small"),
     ("INSERT INTO app.things (id, big) VALUES (1, 9223372036854775808)", INVALID, "big"),
@@ -51,7 +50,7 @@ pub(super) const CASES: &[(&str, i32, &str)] = &[
     ("INSERT INTO app.things (id, pair) VALUES (1, (1, 'a', 2))", INVALID, "pair"),
     ("INSERT INTO app.things (id, pair) VALUES (1, ('a', 1))", INVALID, "pair"),
     ("INSERT INTO app.things (id, fixed) VALUES (1, [[1]])", INVALID, "fixed"),
-    // Operations that a type does not have.
+    // Operations that a type does not support.
     ("UPDATE app.things SET big = big + 1 WHERE id = 1", INVALID, "big"),
     ("UPDATE app.things SET fixed = fixed + [1] WHERE id = 1", INVALID, "fixed"),
     ("UPDATE app.things SET words[0] = 'a' WHERE id = 1", INVALID, "words"),
@@ -63,7 +62,7 @@ pub(super) const CASES: &[(&str, i32, &str)] = &[
     ("SELECT writetime(id) FROM app.things WHERE id = 1", INVALID, "PRIMARY KEY"),
     ("SELECT ttl(id) FROM app.things WHERE id = 1", INVALID, "PRIMARY KEY"),
     ("SELECT cast(raw AS int) FROM app.things WHERE id = 1", INVALID, "cast to int"),
-    // Types of columns that cannot be.
+    // Invalid column types.
     ("CREATE TABLE app.x (k duration PRIMARY KEY)", INVALID, "duration"),
     ("CREATE TABLE app.x (k int, c duration, PRIMARY KEY (k, c))", INVALID, "duration"),
     ("CREATE TABLE app.x (k list<int> PRIMARY KEY)", INVALID, "k"),
@@ -92,7 +91,7 @@ pub(super) const CASES: &[(&str, i32, &str)] = &[
     ("DELETE v FROM app.cells WHERE k = 1 AND c > 1", INVALID, "c"),
     ("DELETE FROM app.cells WHERE k = 1 AND v = 'x'", INVALID, "v"),
     ("DELETE FROM app.cells WHERE k > 1", INVALID, "k"),
-    // ORDER BY, LIMIT, what a result may be made of.
+    // ORDER BY, LIMIT and selectors.
     ("SELECT * FROM app.lines ORDER BY line_no", INVALID, "ORDER BY"),
     ("SELECT * FROM app.lines WHERE day_name = 'x' ORDER BY body", INVALID, "body"),
     ("SELECT * FROM app.lines WHERE day_name = 'x' ORDER BY nosuch", INVALID, "nosuch"),
@@ -143,7 +142,7 @@ pub(super) const CASES: &[(&str, i32, &str)] = &[
         INVALID,
         "Timestamp",
     ),
-    // Changes of tables.
+    // ALTER TABLE and TRUNCATE.
     ("ALTER TABLE app.nosuch ADD w text", INVALID, "nosuch"),
     ("ALTER TABLE app.notes ADD body text", INVALID, "body"),
     ("ALTER TABLE app.notes ADD w frob", INVALID, "frob"),

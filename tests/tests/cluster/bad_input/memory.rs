@@ -1,4 +1,4 @@
-//! A header claims memory; only bytes that arrive get it.
+//! Memory bounds: the server allocates for bytes that arrive, not for declared lengths.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ const CONNECTIONS: usize = 1_000;
 const DECLARED_BYTES: u32 = 16 << 20;
 const MIB: u64 = 1 << 20;
 
-/// The connections of this test need more files than a process may open by default.
+/// Raises the open file limit, because the default is too low for this many connections.
 fn allow_open_files() -> Result<()> {
     let process = std::process::id().to_string();
     let mut command = Command::new("prlimit");
@@ -23,7 +23,7 @@ fn allow_open_files() -> Result<()> {
     Ok(())
 }
 
-/// Clients that ask for long rows and read none, each so often.
+/// Number of clients that request large rows and never read them, and requests per client.
 const SLOW_READERS: usize = 12;
 const ASKED: i16 = 50;
 const LONG_ROW: usize = 4 << 20;
@@ -53,16 +53,22 @@ fn clients_that_read_no_answers_share_one_bound_and_keep_nobody_else_waiting() -
         slow.push(reader);
     }
     let (mut served, mut refused) = (0, 0);
-    wait::until("long answers for one who reads", std::time::Duration::from_secs(20), || {
-        ensure!(node.resident_bytes()? < before + 128 * MIB, "the bound is 32 MiB");
-        client.rows("SELECT v FROM app.t WHERE k = 2")?;
-        match client.query("SELECT v FROM app.t WHERE k = 1")? {
-            Reply::Rows(_) => served += 1,
-            Reply::Refused(refusal) if refusal.message.contains("cql.memory_max") => refused += 1,
-            reply => anyhow::bail!("{reply:?}"),
-        }
-        Ok((served >= 20).then_some(()))
-    })?;
+    wait::until(
+        "large responses for a reading client",
+        std::time::Duration::from_secs(20),
+        || {
+            ensure!(node.resident_bytes()? < before + 128 * MIB, "the bound is 32 MiB");
+            client.rows("SELECT v FROM app.t WHERE k = 2")?;
+            match client.query("SELECT v FROM app.t WHERE k = 1")? {
+                Reply::Rows(_) => served += 1,
+                Reply::Refused(refusal) if refusal.message.contains("cql.memory_max") => {
+                    refused += 1
+                }
+                reply => anyhow::bail!("{reply:?}"),
+            }
+            Ok((served >= 20).then_some(()))
+        },
+    )?;
     eprintln!("{served} long answers were served, {refused} refused");
     drop(slow);
     cluster.finish()
@@ -78,7 +84,7 @@ fn one_client_too_many_is_told_so() -> Result<()> {
     let is_told = refusal.as_ref().is_some_and(|it| it.message.contains("cql.connections_max"));
     ensure!(is_told, "{refusal:?}");
     drop(clients);
-    settle("a place for one more", || node.client().map(|_| ()))?;
+    settle("a free connection slot", || node.client().map(|_| ()))?;
     cluster.finish()
 }
 

@@ -1,4 +1,4 @@
-//! Requests that are well formed and cannot be done: batches, values, paging states, events.
+//! Well-framed but invalid requests: batches, bound values, paging states and event types.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{PROTOCOL, assert_alive, one_node, one_node_of};
 
 const UNPREPARED: i32 = 0x2500;
 
-/// What a client sends and what it is told.
+/// A request and its expected error.
 struct Case {
     what: &'static str,
     opcode: u8,
@@ -20,7 +20,7 @@ struct Case {
     phrase: &'static str,
 }
 
-/// The entry of a statement in text in a BATCH, without values.
+/// Encodes a BATCH entry with statement text and no values.
 fn text(statement: &str) -> Vec<u8> {
     let mut entry = vec![0];
     put_long_string(&mut entry, statement);
@@ -165,7 +165,7 @@ fn each_bad_request_earns_its_code_and_the_connection_lives() -> Result<()> {
 
 const SCAN: &str = "SELECT line_no FROM app.lines WHERE day_name = 'monday'";
 
-/// A client of a partition of nine rows, and the state after the first page of two.
+/// Fills a CQL partition with nine rows. Returns a client and the paging state after two rows.
 fn page_state(cluster: Cluster) -> Result<(Cluster, Client, Vec<u8>)> {
     let mut client = cluster.nodes()[0].client()?;
     for line in 0..9 {
@@ -230,8 +230,8 @@ fn a_paging_state_that_has_expired_is_refused() -> Result<()> {
     let builder = Cluster::builder("states-expired").set("gc.age=4s");
     let (cluster, mut client, state) = page_state(one_node_of(builder)?.0)?;
     let ask = Ask { level: Consistency::One, page_rows: Some(2), paging_state: Some(&state) };
-    ensure!(client.rows_asked(SCAN, &ask)?.count() == 2, "it is good at first");
-    std::thread::sleep(Duration::from_secs(3)); // Half of the age, and more.
+    ensure!(client.rows_asked(SCAN, &ask)?.count() == 2, "a fresh state must be accepted");
+    std::thread::sleep(Duration::from_secs(3)); // More than half of `gc.age`.
     let refusal = refused(&mut client, SCAN, &state)?;
     ensure!(refusal.code == INVALID, "{refusal:?}");
     ensure!(refusal.message.contains("expired"), "{refusal:?}");

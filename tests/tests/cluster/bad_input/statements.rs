@@ -1,4 +1,4 @@
-//! Statements that cannot be done: exact code, and a phrase that says what is wrong.
+//! Invalid statements: each gets an exact error code and a message that names the problem.
 
 use anyhow::{Result, ensure};
 use starling_tests::{Consistency, Reply};
@@ -13,7 +13,7 @@ const EXISTS: i32 = 0x2400;
 
 /// Statement, code, phrase.
 const CASES: &[(&str, i32, &str)] = &[
-    // Not the language.
+    // Syntax errors.
     ("", SYNTAX, "expected"),
     ("SELEC * FROM app.notes", SYNTAX, "line 1:1: expected"),
     ("SELECT\n* FORM app.notes", SYNTAX, "line 2:3: expected"),
@@ -37,7 +37,7 @@ const CASES: &[(&str, i32, &str)] = &[
     ("SELECT * FROM app.notes; SELECT * FROM app.notes", SYNTAX, "line 1:26"),
     ("SELECT * FROM app.notes WHERE note_id = 0xZZ", SYNTAX, "line 1:"),
     ("SELECT \u{1} FROM app.notes", SYNTAX, "line 1:8"),
-    // Things that are not there.
+    // Unknown keyspaces, tables, columns and functions.
     ("SELECT * FROM app.nosuch", INVALID, "nosuch"),
     ("SELECT * FROM nosuch.notes", INVALID, "nosuch"),
     ("SELECT * FROM notes", INVALID, "keyspace"),
@@ -51,7 +51,7 @@ const CASES: &[(&str, i32, &str)] = &[
     ("DROP KEYSPACE nosuch", INVALID, "nosuch"),
     ("USE nosuch", INVALID, "nosuch"),
     ("CREATE TABLE nosuch.x (k int PRIMARY KEY)", INVALID, "nosuch"),
-    // Rows that are not named, or named wrongly.
+    // Missing or invalid primary keys.
     ("SELECT * FROM app.lines WHERE line_no = 1", INVALID, "use ALLOW FILTERING"),
     ("INSERT INTO app.notes (body) VALUES ('x')", INVALID, "note_id"),
     ("INSERT INTO app.notes (note_id, note_id) VALUES (1, 2)", INVALID, "note_id"),
@@ -72,7 +72,7 @@ const CASES: &[(&str, i32, &str)] = &[
     ("INSERT INTO app.notes (note_id) VALUES (1) USING TTL -1", INVALID, "TTL"),
     ("INSERT INTO app.notes (note_id) VALUES (1) USING CONTEXT 'x'", SYNTAX, "expected a blob"),
     ("INSERT INTO app.notes (note_id) VALUES (1) USING TIMESTAMP 5", INVALID, "TIMESTAMP"),
-    // Tables and keyspaces that cannot be.
+    // Invalid table and keyspace definitions.
     ("CREATE TABLE app.notes (k int PRIMARY KEY)", EXISTS, "notes"),
     (
         "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
@@ -103,7 +103,7 @@ const CASES: &[(&str, i32, &str)] = &[
         CONFIG,
         "nosuch",
     ),
-    // What Cassandra has and Starling has not yet.
+    // Cassandra features that Starling does not support yet.
     ("INSERT INTO app.notes (note_id) VALUES (1) IF NOT EXISTS", INVALID, "IF"),
     ("UPDATE app.notes SET body = 'x' WHERE note_id = 1 IF body = 'y'", INVALID, "IF"),
     ("CREATE INDEX ON app.notes (body)", INVALID, "INDEX"),
@@ -121,7 +121,7 @@ const CASES: &[(&str, i32, &str)] = &[
     ("ALTER TABLE app.notes RENAME body TO text", INVALID, "non PRIMARY KEY"),
     ("ALTER TABLE app.notes ALTER body TYPE blob", INVALID, "no longer supported"),
     ("ALTER TABLE app.notes WITH conflict = 'siblings'", CONFIG, "fixed"),
-    // What belongs to the server.
+    // Changes to system keyspaces.
     ("INSERT INTO system.local (key) VALUES ('mine')", UNAUTHORIZED, "system"),
     ("DROP TABLE system.local", UNAUTHORIZED, "system"),
     ("CREATE TABLE system.x (k int PRIMARY KEY)", UNAUTHORIZED, "system"),
@@ -162,7 +162,7 @@ fn each_bad_statement_earns_its_code_and_a_telling_message() -> Result<()> {
         }
     }
     ensure!(wrong.is_empty(), "{} wrong answers:\n{}", wrong.len(), wrong.join("\n"));
-    ensure!(cases.count() >= 100, "the table shrinks");
+    ensure!(cases.count() >= 100, "fewer cases than expected");
     assert_eq!(client.rows("SELECT body FROM app.notes WHERE note_id = 1")?.count(), 0);
     cluster.finish()
 }

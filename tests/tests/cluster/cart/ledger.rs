@@ -1,10 +1,10 @@
-//! What shoppers said, and what of it must be in the cart.
+//! Checks the final cart against the shoppers' logs.
 //!
 //! ```text
 //! added      removed        in the cart?
-//! done       not tried      yes, else it is lost
-//! done       done           no, else it has come back
-//! tried      not tried      yes or no: nobody was promised anything
+//! done       not tried      yes, otherwise it is lost
+//! done       done           no, otherwise it has reappeared
+//! tried      not tried      yes or no: the write was not acknowledged
 //! any        tried          yes or no
 //! not tried  -              no
 //! ```
@@ -13,14 +13,14 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail};
 
-/// What all shoppers said.
+/// The combined logs of all shoppers.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     add_tried: BTreeSet<String>,
     add_done: BTreeSet<String>,
     remove_tried: BTreeSet<String>,
     remove_done: BTreeSet<String>,
-    /// What a shopper has seen come back.
+    /// Removed items that a shopper saw reappear.
     revived: BTreeSet<String>,
     siblings_max: usize,
     conflicts: usize,
@@ -29,10 +29,10 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Notes a line that a shopper has said.
+    /// Records one line of a shopper's output.
     pub(crate) fn note(&mut self, line: &str) -> Result<()> {
         let (word, rest) =
-            line.split_once(' ').with_context(|| format!("a strange line: {line}"))?;
+            line.split_once(' ').with_context(|| format!("unexpected line: {line}"))?;
         let item = || rest.split_once(' ').map_or(rest, |(_, item)| item).to_owned();
         match (word, rest.split(' ').next().unwrap_or_default()) {
             ("add", "tried") => self.add_tried.insert(item()),
@@ -54,12 +54,12 @@ impl Ledger {
                 self.unknown += 1;
                 true
             }
-            _ => bail!("a strange line: {line}"),
+            _ => bail!("unexpected line: {line}"),
         };
         Ok(())
     }
 
-    /// What is wrong with a cart of these items.
+    /// Returns the violations in a cart with these items.
     pub(crate) fn check<'a>(&self, items: impl IntoIterator<Item = &'a str>) -> Vec<String> {
         let items: BTreeSet<String> = items.into_iter().map(str::to_owned).collect();
         let owed = self.add_done.difference(&self.remove_tried);
@@ -79,7 +79,7 @@ impl Ledger {
         self.add_done.len() + self.remove_done.len()
     }
 
-    /// How the shoppers fared, in a sentence.
+    /// Returns a one-line summary.
     pub(crate) fn summary(&self) -> String {
         let Self { add_done, remove_done, siblings_max, conflicts, refused, unknown, .. } = self;
         format!(

@@ -9,11 +9,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::{Chance, wait};
 
-/// A shopper ends what it has begun: an update that tries eight times, each at most as long as a node
-/// takes to give up.
+/// Exit timeout. A shopper finishes its current update, which may take eight attempts of one server
+/// timeout each.
 const END_LIMIT: Duration = Duration::from_mins(2);
 
-/// Shoppers at work. They end when their stdin does, so none outlives this process.
+/// Running shoppers. They exit when their stdin closes, so none outlives this process.
 pub(crate) struct Shoppers(Vec<Shopper>);
 
 struct Shopper {
@@ -22,13 +22,13 @@ struct Shopper {
 }
 
 impl Shoppers {
-    /// Starts this many of them.
+    /// Starts `count` shoppers.
     pub(crate) fn start(count: usize, nodes: &[IpAddr], chance: &mut Chance) -> Result<Self> {
         let shopper = |number: usize| Shopper::start(number, nodes, chance.below(usize::MAX));
         (0..count).map(shopper).collect::<Result<_>>().map(Self)
     }
 
-    /// Has them end, and returns what they have said, one after the other.
+    /// Stops the shoppers and returns their output, concatenated.
     pub(crate) fn stop(mut self) -> Result<Vec<String>> {
         for shopper in &mut self.0 {
             drop(shopper.process.stdin.take());
@@ -45,10 +45,10 @@ impl Shoppers {
 }
 
 impl Drop for Shoppers {
-    /// Those that are left belong to a test that fails.
+    /// Kills the shoppers that a failed test left running.
     fn drop(&mut self) {
         for shopper in &mut self.0 {
-            // It may have ended by itself.
+            // It may have exited already.
             let _ = shopper.process.kill();
             let _ = shopper.process.wait();
         }
@@ -56,11 +56,11 @@ impl Drop for Shoppers {
 }
 
 impl Shopper {
-    #[expect(clippy::disallowed_methods, reason = "one thread for each pipe, beside the test")]
+    #[expect(clippy::disallowed_methods, reason = "one background thread per pipe")]
     fn start(number: usize, nodes: &[IpAddr], seed: usize) -> Result<Self> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_shopper"));
         command.arg(format!("s{number}")).arg(seed.to_string());
-        // Each begins with another node.
+        // Each shopper contacts a different node first.
         let hosts = nodes.iter().cycle().skip(number % nodes.len()).take(nodes.len());
         command.args(hosts.map(ToString::to_string));
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;

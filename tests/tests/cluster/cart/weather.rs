@@ -1,4 +1,4 @@
-//! Nodes are killed and cut off, one after the other.
+//! Kills and isolates nodes, one fault at a time.
 
 use std::thread;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use starling_tests::{Chance, Cluster, wait};
 
 use super::NODES;
 
-/// How long a node is away.
+/// Duration of a fault.
 const AWAY: Duration = Duration::from_secs(4);
-/// How long all are there between.
+/// Pause between faults.
 const CALM: Duration = Duration::from_millis(1_500);
 
-/// Makes things go wrong for so long; then all is well.
+/// Injects faults for `time`, and leaves the cluster healthy.
 pub(crate) fn rage(cluster: &mut Cluster, chance: &mut Chance, time: Duration) -> Result<()> {
     let begun_at = wait::now();
     let mut kind = chance.below(3);
@@ -32,7 +32,7 @@ pub(crate) fn rage(cluster: &mut Cluster, chance: &mut Chance, time: Duration) -
                 cluster.links().part(&[&[node, other], &rest]);
             }
             _ => {
-                eprintln!("node {node} is not heard by the others");
+                eprintln!("traffic from node {node} is dropped");
                 (0..NODES).filter(|it| *it != node).for_each(|it| {
                     cluster.links().set(node, it, &Condition::cut());
                 });

@@ -1,4 +1,4 @@
-//! What goes wrong, and how it is made good again.
+//! The faults of the chaos test: how each is injected and healed.
 
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use super::NODES;
 enum Fault {
     Killed(usize),
     Paused(usize),
-    /// These two are parted from the other three.
+    /// These two nodes are isolated from the other three.
     Parted(usize, usize),
-    /// The others do not hear this one, and it hears them.
+    /// All traffic from this node is dropped.
     Unheard(usize),
-    /// This one does not hear the others, and they hear it.
+    /// All traffic to this node is dropped.
     Deaf(usize),
     /// The first does not reach the second.
     OneWay(usize, usize),
     HalfOpen(usize, usize),
     Slow(usize, usize),
-    /// All that this one says and hears.
+    /// All links of this node have limited bandwidth.
     Narrow(usize),
     Corrupting(usize, usize),
     Reset(usize),
 }
 
-/// Who makes things go wrong, one after the other, as chance will have it.
+/// Injects random faults, one at a time.
 pub(crate) struct Nemesis {
     chance: Chance,
-    /// What has not happened yet in this round of all kinds.
+    /// The kinds of fault not yet used in this round.
     kinds: Vec<usize>,
     fault: Option<Fault>,
 }
@@ -44,7 +44,7 @@ impl Nemesis {
         Self { chance, kinds: Vec::new(), fault: None }
     }
 
-    /// Makes something go wrong.
+    /// Injects a fault.
     pub(crate) fn strike(&mut self, cluster: &mut Cluster) -> Result<()> {
         let fault = self.draw();
         eprintln!("fault: {fault:?}");
@@ -81,7 +81,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Makes it good again.
+    /// Heals the current fault.
     pub(crate) fn relent(&mut self, cluster: &mut Cluster) -> Result<()> {
         match self.fault.take() {
             Some(Fault::Killed(node)) => cluster.node(node).start()?,
@@ -92,14 +92,14 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Makes all good, and waits until every node serves.
+    /// Heals everything and waits until every node is ready.
     pub(crate) fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
         self.relent(cluster)?;
         cluster.links().heal();
         cluster.wait_ready()
     }
 
-    /// All kinds come before one comes again.
+    /// Draws a fault. Every kind occurs once before any repeats.
     fn draw(&mut self) -> Fault {
         if self.kinds.is_empty() {
             self.kinds = (0..KINDS).collect();

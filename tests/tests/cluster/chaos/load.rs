@@ -1,4 +1,4 @@
-//! What writers do to three kinds of tables, and what they were promised.
+//! A workload on three kinds of tables, with a history for the consistency checkers.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -28,7 +28,7 @@ const WRITERS: usize = 4;
 /// How many rows each table has.
 const ROWS: usize = 40;
 
-/// How long a writer waits after it was refused.
+/// A writer's delay after an error.
 const BACKOFF: Duration = Duration::from_millis(20);
 
 /// A siblings table.
@@ -39,7 +39,7 @@ pub(crate) struct SiblingTable {
     pub(crate) rows: Vec<Mutex<SiblingRow>>,
 }
 
-/// The writers, and what they were promised.
+/// The writers and their history.
 pub(crate) struct Load {
     nodes: Vec<IpAddr>,
     pub(crate) siblings: [SiblingTable; 2],
@@ -49,7 +49,7 @@ pub(crate) struct Load {
     tally: Mutex<Tally>,
 }
 
-/// How the writers fared.
+/// Counts of the write outcomes.
 struct Tally {
     acknowledged: usize,
     open: usize,
@@ -82,7 +82,7 @@ impl Load {
         }
     }
 
-    /// Lets the writers write while `disturb` runs, and returns what was wrong with their reads.
+    /// Runs the writers while `disturb` runs, and returns the violations that their reads found.
     pub(crate) fn run_while(&self, disturb: impl FnOnce() -> Result<()>) -> Result<Vec<String>> {
         let stop = AtomicBool::new(false);
         lock(&self.tally).last_success = wait::now();
@@ -101,7 +101,7 @@ impl Load {
         })
     }
 
-    /// How the writers fared, in a sentence.
+    /// Returns a one-line summary.
     pub(crate) fn summary(&self) -> String {
         let tally = lock(&self.tally);
         let Tally { acknowledged, open, refused, longest_gap, .. } = &*tally;
@@ -125,7 +125,7 @@ impl Load {
     }
 }
 
-/// One client, over whichever node takes the connection.
+/// One client, connected to any node that accepts it.
 struct Writer<'a> {
     load: &'a Load,
     number: usize,
@@ -161,7 +161,7 @@ impl<'a> Writer<'a> {
         self.wrong
     }
 
-    /// Reads a row and replaces what it has read, removes it, or writes beside it.
+    /// Replaces or deletes a row's siblings after reading them, or adds a sibling blindly.
     fn write_sibling(&mut self, table: &SiblingTable, key: usize) -> Option<()> {
         let (row, name) = (&table.rows[key], format!("{}/{}", self.number, self.written));
         self.written += 1;
@@ -246,7 +246,7 @@ impl<'a> Writer<'a> {
         };
         self.load.count(fate);
         if fate != Fate::Acknowledged {
-            // Another coordinator may fare better.
+            // Try another coordinator.
             self.client = None;
         }
         fate
@@ -261,10 +261,10 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The values of a row, and its context as CQL writes it.
+/// Returns the values of a row and its context as a CQL literal.
 pub(crate) fn siblings(rows: &Rows) -> Result<(Vec<String>, String)> {
     let context = rows.cells.first().and_then(|row| row.first()).cloned().flatten();
-    let context = context.context("context() answers at least one row, and is not null")?;
+    let context = context.context("context() returned no row or null")?;
     if rows.cells.iter().any(|row| row[0].as_ref() != Some(&context)) {
         bail!("one row has two contexts");
     }

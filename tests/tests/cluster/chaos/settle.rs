@@ -1,4 +1,4 @@
-//! After the chaos: all replicas become equal by themselves, and hold what was promised.
+//! Checks after healing: the replicas converge unaided and contain every acknowledged write.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use starling_tests::{Cluster, admin, wait};
 
 use super::load::{Load, lock, siblings};
 
-/// All replicas are equal within this after everything has healed.
+/// Deadline for convergence after healing.
 const EQUAL_WITHIN: Duration = Duration::from_secs(30);
 
-/// Waits until all replicas of every partition hold the same rows, byte for byte.
+/// Waits until all replicas of every ring partition hold the same rows, byte for byte.
 pub(crate) fn wait_equal(cluster: &Cluster) -> Result<()> {
     wait::until_ok("all replicas to be equal", EQUAL_WITHIN, || {
         let mut roots = BTreeMap::new();
@@ -26,7 +26,7 @@ pub(crate) fn wait_equal(cluster: &Cluster) -> Result<()> {
                 }
             }
         }
-        ensure!(!roots.is_empty(), "nobody holds anything");
+        ensure!(!roots.is_empty(), "no node reports any digest");
         for (place, roots) in &roots {
             let is_one = roots.iter().all(|(_, root)| *root == roots[0].1);
             ensure!(is_one && roots.len() == 3, "{place:?} differs: {roots:?}");
@@ -35,7 +35,7 @@ pub(crate) fn wait_equal(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Compares what every node reads at QUORUM with what was promised.
+/// Reads all rows at QUORUM through every node, and checks them against the history.
 pub(crate) fn check(cluster: &Cluster, load: &Load) -> Result<()> {
     let mut wrong = Vec::new();
     for node in cluster.running() {

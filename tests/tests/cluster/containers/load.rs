@@ -1,4 +1,4 @@
-//! Clients of the first data center that write rows at `LOCAL_QUORUM` and remember what they were promised.
+//! Clients in the first data center that write at `LOCAL_QUORUM` and record acknowledged rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,10 +13,10 @@ use starling_tests::{Client, Consistency, Reply};
 
 const WRITERS: usize = 4;
 
-/// Errors that a dead or slow replica explains: too few alive, overloaded, not ready yet, a timeout.
+/// Errors that a down or slow replica explains: unavailable, overloaded, bootstrapping, timeout.
 const EXPLAINED: [i32; 4] = [0x1000, 0x1001, 0x1002, 0x1100];
 
-/// The writers, and what they were promised.
+/// The writers and their acknowledged rows.
 pub(super) struct Load {
     nodes: Mutex<Vec<IpAddr>>,
     next: AtomicI64,
@@ -36,14 +36,14 @@ impl Load {
         Ok(load)
     }
 
-    /// Looks where the nodes are now.
+    /// Refreshes the nodes' addresses.
     pub(super) fn find(&self, compose: &Compose) -> Result<()> {
         let nodes = ["north1", "north2", "north3"].map(|node| compose.address(node));
         *lock(&self.nodes) = nodes.into_iter().collect::<Result<_>>()?;
         Ok(())
     }
 
-    /// Lets the writers write while something happens, and for a moment after it.
+    /// Runs the writers during `happens` and for a moment after it.
     pub(super) fn run_while(&self, happens: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
@@ -58,11 +58,11 @@ impl Load {
         })?;
         let refused = lock(&self.refused);
         let strange = refused.iter().find(|(code, _)| !EXPLAINED.contains(code));
-        ensure!(strange.is_none(), "an error that no dead node explains: {strange:x?}");
+        ensure!(strange.is_none(), "unexpected error: {strange:x?}");
         Ok(())
     }
 
-    /// Wants writes to go on meanwhile: two of the three replicas here are always up.
+    /// Requires writes to continue during `happens`. Two of the three local replicas are always up.
     pub(super) fn during(&self, what: &str, happens: impl FnOnce() -> Result<()>) -> Result<()> {
         let before = self.acknowledged().len();
         happens()?;
@@ -72,7 +72,7 @@ impl Load {
         Ok(())
     }
 
-    /// Something during which nobody can be asked.
+    /// Runs `happens` during a full outage, in which writers open no new connections.
     pub(super) fn off(&self, what: &str, happens: impl FnOnce() -> Result<()>) -> Result<()> {
         lock(&self.nodes).clear();
         happens()?;
@@ -115,7 +115,7 @@ impl Load {
                 }
                 Err(_) => client = None,
             }
-            // A steady load, not all that the machine can do.
+            // Keep the load steady without saturating the machine.
             thread::sleep(Duration::from_millis(5));
         }
     }

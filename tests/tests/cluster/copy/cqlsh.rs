@@ -1,4 +1,4 @@
-//! The same table copied by cqlsh and by us: each reads what the other writes, and who is faster.
+//! Checks that cqlsh and the Starling shell read each other's files, and compares their speed.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use starling_tests::wait;
 
 use super::{COLUMNS, LIMIT, Place, counted, create, ensure_same, row_count};
 
-/// Has cqlsh carry out one statement; what it says.
+/// Executes one statement in cqlsh and returns its output.
 pub(crate) fn cqlsh(place: &Place, python: &Python, statement: &str) -> Result<String> {
     let mut command = python.command("cqlsh");
     command.current_dir(place.directory.path()).env("HOME", place.directory.path());
@@ -19,7 +19,7 @@ pub(crate) fn cqlsh(place: &Place, python: &Python, statement: &str) -> Result<S
     Ok(said)
 }
 
-/// The last rate that a COPY names: at the end both shells name that of the whole.
+/// Extracts the last rate in a COPY's output. Both shells print the overall rate last.
 fn rate(said: &str) -> Result<u64> {
     let before = said.rsplit_once(" rows/s").map(|(before, _)| before);
     let number = before.and_then(|before| before.split_whitespace().last());
@@ -38,7 +38,7 @@ fn files_are_exchanged_with_cqlsh_and_rates_are_compared() -> Result<()> {
         writeln!(source, "{k},{c},\"name, {row}\",{n},some text of row {row}")?;
     }
     place.write("source.csv", &source)?;
-    // Both fill the same table, empty each time, and dump it.
+    // Each shell imports into the same empty table, and then exports it.
     let copy_in = format!("COPY app.one {COLUMNS} FROM 'source.csv'");
     let ours_in = rate(&place.run(&copy_in)?)?;
     place.cluster.nodes()[0].client()?.run("TRUNCATE app.one")?;

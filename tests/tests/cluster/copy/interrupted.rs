@@ -1,4 +1,4 @@
-//! A COPY that is killed, or loses a node, has the outcome of one that is not.
+//! A COPY that is killed or loses a node has the same result as an undisturbed one.
 
 use std::fs;
 use std::path::Path;
@@ -11,19 +11,19 @@ use starling_tests::{Cluster, log, wait};
 
 use super::{COLUMNS, Place, counted, create, ensure_same, siblings};
 
-/// How long a COPY may take to write down how far it is.
+/// Timeout for a COPY to save its progress.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// How many rows a state says that there are.
+/// Reads the row count from a COPY state file.
 fn rows_of(state: &Path) -> Option<u64> {
     let state: Value = serde_json::from_slice(&fs::read(state).ok()?).ok()?;
     let mark = &state["mark"];
     mark["rows"].as_u64().or_else(|| mark["spot"]["rows"].as_u64())
 }
 
-/// Waits until the COPY has written down that it has this many rows.
+/// Waits until the COPY has saved a progress of at least `rows` rows.
 fn wait_rows(child: &mut Child, state: &Path, rows: u64) -> Result<()> {
-    wait::until("so many rows", LIMIT, || {
+    wait::until("the COPY to save progress", LIMIT, || {
         ensure!(child.try_wait()?.is_none(), "the COPY ended before it was interrupted");
         Ok(rows_of(state).filter(|found| *found >= rows).map(drop))
     })
@@ -49,7 +49,7 @@ fn an_import_that_is_killed_over_and_over_loses_and_doubles_nothing() -> Result<
     ensure!(said.contains("RESUME = true continues"), "{said}");
     let said = place.run(&format!("{copy} AND RESUME = true"))?;
     ensure!(said.starts_with("continuing after row "), "{said}");
-    ensure!(!state.exists(), "the state outlives the COPY");
+    ensure!(!state.exists(), "the state file was not removed");
     place.run(&format!("COPY app.t {COLUMNS} TO 'out.csv'"))?;
     ensure_same(&counted(&place.read("out.csv")?), &counted(&source))?;
     place.wait_equal()?;
@@ -82,7 +82,7 @@ fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result
     let said = place.run(&copy)?;
     ensure!(said.starts_with("continuing after row "), "{said}");
     ensure!(place.read("parts.csv")? == place.read("whole.csv")?, "the files differ");
-    ensure!(!state.exists(), "the state outlives the COPY");
+    ensure!(!state.exists(), "the state file was not removed");
     place.finish()
 }
 

@@ -1,4 +1,4 @@
-//! A dump over rows that are there.
+//! Importing a dump over existing rows.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -15,7 +15,7 @@ fn versions(client: &mut Client, key: i32) -> Result<Vec<String>> {
     Ok(versions)
 }
 
-/// One row with `a` and `b` beside each other, another with `c`; dumped.
+/// Creates one row with siblings `a` and `b` and another with `c`, and exports them.
 fn dumped(name: &str) -> Result<(Place, Client)> {
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH conflict = 'siblings'";
     let other = "CREATE TABLE app.u (k int PRIMARY KEY, v text) WITH conflict = 'siblings'";
@@ -57,8 +57,8 @@ fn what_was_written_after_the_dump_stays_beside_it() -> Result<()> {
     place.finish()
 }
 
-/// Where the last write wins, rows have the time at which their COPY began; and none of them waits
-/// for the next one, which may be long in coming.
+/// In an LWW table, imported rows get the start time of the COPY as their timestamp. Each row is
+/// written without waiting for the next, which may be slow to arrive.
 #[test]
 fn rows_of_a_slow_pipe_enter_at_once_and_leave_what_others_write_later() -> Result<()> {
     let place = Place::new("copy-slow", &[&create("t", "lww")])?;
@@ -80,7 +80,7 @@ fn rows_of_a_slow_pipe_enter_at_once_and_leave_what_others_write_later() -> Resu
     place.finish()
 }
 
-/// The context in the dump says what its reader had seen: an edited version replaces that.
+/// The dump contains each row's context, so an edited version replaces the exported one.
 #[test]
 fn an_edited_dump_replaces_what_it_has_seen() -> Result<()> {
     let (place, mut client) = dumped("copy-edited")?;
@@ -95,7 +95,7 @@ fn an_edited_dump_replaces_what_it_has_seen() -> Result<()> {
     place.finish()
 }
 
-/// A context is of one table; where it does not hold, nothing that is there is replaced.
+/// A context is valid for one table only. In another table, the import replaces nothing.
 #[test]
 fn a_dump_over_another_table_stands_beside_what_is_there() -> Result<()> {
     let (place, mut client) = dumped("copy-foreign")?;

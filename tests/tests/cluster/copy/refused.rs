@@ -1,4 +1,4 @@
-//! What cannot be copied is kept, with its reason.
+//! Rows that cannot be imported are saved to an error file with the reason.
 
 use anyhow::{Result, ensure};
 use starling_tests::Cluster;
@@ -30,7 +30,7 @@ fn rows_that_fail_are_kept_with_their_reason_and_can_be_tried_again() -> Result<
     }
     ensure!(lines.len() == 4, "{bad}");
     ensure!(place.content("t")?.values().sum::<usize>() == 5); // One row has two lines.
-    // Whoever mends the file can copy it as it is.
+    // The corrected error file can be imported directly.
     let mended = bad.lines().filter(|line| !line.starts_with('4') && !line.starts_with('2'));
     let mended: Vec<_> =
         mended.map(|line| line.replace("1,one", "1,2").replace("3,,", "3,1,")).collect();
@@ -50,7 +50,7 @@ fn a_copy_gives_up_where_too_much_is_wrong_and_says_what_is() -> Result<()> {
     let said = place.fail(&format!("{copy} WITH RESUME = true"))?;
     ensure!(said.contains("3 rows failed: see import_app_t.err"), "{said}");
     ensure!(place.read("import_app_t.err")?.lines().count() == 4);
-    // Rows that fail again do not take the place of those that are read.
+    // Rows that fail again go to a new file instead of overwriting the input.
     let said = place.fail("COPY app.t FROM 'import_app_t.err' WITH HEADER = true")?;
     ensure!(said.contains("3 rows failed: see import_app_t.err.again"), "{said}");
     ensure!(place.read("import_app_t.err")?.lines().count() == 4);

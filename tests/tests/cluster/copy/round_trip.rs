@@ -1,4 +1,4 @@
-//! Large tables out and in again.
+//! Export and import of large tables.
 
 use std::fs::File;
 use std::process::Stdio;
@@ -27,7 +27,7 @@ fn a_dump_with_its_siblings_makes_the_same_table_again() -> Result<()> {
     place.run(&format!("COPY app.one {COLUMNS} TO 'one.csv'"))?;
     place.run(&format!("COPY app.two {COLUMNS} TO 'two.csv'"))?;
     ensure_same(&counted(&place.read("one.csv")?), &wanted)?;
-    // Not only the same versions, but in the same order, the newest first, too.
+    // The versions must also be in the same order, newest first.
     ensure!(place.read("one.csv")? == place.read("two.csv")?, "the order differs");
     place.finish()
 }

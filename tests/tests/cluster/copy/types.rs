@@ -1,4 +1,4 @@
-//! Values of every type, out and in again.
+//! Export and import of values of every type.
 
 use anyhow::{Result, ensure};
 use starling_tests::python::{CQLSH, Python};
@@ -6,7 +6,7 @@ use starling_tests::python::{CQLSH, Python};
 use super::Place;
 use super::cqlsh::cqlsh;
 
-/// A table with every type; those that cqlsh cannot copy stand last.
+/// Returns a table with every type. The types that cqlsh cannot copy come last.
 fn create(table: &str) -> String {
     format!(
         "CREATE TABLE app.{table} (k int PRIMARY KEY, a ascii, b bigint, c blob, d boolean, e decimal, \
@@ -52,7 +52,7 @@ fn every_type_comes_back_from_both_formats() -> Result<()> {
     place.finish()
 }
 
-/// cqlsh cannot read durations, nulls in tuples and ends of lines, and takes an empty text for null.
+/// cqlsh cannot import durations, nulls in tuples or line breaks, and reads empty text as null.
 #[test]
 fn cqlsh_reads_what_we_write_of_every_type_that_it_can_read() -> Result<()> {
     let place = place("copy-types-cqlsh", &["theirs"])?;

@@ -1,4 +1,4 @@
-//! Writers of a last-write-wins table: few rows, many clients, timestamps that meet.
+//! Writers of a last-write-wins table: few rows, many clients and colliding timestamps.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use super::writers::read_back;
 pub(crate) const TABLE: &str = "CREATE TABLE app.cells \
      (k int, c int, a text, b text, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
 
-/// Writers share this many partitions, and so their rows.
+/// Number of CQL partitions that the writers share.
 const PARTITIONS: usize = 8;
 
-/// This many statements of one writer in a row go to one row.
+/// Number of consecutive statements that a writer sends to one row.
 const STATEMENTS_A_ROW: i32 = 4;
 
-/// What a writer does; a row is removed now and then.
+/// The mix of actions, with an occasional DELETE.
 const ACTS: [Act; 10] = [
     Act::SetBoth,
     Act::SetBoth,
@@ -41,12 +41,12 @@ pub(crate) struct CellWriter {
 
 impl CellWriter {
     pub(crate) fn new(writer: usize) -> Self {
-        // All writers of one second count from one instant, so that their timestamps meet.
+        // Writers started in the same second share a base, so that their timestamps collide.
         let begun_us = wait::wall_us() / 1_000_000 * 1_000_000;
         Self { writer, begun_us, chance: Chance::of(writer as u64) }
     }
 
-    /// Carries out the `n`-th statement and notes what became of it.
+    /// Executes the `n`-th statement and records its outcome.
     pub(crate) fn write(
         &mut self,
         client: &mut Client,
@@ -97,7 +97,7 @@ pub(crate) fn found(client: &mut Client) -> Result<BTreeMap<Row, [Found; 2]>> {
     Ok(found)
 }
 
-/// The value in this column, and its timestamp in the next one.
+/// Returns the value in `column`, with the timestamp from the next column.
 fn cell(rows: &Rows, row: usize, column: usize) -> Result<Found> {
     let Some(value) = &rows.cells[row][column] else { return Ok(None) };
     let name = String::from_utf8(value.clone())?;

@@ -1,9 +1,9 @@
-//! Damaged files: noticed or harmless; the node serves again without help, with all that it had.
+//! File corruption is either detected or harmless, and the node recovers all its data unaided.
 //!
-//! What it cannot read any more comes from its peers, and until then it answers no read. A seed has lost
-//! its vote, as it must, which an operator gives back before the next file is damaged.
+//! The node fetches unreadable rows from its peers and serves no reads until then. A seed node
+//! correctly loses its vote, which the test restores before it corrupts the next file.
 //!
-//! `CORRUPTIONS` asks for more than `make test` makes, as `make prove-power` does.
+//! `CORRUPTIONS` raises the count above that of `make test`, as `make prove-power` does.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -18,13 +18,13 @@ use super::writers::read_back_at;
 
 /// How often `make test` damages a file.
 const CORRUPTIONS: usize = 10;
-/// After this many the next cluster begins, so that none grows large.
+/// Corruptions per cluster. A fresh cluster keeps the data small.
 const CORRUPTIONS_A_CLUSTER: usize = 10;
 
-/// Rows that are there from the begin, and this many more come with each damage.
+/// Number of initial rows, and of rows added before each corruption.
 const ROWS: u32 = 3_000;
 const ROWS_MORE: u32 = 100;
-/// Behind its number a row holds so much.
+/// Size of a row's value, in bytes.
 const PADDING: usize = 400;
 
 const NODES: usize = 3;
@@ -32,14 +32,14 @@ const NODES: usize = 3;
 /// How often the power is cut while a node salvages its store, and within how many milliseconds.
 const CUTS: usize = 10;
 const SALVAGE_MS: usize = 250;
-/// No block holds more rows than this.
+/// Maximum number of rows in an `SSTable` block.
 const BLOCK_ROWS: usize = 40;
 const SALVAGES: &str = "starling_store_salvages_total";
 
-/// A node stands still again, and replicas are equal, within this time.
+/// Deadline for a node to recover and for the replicas to converge.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// What a node says that finds damage.
+/// Phrases that a node logs when it detects corruption.
 const DAMAGE: &[&str] =
     &["damaged", "salvag", "cannot be opened", "cannot be read", "rocksdb", "took a new store id"];
 
@@ -58,7 +58,7 @@ fn a_damaged_file_is_noticed_or_harmless_and_mended_from_peers_without_help() ->
     Ok(())
 }
 
-/// Nobody else has a copy here: what is not in the damaged block itself must come through every cut.
+/// With one replica, every row outside of the corrupt block must survive all power cuts.
 #[test]
 fn a_salvage_that_power_cuts_interrupt_is_gone_on_with_and_loses_one_block() -> Result<()> {
     let mut chance = Chance::new("the moments of the cuts");
@@ -74,7 +74,7 @@ fn a_salvage_that_power_cuts_interrupt_is_gone_on_with_and_loses_one_block() -> 
     for _ in 0..CUTS {
         cluster.node(victim).start()?;
         thread::sleep(Duration::from_millis(chance.below(SALVAGE_MS) as u64));
-        // The first one that comes as far finds the damage; it may well be cut off.
+        // The first read that gets this far detects the corruption, and may fail.
         let _ = read_all(&cluster.nodes()[victim], rows, Consistency::One);
         thread::sleep(Duration::from_millis(chance.below(SALVAGE_MS) as u64));
         cluster.node(victim).lose_power(*chance.of_these(&[Tear::Clean, Tear::Torn]))?;
@@ -87,12 +87,12 @@ fn a_salvage_that_power_cuts_interrupt_is_gone_on_with_and_loses_one_block() -> 
     let lost = 2 * rows as usize - view.rows.len();
     let salvages = admin::counter(node.address(), SALVAGES)?;
     eprintln!("{CUTS} power cuts, {salvages} salvages, {lost} rows were in the damaged block");
-    ensure!(salvages > 0, "nobody has noticed");
+    ensure!(salvages > 0, "the node detected nothing");
     ensure!(lost <= BLOCK_ROWS, "{lost} rows are lost");
     cluster.finish()
 }
 
-/// What became of the damage.
+/// Counts of detected and harmless corruptions.
 #[derive(Default)]
 struct Found {
     noticed: usize,
@@ -118,7 +118,7 @@ fn one_cluster(count: usize, chance: &mut Chance) -> Result<Found> {
         found.noticed += usize::from(is_noticed);
         found.harmless += usize::from(!is_noticed);
         if !is_noticed {
-            // Else it is found by and by, perhaps while another seed has no vote.
+            // Otherwise it is detected later, possibly while another seed has no vote.
             done.undo()?;
         }
         give_vote_back(&cluster)?;
@@ -138,7 +138,7 @@ fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
     ])
 }
 
-/// Damages a file while the node is down, killed or stopped, or now and then while it serves.
+/// Corrupts a file while the node is killed or stopped, or occasionally while it is running.
 fn damage_and_start(
     cluster: &mut Cluster,
     victim: usize,
@@ -163,16 +163,16 @@ fn damage_and_start(
     Ok(done)
 }
 
-/// Waits until the victim serves again, compares what it has and what all have, and returns whether it
-/// has noticed the damage: it has a new store id then.
+/// Waits for the victim to recover, then checks its rows and those of the cluster. Returns whether
+/// it detected the corruption, which gives it a new store id.
 fn judge(cluster: &mut Cluster, victim: usize, rows: u32, before: &View) -> Result<bool> {
     cluster.wait_ready()?;
-    // It begins again when the damage is read for the first time, so it may be away for a while.
+    // The node restarts when it first reads the corrupt data, so it may be down for a while.
     let node = &cluster.nodes()[victim];
-    let after = wait::until_ok("the victim to stand still", LIMIT, || View::of(node, rows))?;
+    let after = wait::until_ok("the victim to recover", LIMIT, || View::of(node, rows))?;
     let is_noticed = after.store != before.store;
     let lost = before.rows.difference(&after.rows).count();
-    ensure!(is_noticed || lost == 0, "{lost} rows are gone, and nobody has noticed");
+    ensure!(is_noticed || lost == 0, "{lost} rows were lost undetected");
     cluster.wait_ready()?;
     for node in cluster.nodes() {
         let all = read_all(node, rows, Consistency::Quorum)?;
@@ -187,7 +187,7 @@ fn judge(cluster: &mut Cluster, victim: usize, rows: u32, before: &View) -> Resu
     Ok(is_noticed)
 }
 
-/// Does what the log of a seed with a new store id asks its operator to do.
+/// Runs `starling seed replace` for a seed with a new store id, as its log advises.
 fn give_vote_back(cluster: &Cluster) -> Result<()> {
     let states = cluster.nodes().iter().map(|node| admin::status(node.address()));
     let states = states.collect::<Result<Vec<_>>>()?;
@@ -200,7 +200,7 @@ fn give_vote_back(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// What a node has by itself, and as which store.
+/// A node's local rows and its store id.
 struct View {
     store: String,
     rows: BTreeSet<(&'static str, i32)>,
@@ -209,7 +209,7 @@ struct View {
 impl View {
     fn of(node: &Node, rows: u32) -> Result<Self> {
         let rows = read_all(node, rows, Consistency::One)?;
-        ensure!(admin::is_ready(node.address()), "it restarts");
+        ensure!(admin::is_ready(node.address()), "the node is restarting");
         Ok(Self { store: admin::status(node.address())?.store, rows })
     }
 }
@@ -227,7 +227,7 @@ fn write(cluster: &Cluster, rows: &mut u32, more: u32) -> Result<()> {
                 Reply::Void => Ok(()),
                 reply => bail!("{reply:?}"),
             };
-            // The victim may have been taken for alive a moment ago.
+            // The victim may have been marked up only a moment ago.
             wait::until_ok("a write at QUORUM", LIMIT, taken)?;
         }
     }
@@ -235,7 +235,7 @@ fn write(cluster: &Cluster, rows: &mut u32, more: u32) -> Result<()> {
     Ok(())
 }
 
-/// All rows that a node reads, each of which must be as it was written.
+/// Reads all rows through a node, and checks that each has the value that was written.
 fn read_all(node: &Node, rows: u32, level: Consistency) -> Result<BTreeSet<(&'static str, i32)>> {
     let mut client: Client = node.client()?;
     let mut found = BTreeSet::new();
@@ -244,8 +244,8 @@ fn read_all(node: &Node, rows: u32, level: Consistency) -> Result<BTreeSet<(&'st
         read_back_at(&mut client, &select, level, |page, row| {
             let number = page.int(row, "k")?;
             let text = page.cells[row][1].as_deref();
-            assert_eq!(text, Some(value(number).as_bytes()), "row {number}: nobody wrote this");
-            assert!(number.cast_unsigned() < rows, "row {number}: nobody wrote it");
+            assert_eq!(text, Some(value(number).as_bytes()), "row {number}: wrong value");
+            assert!(number.cast_unsigned() < rows, "row {number} was never written");
             found.insert((table, number));
             Ok(())
         })?;
@@ -254,6 +254,6 @@ fn read_all(node: &Node, rows: u32, level: Consistency) -> Result<BTreeSet<(&'st
 }
 
 fn value(number: i32) -> String {
-    // The padding differs from row to row, so that a row in the place of another one is seen.
+    // Each row has distinct padding, so that a misplaced row is detected.
     format!("{number}-").repeat(PADDING / format!("{number}-").len())
 }

@@ -11,30 +11,30 @@ use starling_tests::{Client, Cluster, History, Reply, Tear, admin, wait};
 
 use super::writers::{define, verify, write_while};
 
-/// The disk that runs full.
+/// Size of the disk that is filled.
 const DISK_BYTES: u64 = 64 << 20;
-/// What fills it besides the node, and is taken away when room is made.
+/// Size of a filler file, which the test deletes to free space.
 const BALLAST_BYTES: usize = 24 << 20;
-/// A row holds this many bytes, none of which a compressor saves.
+/// Size of a row's incompressible value.
 const ROW_BYTES: usize = 8 << 10;
 
-/// The code of the protocol for "overloaded", under which drivers try again later.
+/// The protocol's Overloaded code, on which drivers retry later.
 const OVERLOADED: i32 = 0x1001;
-/// What people read.
+/// The expected phrase in the error message.
 const FULL: &str = "disk nearly full";
 
-/// How many refused writes show that it is not by chance.
+/// Number of consecutive rejected writes after which the disk counts as full.
 const REFUSALS: usize = 20;
 const BETWEEN_REFUSALS: Duration = Duration::from_millis(200);
 
-/// Rows that are written again and again, together a quarter of the disk, and how often.
+/// Count and size of the overwritten rows, a quarter of the disk in total, and the rounds.
 const AGAIN_ROWS: i32 = 512;
 const AGAIN_BYTES: usize = 32 << 10;
 const ROUNDS: i32 = 8;
 
 const REFUSALS_FOR_SPACE: &str = "starling_commit_refusals_for_space_total";
 
-/// The node stops at an error of the disk within this time.
+/// Deadline for a node to exit after a disk error.
 const END_LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
@@ -59,7 +59,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     let mut history = History::default();
     let mut next = 0;
     let mut refusals = 0;
-    // The node makes what room it can, and takes some more then.
+    // The node reclaims what space it can, and then accepts a few more writes.
     while refusals < REFUSALS {
         ensure!(next < i32::try_from(DISK_BYTES / ROW_BYTES as u64)?, "the disk does not fill up");
         if write(&mut client, &mut next, &mut history)? {
@@ -80,7 +80,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     }
     fs::remove_file(&ballast)?;
     for _ in 0..REFUSALS {
-        wait::until("a write that is taken again", END_LIMIT, || {
+        wait::until("writes to be accepted again", END_LIMIT, || {
             Ok(write(&mut client, &mut next, &mut history)?.then_some(()))
         })?;
     }
@@ -94,11 +94,11 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     cluster.finish()
 }
 
-/// A node alone on a small disk, with a table of last-write-wins.
+/// Starts a single node on a small disk, with a last-write-wins table.
 fn on_a_small_disk(name: &str) -> Result<(Cluster, Mounted)> {
     let builder = Cluster::builder(name).nodes(1).seeds(0).set("cluster.nodes_min=1");
     let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=4MiB");
-    // RocksDB says so where it finds no room for what it has to join, and so does the bound of write times.
+    // Both a compaction and an update of the clock bound log errors when they run out of space.
     let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
     let mounted = Mounted::tmpfs(&cluster.node(0).data_dir(), DISK_BYTES)?;
     cluster.start_all()?;
@@ -111,7 +111,7 @@ fn on_a_small_disk(name: &str) -> Result<(Cluster, Mounted)> {
     Ok((cluster, mounted))
 }
 
-/// Writes a row of the table `t`; returns whether it was taken.
+/// Writes a row of the table `t`. Returns whether the write was accepted.
 fn write_again(client: &mut Client, key: i32, round: i32) -> Result<bool> {
     let value: Vec<u8> = (0..AGAIN_BYTES).map(|at| noise(key ^ round << 16, at)).collect();
     let value = blob_literal(&value);
@@ -128,7 +128,7 @@ fn rows_that_are_written_again_and_again_do_not_fill_a_disk_for_good() -> Result
     let mut client = cluster.nodes()[0].client()?;
     for round in 0..ROUNDS {
         for key in 0..AGAIN_ROWS {
-            wait::until("a write that is taken", END_LIMIT * 2, || {
+            wait::until("a write to be accepted", END_LIMIT * 2, || {
                 Ok(write_again(&mut client, key, round)?.then_some(()))
             })?;
         }
@@ -136,7 +136,7 @@ fn rows_that_are_written_again_and_again_do_not_fill_a_disk_for_good() -> Result
     for key in (0..AGAIN_ROWS).step_by(37) {
         let rows = client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?;
         let value = rows.cells.first().and_then(|row| row[0].as_ref()).context("a row is lost")?;
-        ensure!(value[7] == noise(key ^ (ROUNDS - 1) << 16, 7), "row {key} is an older one");
+        ensure!(value[7] == noise(key ^ (ROUNDS - 1) << 16, 7), "row {key} is stale");
     }
     cluster.node(0).stop()?;
     drop(mounted);
@@ -166,7 +166,7 @@ fn truncate_gives_the_room_of_a_full_disk_back() -> Result<()> {
     cluster.finish()
 }
 
-/// The cache of the kernel still holds what was not synced then, so power is cut to see who trusted it.
+/// Unsynced data stays in the page cache, so a power cut reveals whether the node relied on it.
 #[test]
 fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged() -> Result<()> {
     let builder = Cluster::builder("disk-sync").nodes(1).seeds(0);
@@ -177,7 +177,7 @@ fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged
         cluster.node(0).disk()?.fail_syncs_after(100);
         let status = cluster.node(0).wait_end(END_LIMIT)?;
         ensure!(status.code() == Some(1), "the node ended with {status}");
-        thread::sleep(Duration::from_millis(100)); // Whoever was answered has noted it.
+        thread::sleep(Duration::from_millis(100)); // Let clients record their responses.
         cluster.node(0).lose_power(Tear::Clean)?;
         cluster.node(0).restore_power()?;
         cluster.node(0).start()?;
@@ -188,7 +188,7 @@ fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged
     cluster.finish()
 }
 
-/// Writes the next row, to the tables in turn; returns whether it was taken.
+/// Writes the next row, alternating between the tables. Returns whether it was accepted.
 fn write(client: &mut Client, next: &mut i32, history: &mut History) -> Result<bool> {
     let number = *next;
     *next += 1;
@@ -215,7 +215,7 @@ fn table_of(number: i32) -> &'static str {
     if number % 2 == 0 { "siblings" } else { "lww" }
 }
 
-/// A byte that follows from the row and the place, and looks like chance.
+/// Returns a pseudo-random byte determined by the row number and the offset.
 fn noise(number: i32, at: usize) -> u8 {
     let mixed = (u64::from(number.cast_unsigned()) << 32 | at as u64)
         .wrapping_mul(0x9E37_79B9_7F4A_7C15)
@@ -224,7 +224,7 @@ fn noise(number: i32, at: usize) -> u8 {
     mixed.to_be_bytes()[0]
 }
 
-/// Reads every row that was acknowledged, and wants no other.
+/// Reads every acknowledged row and checks its contents.
 fn check(client: &mut Client, history: &History) -> Result<()> {
     let mut found = Vec::new();
     for element in history.acknowledged() {

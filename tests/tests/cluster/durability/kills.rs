@@ -1,4 +1,4 @@
-//! SIGKILL in the middle of sixty-four writers.
+//! SIGKILL under the load of sixty-four writers.
 
 use anyhow::Result;
 use starling_tests::{Chance, Cluster, log};
@@ -10,7 +10,7 @@ const KILLS: usize = 20;
 /// How often all nodes are killed at once.
 const BLACKOUTS: usize = 5;
 
-/// The hardest case for the store: nobody else has a copy.
+/// The hardest case for the store, because no other replica exists.
 #[test]
 fn a_node_of_its_own_killed_20_times_keeps_every_acknowledged_write() -> Result<()> {
     let mut cluster = Cluster::builder("kill-one").nodes(1).seeds(0).start()?;
@@ -57,7 +57,7 @@ fn random_nodes_killed_20_times_under_a_mixed_load_lose_nothing() -> Result<()> 
             writers.wait_progress()?;
             cluster.node(victim).kill()?;
             if chance.below(2) == 0 {
-                // Otherwise it is back before it was missed.
+                // Otherwise the node is back before its peers notice.
                 writers.wait_progress()?;
             }
             cluster.node(victim).start()?;

@@ -1,7 +1,7 @@
-//! Power cuts in the middle of sixty-four writers: what was not synced is gone, or torn.
+//! Power cuts under the load of sixty-four writers. Unsynced data is lost or torn.
 //!
-//! A node of its own shows what its own disk promises, for nobody else has a copy. `POWER_CUTS` asks
-//! for more cuts in each of the two than `make test` makes, as `make prove-power` does.
+//! The single-node test checks one disk's durability, because no other replica exists.
+//! `POWER_CUTS` raises the number of cuts in both tests, as `make prove-power` does.
 
 use anyhow::{Result, ensure};
 use starling_tests::ledger::Ledger;
@@ -9,14 +9,13 @@ use starling_tests::{Chance, Cluster, Tear, log, wait};
 
 use super::writers::{Writers, define, verify, write_while, wrong};
 
-/// How often the power of a node of its own is cut.
+/// Number of power cuts of a single node.
 const CUTS_OF_ONE: usize = 13;
 /// How often power is cut in a cluster of three.
 const CUTS_OF_THREE: usize = 12;
-/// After this many cuts everything is read back and the next cluster begins, so that none grows
-/// large.
+/// Cuts per cluster. All data is then read back, and a fresh cluster keeps the data small.
 const CUTS_A_CLUSTER: usize = 25;
-/// A cut comes at most this many acknowledged writes after the one before.
+/// Maximum number of acknowledged writes between two cuts.
 const WRITES_MAX: usize = 2_000;
 
 /// Makes the node acknowledge before it syncs. Only tests set it.
@@ -42,7 +41,7 @@ fn a_node_of_its_own_keeps_every_acknowledged_write_over_power_cuts() -> Result<
     })
 }
 
-/// Of one node, or of all three at once.
+/// Each cut hits one node or all three at once.
 #[test]
 fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
     in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS_OF_THREE)?, |cuts| {
@@ -67,7 +66,7 @@ fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
     })
 }
 
-/// What the two tests above look for can be seen: here it is.
+/// Shows that the two tests above can detect a durability bug.
 #[test]
 fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Result<()> {
     let mut chance = Chance::new("the moments of the cuts");
@@ -87,8 +86,7 @@ fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Resu
     cluster.finish()
 }
 
-/// Makes this many cuts, in one cluster after the other; each returns how many writes it
-/// acknowledged.
+/// Spreads `cuts` over successive clusters. `run` returns its number of acknowledged writes.
 fn in_clusters(name: &str, cuts: usize, mut run: impl FnMut(usize) -> Result<usize>) -> Result<()> {
     let mut ledger = Ledger::open(name)?;
     while ledger.done() < cuts {
@@ -109,7 +107,7 @@ fn tear(chance: &mut Chance) -> Tear {
     *chance.of_these(&[Tear::Clean, Tear::Torn])
 }
 
-/// Cuts the power of these nodes, all before it comes back to one, and starts them again.
+/// Cuts the power of all `victims` before restoring it to any, then restarts them.
 fn cut(cluster: &mut Cluster, victims: &[usize], mut tear: impl FnMut() -> Tear) -> Result<()> {
     for victim in victims {
         cluster.node(*victim).lose_power(tear())?;

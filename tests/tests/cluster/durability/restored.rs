@@ -1,4 +1,4 @@
-//! A data directory that is restored from a backup: its node notices, and serves nothing old.
+//! A node detects that its data directory was restored from a copy, and serves no stale data.
 
 use std::thread;
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use starling_tests::{Client, Cluster, Consistency, admin, log, wait};
 
-/// The node whose directory goes back.
+/// The node whose directory is rolled back.
 const VICTIM: usize = 2;
 const ROWS: i32 = 200;
 
-/// For so long rows are written after the backup: a node tells others every two seconds how far it is.
+/// Duration of the writes after the backup. Nodes report their progress to peers every 2 s.
 const WRITTEN_FOR: Duration = Duration::from_secs(6);
 
-/// The writes that the backup lacks have no dots, so no epoch tells of them.
+/// The writes after the backup are LWW writes without dots, so no actor epoch reveals them.
 #[test]
 fn a_restored_directory_is_noticed_by_what_peers_have_seen_and_nothing_old_is_read() -> Result<()> {
     let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
@@ -47,7 +47,7 @@ fn a_restored_directory_is_noticed_by_what_peers_have_seen_and_nothing_old_is_re
         ensure!(value == last, "{value} is older than {last}");
     }
     let after = admin::status(node.address())?.store;
-    ensure!(after != before && node.log()?.contains(log::ROLLED_BACK), "nobody has noticed");
+    ensure!(after != before && node.log()?.contains(log::ROLLED_BACK), "the node detected nothing");
     cluster.finish()
 }
 

@@ -1,4 +1,4 @@
-//! A node that is stopped in good order first says what it has for others.
+//! On a graceful shutdown, a node first sends its pending writes to the other replicas.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use starling_tests::{Cluster, Consistency, log};
 
 use super::writers::define;
 
-/// How many rows are written at once, each long enough for them to wait for one another.
+/// Number of pipelined rows. They are large enough to queue behind each other.
 const ROWS: i16 = 400;
 const VALUE_BYTES: usize = 30_000;
 
-/// The client is answered by one replica; the others get the row all the same.
+/// One replica acknowledges the write, and the others must still receive it.
 #[test]
 fn a_stopped_node_leaves_what_it_acknowledged_at_one_with_every_replica() -> Result<()> {
     let mut cluster = Cluster::builder("stop-one").listed(log::PEER_LOSS).start()?;
@@ -41,8 +41,7 @@ fn a_stopped_node_leaves_what_it_acknowledged_at_one_with_every_replica() -> Res
     cluster.finish()
 }
 
-/// Without one of its jobs a node looks alive and is not: the supervisor of the process starts it
-/// again.
+/// A node without one of its background jobs only looks healthy, so it exits to be restarted.
 #[test]
 fn a_node_that_has_lost_a_job_says_so_and_ends() -> Result<()> {
     let builder = Cluster::builder("lost-job").nodes(1).seeds(0).set("cluster.nodes_min=1");

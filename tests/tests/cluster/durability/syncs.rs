@@ -1,6 +1,6 @@
-//! An acknowledgement leaves after an fdatasync of the log that began after the write was in it.
+//! A write is acknowledged only after a WAL fdatasync that began after the write was logged.
 //!
-//! The page cache outlives SIGKILL, so kills alone cannot show this; the kernel's view can.
+//! The page cache outlives SIGKILL, so kills cannot show this. A system call trace can.
 
 use std::fs;
 use std::path::Path;
@@ -12,14 +12,14 @@ use starling_tests::{Client, Cluster, place, trace, wait};
 
 const CLIENTS: usize = 16;
 const WRITES: usize = 25;
-/// Makes the node acknowledge before it syncs. Only this test sets it.
+/// Makes the node acknowledge before it syncs. Only tests set it.
 const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
 
-/// What a traced run showed.
+/// The result of a traced run.
 struct Judgement {
     writes: usize,
     syncs: usize,
-    /// Writes that were acknowledged without a sync of their own.
+    /// Writes that were acknowledged before a sync covered them.
     unsynced: usize,
 }
 
@@ -42,7 +42,7 @@ fn an_acknowledgement_before_the_sync_is_caught() -> Result<()> {
 fn traced_run(builder: starling_tests::cluster::Builder) -> Result<Judgement> {
     let directory = place::scratch("trace")?;
     let output = directory.path().join("calls");
-    let output = output.to_str().context("the directory has a plain name")?;
+    let output = output.to_str().context("the path is not UTF-8")?;
     let command = [trace::COMMAND, &[output]].concat();
     let mut cluster = builder.nodes(1).seeds(0).under(&command).start()?;
     cluster.define(&[
@@ -61,7 +61,7 @@ fn traced_run(builder: starling_tests::cluster::Builder) -> Result<Judgement> {
     judge(&fs::read_to_string(output)?, &ports)
 }
 
-/// Each client has one write under way at a time.
+/// Runs the writers. Each client has one write in flight at a time.
 fn write_all(clients: Vec<Client>) -> Result<()> {
     thread::scope(|scope| {
         let writers: Vec<_> = clients
@@ -82,7 +82,7 @@ fn write_all(clients: Vec<Client>) -> Result<()> {
     })
 }
 
-/// The tracer writes the end of the process last.
+/// Waits for the process's exit, which is the last line that `strace` writes.
 fn wait_written(output: &Path, process: u32) -> Result<()> {
     let process = process.to_string();
     let is_end = |line: &str| {
@@ -94,10 +94,10 @@ fn wait_written(output: &Path, process: u32) -> Result<()> {
     })
 }
 
-/// What one write is known by, in its request and in the log.
+/// Returns the marker that identifies a write in its request and in the WAL.
 ///
-/// A row holds it twice: the log is cut into blocks of 32 KiB, each with a header, and a cut
-/// through one of the two leaves the other whole.
+/// Each row contains it twice. The WAL is split into 32 KiB blocks with headers, and a block
+/// boundary can split only one of the two.
 fn mark(writer: usize, n: usize) -> String {
     format!("mark_{writer:02}_{n:03}_")
 }

@@ -1,5 +1,5 @@
-//! Sixty-four clients that write without pause, note what they were promised, and come back to
-//! read all of it: half of them to a siblings table, half to a last-write-wins one.
+//! Sixty-four clients that write continuously and record their acknowledgements for a later check.
+//! Half write to a siblings table, and half to a last-write-wins table.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,14 +15,14 @@ use super::cells::{self, CellWriter};
 
 /// How many clients write at once.
 pub(crate) const WRITERS: usize = 64;
-/// A client that cannot continue waits this long before it tries another node.
+/// A client's delay after a failure.
 const BACKOFF: Duration = Duration::from_millis(20);
 /// Rows of one page when everything is read back.
 const PAGE_ROWS: i32 = 1_000;
-/// No disturbance takes longer than this to see new writes after it.
+/// Deadline for writes to resume after a fault.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 
-/// The keyspace, a table with one partition for each writer, and the one of `cells`.
+/// Creates the keyspace, a table with one CQL partition per writer, and the table of `cells`.
 pub(crate) fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
     cluster.define(&[
         &format!(
@@ -34,7 +34,7 @@ pub(crate) fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
     ])
 }
 
-/// What clients were promised of both tables.
+/// The write histories of both tables.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
     rows: History,
@@ -53,7 +53,7 @@ impl Promises {
     }
 }
 
-/// What a disturbance sees of the writers.
+/// The writers' progress, as visible to the fault injector.
 pub(crate) struct Writers<'a> {
     acknowledged: &'a AtomicUsize,
 }
@@ -73,7 +73,7 @@ impl Writers<'_> {
     }
 }
 
-/// Lets the writers write while `disturb` runs, and returns what they were promised.
+/// Runs the writers while `disturb` runs, and returns their histories.
 pub(crate) fn write_while(
     cluster: &mut Cluster,
     disturb: impl FnOnce(&mut Cluster, &Writers<'_>) -> Result<()>,
@@ -97,7 +97,7 @@ pub(crate) fn write_while(
     })
 }
 
-/// One writer: one statement after the other, over whichever node takes the connection.
+/// Runs one sequential writer, connected to any node that accepts it.
 fn write(
     writer: usize,
     nodes: &[IpAddr],
@@ -127,7 +127,7 @@ fn write(
             Ok(Reply::Void) => {
                 acknowledged.fetch_add(1, Ordering::Relaxed);
             }
-            Ok(_) => thread::sleep(BACKOFF), // Refused: unknown at worst.
+            Ok(_) => thread::sleep(BACKOFF), // At worst, the outcome is unknown.
             Err(_) => client = None,
         }
         n += 1;
@@ -146,7 +146,7 @@ fn write_row(client: &mut Client, writer: usize, n: i32, history: &mut History) 
     Ok(answer)
 }
 
-/// Reads everything back through every node, and compares it with what was promised.
+/// Reads everything back through every node, and checks it against the histories.
 pub(crate) fn verify(cluster: &Cluster, promises: &Promises) -> Result<()> {
     let Promises { rows, cells } = promises;
     let (acknowledged, unknown) = (rows.acknowledged_count(), rows.unknown_count());
@@ -161,7 +161,7 @@ pub(crate) fn verify(cluster: &Cluster, promises: &Promises) -> Result<()> {
     Ok(())
 }
 
-/// Where what a node reads of everything differs from what was promised.
+/// Reads everything through one node, and returns the violations.
 pub(crate) fn wrong(node: &Node, Promises { rows, cells }: &Promises) -> Result<Vec<String>> {
     let mut client = node.client()?;
     let mut found = Vec::new();

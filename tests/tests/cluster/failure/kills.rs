@@ -1,4 +1,4 @@
-//! A node that dies is noticed.
+//! A killed node is detected.
 
 use std::time::Duration;
 

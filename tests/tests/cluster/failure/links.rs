@@ -1,5 +1,5 @@
-//! One bad link makes no healthy node dead, for anybody; a node that nobody can reach is dead
-//! although it speaks.
+//! One bad link does not get a healthy node marked down. A node that no peer can reach is marked
+//! down even if it can still send.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up, wait_seen};
 
-/// Longer than any verdict takes.
+/// Longer than failure detection ever takes.
 const LONG: Duration = Duration::from_secs(12);
 
 fn four_nodes(name: &str) -> Result<(Cluster, Vec<Uuid>)> {
@@ -51,11 +51,11 @@ fn a_link_that_accepts_and_never_answers_is_noticed_and_makes_nobody_dead() -> R
     cluster.links().set(0, 1, &Condition::half_open());
     assert_all_live_on(&cluster, &hosts, LONG)?;
     let after = admin::counter(dialler, admin::SILENT)?;
-    ensure!(after > before, "no connection was given up");
+    ensure!(after > before, "no unresponsive connection was closed");
     cluster.finish()
 }
 
-/// Its heartbeats arrive, and nothing that is sent to it.
+/// The node's heartbeats arrive, but nothing sent to it does.
 #[test]
 fn a_node_that_speaks_and_hears_nobody_is_dead_until_it_hears() -> Result<()> {
     let (cluster, hosts) = four_nodes("deaf")?;
@@ -107,7 +107,7 @@ fn corrupted_bytes_are_counted_and_never_become_rows() -> Result<()> {
         acknowledged",
         acknowledged.len()
     );
-    ensure!(flips > 0 && counted > 0, "nothing was corrupted, or nobody noticed");
+    ensure!(flips > 0 && counted > 0, "no corruption was injected or detected");
     wait_all_up(&cluster, &hosts)?;
     for node in cluster.nodes() {
         let mut client = node.client()?;

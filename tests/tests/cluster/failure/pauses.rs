@@ -1,5 +1,5 @@
-//! A node that is stopped for a while is dead for a while; and it takes nobody for dead that it did
-//! not hear meanwhile.
+//! A paused node is marked down until it resumes. It does not mark peers down for the heartbeats
+//! that it missed while paused.
 
 use std::thread;
 use std::time::Duration;
@@ -40,11 +40,11 @@ fn a_node_that_was_paused_takes_nobody_for_dead() -> Result<()> {
         cluster.node(0).pause()?;
         thread::sleep(Duration::from_millis(pause_ms));
         cluster.node(0).resume()?;
-        // Longer than any verdict takes.
+        // Longer than failure detection ever takes.
         thread::sleep(Duration::from_secs(6));
     }
     let after = admin::counter(observer, admin::DEATHS)?;
-    assert_eq!(before, after, "the paused node took somebody for dead");
+    assert_eq!(before, after, "the paused node marked a peer down");
     wait_all_up(&cluster, &hosts)?;
     cluster.finish()
 }

@@ -1,4 +1,4 @@
-//! Nobody is taken for dead because the machine has too much to do.
+//! CPU saturation does not get any node marked down.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use starling_tests::{Client, Cluster, log, wait};
 
 use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up};
 
-/// How long the machine is busy; another time by `SATURATION_S`.
+/// Duration of the load. `SATURATION_S` overrides it.
 const BUSY: Duration = Duration::from_mins(1);
 
 /// How many loops compete with the nodes for each core.

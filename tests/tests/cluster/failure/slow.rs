@@ -1,4 +1,4 @@
-//! A replica behind a slow link is asked seldom, and does not hold up reads.
+//! A replica behind a slow link gets few reads and does not delay them.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use starling_tests::{Client, Cluster, Consistency, admin, log, wait};
 
 use super::{DEFINITIONS, hosts, wait_all_up};
 
-/// What each answer of the slow replica takes longer.
+/// Extra latency of the slow replica's responses.
 const DELAY: Duration = Duration::from_millis(300);
 
 /// How often a row is read, before and after the link has become slow.
 const READS: usize = 500;
 
-/// After so long nobody is taken for slow any more who was so by chance.
+/// Deadline for a replica to recover its ranking after a random latency spike.
 const FORGIVEN_MAX: Duration = Duration::from_secs(30);
 
-/// How long reads take, sorted.
+/// Runs the reads and returns their sorted latencies.
 fn read(client: &mut Client) -> Result<Vec<Duration>> {
     let mut took = Vec::new();
     for n in 0..READS {
@@ -49,7 +49,7 @@ fn a_replica_behind_a_slow_link_is_asked_seldom_and_holds_up_no_read() -> Result
         let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'v')");
         client.run_at(&insert, Consistency::All)?;
     }
-    // Whom a busy machine has made slow has its share again some seconds later.
+    // A replica that a busy machine slowed down regains its share within seconds.
     let share = || {
         let before = reads_served(slow)?;
         let usual = read(&mut client)?;
@@ -72,6 +72,6 @@ fn a_replica_behind_a_slow_link_is_asked_seldom_and_holds_up_no_read() -> Result
     );
     ensure!(p50.1 < DELAY / 4, "half of the reads wait for the slow replica: {:?}", p50.1);
     ensure!(asked < READS as u64 / 10, "the slow replica was asked {asked} of {READS} times");
-    ensure!(won > 0, "no read was helped by a spare request");
+    ensure!(won > 0, "no speculative retry helped a read");
     cluster.finish()
 }

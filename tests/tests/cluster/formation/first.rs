@@ -1,4 +1,4 @@
-//! From nothing.
+//! The first formation of a cluster.
 
 use std::thread;
 use std::time::Duration;
@@ -53,7 +53,7 @@ fn nobody_forms_a_ring_before_the_last_seed_has_come() -> Result<()> {
     Ok(())
 }
 
-/// No running node lets a client in, however long it waits.
+/// Checks that every running node rejects clients for the duration `how_long`.
 fn assert_bootstrapping(cluster: &Cluster, how_long: Duration) -> Result<()> {
     let start = wait::now();
     let mut refused = 0;
@@ -73,7 +73,7 @@ fn assert_bootstrapping(cluster: &Cluster, how_long: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Two lists of seeds that overlap are two clusters in the making: neither may come to be.
+/// Two different but overlapping seed lists could form two clusters, so neither may form.
 #[test]
 fn nodes_with_different_seed_lists_form_nothing() -> Result<()> {
     let listed = [log::PEER_LOSS, &["seed"]].concat();
@@ -100,7 +100,7 @@ fn a_restart_of_all_nodes_is_no_second_formation() -> Result<()> {
     cluster.finish()
 }
 
-/// Without seeds a node is a cluster of its own.
+/// Without seeds, a node forms a single-node cluster.
 #[test]
 fn a_node_without_seeds_is_a_ring() -> Result<()> {
     let cluster = Cluster::builder("alone").nodes(1).seeds(0).start()?;
@@ -108,7 +108,7 @@ fn a_node_without_seeds_is_a_ring() -> Result<()> {
     cluster.finish()
 }
 
-/// Who comes late has no tokens before it has its share of the rows, so that drivers hear of it once.
+/// A late node gets tokens only after streaming, so drivers see one topology change.
 #[test]
 fn a_node_after_the_first_keyspace_gets_its_share_by_itself() -> Result<()> {
     let builder = Cluster::builder("latecomer").nodes(4).set("cluster.nodes_min=3");
@@ -128,9 +128,9 @@ fn a_node_after_the_first_keyspace_gets_its_share_by_itself() -> Result<()> {
     let mut client = cluster.node(3).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'x')")?;
     assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.texts("v")?, ["x"]);
-    wait::until_ok("all nodes to tell of four hosts with tokens", 3 * FORMED, || {
+    wait::until_ok("all nodes to report four hosts with tokens", 3 * FORMED, || {
         for node in cluster.nodes() {
-            ensure!(super::tokens(node)?.len() == 4, "{} tells of fewer", node.address());
+            ensure!(super::tokens(node)?.len() == 4, "{} reports fewer", node.address());
         }
         Ok(())
     })?;

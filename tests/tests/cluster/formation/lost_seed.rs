@@ -1,4 +1,4 @@
-//! A seed that lost its disk: it knows nothing, so it must not vote.
+//! A seed that lost its disk has forgotten its promises, so it must not vote.
 
 use anyhow::{Result, ensure};
 use starling_tests::admin::{readiness, status};
@@ -26,16 +26,16 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
     cluster.wait_schema()?;
     let blank = status(cluster.addresses()[0])?;
     assert_eq!(blank.cluster, before.cluster, "no second cluster");
-    ensure!(blank.store != old, "a new life of the directory has a new name");
-    ensure!(!blank.acceptors.contains(&blank.store), "it takes no part: {blank:?}");
+    ensure!(blank.store != old, "a wiped directory must get a new store id");
+    ensure!(!blank.acceptors.contains(&blank.store), "it must not vote: {blank:?}");
     let (_, ready) = readiness(cluster.addresses()[0])?;
     ensure!(ready.contains("cannot vote on cluster metadata"), "/ready says {ready}");
     assert_served(&mut cluster)?;
 
-    // One of two seeds that remember is dead: the blank one must not make up the majority.
+    // One of the two intact seeds is down. The wiped seed must not count towards a majority.
     cluster.node(2).kill()?;
     let refusal = cluster.node(1).client()?.refusal("CREATE TABLE app.u (k int PRIMARY KEY)")?;
-    // Others propose as well, to give the blank one its share: any of them may have been in the way.
+    // Match only the common text: proposals to give the wiped node its share may also interfere.
     ensure!(refusal.message.contains("reads and writes of rows still work"), "{refusal:?}");
     cluster.node(2).start()?;
     cluster.wait_ready()?;
@@ -57,7 +57,7 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
     cluster.finish()
 }
 
-/// The last resort: one of three seeds is left, and continues by itself.
+/// The last resort: only one of three seeds is left, and it continues alone.
 #[test]
 fn after_a_forced_reform_one_seed_agrees_and_those_who_come_back_follow() -> Result<()> {
     let listed = [log::PEER_LOSS, &["seed reform"]].concat();
@@ -88,7 +88,7 @@ fn after_a_forced_reform_one_seed_agrees_and_those_who_come_back_follow() -> Res
     cluster.finish()
 }
 
-/// Nobody else could give a lone node its vote back, or its rows.
+/// A single node has no peer that could restore its vote or its rows.
 #[test]
 fn a_cluster_of_one_whose_store_is_damaged_serves_again_by_itself() -> Result<()> {
     let listed = ["damaged", "salvag", "cannot be", "seed reform"];

@@ -1,5 +1,5 @@
-//! An application on the unmodified `scylla` driver, which finds the nodes by itself: it inserts, reads and deletes
-//! rows of both kinds of tables at QUORUM, and remembers what it was promised and every error that it saw.
+//! An application on the unmodified `scylla` driver, with node discovery. It inserts, reads and
+//! deletes rows in both kinds of tables at QUORUM, and records every acknowledgement and error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -35,10 +35,10 @@ pub(crate) const DEFINITIONS: &[&str] = &[
 
 const WRITERS_PER_TABLE: usize = 2;
 
-/// A steady load, not all that the machine can do.
+/// Pause between actions, which keeps the load steady without saturating the machine.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// A session, and what it was promised.
+/// A driver session and its history.
 pub(crate) struct Application {
     session: Session,
     tables: [Table; 2],
@@ -52,18 +52,19 @@ struct Table {
     select: PreparedStatement,
     delete: PreparedStatement,
     next: AtomicI64,
-    /// Whether a row has to be there, or must not; nothing of rows whose last write had no answer.
+    /// Whether each row must exist or must not. Rows whose last write is unacknowledged are
+    /// omitted.
     promised: Mutex<BTreeMap<i64, bool>>,
 }
 
-/// What went wrong.
+/// The errors of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Errors {
-    /// Errors that nodes answered, in the order of their coming.
+    /// Error responses, in order of arrival.
     pub(crate) refused: Vec<Refused>,
     /// Requests whose connection ended.
     pub(crate) cut_off: usize,
-    /// Reads that broke a promise.
+    /// Reads that returned a wrong result.
     wrong: Vec<String>,
 }
 
@@ -77,7 +78,7 @@ pub(crate) struct Refused {
     pub(crate) at_us: i64,
 }
 
-/// A session at QUORUM that tries nothing twice, so that every error is seen.
+/// Opens a session at QUORUM without retries, so that every error is visible.
 pub(super) fn connect(node: IpAddr) -> Result<(Runtime, Session)> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let profile = ExecutionProfile::builder().consistency(Consistency::Quorum);
@@ -105,7 +106,7 @@ impl Application {
         Ok(Self { session, tables, errors: Mutex::default(), runtime })
     }
 
-    /// Works while something happens; fails if a read misses a row, or finds a deleted one.
+    /// Runs the workload during `happens`. Fails if a read misses a row or finds a deleted one.
     pub(crate) fn run_while(&self, happens: impl FnOnce() -> Result<()>) -> Result<Errors> {
         let stop = AtomicBool::new(false);
         let work = async |table| {
@@ -126,7 +127,7 @@ impl Application {
         Ok(errors)
     }
 
-    /// Reads all rows: none is lost, and no deleted one is back.
+    /// Reads all rows, and checks that none is lost and no deleted one has reappeared.
     pub(crate) fn check(&self) -> Result<()> {
         for Table { name, promised, .. } in &self.tables {
             let found: BTreeSet<(i64,)> = self.runtime.block_on(async {
@@ -149,7 +150,7 @@ impl Application {
         let key = table.next.fetch_add(1, Ordering::Relaxed);
         self.execute(&table.insert, key).await?;
         lock(&table.promised).insert(key, true);
-        // Nobody else touches a row while it is taken out.
+        // Removing the row from the map gives this task exclusive use of it.
         let older = key / 3;
         let mut lives = lock(&table.promised).remove(&older)?;
         if key % 6 == 0 {

@@ -1,7 +1,8 @@
-//! What growing and shrinking cost: copies, seconds, and the latency of clients. Times are printed, never asserted.
+//! The cost of joins and decommissions: data moved, time and client latency. Times are printed,
+//! never asserted.
 //!
-//! `GROWTH_ROWS` names how many rows there are. `GROWTH_APART` names a folder on another disk, and stands in for
-//! a machine of its own for the node that joins: it has its files there, and takes no processor that others want.
+//! `GROWTH_ROWS` sets the number of rows. `GROWTH_APART` names a directory on another disk and
+//! emulates a separate machine: the joining node stores its files there and uses only idle CPU.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,12 +21,12 @@ use tokio::runtime::Runtime;
 use super::application::{DEFINITIONS, connect};
 use super::{MOVED_WITHIN, leave, wait_settled};
 
-/// Requests begin this far apart, whether or not earlier ones are answered: 500 a second.
+/// Interval between requests in an open loop: 500 per second.
 const EVERY: Duration = Duration::from_millis(2);
 
 const IN_FLIGHT_MAX: usize = 512;
 
-/// Looking at a node takes some of the processors that are being measured.
+/// Polling interval. Polling uses some of the CPU that is being measured.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Reads and writes, half each, of rows of 200 bytes.
@@ -68,7 +69,7 @@ impl Mixed {
         Ok(begun.elapsed())
     }
 
-    /// Prints how long something takes, and the latencies meanwhile; answers their p99.
+    /// Runs `happens` under load, prints its duration and the latencies, and returns the p99.
     fn during(&self, what: &str, happens: impl FnOnce() -> Result<()>) -> Result<Duration> {
         let (stop, begun) = (AtomicBool::new(false), wait::now());
         let requests = async {
@@ -99,7 +100,7 @@ fn scatter(number: i64) -> i64 {
     number.wrapping_mul(0x5851_f42d_4c95_7f2d) & i64::MAX
 }
 
-/// Waits, without keeping the nodes busy; long, for moves let clients go first on a busy machine.
+/// Polls slowly. The timeout is long because streaming yields to clients on a busy machine.
 fn until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
     wait::until(what, 10 * MOVED_WITHIN, || {
         thread::sleep(LOOK_EVERY);
@@ -107,7 +108,7 @@ fn until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
     })
 }
 
-/// Has the kernel schedule a node by a policy of `chrt`: `--idle` leaves it only what others do not want.
+/// Sets a node's scheduling policy with `chrt`. With `--idle`, it gets only unused CPU.
 fn schedule(node: &Node, policy: &str) -> Result<()> {
     until("its threads to run", || Ok(admin::readiness(node.address()).is_ok()))?;
     let id = node.process_id()?.to_string();
@@ -138,7 +139,7 @@ fn a_fourth_node_takes_its_share_while_clients_are_timed() -> Result<()> {
         Ok(())
     };
     load.during("while the rows are compacted", pause)?;
-    // Repair reads new rows once: a cluster is at rest when that is done.
+    // Anti-entropy reads new rows once. The cluster is idle only after that.
     nodes[..3].iter().try_for_each(|node| admin::api(*node, "digests").map(drop))?;
     let at_rest = load.during("at rest", pause)?;
     let joining = load.during(&format!("{rows} rows go from three nodes to four"), || {
@@ -150,15 +151,15 @@ fn a_fourth_node_takes_its_share_while_clients_are_timed() -> Result<()> {
             Ok(admin::api(nodes[0], "status")?["members"][3]["role"] == "replica")
         })
     })?;
-    // Clients wait for it from now on.
+    // Client requests depend on this node from now on.
     if own_disk.is_some() && schedule(cluster.node(3), "--other").is_err() {
-        eprintln!("the fourth node stays behind all others: only root may bring it back");
+        eprintln!("the fourth node keeps idle priority: only root can restore it");
     }
     let dropping = load.during("the three drop what has moved", || {
         until("the rows to be dropped", || {
             let given =
                 nodes.iter().map(|it| admin::counter(*it, "starling_moved_rows_given_total"));
-            // Three quarters of the partitions have about as many of the rows.
+            // Three quarters of the ring partitions hold about three quarters of the rows.
             Ok(given.sum::<Result<u64>>()? >= rows.unsigned_abs() * 73 / 100)
         })
     })?;
@@ -167,7 +168,7 @@ fn a_fourth_node_takes_its_share_while_clients_are_timed() -> Result<()> {
     cluster.finish()
 }
 
-/// Which node holds which partition.
+/// Returns the pairs of a node and a ring partition that it replicates.
 fn copies(cluster: &Cluster) -> Result<BTreeSet<(IpAddr, String)>> {
     let mut copies = BTreeSet::new();
     for node in cluster.running().map(Node::address) {

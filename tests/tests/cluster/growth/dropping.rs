@@ -1,4 +1,4 @@
-//! Large partitions leave the disks of their former replicas at once, and can come back.
+//! Cleanup drops a large ring partition as one range, and the node can stream it in again.
 
 use anyhow::{Result, ensure};
 use starling_tests::{Cluster, Consistency, Node, admin, log, wait};
@@ -7,7 +7,7 @@ use super::application::DEFINITIONS;
 use super::{MOVED_WITHIN, wait_settled};
 use crate::chaos::settle;
 
-/// In each of eight partitions well over the thousand that go at once.
+/// Each of the eight ring partitions gets well over the 1 000 rows that trigger a range delete.
 const ROWS: u64 = 16_000;
 
 const ROWS_A_BATCH: u64 = 50;
@@ -49,7 +49,7 @@ fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
             let given = total(&cluster, "starling_moved_rows_given_total")? - given;
             Ok((given == 2 * ROWS).then_some(()))
         })?;
-        // A key alone has 16 bytes for its table and its token.
+        // Every key has at least 16 bytes, for its table and its token.
         let committed = total(&cluster, "starling_commit_bytes_total")? - committed;
         ensure!(committed < 16 * ROWS, "{committed} bytes were committed: rows went one by one");
         for node in (0..3).filter(|_| is_killed) {
@@ -60,7 +60,7 @@ fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
         replicate(&cluster, 3)?;
         wait_settled(&cluster, 3)?;
         for node in cluster.running() {
-            // At this level a node answers from its own copy, and repairs nothing.
+            // At ONE, a node reads its local copy and performs no read repair.
             let found =
                 node.client()?.rows_at("SELECT count(*) FROM app.last", Consistency::One)?;
             let count = found.cells[0][0].as_deref();

@@ -1,5 +1,5 @@
-//! What an application sees of moves: nothing, and where a node that has a part in one is killed, in whichever
-//! state, only that.
+//! Moves are invisible to an application. If a participating node is killed, in any state of the
+//! move, the application sees only the effects of the kill.
 
 use std::time::Duration;
 
@@ -10,24 +10,24 @@ use super::application::{Application, DEFINITIONS, Refused};
 use super::{MOVED_WITHIN, wait_settled};
 use crate::chaos::settle;
 
-/// The nodes that come and go.
+/// The nodes that join and leave.
 const MOVERS: [usize; 2] = [3, 4];
 
-/// Some states last for milliseconds: this many moves may pass until one is caught in it.
+/// Some states last only milliseconds, so this many moves may miss the wanted state.
 const MISSES_MAX: usize = 12;
 
 /// A state that was not seen for this long has been missed.
 const WATCH_MAX: Duration = Duration::from_secs(10);
 
-/// Twelve kills meet four requests each at most.
+/// Twelve kills can each hit at most four requests in flight.
 const UNDER_WAY_MAX: usize = 48;
 
-/// How far a move has come.
+/// The state of a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The metadata have the plan, and nothing is copied yet.
+    /// The plan is in the metadata, and streaming has not started.
     Planned,
-    /// Rows are copied ahead.
+    /// Rows are being pre-copied.
     Copying,
     /// Old and new replicas both count.
     Joint,
@@ -35,14 +35,14 @@ enum State {
     Dropping,
 }
 
-/// Who is killed.
+/// The node to kill.
 #[derive(Debug, Clone, Copy)]
 enum Victim {
-    /// A node that gets rows.
+    /// A node that receives rows.
     Newcomer,
-    /// A node that gives rows away.
+    /// A node that streams rows out.
     Source,
-    /// The seed that proposes changes of the metadata for all.
+    /// The seed that proposes metadata changes for all nodes.
     Proposer,
 }
 
@@ -59,7 +59,7 @@ fn three_of_five(name: &str) -> Result<(Cluster, Application)> {
     Ok((cluster, application))
 }
 
-/// Has two nodes join, or leave if they are there, and does something while they are at it.
+/// Makes two nodes join, or leave if they are members, and runs `meanwhile` during the move.
 fn resize<T>(
     cluster: &mut Cluster,
     meanwhile: impl FnOnce(&mut Cluster, bool) -> Result<T>,
@@ -76,7 +76,7 @@ fn resize<T>(
     if !grows {
         super::wait_settled_at(cluster.nodes()[..3].iter(), 3)?;
         for node in MOVERS {
-            // One that was killed just when it had left is up again, and says that it is no member.
+            // A node killed just after leaving has restarted, and reports that it is not a member.
             if cluster.node(node).wait_end(Duration::from_secs(10)).is_err() {
                 let (_, why) = admin::readiness(cluster.addresses()[node])?;
                 ensure!(why.contains("has left the cluster"), "{why}");
@@ -117,10 +117,10 @@ fn a_keyspace_comes_to_a_new_data_center_under_load() -> Result<()> {
     let errors = application.run_while(|| {
         cluster.define(&[&alter("'datacenter1': 3")])?;
         resize(&mut cluster, |cluster, _| cluster.wait_ready())?;
-        // In the end the new nodes alone have the rows.
+        // In the end, only the new nodes have the rows.
         ["'datacenter1': 3, 'east': 2", "'east': 2"].into_iter().try_for_each(|copies| {
             cluster.define(&[&alter(copies)])?;
-            wait::until("the new lists to stand alone", MOVED_WITHIN, || {
+            wait::until("the new replica sets to take over", MOVED_WITHIN, || {
                 let first = admin::api(cluster.addresses()[0], "digests")?;
                 let holds =
                     first["tables"]["app.last"].as_object().is_some_and(|it| !it.is_empty());
@@ -150,23 +150,23 @@ fn newcomer_source_and_proposer_are_killed_in_every_state_and_nothing_is_lost() 
         Ok(())
     })?;
     eprintln!("{errors:#?}");
-    // A request that was under way at a killed node may time out. But one node is never needed for a quorum.
+    // A request in flight on a killed node may time out, but a quorum never needs any one node.
     let is_explained = |it: &Refused| it.text.contains("in time") || it.text.contains("are alive");
     let refused = errors.refused.len();
-    ensure!(errors.refused.iter().all(is_explained), "an error that no kill explains");
+    ensure!(errors.refused.iter().all(is_explained), "unexpected error");
     ensure!(refused <= UNDER_WAY_MAX, "{refused} requests were refused");
     application.check()?;
     settle::wait_equal(&cluster)?;
     cluster.finish()
 }
 
-/// Kills a node when the move is seen in this state, and starts it again; whether it was seen so.
+/// Kills and restarts a node once the move is in `state`. Returns `false` if that was missed.
 fn kill(cluster: &mut Cluster, grows: bool, victim: Victim, state: State) -> Result<bool> {
     let proposer = proposer(cluster)?;
     let seed = (proposer + 1) % 3;
     let (newcomer, source) = if grows { (MOVERS[0], seed) } else { (seed, MOVERS[0]) };
     let addresses = cluster.addresses();
-    // A node that has not started yet, or has left, has counted nothing.
+    // A node that has not started yet, or has left, counts as 0.
     let metric = |node: usize, name| admin::counter(addresses[node], name).unwrap_or(0);
     let copied = || metric(newcomer, "starling_moved_bytes_total");
     let dropped = || metric(source, "starling_moved_rows_given_total");
@@ -201,7 +201,7 @@ fn kill(cluster: &mut Cluster, grows: bool, victim: Victim, state: State) -> Res
     Ok(true)
 }
 
-/// The seed whose store is the first that votes.
+/// Returns the seed whose store is the first acceptor.
 fn proposer(cluster: &Cluster) -> Result<usize> {
     let seeds = cluster.nodes()[..3].iter().map(|node| admin::status(node.address()));
     let seeds = seeds.collect::<Result<Vec<_>>>()?;

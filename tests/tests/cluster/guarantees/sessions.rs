@@ -14,7 +14,7 @@ use starling_tests::{Chance, wait};
 
 const SESSIONS: usize = 6;
 const ROWS: i32 = 3;
-/// How long a session rests between two acts.
+/// A session's pause between two actions.
 const REST: Duration = Duration::from_millis(10);
 
 /// Whether the sessions have guarantees.
@@ -24,13 +24,13 @@ pub(crate) enum Mode {
     Plain,
 }
 
-/// A version: the name of its write.
+/// A version, identified by the name of its write.
 #[derive(Debug, Clone, PartialEq, DeserializeRow, SerializeRow)]
 struct Version {
     name: String,
 }
 
-/// All sessions, and what they did.
+/// All sessions and their histories.
 pub(crate) struct Sessions {
     mode: Mode,
     session: Arc<Session>,
@@ -52,7 +52,7 @@ impl Sessions {
         }
     }
 
-    /// Reads and writes until it is over.
+    /// Reads and writes until `is_over` is set.
     pub(crate) async fn run(&self, is_over: &AtomicBool) {
         join_all((0..SESSIONS).map(|number| self.run_one(number, is_over))).await;
     }
@@ -95,7 +95,7 @@ impl Sessions {
         Ok(versions)
     }
 
-    /// Replaces what it reads first.
+    /// Reads a row and replaces its siblings.
     async fn write(
         &self,
         number: usize,
@@ -108,13 +108,13 @@ impl Sessions {
         let left = row.write(&Version { name: name.clone() }, seen.context()).await?;
         let mut history = self.history(key);
         history.acknowledge(number, &name);
-        // The answer to a write shows the row too.
+        // The response to a write also returns the row, so it counts as a read.
         let begun = history.begin_read(number);
         history.end_read(begun, &names(&left));
         Ok(())
     }
 
-    /// All promises that were broken.
+    /// Returns all violations.
     pub(crate) fn check(&self) -> Vec<Broken> {
         self.rows.keys().flat_map(|key| self.history(*key).check()).collect()
     }
@@ -123,7 +123,7 @@ impl Sessions {
         self.rows.keys().map(|key| self.history(*key).read_count()).sum()
     }
 
-    /// How the sessions fared, in a sentence.
+    /// Returns a one-line summary.
     pub(crate) fn summary(&self) -> String {
         let written: usize = self.rows.keys().map(|key| self.history(*key).written_count()).sum();
         let (read, failed) = (self.read_count(), self.failed.load(Ordering::Relaxed));

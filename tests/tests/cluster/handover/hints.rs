@@ -1,4 +1,4 @@
-//! A replica that was down gets what it has missed, once, and soon.
+//! Hinted handoff delivers each missed row to a recovered replica once, and promptly.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const ROWS: i32 = 1_000;
 const REWRITES: i32 = 100;
 const CLIENTS: usize = 16;
 
-/// The promise is ten seconds; three times that on a busy machine.
+/// The target is ten seconds. A busy machine gets three times that.
 const EQUAL_LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
@@ -40,12 +40,12 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
     let kept = pending(&cluster)?;
     eprintln!("{} writes cost {kept} hints", ROWS * (REWRITES + 2));
     ensure!(kept == 2 * u64::from(ROWS.unsigned_abs()), "one hint for each row of both tables");
-    // Keepers that restart have them still.
+    // Hints survive a restart of the node that stores them.
     cluster.node(0).kill()?;
     cluster.node(0).start()?;
     cluster.wait_ready()?;
     wait_alive(&cluster, 2)?;
-    ensure!(pending(&cluster)? == kept, "hints survive a restart of their keeper");
+    ensure!(pending(&cluster)? == kept, "hints must survive a restart");
 
     cluster.node(2).start()?;
     cluster.wait_ready()?;
@@ -68,7 +68,7 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
         .sum::<Result<u64>>()?;
     ensure!(repairs == 0, "nothing was read meanwhile");
 
-    // What the node has itself: the others are gone.
+    // Kill the other nodes, so that reads return only this node's rows.
     cluster.node(0).kill()?;
     cluster.node(1).kill()?;
     wait_alive(&cluster, 1)?;

@@ -1,4 +1,4 @@
-//! Removed rows leave the disk when no late copy can bring them back, and not before.
+//! Tombstones are purged only when no stale copy can revive their rows.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const TABLES: [&str; 3] = [
     "CREATE TABLE app.days (k int, day int, v text, PRIMARY KEY (k, day)) WITH conflict = 'lww'",
 ];
 
-/// As short as tests can wait for.
+/// Intervals short enough for a test.
 const SETTINGS: [&str; 2] = ["gc.age=4s", "repair.interval=1s"];
 
 fn fill_and_remove(cluster: &Cluster) -> Result<()> {
@@ -38,7 +38,7 @@ fn fill_and_remove(cluster: &Cluster) -> Result<()> {
     client.run_at(expiring, Consistency::Quorum)
 }
 
-/// What was purged on each node.
+/// Returns the number of purged rows on each node.
 fn purged(cluster: &Cluster) -> Result<Vec<u64>> {
     let nodes = cluster.running().map(starling_tests::Node::address);
     nodes.map(|node| admin::counter(node, "starling_purged_rows_total")).collect()
@@ -48,7 +48,7 @@ fn purged(cluster: &Cluster) -> Result<Vec<u64>> {
 fn removed_rows_leave_every_replica_and_what_lives_stays() -> Result<()> {
     let cluster = cluster("purge", 3, &SETTINGS, &TABLES)?;
     fill_and_remove(&cluster)?;
-    // Both tables of one row each, the one that is over, 40 rows under a range tombstone, and that.
+    // The rows of two tables, the expired row, 40 rows under a range tombstone, and that tombstone.
     let expected = 2 * u64::from(ROWS.unsigned_abs()) + 1 + 40 + 1;
     settle("every replica to purge all", || {
         let purged = purged(&cluster)?;
@@ -86,7 +86,7 @@ fn nothing_is_purged_while_a_member_is_away_and_nothing_rises_when_it_is_back() 
         admin::counter(cluster.nodes()[0].address(), "starling_purge_rounds_total")
     };
     let before = rounds(&cluster)?;
-    wait::until_ok("more rounds than the age lasts", Duration::from_mins(1), || {
+    wait::until_ok("purge rounds beyond gc.age", Duration::from_mins(1), || {
         ensure!(rounds(&cluster)? > before + 20);
         Ok(())
     })?;
@@ -107,13 +107,13 @@ fn nothing_is_purged_while_a_member_is_away_and_nothing_rises_when_it_is_back() 
         for table in ["flock", "latest"] {
             let select = format!("SELECT v FROM app.{table}");
             let risen = client.rows_at(&select, Consistency::One)?.count();
-            ensure!(risen == 0, "{risen} rows of {table} have risen on node {node}");
+            ensure!(risen == 0, "{risen} rows of {table} reappeared on node {node}");
         }
     }
     cluster.finish()
 }
 
-/// As long is a year beside the ages that people set.
+/// Twelve seconds with these settings correspond to a year with production settings.
 #[test]
 fn a_cluster_that_was_off_for_longer_than_any_age_serves_at_once() -> Result<()> {
     let settings = [&SETTINGS[..], &["hints.window=2s", "repair.scrub_interval=2s"]].concat();
@@ -133,7 +133,7 @@ fn a_cluster_that_was_off_for_longer_than_any_age_serves_at_once() -> Result<()>
     }
     client.run_at("INSERT INTO app.flock (k, v) VALUES (1, 'again')", Consistency::All)?;
     for node in cluster.addresses() {
-        ensure!(admin::api(node, "status")?["fenced"] == false, "{node} waits for nobody");
+        ensure!(admin::api(node, "status")?["fenced"] == false, "{node} is fenced");
     }
     cluster.finish()
 }

@@ -1,12 +1,12 @@
-//! Whoever reads at QUORUM leaves a quorum with what was read.
+//! After a QUORUM read, a quorum of replicas has the returned data.
 
 use anyhow::{Result, ensure};
 use starling_tests::{Consistency, admin};
 
 use super::{cluster, values, wait_alive};
 
-/// Two replicas have a row, the third was down and nobody kept a hint. A read at QUORUM through it
-/// brings it up to date before it answers: the row is there when the two are gone.
+/// Two replicas have a row. The third was down and got no hint. A QUORUM read through it must
+/// repair it before responding, so it still has the row after the other two are killed.
 #[test]
 fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()> {
     let tables = [
@@ -53,7 +53,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
     let select = "SELECT v FROM app.flock WHERE k = 1";
     client.rows_at(select, Consistency::Quorum)?;
     let after = admin::counter(stale, "starling_read_repairs_awaited_total")?;
-    ensure!(after == repairs, "what is equal needs no repair");
+    ensure!(after == repairs, "equal replicas were repaired");
 
     cluster.node(0).kill()?;
     cluster.node(1).kill()?;

@@ -1,5 +1,5 @@
-//! Sloppy quorums: live nodes stand in for dead replicas, the answer says so, and give back what they
-//! held.
+//! Sloppy quorums: stand-ins accept writes for replicas that are down, the response carries a
+//! warning, and the stand-ins hand the rows off later.
 
 use anyhow::{Context as _, Result, ensure};
 use ring::{HostId, Placement, Strategy, Token};
@@ -8,7 +8,7 @@ use starling_tests::{Client, Cluster, Consistency, admin};
 
 use super::{cluster, pending, values, wait_alive};
 
-/// Unavailable: refused before any node was asked to write.
+/// Unavailable: rejected before any replica received the write.
 const UNAVAILABLE: i32 = 0x1000;
 
 const NODES: usize = 5;
@@ -18,7 +18,7 @@ const TABLES: [&str; 2] = [
     "CREATE TABLE app.latest (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
 ];
 
-/// The nodes that own a row, best first.
+/// Returns the replicas of a row, in preference order.
 fn replicas(cluster: &Cluster, key: i32) -> Result<Vec<usize>> {
     let ring = admin::ring(cluster.nodes()[0].address())?;
     let placement = Placement::new(&ring, Strategy::Simple { replication_factor: 3 });
@@ -42,7 +42,7 @@ fn insert(
     client.run_at(&format!("INSERT INTO app.{table} (k, v) VALUES ({key}, '{value}')"), level)
 }
 
-/// A client of a node that owns no part of a row.
+/// Returns a client of a node that is not one of `replicas`.
 fn outsider(cluster: &Cluster, replicas: &[usize]) -> Result<Client> {
     let outside = (0..NODES).find(|node| !replicas.contains(node)).context("all are replicas")?;
     cluster.nodes()[outside].client()
@@ -56,7 +56,7 @@ fn held(cluster: &Cluster) -> Result<u64> {
     cluster.running().map(|node| held(node.address())).sum()
 }
 
-/// What the last answer says of stand-ins; writes without a context are warned of siblings, too.
+/// Returns the last response's stand-in warnings, without the sibling warnings of blind writes.
 fn stood_in(client: &Client) -> Vec<&str> {
     let warnings = client.warnings().iter().map(String::as_str);
     warnings.filter(|warning| warning.contains("stand-in")).collect()
@@ -93,11 +93,11 @@ fn with_two_of_three_replicas_dead_a_sloppy_quorum_writes_reads_warns_and_gives_
     cluster.node(owners[2]).start()?;
     cluster.wait_ready()?;
     wait_alive(&cluster, NODES as u64)?;
-    settle("stand-ins to give everything back", || {
+    settle("stand-ins to hand off all rows", || {
         ensure!((pending(&cluster)?, held(&cluster)?) == (0, 0));
         Ok(())
     })?;
-    // Each replica has it itself: the first one and the stand-ins are gone.
+    // Kill the first replica and the stand-ins, so that reads depend on the recovered replicas.
     for node in (0..NODES).filter(|node| !owners[1..].contains(node)) {
         cluster.node(node).kill()?;
     }
@@ -138,7 +138,7 @@ fn with_all_replicas_dead_stand_ins_take_the_row_and_any_takes_it_on_every_table
     }
     cluster.wait_ready()?;
     wait_alive(&cluster, NODES as u64)?;
-    settle("stand-ins to give everything back", || {
+    settle("stand-ins to hand off all rows", || {
         ensure!((pending(&cluster)?, held(&cluster)?) == (0, 0));
         Ok(())
     })?;
@@ -164,6 +164,6 @@ fn a_node_that_holds_enough_for_others_stands_in_no_more() -> Result<()> {
     let refused = client.refusal_at(&large, Consistency::Quorum)?;
     ensure!(refused.counts == Some((1, 2)), "it is not counted: {refused:?}");
     let read = values(&mut client, "flock", 1, Consistency::One)?;
-    ensure!(read.len() == 2, "the replica has it all the same: {read:?}");
+    ensure!(read.len() == 2, "the replica must still have it: {read:?}");
     cluster.finish()
 }

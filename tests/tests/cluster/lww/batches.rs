@@ -1,4 +1,4 @@
-//! Statements of one BATCH on one partition happen together.
+//! A BATCH on one CQL partition is atomic.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -1,4 +1,4 @@
-//! A write reads nothing.
+//! An LWW write performs no reads.
 
 use anyhow::{Result, ensure};
 use starling_tests::admin;
@@ -40,7 +40,7 @@ fn a_thousand_writes_read_no_row_on_any_node() -> Result<()> {
     let (reads, mutations) = (reads()? - reads_before, mutations()? - mutations_before);
     ensure!(mutations >= 2_000, "{mutations} mutations at QUORUM of three");
     assert_eq!(reads, 0, "rows were read before they were written");
-    // The counter does count.
+    // Check that the counter works at all.
     assert_shown(&mut clients, "SELECT v FROM app.t WHERE k = 10000", &[])?;
     let after: u64 = cluster
         .addresses()

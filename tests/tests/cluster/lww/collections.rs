@@ -69,6 +69,6 @@ fn places_of_a_list_are_those_that_a_read_shows() -> Result<()> {
     let refusal = client.refusal("UPDATE app.bags SET l[1] = 'y' WHERE k = 1")?;
     ensure!(refusal.code == INVALID && refusal.message.contains("out of bound"), "{refusal:?}");
     client.run("UPDATE app.bags SET l = [] WHERE k = 1")?;
-    ensure!(shown(&mut other, list)?.is_empty(), "an empty list is none");
+    ensure!(shown(&mut other, list)?.is_empty(), "an empty list must read as null");
     cluster.finish()
 }

@@ -1,4 +1,4 @@
-//! Tombstones of cells, rows and ranges, before and after what they cover.
+//! Cell, row and range tombstones, written before or after the data that they cover.
 
 use anyhow::Result;
 

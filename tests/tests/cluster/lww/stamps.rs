@@ -96,7 +96,7 @@ fn a_tombstone_wins_against_values_of_its_own_timestamp() -> Result<()> {
     cluster.finish()
 }
 
-#[expect(clippy::disallowed_methods, reason = "clients have clocks of their own")]
+#[expect(clippy::disallowed_methods, reason = "the client uses its own clock")]
 fn now_us() -> Result<i64> {
     Ok(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?)
 }
@@ -118,7 +118,7 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
     let minutes = |count: u64| i64::try_from(Duration::from_mins(count).as_micros());
     let far = now_us()? + minutes(11)?;
     let Reply::Refused(refusal) = insert_at(&mut client, 1, far)? else {
-        anyhow::bail!("a write of the far future was taken")
+        anyhow::bail!("a far-future timestamp was accepted")
     };
     ensure!(refusal.code == INVALID && refusal.message.contains("future_max"), "{refusal:?}");
     let stated = format!("INSERT INTO app.t (k) VALUES (1) USING TIMESTAMP {far}");

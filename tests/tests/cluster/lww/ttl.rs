@@ -1,4 +1,4 @@
-//! What has a time to live is gone on all nodes at one instant.
+//! Data with a TTL expires on all nodes at the same instant.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{INVALID, assert_shown, shown, three_nodes};
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w text)";
 
-/// Whether a row is to be seen through a node, read from whichever one copy it asks.
+/// Whether a read at ONE through this client returns the row.
 fn is_seen(client: &mut Client, key: i32) -> Result<bool> {
     let select = format!("SELECT v FROM app.t WHERE k = {key}");
     Ok(client.rows_at(&select, Consistency::One)?.count() > 0)
@@ -28,9 +28,9 @@ fn a_row_with_a_ttl_goes_on_all_nodes_at_one_instant() -> Result<()> {
             let before = wait::now();
             let is_seen = is_seen(client, 1)?;
             ensure!(!is_seen || gone.is_none(), "a row came back");
-            // A row that is seen was there when the question was asked.
+            // A returned row must have been live when the request was sent.
             let too_late = acknowledged + Duration::from_millis(4_500);
-            ensure!(!is_seen || before < too_late, "a row outlives its time");
+            ensure!(!is_seen || before < too_late, "a row outlived its TTL");
             if !is_seen && gone.is_none() {
                 *gone = Some(wait::now());
             }
@@ -66,7 +66,7 @@ fn a_ttl_lies_between_none_and_twenty_years() -> Result<()> {
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'x') USING TTL 0")?;
     client.run("INSERT INTO app.t (k, v) VALUES (2, 'x') USING TTL 630720000")?;
     let rows = client.rows("SELECT ttl(v) FROM app.t WHERE k = 1")?;
-    ensure!(rows.cells[0][0].is_none(), "0 is none: {rows:?}");
+    ensure!(rows.cells[0][0].is_none(), "0 must mean no TTL: {rows:?}");
     for ttl in ["-1", "630720001", "2147483647"] {
         let text = format!("INSERT INTO app.t (k, v) VALUES (3, 'x') USING TTL {ttl}");
         assert_eq!(client.refusal(&text)?.code, INVALID, "{ttl}");

@@ -1,4 +1,4 @@
-//! The shell in front of a person: keys in, characters out.
+//! The interactive shell on a pseudo-terminal.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,7 +11,7 @@ use starling_tests::{Cluster, Terminal, place, wait};
 
 use super::{DRAWN, GIVEN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
 
-/// One node, and a home for those who use it.
+/// One node and a home directory for its shells.
 struct Place {
     cluster: Cluster,
     host: String,
@@ -31,7 +31,7 @@ impl Place {
     }
 }
 
-/// Leaves the shell, which must end well.
+/// Exits the shell and requires success.
 fn leave(mut shell: Terminal) -> Result<()> {
     shell.type_in(CTRL_D)?;
     shell.finish()
@@ -47,9 +47,9 @@ fn tab_completes_keywords_names_and_levels_from_the_live_schema() -> Result<()> 
     shell.settle(|seen| plain(seen).contains("SELECT * FROM shop.carts"))?;
     let seen = press(&mut shell, "\r")?;
     ensure!(seen.contains("(0 rows, "), "{seen}");
-    // What this shell makes can be completed at once, with its columns.
+    // A table created in this shell, and its columns, can be completed at once.
     ask(&mut shell, "CREATE TABLE shop.visits (page text PRIMARY KEY, seen_last timestamp);")?;
-    // In pieces: keys that come all at once are a paste, in which Tab is text.
+    // Type in pieces: keys that arrive together count as a paste, in which Tab is literal.
     for keys in ["SELECT page FROM ", "shop.vi\t", "WHERE pa\t", "= 'x' AND seen_\t"] {
         shell.type_in(keys)?;
         shell.read_for(QUIET);
@@ -57,7 +57,7 @@ fn tab_completes_keywords_names_and_levels_from_the_live_schema() -> Result<()> 
     shell.type_in(" ")?;
     shell.settle(|seen| plain(seen).contains("shop.visits WHERE page = 'x' AND seen_last"))?;
     press(&mut shell, CTRL_C)?;
-    // So can what another client makes, a moment later.
+    // A table created by another client can be completed a moment later.
     place.cluster.define(&["CREATE TABLE shop.orders (id int PRIMARY KEY)"])?;
     wait::until("the table of the other client", Duration::from_secs(30), || {
         press(&mut shell, "\r")?;
@@ -71,7 +71,7 @@ fn tab_completes_keywords_names_and_levels_from_the_live_schema() -> Result<()> 
     let seen = press(&mut shell, "\r")?;
     ensure!(seen.contains("consistency is EACH_QUORUM"), "{seen}");
     ensure!(seen.ends_with("starling (EACH_QUORUM)> "), "{seen}");
-    // Of several candidates all are listed.
+    // If there are several candidates, all are listed.
     shell.type_in("SHOW R\t\t")?;
     shell.settle(|seen| ["REPLICAS", "RING", "REPAIR"].iter().all(|it| seen.contains(it)))?;
     press(&mut shell, CTRL_C)?;
@@ -92,7 +92,7 @@ fn statements_span_lines_until_their_semicolon_and_are_coloured_and_hinted() -> 
     ensure!(seen.contains(" local\n") && seen.contains("(1 row, "), "{seen}");
     shell.type_in("SELECT 'it''s' -- wh")?;
     let seen = shell.settle(|seen| plain(seen).contains("-- wh"))?;
-    ensure!(seen.contains("\x1b[33m'it''s'\x1b[0m"), "so have texts: {seen:?}");
+    ensure!(seen.contains("\x1b[33m'it''s'\x1b[0m"), "strings are coloured: {seen:?}");
     press(&mut shell, CTRL_C)?;
     shell.type_in("CONSIS")?;
     shell.expect("CONSIS\x1b[90mTENCY\x1b[0m")?;
@@ -102,7 +102,7 @@ fn statements_span_lines_until_their_semicolon_and_are_coloured_and_hinted() -> 
     let lines: Vec<&str> = seen.lines().collect();
     let caret = lines.iter().position(|line| line.trim() == "^").context("a caret")?;
     let at = lines[caret].find('^').context("a caret")?;
-    ensure!(lines[caret - 1][at..].starts_with("FORM"), "it stands below the place: {seen}");
+    ensure!(lines[caret - 1][at..].starts_with("FORM"), "the caret is misplaced: {seen}");
     leave(shell)?;
     place.cluster.finish()
 }
@@ -145,7 +145,7 @@ fn ctrl_c_cancels_the_running_statement_and_not_the_shell() -> Result<()> {
     let mut shell = place.person()?;
     shell.type_in("SELECT half a stat")?;
     press(&mut shell, CTRL_C)?;
-    // A node that does not answer keeps the statement running.
+    // Pause the node to keep the statement running.
     place.cluster.nodes()[0].pause()?;
     shell.type_in("SELECT * FROM shop.carts;\r")?;
     shell.expect(GIVEN)?;
@@ -156,7 +156,7 @@ fn ctrl_c_cancels_the_running_statement_and_not_the_shell() -> Result<()> {
     place.cluster.nodes()[0].resume()?;
     let seen = ask(&mut shell, "SELECT key FROM system.local;")?;
     ensure!(seen.contains("(1 row, "), "{seen}");
-    // So does a statement that is watched.
+    // Ctrl-C also cancels `\watch`.
     shell.type_in("\\watch 0.1\r")?;
     for _ in 0..3 {
         shell.expect("(1 row, ")?;
@@ -177,7 +177,7 @@ fn a_copy_shows_how_far_it_is_and_goes_on_after_ctrl_c() -> Result<()> {
     let copy = format!("COPY shop.carts (who) FROM '{}' WITH RESUME = true;", file.display());
     let mut shell = place.person()?;
     shell.type_in(&format!("{copy}\r"))?;
-    // The first bars have no rows yet.
+    // The first progress bars show no rows yet.
     let seen = shell.expect(" rows/s")?;
     ensure!(plain(&seen).contains('%'), "{seen}");
     shell.expect(" left")?;
@@ -210,7 +210,7 @@ fn a_person_turns_the_pages() -> Result<()> {
     ask(&mut shell, "SELECT who FROM shop.carts;")?;
     let seen = press(&mut shell, "q")?;
     ensure!(seen.contains("(4 rows, ") && seen.ends_with(PROMPT), "{seen}");
-    // The rows up to the one with the text are passed over.
+    // A search skips to the row that contains the text.
     let last = seen_rows(&mut shell)?.last().cloned().context("there are rows")?;
     ask(&mut shell, "SELECT who FROM shop.carts;")?;
     let seen = ask(&mut shell, &format!("/{last}"))?;
@@ -241,12 +241,12 @@ fn a_paste_is_whole_whether_or_not_the_terminal_marks_it() -> Result<()> {
         let insert = |who| format!("INSERT INTO shop.carts (who)\r\tVALUES ('{who}');\r");
         (from..from + 200).map(insert).collect::<String>()
     };
-    // More than a terminal holds back while statements run.
+    // Paste more than the terminal buffers while statements run.
     shell.type_in(&inserts(0))?;
     shell.type_in("SELECT count(*) AS pasted FROM shop.carts;\r")?;
     let seen = plain(&shell.settle(|seen| plain(seen).contains("(1 row, "))?);
     ensure!(seen.contains(" 200\n"), "{seen}");
-    // A marked one is one entry, so that an error in it stops the rest.
+    // A bracketed paste is one entry, so an error in it stops the rest.
     let broken = format!("{}SELECT nosuch FROM shop.carts;\r{}", inserts(200), inserts(400));
     shell.type_in(&format!("\x1b[200~{broken}\x1b[201~"))?;
     shell.read_for(QUIET);
@@ -278,7 +278,7 @@ fn the_last_statement_is_edited_elsewhere_and_run() -> Result<()> {
 
 #[test]
 fn the_prompt_is_there_at_once() -> Result<()> {
-    /// What a person does not notice; a busy machine gets three times as much.
+    /// A delay that users do not notice. A busy machine gets three times that.
     const WANTED: Duration = Duration::from_millis(50);
     let place = Place::start("prompt")?;
     let mut took: Vec<Duration> = (0..9)

@@ -1,4 +1,4 @@
-//! The node that the shell talks to goes away.
+//! The shell fails over when its node goes down.
 
 use std::time::Duration;
 
@@ -35,10 +35,10 @@ fn another_node_goes_on_with_everything_that_the_session_had() -> Result<()> {
 
     cluster.node(0).kill()?;
     shell.read_for(Duration::from_millis(300));
-    // The keyspace, the level and the contexts are the session's: the write resolves what was read.
+    // The session keeps its keyspace, level and contexts, so the write resolves the siblings.
     let seen = ask(&mut shell, "INSERT INTO carts (who, items) VALUES ('a', {'milk', 'tea'});")?;
     let told = format!("lost {host}:9042, connected to ");
-    ensure!(seen.contains(&told), "it is said who answers now: {seen}");
+    ensure!(seen.contains(&told), "no failover notice: {seen}");
     ensure!(seen.contains("resolved 2 siblings"), "{seen}");
     ensure!(seen.ends_with("starling:shop (ONE)> "), "{seen}");
     let seen = ask(&mut shell, "SELECT items FROM carts WHERE who = 'a';")?;

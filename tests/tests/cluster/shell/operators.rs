@@ -15,8 +15,8 @@ use super::{rows, succeed};
 fn status_and_ring_are_there_for_people_and_for_programs() -> Result<()> {
     let cluster = Cluster::builder("status").start()?;
     let host = cluster.addresses()[0].to_string();
-    // It fails while another node has not been heard of, which may take a moment longer than to be ready.
-    settle("a status without dead nodes", || succeed(&["status", "--host", &host]))?;
+    // `status` fails until the node sees all peers up, which can be slightly after it is ready.
+    settle("a status with all nodes up", || succeed(&["status", "--host", &host]))?;
     let status: Value = serde_json::from_str(&succeed(&["status", "--json", "--host", &host])?)?;
     assert_eq!(status["members"].as_array().map(Vec::len), Some(3));
     let ring: Value = serde_json::from_str(&succeed(&["ring", "--json", "--host", &host])?)?;
@@ -46,12 +46,12 @@ fn status_shows_nodes_that_make_different_tables() -> Result<()> {
     cluster.finish()
 }
 
-/// A process that ends with its test.
+/// A process that is killed on drop.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -80,7 +80,7 @@ fn a_node_and_its_tools_speak_over_ipv6() -> Result<()> {
 fn a_playground_serves_statements_and_leaves_nothing_running() -> Result<()> {
     let _lock = place::lock("playground")?;
     let directory = place::scratch("playground")?;
-    let path = directory.path().to_str().context("a plain name")?;
+    let path = directory.path().to_str().context("the name is not UTF-8")?;
     let keyspace = "CREATE KEYSPACE k WITH replication = \
                     {'class': 'SimpleStrategy', 'replication_factor': 3}";
     let table = "CREATE TABLE k.t (k int PRIMARY KEY, v text)";

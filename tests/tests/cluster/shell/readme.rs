@@ -1,4 +1,4 @@
-//! What README promises to those who try it.
+//! Runs the examples in the README.
 
 use std::fs;
 use std::path::Path;
@@ -12,9 +12,9 @@ use starling_tests::{Cluster, Reply, place, wait};
 
 use super::{rows, succeed};
 
-/// How long a program of README may take.
+/// Timeout of an example program.
 const LIMIT: Duration = Duration::from_mins(1);
-/// How long building a crate with the driver may take, on a machine that has never done it.
+/// Timeout for a cold build of a crate that uses the driver.
 const BUILD_LIMIT: Duration = Duration::from_mins(9);
 
 /// The blocks of one language on a page of the manual, in order.
@@ -43,7 +43,7 @@ fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
     let directory = place::scratch("tour")?;
     let script = directory.path().join("tour.cql");
     fs::write(&script, blocks("README.md", "sql")?.first().context("README has a tour")?)?;
-    let script = script.to_str().context("a plain name")?;
+    let script = script.to_str().context("the name is not UTF-8")?;
     let stdout = succeed(&["shell", &host, "-f", script, "--format", "json"])?;
 
     let items = rows(&stdout, "items");
@@ -90,7 +90,7 @@ fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> 
 
     let [lww, siblings] = here("rust", &host)?;
     let place = place::scratch("connect")?;
-    // The driver has the `scylla` crate with it, which an application would name itself.
+    // The driver re-exports `scylla`, which an application would depend on directly.
     let lww = format!("use starling_driver::scylla;\n{lww}");
     make_crate(place.path(), &[("lww", &lww), ("siblings", &siblings)])?;
     for name in ["lww", "siblings"] {
@@ -101,22 +101,22 @@ fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> 
     cluster.finish()
 }
 
-/// The two programs of README in one language, with the address of this cluster.
+/// Returns the README's two programs in one language, pointed at this cluster.
 fn here(language: &str, host: &str) -> Result<[String; 2]> {
     let programs = blocks("README.md", language)?;
     let programs: Vec<_> = programs.iter().map(|it| it.replace("127.0.0.1", host)).collect();
     programs.try_into().map_err(|all: Vec<_>| anyhow::anyhow!("{} programs", all.len()))
 }
 
-/// What a program has printed, which must end well.
+/// Runs a program that must succeed, and returns its stdout.
 fn printed(command: &mut Command, limit: Duration) -> Result<String> {
     let outcome = wait::run(command, limit)?;
     ensure!(outcome.status.success(), "{command:?}: {}\n{}", outcome.status, outcome.stderr);
     Ok(outcome.stdout)
 }
 
-/// Makes a crate outside of this workspace, which depends on the driver as an application does: by the
-/// URL of the repository, so by its last commit.
+/// Creates a crate outside of this workspace. Like an application, it depends on the driver by
+/// repository URL, so it builds the last commit.
 fn make_crate(place: &Path, programs: &[(&str, &String)]) -> Result<()> {
     let repository = place::repository().canonicalize()?;
     let manifest = format!(
@@ -126,7 +126,7 @@ fn make_crate(place: &Path, programs: &[(&str, &String)]) -> Result<()> {
         repository.display()
     );
     fs::write(place.join("Cargo.toml"), manifest)?;
-    // The same versions of third parties, so that nothing is fetched that is not here.
+    // Reuse the lock file, so that no new dependency is downloaded.
     fs::copy(repository.join("Cargo.lock"), place.join("Cargo.lock"))?;
     fs::create_dir_all(place.join("src/bin"))?;
     for (name, text) in programs {
@@ -135,7 +135,7 @@ fn make_crate(place: &Path, programs: &[(&str, &String)]) -> Result<()> {
     Ok(())
 }
 
-/// Cargo in that crate, with a folder for what it builds that outlives the test.
+/// Returns a Cargo command for that crate, with a target directory that outlives the test.
 fn cargo(place: &Path) -> Result<Command> {
     let mut command = Command::new("cargo");
     command.current_dir(place).env("CARGO_TARGET_DIR", place::shared()?.join("outside"));

@@ -1,4 +1,4 @@
-//! What comes out of the shell: formats, exit codes, and nothing but data for programs.
+//! Shell output: formats, exit codes, and a stdout that contains only data for programs.
 
 use std::fs;
 use std::process::Command;

@@ -1,9 +1,9 @@
-//! Every command as a person sees it: what is typed in, and what comes back, word for word.
+//! Golden transcripts of shell sessions, with the exact input and output of every command.
 //!
-//! Each file below `transcripts` is a session on one node, on a terminal that cannot move its cursor, so
-//! that it reads from top to bottom. What differs from run to run is masked: `NODE` an address, `UUID`,
-//! `TIME` how long something took, `WHEN` a moment, `VERSION` ours. `TRANSCRIPTS=write` writes the
-//! files again; what changed is for a person to judge.
+//! Each file in `transcripts` is a session with one node on a dumb terminal, so it reads from top
+//! to bottom. Values that vary between runs are masked: `NODE` (an address), `UUID`, `TIME` (a
+//! duration), `WHEN` (an instant) and `VERSION`. `TRANSCRIPTS=write` regenerates the files; review
+//! the diff afterwards.
 
 use std::fs;
 use std::path::Path;
@@ -20,13 +20,13 @@ fn is_prompt(seen: &str) -> bool {
     last.starts_with("starling") && last.ends_with("> ")
 }
 
-/// What was typed in at a prompt.
+/// Extracts the input from a prompt line.
 fn entry(line: &str) -> Option<&str> {
     let (prompt, entry) = line.split_once("> ")?;
     (prompt.starts_with("starling") && !prompt.contains("cluster")).then_some(entry)
 }
 
-/// The session again, with what comes back now.
+/// Replays the input of a transcript and returns the new transcript.
 fn replay(transcript: &str, host: &str, directory: &Path) -> Result<String> {
     let mut command = Command::new(place::binary()?);
     command.args(["shell", host]).env("HOME", directory).env("TERM", "dumb");
@@ -46,7 +46,7 @@ fn replay(transcript: &str, host: &str, directory: &Path) -> Result<String> {
     Ok(masked(&seen.replace(host, "NODE")))
 }
 
-/// The text without what differs from run to run.
+/// Masks the values that vary between runs.
 fn masked(text: &str) -> String {
     let mut masked = String::new();
     for line in text.lines() {
@@ -68,7 +68,7 @@ fn masked(text: &str) -> String {
     masked
 }
 
-/// The version of the shell and of the node change with each commit.
+/// Masks the versions of the shell and the node, which change with each commit.
 fn mask_version(line: &str) -> String {
     for before in ["starling shell ", "starling_version "] {
         if line.starts_with(before) {
@@ -81,7 +81,7 @@ fn mask_version(line: &str) -> String {
     }
 }
 
-/// How long a COPY took, and how many rows it had a second.
+/// Masks the duration and the rate of a COPY.
 fn mask_rate(line: String) -> String {
     match line.split_once(" in NUMBER s, ") {
         Some((rows, rate)) if rate.contains(" rows/s") => format!("{rows} in TIME"),

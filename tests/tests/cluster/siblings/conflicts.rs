@@ -1,4 +1,4 @@
-//! How siblings come and go.
+//! How siblings are created and resolved.
 
 use anyhow::{Result, ensure};
 
@@ -30,8 +30,8 @@ fn writes_of_equal_content_are_siblings_too() -> Result<()> {
     cluster.finish()
 }
 
-/// Each of two clients writes with what it read last and reads again; they never wait for each
-/// other, so each writes without having seen the other's last write.
+/// Two clients each write with their last context and read again. They never synchronize, so each
+/// writes without having seen the other's last write.
 #[test]
 fn a_thousand_rounds_of_read_modify_write_never_grow_past_two_siblings() -> Result<()> {
     let (cluster, [mut alice, mut bob, _]) = three_nodes("rounds")?;

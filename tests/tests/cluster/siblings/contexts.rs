@@ -1,4 +1,4 @@
-//! A context is opaque: whole and from this row of this cluster, or refused.
+//! A context is opaque. It is rejected unless it is intact and from the same row and cluster.
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
@@ -12,7 +12,7 @@ fn context_bytes(client: &mut Client, table: &str, key: i32) -> Result<Vec<u8>> 
     column(&rows, 0)?.into_iter().next().flatten().context("no context")
 }
 
-/// Every statement that takes a context refuses this one.
+/// Checks that every statement that takes a context rejects this one.
 fn assert_refused(client: &mut Client, what: &str, context: &[u8]) -> Result<()> {
     let context = blob_literal(context);
     for statement in [
@@ -68,7 +68,7 @@ fn a_context_of_another_row_table_or_cluster_is_refused() -> Result<()> {
     cluster.finish()
 }
 
-/// Contexts are good for half of `gc.age`.
+/// Contexts are valid for half of `gc.age`.
 #[test]
 fn an_old_context_is_refused_by_name() -> Result<()> {
     let builder = Cluster::builder("expired").set("gc.age=4s");
@@ -84,7 +84,7 @@ fn an_old_context_is_refused_by_name() -> Result<()> {
     cluster.finish()
 }
 
-/// At ONE, where a read may meet a replica that has not heard of the write yet.
+/// Reads at ONE, which may reach a replica that does not have the write yet.
 #[test]
 fn a_read_with_a_context_includes_what_the_context_names() -> Result<()> {
     let (cluster, [mut writer, _, mut reader]) = three_nodes("causal")?;

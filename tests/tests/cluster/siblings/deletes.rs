@@ -1,4 +1,4 @@
-//! Removal: what the context covers goes, what it does not cover stays.
+//! A DELETE removes exactly the versions that its context covers.
 
 use anyhow::Result;
 

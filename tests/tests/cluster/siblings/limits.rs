@@ -1,5 +1,5 @@
-//! How many siblings a row may have: a write without context is warned of from the second one on, and
-//! refused above 100; to resolve them is never refused.
+//! Sibling limits: a write without a context gets a warning from the second sibling on, and is
+//! rejected above 100. A write that resolves siblings is never rejected.
 
 use anyhow::{Result, ensure};
 use starling_tests::Client;
@@ -22,13 +22,13 @@ fn the_second_sibling_is_warned_of_with_both_ways_out_and_the_101st_is_refused()
         ensure!(says(&format!("{siblings} siblings")), "{warnings:?}");
         ensure!(says("USING CONTEXT") && says("WITH conflict = 'lww'"), "{warnings:?}");
     }
-    // Whoever does not see warnings reads the log, which names the table once.
+    // For clients that ignore warnings, the log names the table once.
     let named: usize = cluster.nodes().iter().try_fold(0, |sum, node| {
         let log = node.log()?;
         let lines = log.lines().filter(|line| line.contains("writes leave siblings"));
         anyhow::Ok(sum + lines.filter(|line| line.contains("app.t")).count())
     })?;
-    assert_eq!(named, 1, "by the node that was asked");
+    assert_eq!(named, 1, "only the coordinator logs it");
 
     fill(&mut client, 1, 4, 100)?;
     let phrase = "row has 100 siblings: read context(), then write USING CONTEXT";

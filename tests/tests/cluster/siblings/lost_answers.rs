@@ -1,8 +1,8 @@
-//! A replica stamps a write, and nobody hears of it.
+//! A replica stamps a write, and its response is lost.
 //!
-//! Four nodes, replication 3. The coordinator is no replica of the rows, so it forwards; the
-//! answers of all nodes are swallowed on their way. The client learns that the outcome is
-//! unknown, and nothing may be done twice behind its back.
+//! Four nodes, replication factor 3. The coordinator is not a replica, so it forwards the write.
+//! The proxies drop all responses between nodes. The client must learn that the outcome is unknown,
+//! and the write must not be applied twice.
 
 use anyhow::{Context as _, Result, ensure};
 use ring::{HostId, Placement, Strategy, Token};
@@ -13,7 +13,7 @@ use starling_tests::{Cluster, Consistency, Reply, admin, log};
 use super::{Seen, seen};
 
 const WRITE_TIMEOUT: i32 = 0x1100;
-/// How often an answer is lost.
+/// Number of lost responses.
 const ROUNDS: usize = 5;
 /// The node that coordinates.
 const COORDINATOR: usize = 3;
@@ -29,7 +29,7 @@ fn four_nodes(name: &str) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Keys of which the coordinator is no replica.
+/// Returns keys that the coordinator does not replicate.
 fn foreign_keys(cluster: &Cluster) -> Result<Vec<i32>> {
     let coordinator = cluster.nodes()[COORDINATOR].address();
     let ring = admin::ring(coordinator)?;
@@ -40,12 +40,12 @@ fn foreign_keys(cluster: &Cluster) -> Result<Vec<i32>> {
         !placement.replicas(partition).contains(&me)
     };
     let keys: Vec<_> = (0..1_000).filter(is_foreign).take(ROUNDS).collect();
-    ensure!(keys.len() == ROUNDS, "a fourth of all keys is foreign");
+    ensure!(keys.len() == ROUNDS, "too few keys avoid the coordinator");
     Ok(keys)
 }
 
-/// Writes a row through the coordinator while no node is heard; `meanwhile` runs before the
-/// coordinator gives up.
+/// Writes a row while all internode responses are dropped. `meanwhile` runs before the coordinator
+/// times out.
 fn write_unheard(
     cluster: &Cluster,
     key: i32,
@@ -63,22 +63,22 @@ fn write_unheard(
     cluster.links().heal();
     match reply? {
         Reply::Refused(refusal) => assert_eq!(refusal.code, WRITE_TIMEOUT, "{refusal:?}"),
-        reply => anyhow::bail!("an answer that nobody can have given: {reply:?}"),
+        reply => anyhow::bail!("expected a write timeout, got {reply:?}"),
     }
     Ok(())
 }
 
-/// Makes sure that every node sees every other alive and has a connection to it: a handshake that
-/// nobody hears would keep the write from its replica, and so would a replica that feels alone.
+/// Ensures that all nodes are connected and see each other as live. A dropped handshake, or a
+/// replica that sees its peers as down, would prevent the write.
 fn meet(cluster: &Cluster, key: i32) -> Result<()> {
     let select = format!("SELECT v FROM app.t WHERE k = {key}");
     for node in cluster.nodes() {
-        settle("the nodes to meet", || node.client()?.rows_at(&select, Consistency::All))?;
+        settle("the nodes to connect", || node.client()?.rows_at(&select, Consistency::All))?;
     }
     Ok(())
 }
 
-/// What all replicas together hold.
+/// Reads a row at ALL.
 fn look(cluster: &Cluster, key: i32) -> Result<Seen> {
     let select = format!("SELECT context(), sibling_count(), v FROM app.t WHERE k = {key}");
     settle("all replicas to answer", || {
@@ -94,9 +94,9 @@ fn a_write_whose_acknowledgement_is_lost_leaves_no_twin() -> Result<()> {
     for key in foreign_keys(&cluster)? {
         meet(&cluster, key)?;
         write_unheard(&cluster, key, || Ok(()))?;
-        lived += look(&cluster, key)?.values.len(); // A second one would be a twin.
+        lived += look(&cluster, key)?.values.len(); // A second value would be a duplicate.
     }
-    assert_eq!(lived, ROUNDS, "each write was carried out once");
+    assert_eq!(lived, ROUNDS, "each write is applied once");
     cluster.finish()
 }
 

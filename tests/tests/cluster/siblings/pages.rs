@@ -22,7 +22,7 @@ fn lines(name: &str) -> Result<(Cluster, [Client; 3])> {
     Ok((cluster, clients))
 }
 
-/// Each page is asked of another node: a paging state is good everywhere.
+/// Each page is fetched from a different node, because a paging state is valid on all of them.
 #[test]
 fn versions_of_one_row_are_never_split_between_two_pages() -> Result<()> {
     let (cluster, mut clients) = lines("pages")?;
@@ -42,7 +42,7 @@ fn versions_of_one_row_are_never_split_between_two_pages() -> Result<()> {
                 *page.entry(rows.int(row, "c")?).or_default() += 1;
             }
             pages.push(page);
-            ensure!(pages.len() <= 100, "pages without end");
+            ensure!(pages.len() <= 100, "too many pages");
             state = rows.paging_state;
             if state.is_none() {
                 break;

@@ -1,4 +1,4 @@
-//! RETURNING answers with the row's versions after the write.
+//! RETURNING returns the row's versions after the write.
 
 use anyhow::{Context as _, Result};
 use starling_tests::Client;
@@ -6,7 +6,7 @@ use starling_tests::cql::blob_literal;
 
 use super::{column, look, set, three_nodes};
 
-/// The context that a statement answers with, once per version.
+/// Runs a statement that must return one row per version, and returns its context.
 fn context(client: &mut Client, statement: &str, versions: usize) -> Result<String> {
     let rows = client.rows(statement)?;
     assert_eq!(rows.count(), versions, "{statement}");

@@ -1,4 +1,4 @@
-//! UPDATE: a new version out of its base and the columns that the statement sets.
+//! UPDATE creates a new version from a base version and the columns that it sets.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ fn an_update_without_a_context_is_a_sibling_of_its_base() -> Result<()> {
     cluster.finish()
 }
 
-/// Where all that the context covers was replaced since, the newest version is the base.
+/// If every version that the context covers has been replaced, the newest version is the base.
 #[test]
 fn an_update_with_an_overtaken_context_is_a_sibling_of_the_newest() -> Result<()> {
     let (cluster, [mut client, ..]) = wide("overtaken")?;

@@ -1,18 +1,18 @@
-//! Scripts of statements and what they answer:
+//! The format of scripts, which list statements and their expected results:
 //!
 //! ```text
 //! SELECT k, v FROM t WHERE k = 1;
-//! --> 1 | a                            a row, its columns in order
-//! --@ c                                from here on $c is the first column of the first row
+//! --> 1 | a                            a row, with its columns in order
+//! --@ c                                sets $c to the first column of the first row
 //! INSERT INTO t (k) VALUES ('x');
-//! --! 2200 Invalid value for k         a refusal: its code and a part of its text
+//! --! 2200 Invalid value for k         an error: its code and a part of its message
 //! SELECT v FROM t;
-//! --lww> b                             a row of a table of last-write-wins, where the kinds differ
+//! --lww> b                             a row for one kind of table, if the kinds differ
 //! --siblings> a
 //! ```
 //!
-//! A statement ends at a semicolon that ends a line; one that is followed by no mark must be done and its rows
-//! are not looked at.
+//! A statement ends with a semicolon at the end of a line. A statement without a directive must
+//! succeed, and its rows are not checked.
 
 use std::fmt::Write as _;
 
@@ -26,31 +26,31 @@ pub(super) enum Kind {
     Lww,
 }
 
-/// One statement and what a script says of its answer.
+/// One statement and its expected result.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) line: usize,
     pub(super) statement: String,
     pub(super) answer: Answer,
     pub(super) remember: Option<String>,
-    /// Where a kind of tables has an answer of its own.
+    /// Expected results that are specific to a kind of table.
     of_kind: [Option<Answer>; 2],
 }
 
-/// What is said of an answer: nothing, rows, or a refusal by its code and a part of its text.
+/// An expected result: any success, specific rows, or an error code and a part of its message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) rows: Option<Vec<String>>,
     pub(super) refusal: Option<(i32, String)>,
 }
 
-/// How much of a refusal a script repeats, in characters.
+/// Maximum number of characters of an error message that a script records.
 const PHRASE_MAX: usize = 100;
 
 impl Kind {
     pub(super) const ALL: [Self; 2] = [Self::Siblings, Self::Lww];
 
-    /// As the option `conflict` has it.
+    /// Returns the value of the `conflict` option.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Siblings => "siblings",
@@ -60,14 +60,14 @@ impl Kind {
 }
 
 impl Step {
-    /// The answer that a kind of tables gives.
+    /// Returns the expected result for a kind of table.
     pub(super) fn answer_of(&self, kind: Kind) -> &Answer {
         self.of_kind[kind as usize].as_ref().unwrap_or(&self.answer)
     }
 }
 
 impl Answer {
-    /// What a reply would be in a script.
+    /// Converts a reply to an expected result.
     pub(super) fn of(reply: &Reply) -> Result<Self> {
         Ok(match reply {
             Reply::Refused(refusal) => {
@@ -98,7 +98,7 @@ impl Answer {
         Ok(())
     }
 
-    /// The marks that say this; `kind` is empty where it is that of all.
+    /// Writes the directives for this result. `kind` is empty if it applies to all kinds.
     fn write(&self, kind: &str, out: &mut String) {
         if let Some((code, text)) = &self.refusal {
             let _ = writeln!(out, "--{kind}! {code:04x} {text}");
@@ -113,7 +113,7 @@ impl Answer {
     }
 }
 
-/// Each row on a line of its own, without spaces at its end; one empty text is two quotes.
+/// Formats each row as one line without trailing spaces. An empty line becomes two quotes.
 fn lines(rows: &Rows) -> Result<Vec<String>> {
     let line = |row: String| match row.replace('\n', "\\n").trim_end() {
         "" => "''".to_owned(),
@@ -128,7 +128,7 @@ pub(super) fn read(script: &str) -> Result<Vec<Step>> {
     let mut open = String::new();
     for (at, line) in script.lines().enumerate() {
         if let Some(mark) = line.strip_prefix("--") {
-            ensure!(open.is_empty(), "line {}: a mark within a statement", at + 1);
+            ensure!(open.is_empty(), "line {}: directive inside a statement", at + 1);
             read_mark(mark, steps.last_mut()).with_context(|| format!("line {}", at + 1))?;
         } else if !line.trim().is_empty() {
             open.push_str(line);
@@ -139,11 +139,11 @@ pub(super) fn read(script: &str) -> Result<Vec<Step>> {
             steps.push(Step { line: at + 1, statement, ..Step::default() });
         }
     }
-    ensure!(open.is_empty(), "the last statement has no end");
+    ensure!(open.is_empty(), "the last statement has no semicolon");
     Ok(steps)
 }
 
-/// What stands behind two dashes: a mark of the statement before it, or a remark.
+/// Parses the text after `--`, which is a directive for the previous statement or a comment.
 fn read_mark(mark: &str, step: Option<&mut Step>) -> Result<()> {
     let own = |kind: &Kind| mark.strip_prefix(kind.name()).filter(|mark| is_answer(mark));
     let kind = Kind::ALL.into_iter().find(|kind| own(kind).is_some());
@@ -153,7 +153,7 @@ fn read_mark(mark: &str, step: Option<&mut Step>) -> Result<()> {
     if !is_answer(mark) && sign != "@" {
         return Ok(());
     }
-    let step = step.context("no statement stands before this mark")?;
+    let step = step.context("no statement precedes this directive")?;
     let answer = match kind {
         Some(kind) => step.of_kind[kind as usize].get_or_insert_default(),
         None => &mut step.answer,
@@ -174,7 +174,7 @@ fn is_answer(mark: &str) -> bool {
     mark.starts_with(['>', '!'])
 }
 
-/// A script with other answers: those of each step for each kind of tables, or none where it has no lasting one.
+/// Rewrites a script with new results for each step and kind. Unstable results are omitted.
 pub(super) fn with_answers(script: &str, answers: &[[Option<Answer>; 2]]) -> Result<String> {
     let steps = read(script)?;
     let mut out = String::new();

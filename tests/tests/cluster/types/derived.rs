@@ -95,7 +95,7 @@ async fn structs_of_the_scylla_driver_are_rows_and_user_defined_types() -> Resul
     session.batch(&batch, &people()).await?;
     assert_eq!(read(&session).await?, people());
 
-    // Who knows the type of before goes on writing it, with the statement that it has.
+    // A client with the old type definition can keep writing with its prepared statement.
     session.query_unpaged("ALTER TYPE rust.phone ADD extension int", ()).await?;
     session.execute_unpaged(&insert, &people()[0]).await?;
     assert_eq!(read(&session).await?, people());

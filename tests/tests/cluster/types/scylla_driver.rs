@@ -29,16 +29,16 @@ const MANY: i32 = 70_000;
 type Triple = (Option<i32>, Option<String>, Option<f64>);
 type Deep = (Option<i8>, Option<(Option<String>, Option<Vec<u8>>)>, Option<Vec<i32>>);
 
-/// A driver, and a client that sees the bytes.
+/// A driver session, and a test client that sees the raw bytes.
 struct Trip {
     session: Session,
     client: Client,
-    /// What stands behind CREATE TABLE.
+    /// The CREATE TABLE suffix.
     options: &'static str,
     tables: usize,
 }
 
-/// A value of the driver that borrows from no answer.
+/// A driver value that does not borrow from a response.
 trait Driven: SerializeValue + for<'f, 'm> DeserializeValue<'f, 'm> {}
 impl<T: SerializeValue + for<'f, 'm> DeserializeValue<'f, 'm>> Driven for T {}
 
@@ -52,7 +52,7 @@ impl Trip {
         Ok(Self { session, client: cluster.nodes()[0].client()?, options, tables: 0 })
     }
 
-    /// Null and these values, in a table with a column of this type.
+    /// Round-trips null and `values` through a column of type `kind`.
     async fn of<T: Driven>(&mut self, kind: &str, values: &[T]) -> Result<()> {
         self.run(kind, values).await.with_context(|| kind.to_owned())
     }
@@ -73,7 +73,7 @@ impl Trip {
         ensure!(cell(&mut self.client, &format!("SELECT v FROM {table} WHERE k = -1"))?.is_none());
         for (key, value) in (0_i32..).step_by(2).zip(values) {
             let encoded = encoded(value, &theirs)?.context("a value is not null")?;
-            // A collection that is not frozen has no empty value.
+            // An empty non-frozen collection reads as null.
             let is_null = kind.is_unfrozen_collection() && encoded == [0; 4];
             let wanted = (!is_null).then_some(encoded);
             self.session.execute_unpaged(&insert, (key, value)).await?;
@@ -98,7 +98,7 @@ impl Trip {
     }
 }
 
-/// What the driver encodes; none for null.
+/// Returns the driver's encoding of a value, or `None` for null.
 fn encoded<T: SerializeValue>(value: &T, kind: &ColumnType<'_>) -> Result<Option<Vec<u8>>> {
     let mut out = Vec::new();
     value.serialize(kind, CellWriter::new(&mut out))?;
