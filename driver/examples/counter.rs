@@ -6,7 +6,7 @@
 //!
 //! With a playground running: `cargo run --release --example counter [HOST]`.
 
-#![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
+#![expect(clippy::print_stdout, reason = "examples print their results")]
 
 use std::collections::BTreeMap;
 use std::error::Error;

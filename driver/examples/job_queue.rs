@@ -11,7 +11,7 @@
 //!
 //! With a playground running: `cargo run --release --example job_queue [HOST]`.
 
-#![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
+#![expect(clippy::print_stdout, reason = "examples print their results")]
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -72,7 +72,7 @@ async fn main() -> Outcome<()> {
         done += jobs?;
     }
     println!("{JOBS} jobs were done {done} times");
-    assert_eq!(done, JOBS, "each once, for no worker outlived its claim");
+    assert_eq!(done, JOBS, "each job runs once, because no claim expired");
     Ok(())
 }
 
@@ -158,7 +158,7 @@ async fn ids(session: &Session) -> Outcome<BTreeSet<i32>> {
     Ok(ids)
 }
 
-#[expect(clippy::disallowed_methods, reason = "a claim ends by the clock")]
+#[expect(clippy::disallowed_methods, reason = "claims expire by wall-clock time")]
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -6,7 +6,7 @@
 //!
 //! With a playground running: `cargo run --release --example session_handover [HOST]`.
 
-#![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
+#![expect(clippy::print_stdout, reason = "examples print their results")]
 
 use std::error::Error;
 use std::process::Command;

@@ -7,7 +7,7 @@
 //!
 //! With a playground running: `cargo run --release --example shopping_cart [HOST]`.
 
-#![expect(clippy::print_stdout, reason = "an example prints for the person who runs it")]
+#![expect(clippy::print_stdout, reason = "examples print their results")]
 
 use std::error::Error;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("{} versions are left", versions.len());
     let cart = versions.resolve(&joined()).unwrap_or_default();
     println!("{} items: {:?}", cart.items.len(), cart.items.iter().collect::<Vec<_>>());
-    assert_eq!(cart.items.len(), 4 * (ITEMS_EACH - 1), "one of each was put back");
+    assert_eq!(cart.items.len(), 4 * (ITEMS_EACH - 1), "each shopper removed one item");
     Ok(())
 }
 
@@ -65,7 +65,7 @@ async fn shop(session: Arc<Session>, name: &str) -> Result<(), TableError> {
         let put_in = |cart: &mut Cart| cart.items.insert(item(number));
         let left = cart.change(joined(), put_in).await?;
         if left.is_conflict() {
-            println!("{name} left {} versions to be joined", left.len());
+            println!("{name} left {} siblings to be merged", left.len());
         }
     }
     cart.change(joined(), |cart: &mut Cart| cart.items.remove(&item(0))).await?;

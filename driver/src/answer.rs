@@ -114,13 +114,13 @@ pub struct Row {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The result has no such column.
-    #[error("the answer has no column {name}")]
+    #[error("the result has no column {name}")]
     NoColumn {
         /// The name or the zero-based index.
         name: String,
     },
     /// The column's type is not supported. [`Row::raw`] still returns its bytes.
-    #[error("column {column} is of a type that is not known")]
+    #[error("column {column} has an unsupported type")]
     UnknownType {
         /// The column.
         column: String,

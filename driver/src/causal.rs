@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! write  ──> context ──┐                        the latest context of each row
-//! read   ──> context ──┼──> memory ──> SELECT … USING CONTEXT ?    never returns an older state
+//! read   ──> context ──┼──> memory ──> SELECT … USING CONTEXT ?    never an older state
 //! token  ──────────────┘       └────> token, for another process
 //! ```
 //!

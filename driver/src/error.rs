@@ -32,7 +32,7 @@ use crate::request::ours;
 #[non_exhaustive]
 pub enum ConnectError {
     /// No contact point was given.
-    #[error("no node to connect to was named")]
+    #[error("no contact point was given")]
     NoContact,
     /// No contact point resolves to an address.
     #[error("{hosts}: no such host")]
@@ -57,7 +57,7 @@ pub enum ConnectError {
         error: Box<ServerError>,
     },
     /// A node was reached, but its cluster metadata could not be read.
-    #[error("{hosts}: cannot learn of the cluster: {why}")]
+    #[error("{hosts}: cannot read the cluster metadata: {why}")]
     Metadata {
         /// The contact points.
         hosts: String,
@@ -118,7 +118,7 @@ fn refusal(theirs: &ConnectionPoolError) -> Option<ServerError> {
         ConnectionSetupRequestErrorKind::MissingAuthentication => Some(ServerError {
             node: None,
             kind: ServerErrorKind::Authentication,
-            message: "the cluster asks for a user and a password".to_owned(),
+            message: "the cluster requires a user name and a password".to_owned(),
         }),
         _ => None,
     }
@@ -147,7 +147,7 @@ pub enum BindError {
         given: usize,
     },
     /// The marker's type is not supported, so only raw bytes can be bound to it.
-    #[error("the type of bind marker {marker} is not known")]
+    #[error("bind marker {marker} has an unsupported type")]
     UnknownType {
         /// The marker's name.
         marker: String,
@@ -189,7 +189,7 @@ pub enum ExecuteError {
         why: String,
     },
     /// The connection broke before the response arrived. A write may have been applied.
-    #[error("connection{} lost before the answer: {why}", shown_node(*.node, " to "))]
+    #[error("connection{} lost before the response: {why}", shown_node(*.node, " to "))]
     Lost {
         /// The node that the request was sent to.
         node: Option<SocketAddr>,
@@ -197,7 +197,7 @@ pub enum ExecuteError {
         why: String,
     },
     /// The client timed out waiting for the response. A write may have been applied.
-    #[error("no answer{} within {waited:?}", shown_node(*.node, " from "))]
+    #[error("no response{} within {waited:?}", shown_node(*.node, " from "))]
     Silent {
         /// The last node that was tried.
         node: Option<SocketAddr>,
@@ -205,7 +205,7 @@ pub enum ExecuteError {
         waited: Duration,
     },
     /// The response could not be decoded. A write may have been applied.
-    #[error("malformed answer: {why}")]
+    #[error("malformed response: {why}")]
     Malformed {
         /// What is wrong.
         why: String,
@@ -223,7 +223,7 @@ pub enum ExecuteError {
         why: String,
     },
     /// The schema change was applied, but the wait for schema agreement failed.
-    #[error("the change is made, but not all nodes show it yet: {why}")]
+    #[error("the schema change was applied, but not all nodes have it yet: {why}")]
     NotAgreed {
         /// The last error that the client saw.
         why: String,
@@ -496,7 +496,8 @@ impl fmt::Display for ServerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.kind, self.message)?;
         let Some(counts) = self.kind.counts() else { return Ok(()) };
-        let lives_on = if self.kind.may_have_applied() { "; the write may live on" } else { "" };
+        let lives_on =
+            if self.kind.may_have_applied() { "; the write may have been applied" } else { "" };
         write!(f, " ({counts}{}{lives_on})", shown_node(self.node, "; asked "))
     }
 }

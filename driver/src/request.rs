@@ -315,7 +315,7 @@ pub(crate) fn serial(level: Consistency) -> Option<SerialConsistency> {
 
 /// Converts a consistency level from the `scylla` type.
 pub(crate) fn ours(level: Theirs) -> Consistency {
-    Consistency::from_code(level as u16).expect("both name the levels of the protocol")
+    Consistency::from_code(level as u16).expect("both enums use the protocol's level codes")
 }
 
 #[cfg(test)]

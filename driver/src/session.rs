@@ -154,7 +154,7 @@ impl Session {
     /// ```
     pub fn consistency(&self) -> Consistency {
         let code = self.level.load(Ordering::Relaxed);
-        Consistency::from_code(code).expect("only codes of levels are stored")
+        Consistency::from_code(code).expect("only valid level codes are stored")
     }
 
     /// Sets the default consistency level.

@@ -84,7 +84,7 @@ enum BenchError {
     #[error(transparent)]
     Connect(#[from] ConnectError),
     /// The tables could not be created.
-    #[error("cannot make the tables: {0}")]
+    #[error("cannot create the tables: {0}")]
     Prepare(#[from] ExecuteError),
     /// The rows could not be written.
     #[error("cannot fill the tables: {why}")]
@@ -94,7 +94,8 @@ enum BenchError {
     },
     /// A sibling workload was combined with `--plain`.
     #[error(
-        "{workload}: needs a table of siblings, which --plain leaves out; choose others by --workload"
+        "{workload}: needs a siblings table, which --plain disables; choose other workloads with \
+         --workload"
     )]
     NotPlain {
         /// The workload.
@@ -171,7 +172,7 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
         let done =
             runtime.block_on(load.run(*workload, pace, Duration::from_secs(args.seconds.into())));
         if done.times.count() == 0 {
-            let why = done.failure.unwrap_or_else(|| "none was answered in time".to_owned());
+            let why = done.failure.unwrap_or_else(|| "no response arrived in time".to_owned());
             return Err(BenchError::AllFailed { workload: *workload, why });
         }
         let after = nodes.iter().map(|node| spent(node));

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 /// The monotonic clock.
-#[expect(clippy::disallowed_methods, reason = "a person wants to know how long a statement took")]
+#[expect(clippy::disallowed_methods, reason = "the shell reports how long statements take")]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }

@@ -123,10 +123,10 @@ pub(crate) enum Show {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CommandError {
     /// The consistency level is unknown.
-    #[error("{0}; there are {levels}", levels = levels())]
+    #[error("{0}; expected one of {levels}", levels = levels())]
     Level(#[from] UnknownConsistency),
     /// A serial level was given where a regular one is needed, or the reverse.
-    #[error("{level} is not a level of {of} statements")]
+    #[error("{level} is not a valid level for {of} statements")]
     OtherLevel {
         /// The level.
         level: Consistency,

@@ -76,10 +76,10 @@ impl CopyCommand {
         let (way, skipped) = (self.way.word(), &self.options.skip_columns);
         let mut more = String::new();
         if self.options.spelling != Spelling::default() {
-            write!(more, ", {:?}", self.options.spelling).expect("a string takes everything");
+            write!(more, ", {:?}", self.options.spelling).expect("writing to a String cannot fail");
         }
         if let Some(encoding) = self.options.encoding {
-            write!(more, ", {}", encoding.name()).expect("a string takes everything");
+            write!(more, ", {}", encoding.name()).expect("writing to a String cannot fail");
         }
         let (table, id, columns) = (table.shown(), table.id, layout.names().collect::<Vec<_>>());
         format!(
@@ -115,15 +115,15 @@ fn said(imported: &Imported, copy: &CopyCommand, table: &Table) -> Result<String
     let Imported { rate, outcome, error_file, first_failure } = imported;
     let failed = outcome.malformed + outcome.failed;
     let parts = [
-        (outcome.there, "there already"),
-        (outcome.beside, "keys with versions beside those there, for their contexts do not hold"),
-        (outcome.doubled, "there more than once, for a write that was not answered came late"),
-        (outcome.again, "written again after no answer: they may be there twice"),
+        (outcome.there, "already present"),
+        (outcome.beside, "keys now have siblings, because their contexts were rejected"),
+        (outcome.doubled, "duplicated, because an unacknowledged write was applied late"),
+        (outcome.again, "rewritten after an unacknowledged write: they may be duplicated"),
         (failed, "failed"),
     ];
     let mut text = rate.to_string();
     for (count, what) in parts.iter().filter(|(count, _)| *count > 0) {
-        write!(text, "; {count} {what}").expect("a string takes everything");
+        write!(text, "; {count} {what}").expect("writing to a String cannot fail");
     }
     if failed == 0 {
         return Ok(text);

@@ -24,88 +24,91 @@ pub(crate) const COMMANDS: &[Topic] = &[
     topic(
         &["CAPTURE"],
         "CAPTURE ['file'|OFF]",
-        "writes results to the end of a file instead of the screen, until CAPTURE OFF",
+        "appends results to a file instead of printing them, until CAPTURE OFF",
     ),
     topic(
         &["CAUSAL"],
         "CAUSAL [ON|OFF]",
-        "whether writes carry the context of the row as it was last seen here, so that they replace \
-         what was seen and nothing else",
+        "shows or sets whether writes carry the causal context of the row as this shell last saw \
+         it, so that they replace exactly the versions that you have seen",
     ),
-    topic(&["CLEAR", "CLS"], "CLEAR", "empties the screen"),
+    topic(&["CLEAR", "CLS"], "CLEAR", "clears the screen"),
     topic(
         &["CONSISTENCY"],
         "CONSISTENCY [level]",
-        "shows or sets how many replicas statements wait for: ANY, ONE, TWO, THREE, QUORUM, ALL, \
-         LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM; for one statement write USING CONSISTENCY behind it",
+        "shows or sets the consistency level (how many replicas a statement waits for): ANY, ONE, \
+         TWO, THREE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM; to set it for one \
+         statement, add USING CONSISTENCY",
     ),
     topic(
         &["COPY"],
         "COPY table [(columns)] TO|FROM 'file' [WITH option = value AND …];",
-        "writes the rows of a table to a file, or the rows of a file to a table",
+        "exports a table to a file (TO), or imports a file into a table (FROM)",
     ),
     topic(
         &["DESCRIBE", "DESC"],
         "DESCRIBE CLUSTER | [FULL] SCHEMA | KEYSPACES | [ONLY] KEYSPACE [name] | TABLES | TABLE name \
          | INDEX name | MATERIALIZED VIEW name | TYPES | TYPE name | FUNCTIONS | FUNCTION name | \
          AGGREGATES | AGGREGATE name | name [WITH INTERNALS]",
-        "lists what there is, or shows the statements that would make it",
+        "lists schema objects, or shows their CREATE statements",
     ),
     topic(
         &["ELAPSED", "\\TIMING"],
         "ELAPSED [ON|OFF]",
-        "whether every statement says how long it took; without it, those with rows do; \\timing is \
-         the same",
+        "turns the display of each statement's elapsed time on or off, or toggles it; by default \
+         it is shown on a terminal; \\timing is an alias",
     ),
-    topic(&["EXIT", "QUIT", "\\Q"], "EXIT", "leaves the shell; so do QUIT and Ctrl-D"),
+    topic(&["EXIT", "QUIT", "\\Q"], "EXIT", "exits the shell, as do QUIT and Ctrl-D"),
     topic(
         &["EXPAND", "\\X"],
         "EXPAND [ON|OFF|AUTO]",
-        "whether rows are printed one column a line; AUTO does so for rows that are too wide for the \
-         screen; \\x alone turns it on or off",
+        "shows or sets whether rows are printed one column per line; AUTO does so for rows that \
+         are too wide for the screen; \\x alone toggles it",
     ),
     topic(
         &["HELP", "?", "\\?"],
         "HELP [topic]",
-        "says what there is, or what a command or statement does",
+        "lists the help topics, or explains a command or statement",
     ),
-    topic(&["HISTORY"], "HISTORY [n]", "lists what was entered last; Ctrl-R searches in it"),
+    topic(&["HISTORY"], "HISTORY [n]", "lists recent input; Ctrl-R searches the history"),
     topic(
         &["LOGIN"],
         "LOGIN user [password]",
-        "would make you another user; not supported yet, for there are no roles",
+        "switches to another user; not supported yet, because there are no roles",
     ),
     topic(
         &["PAGING"],
         "PAGING [ON|OFF|n]",
-        "how many rows come at a time; before the next ones the shell waits: Enter shows them, /text \
-         searches, q stops",
+        "shows or sets the page size; the shell pauses after each page: Enter shows the next one, \
+         /text searches, q stops",
     ),
     topic(
         &["SERIAL CONSISTENCY", "SERIAL"],
         "SERIAL CONSISTENCY [SERIAL|LOCAL_SERIAL]",
-        "shows or sets the level of conditional statements, which are not supported yet",
+        "shows or sets the consistency level of conditional statements, which are not supported \
+         yet",
     ),
     topic(
         &["SHOW"],
         "SHOW TABLES | KEYSPACES | VERSION | HOST | SESSION id | REPLICAS token [keyspace] | SIBLINGS \
          table key | RING | HINTS | REPAIR",
-        "shows the tables, the keyspaces, versions, the node that answers, a traced request, the \
-         nodes that hold a token, all versions of a row, who owns which partition, which nodes have missed rows, how far replicas \
-         are compared",
+        "shows, respectively: the tables, the keyspaces, the software versions, the coordinator, \
+         a request trace, the replicas of a token, all versions of a row, the owner of each ring \
+         partition, the pending hints, or the progress of anti-entropy repair",
     ),
-    topic(&["SOURCE", "\\I"], "SOURCE 'file'", "runs the statements and commands of a file"),
+    topic(&["SOURCE", "\\I"], "SOURCE 'file'", "runs the statements and commands in a file"),
     topic(
         &["TRACING"],
         "TRACING [ON|OFF]",
-        "whether each statement is followed by what the nodes did for it, and when",
+        "shows or sets whether each statement is followed by a trace of the steps that the nodes \
+         took to execute it",
     ),
-    topic(&["UNICODE"], "UNICODE", "says how text is encoded"),
+    topic(&["UNICODE"], "UNICODE", "shows the text encoding"),
     topic(
         &["\\D", "\\DT", "\\L"],
         "\\d [name]",
-        "lists the tables, or describes one; \\dt lists tables, \\l keyspaces, both with or without a \
-         name; in names * stands for any text and ? for one character",
+        "lists the tables, or describes one; \\dt lists tables and \\l lists keyspaces, \
+         optionally filtered by name; in names, * matches any text and ? matches one character",
     ),
     topic(
         &["\\E"],
@@ -135,43 +138,45 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     topic(
         &["ALTER TYPE"],
         "ALTER TYPE name ADD field type | RENAME field TO field [AND …];",
-        "changes the fields of a user-defined type; values that are stored have null for a new one",
+        "changes the fields of a user-defined type; a new field is null in existing values",
     ),
     topic(
         &["BATCH", "BEGIN", "APPLY"],
         "BEGIN [UNLOGGED] BATCH insert; update; delete; … APPLY BATCH;",
-        "sends several writes at once, which all happen or none unless it is UNLOGGED; a batch \
-         answers nothing, so the shell forgets the contexts of its rows",
+        "sends several writes at once; unless the batch is UNLOGGED, either all of them are \
+         applied or none; a batch returns no rows, so the shell forgets the contexts of the rows \
+         that it writes",
     ),
     topic(
         &["CREATE KEYSPACE"],
         "CREATE KEYSPACE [IF NOT EXISTS] name WITH replication = {'class': 'SimpleStrategy', \
          'replication_factor': n} [AND conflict = 'siblings'|'lww'] [AND sloppy_quorum = true|false];",
-        "makes a keyspace, whose rows have n replicas",
+        "creates a keyspace with n replicas of each row",
     ),
     topic(
         &["CREATE TABLE"],
         "CREATE TABLE [IF NOT EXISTS] name (column type [STATIC], …, PRIMARY KEY ((partition key), \
          clustering key)) [WITH conflict = 'siblings'|'lww' AND CLUSTERING ORDER BY (column DESC) AND …];",
-        "makes a table; with siblings it keeps concurrent writes until a client that has read them \
-         writes again, with lww the last write wins",
+        "creates a table; with 'siblings' it keeps concurrent writes until a client reads them \
+         and writes again; with 'lww' the last write wins",
     ),
     topic(
         &["CREATE TYPE"],
         "CREATE TYPE [IF NOT EXISTS] name (field type, …);",
-        "makes a user-defined type, whose values are written {field: value, …}",
+        "creates a user-defined type, whose values are written {field: value, …}",
     ),
     topic(
         &["DELETE"],
         "DELETE [column, …] FROM table [USING CONTEXT blob AND …] WHERE relations [RETURNING *];",
-        "removes rows, or columns of them; with a context, only the versions that it covers",
+        "deletes rows or columns; with a context, deletes only the versions that the context \
+         covers",
     ),
     topic(
         &["DROP KEYSPACE"],
         "DROP KEYSPACE [IF EXISTS] name;",
-        "removes a keyspace with its tables",
+        "removes a keyspace and all its tables",
     ),
-    topic(&["DROP TABLE"], "DROP TABLE [IF EXISTS] name;", "removes a table with its rows"),
+    topic(&["DROP TABLE"], "DROP TABLE [IF EXISTS] name;", "removes a table and all its rows"),
     topic(
         &["DROP TYPE"],
         "DROP TYPE [IF EXISTS] name;",
@@ -181,15 +186,15 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         &["INSERT"],
         "INSERT INTO table (column, …) VALUES (value, …) | JSON 'text' [USING CONTEXT blob AND TTL n \
          AND …] [RETURNING *];",
-        "writes a row: a new version of it, which replaces those that the context covers",
+        "writes a new version of a row, which replaces the versions that the context covers",
     ),
     topic(
         &["SELECT"],
         "SELECT [JSON] [DISTINCT] columns FROM table [WHERE relations] [GROUP BY …] [ORDER BY …] \
          [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING] [USING CONSISTENCY level AND CONTEXT \
          blob];",
-        "reads rows, every living version of each; context(), sibling_count(), writetime() and \
-         writenode() can be selected",
+        "reads rows, returning one result row for each live version; context(), sibling_count(), \
+         writetime() and writenode() can be selected",
     ),
     topic(
         &["TRUNCATE"],
@@ -200,9 +205,10 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         &["UPDATE"],
         "UPDATE table [USING CONTEXT blob AND TTL n AND …] SET column = value, … WHERE relations \
          [RETURNING *];",
-        "writes columns of a row and leaves the others as they are in the version that it follows",
+        "writes some columns of a row; the others keep their values from the version that the \
+         write replaces",
     ),
-    topic(&["USE"], "USE keyspace;", "sets the keyspace of tables that are named without one"),
+    topic(&["USE"], "USE keyspace;", "sets the keyspace for unqualified table names"),
 ];
 
 /// Topics that are neither commands nor statements.
@@ -210,22 +216,22 @@ const OTHERS: &[Topic] = &[
     topic(
         &["SIBLINGS", "CONTEXT", "CONTEXTS"],
         "SELECT context(), …;  … USING CONTEXT blob;  CAUSAL [ON|OFF];  SHOW SIBLINGS table key",
-        "two writes that did not know of each other leave two versions of a row, its siblings. To \
-         resolve them read the row and write it again: the context of what was read says which \
-         versions the write replaces. The shell remembers contexts and sends them",
+        "concurrent writes to a row leave several versions of it, called siblings. To resolve \
+         them, read the row and write it again: the causal context from the read determines which \
+         versions the write replaces. The shell stores and sends contexts for you",
     ),
     topic(
         &["TYPES"],
         "ascii bigint blob boolean date decimal double duration float inet int list<t> map<t, u> \
          set<t> smallint text time timestamp timeuuid tinyint tuple<t, …> uuid varchar varint \
          vector<t, n> frozen<t>",
-        "the types that columns can have; CREATE TYPE makes more",
+        "the built-in column types; CREATE TYPE adds user-defined types",
     ),
     topic(
         &["KEYS", "EDITING"],
         "Tab  Ctrl-R  Ctrl-C  Ctrl-D  Up  Right",
-        "complete the word; search the history; cancel the line or the running statement; leave; \
-         go back in the history; accept the hint",
+        "Tab completes a word; Ctrl-R searches the history; Ctrl-C cancels the line or the \
+         running statement; Ctrl-D exits; Up recalls earlier input; Right accepts the suggestion",
     ),
 ];
 
@@ -249,7 +255,7 @@ pub(crate) fn help(asked: &str) -> Option<String> {
 /// Returns the help for FUNCTIONS, or for the function with this upper-case name.
 fn functions(asked: &str) -> Option<String> {
     if asked == "FUNCTIONS" {
-        let mut text = String::from("Functions; HELP and a name says what it takes:\n");
+        let mut text = String::from("Functions (type HELP and a name for its arguments):\n");
         list(&mut text, FUNCTIONS.iter().map(|function| function.name));
         return Some(text.trim_end().to_owned());
     }
@@ -260,17 +266,17 @@ fn functions(asked: &str) -> Option<String> {
 }
 
 fn overview() -> String {
-    let mut text = String::from("Commands, which end with their line, COPY with a semicolon:\n");
+    let mut text = String::from("Shell commands (no semicolon needed, except for COPY):\n");
     let is_of_psql = |name: &&str| name.starts_with('\\');
     list(&mut text, COMMANDS.iter().map(|topic| topic.names[0]).filter(|name| !is_of_psql(name)));
-    text.push_str("Commands as in psql:\n");
+    text.push_str("psql-style commands:\n");
     let names = COMMANDS.iter().flat_map(|topic| topic.names.iter().copied());
     let mut names: Vec<String> = names.filter(is_of_psql).map(str::to_ascii_lowercase).collect();
     names.sort();
     list(&mut text, names.iter().map(String::as_str));
-    text.push_str("Statements, which end with a semicolon and may span lines:\n");
+    text.push_str("CQL statements (end with a semicolon, may span lines):\n");
     list(&mut text, STATEMENTS.iter().map(|topic| topic.names[0]));
-    text.push_str("Also: HELP SIBLINGS, TYPES, FUNCTIONS or KEYS. HELP and a name says more.");
+    text.push_str("Type HELP and a name for details. Also: SIBLINGS, TYPES, FUNCTIONS, KEYS.");
     text
 }
 
@@ -297,12 +303,13 @@ fn list<'a>(text: &mut String, names: impl Iterator<Item = &'a str>) {
     let mut line = String::from(" ");
     for name in names {
         if line.len() + name.len() + 2 > WIDTH {
-            writeln!(text, "{}", line.trim_end_matches(' ')).expect("a string takes everything");
+            writeln!(text, "{}", line.trim_end_matches(' '))
+                .expect("writing to a String cannot fail");
             line = String::from(" ");
         }
-        write!(line, " {name} ").expect("a string takes everything");
+        write!(line, " {name} ").expect("writing to a String cannot fail");
     }
-    writeln!(text, "{}", line.trim_end()).expect("a string takes everything");
+    writeln!(text, "{}", line.trim_end()).expect("writing to a String cannot fail");
 }
 
 #[cfg(test)]
@@ -317,7 +324,7 @@ mod tests {
         for topic in COMMANDS.iter().filter(|topic| topic.names[0] != "COPY") {
             for name in topic.names {
                 let is_command = Command::parse(name).is_some();
-                assert!(is_command, "{name} is no command");
+                assert!(is_command, "{name} is not a command");
                 assert!(help(name).is_some(), "{name}");
             }
         }

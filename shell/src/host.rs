@@ -19,13 +19,13 @@ pub(crate) enum HostError {
     #[error("no host before the port")]
     NoName,
     /// The port is invalid.
-    #[error("{port:?} is not a port")]
+    #[error("invalid port {port:?}")]
     Port {
         /// The text after the colon.
         port: String,
     },
     /// A bracketed IPv6 address is not closed, or is followed by something other than a port.
-    #[error("[address]:port is not closed")]
+    #[error("invalid IPv6 host: expected [address] or [address]:port")]
     Open,
 }
 

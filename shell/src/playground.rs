@@ -69,7 +69,7 @@ enum PlaygroundError {
     #[error(transparent)]
     Place(#[from] PlaceError),
     /// A node exited before it was ready.
-    #[error("{node} ended with {status}; the end of {log}:\n{tail}", log = log.display())]
+    #[error("{node} exited with {status}; the end of {log}:\n{tail}", log = log.display())]
     Ended {
         /// The node's address.
         node: String,

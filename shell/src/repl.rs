@@ -266,7 +266,7 @@ impl<'a> Talk<'a> {
             // Pad to the width of the main prompt, so that the lines align.
             format!("{:>width$}", "-> ", width = prompt.chars().count())
         };
-        let editor = self.editor.as_mut().expect("a terminal has one");
+        let editor = self.editor.as_mut().expect("an interactive shell has an editor");
         Ok(match editor.read(&prompt, begun, names)? {
             Entry::End if !begun.is_empty() => Entry::Cancelled,
             entry => entry,

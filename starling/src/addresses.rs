@@ -31,7 +31,9 @@ pub(crate) async fn moved(listen: &ListenConfig) {
         let found = tokio::task::spawn_blocking(move || of(&name)).await;
         let now = listen.moved_to(found.unwrap_or_default());
         if let Some(address) = now.filter(|_| now == before) {
-            tracing::warn!("this node has moved to {address}: restarting to tell the cluster");
+            tracing::warn!(
+                "this node has moved to {address}: restarting to announce the new address"
+            );
             return;
         }
         before = now;

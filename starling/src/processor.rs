@@ -15,7 +15,7 @@ const USED: &[(&str, bool)] = &[
 ];
 
 /// A pointer to the build instructions.
-const README: &str = "docs/performance.md says how to build it";
+const README: &str = "see docs/performance.md for build instructions";
 
 /// Returns an error message if this CPU cannot run the binary. Returns `None` if it can, or if its
 /// features are unknown.
@@ -32,7 +32,7 @@ pub(crate) fn refusal() -> Option<String> {
 pub(crate) fn warning() -> Option<String> {
     let is_slow = cfg!(target_arch = "x86_64") && USED.iter().any(|(_, is_used)| !is_used);
     is_slow.then(|| {
-        format!("built without the processor's instructions for checksums, so slower: {README}")
+        format!("this build does not use the CPU's checksum instructions and is slower: {README}")
     })
 }
 

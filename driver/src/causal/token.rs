@@ -56,10 +56,10 @@ pub struct Token(Vec<Seen>);
 #[non_exhaustive]
 pub enum TokenError {
     /// The text does not consist of pairs of hexadecimal digits.
-    #[error("a token is written in pairs of hexadecimal digits")]
+    #[error("invalid token: expected pairs of hexadecimal digits")]
     Digits,
     /// This client does not support the token's format version.
-    #[error("a token of version {version} is not known here")]
+    #[error("unsupported token version {version}")]
     Version {
         /// The version.
         version: u8,
@@ -167,7 +167,7 @@ fn put(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 fn length(length: usize) -> u32 {
-    u32::try_from(length).expect("keys and contexts come in frames, which are smaller")
+    u32::try_from(length).expect("keys and contexts fit in a protocol frame")
 }
 
 impl fmt::Display for Token {

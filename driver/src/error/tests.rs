@@ -42,8 +42,8 @@ fn a_write_timeout_says_that_the_write_may_live_on() {
     );
     assert_eq!(
         error.to_string(),
-        "Write timeout: too few acknowledgements (QUORUM: 1 of 2 replicas answered; \
-         asked 127.0.0.1:9042; the write may live on)"
+        "Write timeout: too few acknowledgements (QUORUM: 1 of 2 replicas answered; asked \
+         127.0.0.1:9042; the write may have been applied)"
     );
     assert!(error.may_have_applied());
 }
@@ -67,7 +67,7 @@ fn a_read_timeout_says_nothing_of_writes() {
 fn silence_of_the_node_leaves_the_outcome_open() {
     let waited = Duration::from_secs(3);
     let error = ExecuteError::new(None, ExecutionError::RequestTimeout(waited));
-    assert_eq!(error.to_string(), "no answer within 3s");
+    assert_eq!(error.to_string(), "no response within 3s");
     assert!(error.may_have_applied());
 }
 

@@ -104,7 +104,7 @@ impl<V: Ord> Union for BTreeSet<V> {
     }
 }
 
-#[expect(clippy::disallowed_types, reason = "an application may keep its sets in one")]
+#[expect(clippy::disallowed_types, reason = "applications may use a HashSet")]
 impl<V: Eq + std::hash::Hash, S: std::hash::BuildHasher> Union for std::collections::HashSet<V, S> {
     fn unite(&mut self, other: Self) {
         self.extend(other);

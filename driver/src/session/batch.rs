@@ -87,7 +87,7 @@ type Bound = (scylla::statement::prepared::PreparedStatement, crate::request::Va
 fn bound(prepared: &Prepared, row: Vec<Option<Bytes>>) -> Result<Bound, ExecuteError> {
     match prepared.bind_raw(row) {
         Ok(Request { what: What::Prepared(statement, values), .. }) => Ok((*statement, values)),
-        Ok(_) => unreachable!("a prepared statement is bound to one"),
+        Ok(_) => unreachable!("binding returns a prepared request"),
         Err(error) => Err(ExecuteError::Unsent { why: error.to_string() }),
     }
 }

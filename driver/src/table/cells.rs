@@ -45,11 +45,11 @@ fn cell(rest: &mut Bytes) -> Result<Option<Bytes>, &'static str> {
     const UNSET: i32 = -2;
     match rest.try_get_i32() {
         Ok(NULL) => Ok(None),
-        Ok(UNSET) => Err("a value that is not set: leave the column out of the type"),
+        Ok(UNSET) => Err("unset values are not supported: leave the column out of the type"),
         Ok(length) => {
-            let length = usize::try_from(length).map_err(|_| "a length below 0")?;
+            let length = usize::try_from(length).map_err(|_| "negative length")?;
             let is_whole = rest.len() >= length;
-            is_whole.then(|| Some(rest.split_to(length))).ok_or("a value that is cut off")
+            is_whole.then(|| Some(rest.split_to(length))).ok_or("truncated value")
         }
         Err(_) => Err("no value"),
     }
@@ -87,6 +87,6 @@ mod tests {
         assert!(key_cells(&("text",), &one).is_err());
         assert_eq!(key_cells(&(None::<i32>,), &one).unwrap_err(), "a is null");
         let unset = key_cells(&(MaybeUnset::<i32>::Unset,), &one).unwrap_err();
-        assert!(unset.starts_with("a: a value that is not set"), "{unset}");
+        assert!(unset.starts_with("a: unset values are not supported"), "{unset}");
     }
 }

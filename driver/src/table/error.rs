@@ -22,7 +22,7 @@ use crate::ExecuteError;
 #[non_exhaustive]
 pub enum TableError {
     /// The table name is invalid. Nothing was sent.
-    #[error("{name:?} is not the name of a table: {why}")]
+    #[error("invalid table name {name:?}: {why}")]
     Name {
         /// The name.
         name: String,
@@ -36,13 +36,13 @@ pub enum TableError {
         table: String,
     },
     /// The table is a last-write-wins table, so it has no siblings.
-    #[error("{table} is a table of last-write-wins: it has no siblings")]
+    #[error("{table} is a last-write-wins table: it has no siblings")]
     NoSiblings {
         /// The table.
         table: String,
     },
     /// The key does not match the table's primary key. Nothing was sent.
-    #[error("the key does not fit that of {table}: {why}")]
+    #[error("the key does not match the primary key of {table}: {why}")]
     Key {
         /// The table.
         table: String,
@@ -60,7 +60,7 @@ pub enum TableError {
         why: String,
     },
     /// A key field of the value differs from the row's key. Nothing was sent.
-    #[error("the value's {column} is not that of the key")]
+    #[error("the value's {column} differs from the row's key")]
     AnotherKey {
         /// The key column.
         column: String,
@@ -90,7 +90,7 @@ pub enum TableError {
         source: ExecuteError,
     },
     /// A returned row could not be deserialized into the Rust type.
-    #[error("a row of {table} is no {type_name}: {why}")]
+    #[error("cannot read a row of {table} as {type_name}: {why}")]
     Value {
         /// The table.
         table: String,
@@ -106,7 +106,7 @@ pub enum TableError {
 /// Returns the "may have been applied" suffix. Server errors are left to add it themselves.
 fn lives_on(source: &ExecuteError) -> &'static str {
     let says_so = matches!(source, ExecuteError::Server(_));
-    if source.may_have_applied() && !says_so { "; the write may live on" } else { "" }
+    if source.may_have_applied() && !says_so { "; the write may have been applied" } else { "" }
 }
 
 impl TableError {
@@ -190,10 +190,13 @@ mod tests {
     #[test]
     fn a_silent_write_may_live_on_and_a_silent_read_changes_nothing() {
         let write = TableError::Write { table: "k.t".to_owned(), source: silent() };
-        assert_eq!(write.to_string(), "writing k.t: no answer within 3s; the write may live on");
+        assert_eq!(
+            write.to_string(),
+            "writing k.t: no response within 3s; the write may have been applied"
+        );
         assert!(write.may_have_applied() && !write.is_retry_safe() && write.is_passing());
         let read = TableError::Read { table: "k.t".to_owned(), source: silent() };
-        assert_eq!(read.to_string(), "reading k.t: no answer within 3s");
+        assert_eq!(read.to_string(), "reading k.t: no response within 3s");
         assert!(!read.may_have_applied() && read.is_retry_safe() && read.is_passing());
     }
 

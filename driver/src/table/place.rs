@@ -216,14 +216,13 @@ fn full_name(name: &str, used: Option<String>) -> Result<(String, String), Table
     let (first, rest) = identifier(name).map_err(wrong)?;
     match rest.strip_prefix('.') {
         None if rest.is_empty() => {
-            let keyspace =
-                used.ok_or_else(|| wrong("no keyspace is in use; name one before a dot"));
+            let keyspace = used.ok_or_else(|| wrong("no keyspace is in use; write keyspace.table"));
             Ok((keyspace?, first))
         }
         None => Err(wrong("a letter, digit or underscore is expected")),
         Some(rest) => match identifier(rest).map_err(wrong)? {
             (table, "") => Ok((first, table)),
-            _ => Err(wrong("there is something behind it")),
+            _ => Err(wrong("unexpected text after the name")),
         },
     }
 }
@@ -278,7 +277,7 @@ mod tests {
         let error = full_name("carts", None).unwrap_err().to_string();
         assert_eq!(
             error,
-            "\"carts\" is not the name of a table: no keyspace is in use; name one before a dot"
+            "invalid table name \"carts\": no keyspace is in use; write keyspace.table"
         );
     }
 }

@@ -53,7 +53,7 @@ fn next<'frame, 'metadata, V: DeserializeValue<'frame, 'metadata>>(
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("a row is cut off")]
+#[error("truncated row")]
 struct CutOff;
 
 /// Why a result cannot be decoded.
@@ -79,7 +79,7 @@ where
         context = Some(row.whole.context.ok_or(Unreadable::NoContext)?);
         siblings.extend(row.version);
     }
-    let context = context.ok_or_else(|| Unreadable::Unfit("no row came".to_owned()))?;
+    let context = context.ok_or_else(|| Unreadable::Unfit("the result has no rows".to_owned()))?;
     Ok(Versions::new(siblings, Context::from_bytes(context)).with_warnings(warnings))
 }
 

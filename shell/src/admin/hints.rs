@@ -71,10 +71,10 @@ impl Hints {
         }
         writeln!(
             text,
-            "{} delivered since the start, {} bytes of rows; {} bytes held for others",
+            "{} delivered since startup, {} bytes of rows; {} bytes held for others",
             self.delivered, self.delivered_bytes, self.held_bytes
         )
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
         text
     }
 }

@@ -48,7 +48,7 @@ pub(crate) enum AdminError {
         message: String,
     },
     /// The response could not be parsed.
-    #[error("{node} answered what is not understood: {why}")]
+    #[error("invalid response from {node}: {why}")]
     Malformed {
         /// The node's address.
         node: String,

@@ -21,8 +21,9 @@ const PAUSE: Duration = Duration::from_millis(250);
 const SILENT_MAX: usize = 120;
 
 /// The error for a repair round that the node no longer knows.
-const GONE: &str = "the node restarted meanwhile, and the round was lost. It restarts when it finds damage on its disk \
-                    (its log says so): the rows come from the other replicas, and `starling status` shows when it has all";
+const GONE: &str = "the node restarted, and the repair round was lost. A node restarts when it \
+     finds corruption on its disk (see its log). It then recovers its rows from the other \
+     replicas, and `starling status` shows when it has finished";
 
 /// Progress is printed once per this many polls.
 const TELL_EVERY: usize = 8;
@@ -95,7 +96,8 @@ struct Peer {
 pub fn repair(args: &RepairArgs) -> Exit {
     match begin(args) {
         Ok((begun, text)) if !args.wait => {
-            let said = format!("round {begun} has begun; --wait waits for its end\n");
+            let said =
+                format!("repair round {begun} started; use --wait to wait for a round to finish\n");
             ended(Ok(if args.admin.json { text } else { said }))
         }
         Ok((begun, _)) => match wait(args, begun) {
@@ -148,7 +150,7 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
         }
         std::thread::sleep(PAUSE);
     }
-    unreachable!("the numbers do not end")
+    unreachable!("the range is unbounded")
 }
 
 impl Round {

@@ -137,7 +137,7 @@ enum RestoreError {
     Backup(String),
     #[error("{0}")]
     Node(#[from] AdminError),
-    #[error("{0}. The same command goes on where this one has ended")]
+    #[error("{0}. Run the same command again to resume")]
     Interrupted(AdminError),
 }
 
@@ -191,7 +191,7 @@ impl RestoreArgs {
             from: None,
         };
         if let Some(noted) = noted.filter(|noted| noted.is_of(&progress)) {
-            note(&format!("continues after {} rows", noted.rows.iter().sum::<u64>()));
+            note(&format!("resuming after {} rows", noted.rows.iter().sum::<u64>()));
             progress = noted;
         }
         self.send(backup, &mut progress, &path)?;
@@ -265,7 +265,8 @@ impl RestoreArgs {
             {
                 let path = path.display();
                 note(&format!(
-                    "cannot write {path}: {error}; if this command is interrupted, all is sent again"
+                    "cannot write {path}: {error}; if this restore is interrupted, it will start \
+                     over"
                 ));
             }
             pace.tell(|| format!("{}: {} rows", target.into, progress.rows[at]));

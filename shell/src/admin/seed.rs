@@ -76,6 +76,6 @@ fn replace(args: &ReplaceArgs) -> Exit {
 fn reform(args: &ReformArgs) -> Exit {
     let ReformArgs { admin, force: _, stores } = args;
     let answer = Answer::post(admin, "/api/seed/reform", &Reform { stores });
-    let done = |_: Value| format!("from now on these agree: {}\n", stores.join(", "));
+    let done = |_: Value| format!("the seeds are now: {}\n", stores.join(", "));
     ended(answer.and_then(|answer| answer.text(admin, done)))
 }

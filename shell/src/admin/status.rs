@@ -109,10 +109,10 @@ impl Status {
             ("asked", format!("{me}, version {}", self.version)),
         ];
         for (name, value) in head {
-            writeln!(text, "{name:8} {value}").expect("a string takes everything");
+            writeln!(text, "{name:8} {value}").expect("writing to a String cannot fail");
         }
         for line in self.findings() {
-            writeln!(text, "{:8} {line}", "").expect("a string takes everything");
+            writeln!(text, "{:8} {line}", "").expect("writing to a String cannot fail");
         }
         text.push('\n');
         text.push_str(&self.members());

@@ -152,7 +152,7 @@ impl Shared {
             if self.pace != Pace::Closed {
                 sleep_until(due.into()).await;
             }
-            let key = u32::try_from(key).expect("keys are below their number");
+            let key = u32::try_from(key).expect("keys are below the key count");
             let tables = &self.load.tables;
             match tables.carry_out(self.workload, key, &self.value, random.next()).await {
                 Ok(()) => done.times.note(due.elapsed()),

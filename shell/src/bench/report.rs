@@ -48,7 +48,7 @@ struct NodeCpu {
 
 impl Outcome {
     /// `cpu` has the CPU seconds that each node used, if known.
-    #[expect(clippy::cast_precision_loss, reason = "these are figures for people")]
+    #[expect(clippy::cast_precision_loss, reason = "the results are approximate")]
     pub(super) fn new(
         workload: Workload,
         (level, in_flight, rate): (Consistency, NonZeroU16, Option<NonZeroU32>),
@@ -82,7 +82,7 @@ impl Outcome {
 
 impl Report {
     pub(super) fn json(&self) -> String {
-        let json = serde_json::to_string_pretty(self).expect("figures can be written");
+        let json = serde_json::to_string_pretty(self).expect("results are serializable");
         format!("{json}\n")
     }
 

@@ -84,7 +84,7 @@ mod tests {
         for us in (0..100_000).step_by(7).chain([u64::MAX / 3, u64::MAX]) {
             let (bucket, end) = (bucket_of(us), end_of(bucket_of(us)));
             assert!(end >= us && end - us <= us / 32, "{us} in a bucket up to {end}");
-            assert!(bucket == 0 || end_of(bucket - 1) < us, "{us} lies in an earlier bucket");
+            assert!(bucket == 0 || end_of(bucket - 1) < us, "{us} belongs in an earlier bucket");
         }
     }
 

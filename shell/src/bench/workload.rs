@@ -129,8 +129,7 @@ impl Tables {
             Workload::Hot => self.send(&self.write, vec![bytes(0), Some(value.clone())]).await?,
             Workload::Scan => self.send(&self.scan, vec![bytes(choice.cast_signed())]).await?,
             Workload::Siblings => {
-                let (read, write) =
-                    self.siblings.as_ref().ok_or("there is no table of siblings")?;
+                let (read, write) = self.siblings.as_ref().ok_or("there is no siblings table")?;
                 let context = self.send(read, vec![key.clone()]).await?;
                 self.send(write, vec![key, Some(value.clone()), context]).await?
             }

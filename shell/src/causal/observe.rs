@@ -208,9 +208,9 @@ impl fmt::Display for Written {
             Self::Siblings { count, are_shown: false } => {
                 write!(f, "row now has {count} siblings: read it, then write it to resolve them")
             }
-            Self::Left(1) => f.write_str("row still has 1 version that was not read here"),
+            Self::Left(1) => f.write_str("row still has 1 version that this shell has not read"),
             Self::Left(count) => {
-                write!(f, "row still has {count} versions that were not read here")
+                write!(f, "row still has {count} versions that this shell has not read")
             }
         }
     }

@@ -84,15 +84,21 @@ fn wrong_commands_say_what_was_expected() {
     assert_eq!(error("\\watch -1"), "expected \\watch [seconds]");
     assert_eq!(error("SOURCE a b"), "expected SOURCE 'file'");
     assert_eq!(error("LOGIN"), "expected LOGIN user [password]");
-    assert_eq!(error("CONSISTENCY SERIAL"), "SERIAL is not a level of plain statements");
-    assert_eq!(error("SERIAL CONSISTENCY ONE"), "ONE is not a level of conditional statements");
+    assert_eq!(error("CONSISTENCY SERIAL"), "SERIAL is not a valid level for plain statements");
+    assert_eq!(
+        error("SERIAL CONSISTENCY ONE"),
+        "ONE is not a valid level for conditional statements"
+    );
     assert!(error("\\dt a b").starts_with("expected one name"));
     assert_eq!(error("\\foo 1"), "unknown command \\foo; \\? lists all commands");
     assert!(error("show indexes").starts_with("expected SHOW VERSION, HOST"));
     assert!(error("SHOW SIBLINGS t").starts_with("expected SHOW VERSION, HOST"));
     assert!(error("SHOW REPLICAS 7 'shop'").starts_with("expected SHOW VERSION, HOST"));
     let levels = error("CONSISTENCY most");
-    assert!(levels.starts_with("unknown consistency level MOST; there are ANY, ONE"), "{levels}");
+    assert!(
+        levels.starts_with("unknown consistency level MOST; expected one of ANY, ONE"),
+        "{levels}"
+    );
     assert!(!levels.contains("SERIAL"), "{levels}");
 }
 

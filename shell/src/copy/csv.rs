@@ -183,7 +183,7 @@ mod tests {
 
     fn fields(text: &str) -> Vec<(String, bool)> {
         let Scan::Record { fields, .. } = Dialect::default().scan(text.as_bytes(), true) else {
-            panic!("{text:?} is no record")
+            panic!("{text:?} is not a record")
         };
         let shown = |it: Field| (String::from_utf8(it.bytes).unwrap(), it.is_quoted);
         fields.into_iter().map(shown).collect()

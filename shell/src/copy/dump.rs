@@ -109,7 +109,7 @@ impl Dump {
         };
         let mut file = OpenOptions::new().write(true).open(&path).map_err(&of_file)?;
         if file.metadata().map_err(&of_file)?.len() < mark.bytes {
-            return Err(state.other(format!("the file has less than {} bytes", mark.bytes)));
+            return Err(state.other(format!("the file is shorter than {} bytes", mark.bytes)));
         }
         file.set_len(mark.bytes).map_err(&of_file)?;
         file.seek(SeekFrom::End(0)).map_err(&of_file)?;

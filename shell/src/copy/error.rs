@@ -13,16 +13,16 @@ use crate::print::count_of_rows;
 #[expect(private_interfaces, reason = "only its text leaves this module")]
 pub(crate) enum CopyError {
     /// The table name has no keyspace, and none is in use.
-    #[error("no keyspace: USE one, or name the table with it")]
+    #[error("no keyspace selected: run USE, or write keyspace.table")]
     NoKeyspace,
     /// There is no such table.
     #[error("there is no table {table}")]
     NoTable { table: String },
     /// The server's description of the table could not be parsed.
-    #[error("{table}: the node describes its columns in a way that this shell does not know")]
+    #[error("{table}: this shell cannot parse the node's description of the columns")]
     Schema { table: String },
     /// A column has a type that COPY does not support.
-    #[error("column {column} is of the type {kind}, which COPY does not know")]
+    #[error("column {column} has type {kind}, which COPY does not support")]
     Kind { column: String, kind: String },
     /// There is no such column.
     #[error("{table} has no column {column}")]
@@ -44,8 +44,8 @@ pub(crate) enum CopyError {
     NoHeader { file: String },
     /// The file seems to use a different delimiter from the configured one.
     #[error(
-        "the header is one column, {header}: if its fields are separated by {found:?}, say WITH \
-         DELIMITER = '{found}'"
+        "the header has only one column, {header}: if its fields are separated by {found:?}, use \
+         WITH DELIMITER = '{found}'"
     )]
     Delimiter {
         /// The first line.
@@ -54,7 +54,7 @@ pub(crate) enum CopyError {
         found: char,
     },
     /// The file has bytes that are invalid in its encoding.
-    #[error("{file} is not written in {encoding}")]
+    #[error("{file} is not valid {encoding}")]
     Encoding {
         /// Its name.
         file: String,
@@ -63,8 +63,8 @@ pub(crate) enum CopyError {
     },
     /// The first line is not a valid header for the table.
     #[error(
-        "the first line has '{column}', which is not a column of {table}: it should have names out of \
-         {columns}; SKIPROWS leaves out lines above the header, SKIPCOLS columns"
+        "the first line has '{column}', which is not a column of {table}: expected names from \
+         {columns}; use SKIPROWS to skip lines above the header, or SKIPCOLS to skip columns"
     )]
     Header {
         /// The unknown name in the first line.
@@ -75,11 +75,15 @@ pub(crate) enum CopyError {
         columns: String,
     },
     /// The shell is already reading statements from standard input.
-    #[error("STDIN is what the shell takes its statements from: run it with -e or -f")]
+    #[error(
+        "cannot COPY FROM STDIN while the shell reads its statements from it: pass them with -e \
+         or -f"
+    )]
     InputTaken,
     /// A record exceeds the size limit.
     #[error(
-        "{file}: the record that begins in line {line} is longer than {max} bytes: an open quote?"
+        "{file}: the record that begins in line {line} is longer than {max} bytes; check for an \
+         unclosed quote"
     )]
     TooLong { file: String, line: u64, max: usize },
     /// A row of the table cannot be converted to a record.
@@ -91,9 +95,9 @@ pub(crate) enum CopyError {
     /// Some rows were not imported.
     #[error(
         "{} failed: see {file} for the reason of each; COPY {table} FROM '{file}' WITH HEADER = \
-         true{options} tries again{}",
+         true{options} retries them{}",
         count_of_rows(*failed),
-        first.as_ref().map_or_else(String::new, |reason| format!("\nthe first: {reason}"))
+        first.as_ref().map_or_else(String::new, |reason| format!("\nfirst failure: {reason}"))
     )]
     SomeFailed {
         /// How many.
@@ -109,12 +113,12 @@ pub(crate) enum CopyError {
     },
     /// An earlier COPY of this file was interrupted.
     #[error(
-        "an earlier COPY of this file was interrupted: WITH RESUME = true continues it, RESUME = false \
-         begins again (state in {state})"
+        "an earlier COPY of this file was interrupted: use WITH RESUME = true to continue it, or \
+         RESUME = false to start over (state in {state})"
     )]
     Begun { state: String },
     /// The state file does not match this COPY.
-    #[error("{state} is of another COPY: {why}")]
+    #[error("{state} does not match this COPY: {why}")]
     State { state: String, why: String },
     /// A file cannot be read or written.
     #[error("{}: {error}", path.display())]

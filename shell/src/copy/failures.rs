@@ -76,7 +76,7 @@ impl Failures {
         }
         layout.put_refused(text, reason, &mut out);
         self.bytes += out.len() as u64;
-        let file = self.file.as_mut().expect("it was made above");
+        let file = self.file.as_mut().expect("it was created above");
         file.write_all(&out).map_err(of_file(&self.path))
     }
 

@@ -62,8 +62,8 @@ pub(crate) enum FormError {
     Option(#[from] OptionError),
 }
 
-const FORM: &str = "the form is COPY table [(columns)] TO|FROM 'file'|STDOUT|STDIN \
-                    [WITH option = value AND …]";
+const FORM: &str =
+    "usage: COPY table [(columns)] TO|FROM 'file'|STDOUT|STDIN [WITH option = value AND …]";
 
 /// Whether a text starts with COPY. It need not be complete.
 pub(crate) fn is_copy(text: &str) -> bool {

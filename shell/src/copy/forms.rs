@@ -134,8 +134,8 @@ async fn what_cannot_be_known_is_named() {
     let plain = file(',', "\n");
     let latin = encoding_rs::WINDOWS_1252.encode(&plain).0.into_owned();
     for (bytes, with, cause) in [
-        (latin, "", "name: the field is not UTF-8: say which ENCODING"),
-        (file(';', "\n").into_bytes(), "", "say WITH DELIMITER = ';'"),
+        (latin, "", "name: the field is not UTF-8: set ENCODING"),
+        (file(';', "\n").into_bytes(), "", "use WITH DELIMITER = ';'"),
         (
             format!("Prices of 2020\n{plain}").into_bytes(),
             "",
@@ -153,7 +153,7 @@ async fn what_cannot_be_known_is_named() {
             "",
             "field 5 has a value, but the header has no name",
         ),
-        (b"\xff\xfei\0d\0\n".to_vec(), "", "is not written in UTF-16LE"),
+        (b"\xff\xfei\0d\0\n".to_vec(), "", "is not valid UTF-16LE"),
     ] {
         let error = rows(&bytes, with).await.unwrap_err();
         assert!(error.contains(cause), "{cause}: {error}");

@@ -18,7 +18,7 @@ pub(super) enum JsonError {
     #[error("null inside {kind}")]
     NullElement { kind: CqlType },
     /// The JSON parser may have dropped digits of a number.
-    #[error("{kind} has more digits than a number of JSON keeps: write it as a text")]
+    #[error("{kind} may lose digits as a JSON number: write it as a string")]
     Digits { kind: CqlType },
     /// A string is not a valid value of the type.
     #[error(transparent)]
@@ -131,7 +131,7 @@ mod tests {
             assert_eq!(read(&format!("\"{long}\"")), Ok(Some(long.to_owned())));
             for number in [long, "1.50"] {
                 let error = read(number).unwrap_err();
-                assert!(error.ends_with("write it as a text"), "{error}");
+                assert!(error.ends_with("write it as a string"), "{error}");
             }
         }
     }

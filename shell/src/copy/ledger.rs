@@ -295,7 +295,7 @@ fn earlier(
             let mark: Option<Mark> = state.load()?;
             match mark {
                 Some(mark) if mark.file_bytes != file_bytes => {
-                    Err(state.other("the file had another length then".to_owned()))
+                    Err(state.other("the file's length has changed".to_owned()))
                 }
                 mark => Ok(mark),
             }

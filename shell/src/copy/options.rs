@@ -72,7 +72,10 @@ pub(super) struct Options {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OptionError {
     /// The option does not exist for this direction.
-    #[error("COPY {way} has no option {name}; there are {known}", known = known(way).join(", "))]
+    #[error(
+        "COPY {way} has no option {name}; valid options are {known}",
+        known = known(way).join(", ")
+    )]
     Unknown {
         /// The option.
         name: String,
@@ -86,7 +89,7 @@ pub(crate) enum OptionError {
         name: String,
     },
     /// The option's value is invalid.
-    #[error("{name} is {wanted}, not '{value}'")]
+    #[error("{name} must be {wanted}, not '{value}'")]
     Value {
         /// The option.
         name: String,
@@ -198,7 +201,7 @@ impl Options {
             if OF_ROWS.contains(&&*name) {
                 let value = value.replace('\'', "''");
                 write!(options.again, " AND {name} = '{value}'")
-                    .expect("a string takes everything");
+                    .expect("writing to a String cannot fail");
             }
             seen.push(name);
         }
@@ -261,7 +264,7 @@ impl Options {
             "DECIMALSEP" => self.spelling.decimal = given.separator()?.filter(|it| *it != '.'),
             "THOUSANDSSEP" => self.spelling.thousands = given.separator()?,
             "ENCODING" => self.encoding = given.encoding()?,
-            "MAXATTEMPTS" => self.attempts_max = given.number("a number from 1 on")?,
+            "MAXATTEMPTS" => self.attempts_max = given.number("a positive number")?,
             "MAXREQUESTS" => {
                 self.requests_max = given.up_to(REQUESTS_MAX, "a number from 1 to 4096")?;
             }
@@ -279,7 +282,7 @@ impl Options {
             "MAXPARSEERRORS" => self.parse_errors_max = given.bound()?,
             "MAXINSERTERRORS" => self.insert_errors_max = given.bound()?,
             "ERRFILE" => self.error_file = Some(PathBuf::from(given.value)),
-            "INGESTRATE" => self.rate_max = given.number("a number of rows from 1 on")?,
+            "INGESTRATE" => self.rate_max = given.number("a positive number of rows")?,
             "CHUNKSIZE" => self.chunk_rows = given.chunk()?,
             "TTL" => self.ttl = Some(given.number("a number of seconds")?),
             other => debug_assert!(WITHOUT_EFFECT.contains(&other), "{other} has an effect"),
@@ -296,7 +299,7 @@ impl Options {
         let why = if delimiter == quote || delimiter == escape {
             "DELIMITER must differ from QUOTE and ESCAPE"
         } else if null.contains(is_special) {
-            "NULL must not hold DELIMITER, QUOTE, ESCAPE or an end of line"
+            "NULL must not contain DELIMITER, QUOTE, ESCAPE or a line break"
         } else if self.spelling.thousands == Some(self.spelling.decimal.unwrap_or('.')) {
             "THOUSANDSSEP must differ from DECIMALSEP"
         } else if self.begin_token >= self.end_token {
@@ -369,13 +372,14 @@ impl Given<'_> {
             (Some(sign), None) if !sign.is_alphanumeric() && !matches!(sign, '-' | '+') => {
                 Ok(Some(sign))
             }
-            _ => Err(self.wanted("one sign, such as ','")),
+            _ => Err(self.wanted("one separator character, such as ','")),
         }
     }
 
     fn encoding(&self) -> Result<Option<&'static Encoding>, OptionError> {
         let found = encoding::named(self.value);
-        let found = found.ok_or_else(|| self.wanted("'utf8', 'cp1252', 'utf16' or the like"))?;
+        let found = found
+            .ok_or_else(|| self.wanted("'utf8', 'cp1252', 'utf16' or another known encoding"))?;
         Ok(Some(found).filter(|found| *found != UTF_8))
     }
 
@@ -385,7 +389,7 @@ impl Given<'_> {
 
     /// Parses a limit, where -1 means unlimited.
     fn bound(&self) -> Result<u64, OptionError> {
-        if self.value == "-1" { Ok(u64::MAX) } else { self.number("a number, or -1 for no bound") }
+        if self.value == "-1" { Ok(u64::MAX) } else { self.number("a number, or -1 for no limit") }
     }
 
     fn up_to(&self, max: usize, wanted: &'static str) -> Result<NonZeroUsize, OptionError> {
@@ -415,7 +419,10 @@ mod tests {
     #[test]
     fn an_unknown_option_is_told_which_there_are() {
         let error = options(Way::To, &[("TTL", "1")]).unwrap_err().to_string();
-        assert!(error.starts_with("COPY TO has no option TTL; there are FORMAT, "), "{error}");
+        assert!(
+            error.starts_with("COPY TO has no option TTL; valid options are FORMAT, "),
+            "{error}"
+        );
         assert!(error.contains("ENDTOKEN") && !error.contains("ERRFILE"), "{error}");
         let error = options(Way::From, &[("PAGESIZE", "1")]).unwrap_err().to_string();
         assert!(error.contains("ERRFILE") && !error.contains("ENDTOKEN"), "{error}");
@@ -456,24 +463,25 @@ mod tests {
     #[test]
     fn wrong_values_say_which_are_right() {
         for (name, value, error) in [
-            ("HEADER", "maybe", "HEADER is true or false, not 'maybe'"),
-            ("DELIMITER", "||", "DELIMITER is one ASCII character, not '||'"),
-            ("FORMAT", "xml", "FORMAT is 'csv' or 'jsonl', not 'xml'"),
-            ("MAXREQUESTS", "0", "MAXREQUESTS is a number from 1 to 4096, not '0'"),
+            ("HEADER", "maybe", "HEADER must be true or false, not 'maybe'"),
+            ("DELIMITER", "||", "DELIMITER must be one ASCII character, not '||'"),
+            ("FORMAT", "xml", "FORMAT must be 'csv' or 'jsonl', not 'xml'"),
+            ("MAXREQUESTS", "0", "MAXREQUESTS must be a number from 1 to 4096, not '0'"),
             (
                 "ENCODING",
                 "klingon",
-                "ENCODING is 'utf8', 'cp1252', 'utf16' or the like, not 'klingon'",
+                "ENCODING must be 'utf8', 'cp1252', 'utf16' or another known encoding, not \
+                 'klingon'",
             ),
             ("THOUSANDSSEP", ".", "THOUSANDSSEP must differ from DECIMALSEP"),
-            ("DECIMALSEP", "5", "DECIMALSEP is one sign, such as ',', not '5'"),
+            ("DECIMALSEP", "5", "DECIMALSEP must be one separator character, such as ',', not '5'"),
             (
                 "DATETIMEFORMAT",
                 "%Q",
-                "DATETIMEFORMAT is a format such as '%d.%m.%Y %H:%M%z', not '%Q'",
+                "DATETIMEFORMAT must be a format such as '%d.%m.%Y %H:%M%z', not '%Q'",
             ),
             ("DELIMITER", "\"", "DELIMITER must differ from QUOTE and ESCAPE"),
-            ("NULL", "a,b", "NULL must not hold DELIMITER, QUOTE, ESCAPE or an end of line"),
+            ("NULL", "a,b", "NULL must not contain DELIMITER, QUOTE, ESCAPE or a line break"),
         ] {
             assert_eq!(options(Way::From, &[(name, value)]).unwrap_err().to_string(), error);
         }

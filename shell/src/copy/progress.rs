@@ -15,13 +15,16 @@ const BAR: &str = "{bar:30} {percent:>3}%  {msg}  {eta} left";
 const SPINNER: &str = "{spinner} {msg}";
 
 /// The monotonic clock.
-#[expect(clippy::disallowed_methods, reason = "a rate is rows by the time that a person waits")]
+#[expect(clippy::disallowed_methods, reason = "the rate is measured in real time")]
 pub(super) fn now() -> Instant {
     Instant::now()
 }
 
 /// Returns microseconds since the Unix epoch, the unit of write timestamps.
-#[expect(clippy::disallowed_methods, reason = "rows have the time at which their COPY began")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "write timestamps are based on the COPY's start time"
+)]
 pub(super) fn wall_us() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
@@ -39,7 +42,7 @@ impl Progress {
     pub(super) fn new(len: Option<u64>) -> Self {
         let bar = len.map_or_else(ProgressBar::new_spinner, ProgressBar::new);
         let style = if len.is_some() { BAR } else { SPINNER };
-        bar.set_style(ProgressStyle::with_template(style).expect("the template is one"));
+        bar.set_style(ProgressStyle::with_template(style).expect("the template is valid"));
         Self { bar, began: now() }
     }
 

@@ -56,7 +56,7 @@ pub(super) enum RecordError {
     Unnamed { place: usize },
     #[error("the file ends inside this record: a quote is not closed")]
     Open,
-    #[error("{column}: the field is not UTF-8: say which ENCODING it has, such as 'cp1252'")]
+    #[error("{column}: the field is not UTF-8: set ENCODING, for example to 'cp1252'")]
     NotUtf8 { column: String },
     #[error("{column}: {source}")]
     Field { column: String, source: FieldError },

@@ -142,15 +142,13 @@ fn explained(error: FieldError, text: &str) -> FieldError {
     let FieldError::Literal(LiteralError::Malformed { kind, .. }) = &error else { return error };
     let has_digits = text.contains(|char: char| char.is_ascii_digit());
     let options = match kind {
-        CqlType::Timestamp | CqlType::Date if has_digits => {
-            "DATETIMEFORMAT says how times are written"
-        }
-        CqlType::Boolean => "BOOLSTYLE says how true and false are written",
+        CqlType::Timestamp | CqlType::Date if has_digits => "DATETIMEFORMAT sets the time format",
+        CqlType::Boolean => "BOOLSTYLE sets the words for true and false",
         kind if kind.is_number()
             && has_digits
             && text.contains([',', '.', ' ', '\'', '\u{a0}']) =>
         {
-            "DECIMALSEP and THOUSANDSSEP say how numbers are written"
+            "DECIMALSEP and THOUSANDSSEP set the number format"
         }
         _ => return error,
     };

@@ -54,7 +54,7 @@ impl StateFile {
             return Err(self.other(format!("it has version {}", state.version)));
         }
         if state.copy != self.copy {
-            return Err(self.other(format!("of {}", state.copy)));
+            return Err(self.other(format!("it was written by COPY {}", state.copy)));
         }
         Ok(Some(state.mark))
     }
@@ -67,8 +67,7 @@ impl StateFile {
     /// Saves a checkpoint.
     pub(super) fn save<M: Serialize>(&self, mark: &M) -> Result<(), CopyError> {
         let state = State { version: VERSION, copy: self.copy.clone(), mark };
-        let text =
-            serde_json::to_vec(&state).expect("a state has no map with other keys than text");
+        let text = serde_json::to_vec(&state).expect("all map keys in a state are strings");
         self.replace(&text).map_err(of_file(&self.path))
     }
 
@@ -119,7 +118,12 @@ mod tests {
         }
         let other = StateFile::beside(&file, "FROM k.t".to_owned());
         let error = other.load::<u64>().unwrap_err().to_string();
-        assert!(error.ends_with("t.csv.copystate is of another COPY: of TO k.t"), "{error}");
+        assert!(
+            error.ends_with(
+                "t.csv.copystate does not match this COPY: it was written by COPY TO k.t"
+            ),
+            "{error}"
+        );
         state.remove().unwrap();
         state.remove().unwrap();
         assert!(!state.exists());

@@ -136,7 +136,8 @@ impl Table {
         let mut text = format!("SELECT {} FROM {} WHERE ", list(columns), self.path());
         for (place, column) in self.key().iter().enumerate() {
             let and = if place > 0 { " AND " } else { "" };
-            write!(text, "{and}{} = ?", quoted(&column.name)).expect("a string takes everything");
+            write!(text, "{and}{} = ?", quoted(&column.name))
+                .expect("writing to a String cannot fail");
         }
         text
     }

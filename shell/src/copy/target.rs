@@ -281,7 +281,7 @@ impl<'a> Work<'a> {
 
     fn give_up(&mut self, error: &ExecuteError) {
         let unknown = match self.doubt {
-            Doubt::Unanswered => " (whether the row was written is not known)",
+            Doubt::Unanswered => " (the row may have been written)",
             Doubt::Old | Doubt::None => "",
         };
         let why = format!("{error}{unknown}");

@@ -16,15 +16,15 @@ pub(super) enum FieldError {
     Spelled { error: LiteralError, options: &'static str },
     /// A number was given for a timestamp or date, and its meaning is ambiguous.
     #[error(
-        "'{text}' is a number, which may mean several times: write 2017-01-01, or say DATETIMEFORMAT, \
-         such as '%Y%m%d', or '%s' for seconds since 1970"
+        "the number '{text}' is ambiguous as a date or time: write 2017-01-01, or set \
+         DATETIMEFORMAT, for example to '%Y%m%d', or to '%s' for seconds since 1970"
     )]
     DoubtfulTime { text: String },
     /// A collection or tuple has a syntax error.
     #[error("{kind}: expected {wanted} at character {at}")]
     Form { kind: CqlType, wanted: &'static str, at: usize },
     /// A number does not use the configured separators.
-    #[error("'{text}' is not a number in the form that DECIMALSEP and THOUSANDSSEP give")]
+    #[error("'{text}' does not match the number format set by DECIMALSEP and THOUSANDSSEP")]
     Number { text: String },
     /// A time does not match the configured format.
     #[error("'{text}' does not match DATETIMEFORMAT '{format}'")]

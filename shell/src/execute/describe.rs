@@ -109,7 +109,7 @@ fn cluster(row: &Row) -> String {
                 other => vec![other.plain().to_string()],
             };
             writeln!(told, " {:>39}  [{}]", end.plain().to_string(), owners.join(", "))
-                .expect("a string takes everything");
+                .expect("writing to a String cannot fail");
         }
         told.push('\n');
     }
@@ -124,7 +124,7 @@ fn list(rows: &[Row], is_of_one: bool, width: usize) -> String {
         let keyspace = keyspace_of(&run[0]);
         if let (Some(keyspace), false) = (keyspace, is_of_one) {
             let rule = "-".repeat("Keyspace ".len() + keyspace.chars().count());
-            writeln!(told, "Keyspace {keyspace}\n{rule}").expect("a string takes everything");
+            writeln!(told, "Keyspace {keyspace}\n{rule}").expect("writing to a String cannot fail");
         }
         let names: Vec<String> = run.iter().map(|row| text(row, "name")).collect();
         told.push_str(&columns(&names, width));
@@ -155,10 +155,10 @@ fn columns(names: &[String], width: usize) -> String {
         for column in &table {
             let width = column.iter().map(length).max().unwrap_or(0) + GAP;
             if let Some(name) = column.get(line) {
-                write!(text, "{name:width$}").expect("a string takes everything");
+                write!(text, "{name:width$}").expect("writing to a String cannot fail");
             }
         }
-        writeln!(told, "{}", text.trim_end()).expect("a string takes everything");
+        writeln!(told, "{}", text.trim_end()).expect("writing to a String cannot fail");
     }
     told
 }

@@ -47,10 +47,10 @@ pub(crate) enum ShellError {
         id: String,
     },
     /// No keyspace was given, and none is in use.
-    #[error("no keyspace: name one, or USE one")]
+    #[error("no keyspace selected: name one, or run USE")]
     NoKeyspace,
     /// No name matches the pattern.
-    #[error("no {kind} has such a name")]
+    #[error("no {kind} matches this name")]
     NothingFits {
         /// What was looked for.
         kind: &'static str,
@@ -73,13 +73,13 @@ pub(crate) enum ShellError {
     #[error("nothing to watch: no statement was run yet")]
     NothingToWatch,
     /// SOURCE commands are nested too deeply.
-    #[error("more than {max} scripts that run each other")]
+    #[error("SOURCE is nested more than {max} levels deep")]
     TooDeep {
         /// The maximum depth.
         max: usize,
     },
     /// A non-interactive shell has no history.
-    #[error("no history: there is no terminal")]
+    #[error("HISTORY needs a terminal")]
     NoHistory,
     /// A non-interactive shell cannot open an editor.
     #[error("\\e needs a terminal")]
@@ -125,7 +125,7 @@ pub(crate) enum ShellError {
         error: io::Error,
     },
     /// A user name was given, but the password cannot be obtained.
-    #[error("no password for {user}: there is no terminal to ask on, nor STARLING_PASSWORD")]
+    #[error("no password for {user}: set STARLING_PASSWORD, or run the shell in a terminal")]
     NoPassword {
         /// The user.
         user: String,

@@ -90,7 +90,7 @@ impl Reader {
     /// Reports an unsuccessful search at the end of a result.
     pub(super) fn end(self) {
         if let Some(sought) = self.sought {
-            note(&format!("no further row has {sought:?}"));
+            note(&format!("no further row contains {sought:?}"));
         }
     }
 }
@@ -143,7 +143,7 @@ mod tests {
                 break;
             }
         }
-        assert_eq!(shown, "\ntea\nmilk\nMilk\n", "the person stops behind what was found");
+        assert_eq!(shown, "\ntea\nmilk\nMilk\n", "the user stops after the match");
         assert_eq!(printer.rows(), 6);
     }
 }

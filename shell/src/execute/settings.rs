@@ -48,7 +48,7 @@ impl Shell {
                 format!("timing is {}", on_or_off(self.timing == Some(true)))
             }
             Command::Capture(capture) => self.capture(capture)?,
-            Command::Unicode => "text is UTF-8, from end to end".to_owned(),
+            Command::Unicode => "all text is encoded as UTF-8".to_owned(),
             // `Shell::command` handles all other commands.
             _ => return Ok(()),
         };
@@ -76,7 +76,7 @@ impl Shell {
             Capture::End if self.output.release() => "results are shown again".to_owned(),
             Capture::Say | Capture::End => match self.output.captured() {
                 Some(path) => to(path),
-                None => "results go to no file".to_owned(),
+                None => "results are not being captured".to_owned(),
             },
         })
     }
@@ -96,10 +96,10 @@ fn told_causal(is_on: bool) -> &'static str {
 
 fn told_expand(expand: Expand) -> &'static str {
     match expand {
-        Expand::On => "expanded output is on: rows are printed one column a line",
+        Expand::On => "expanded output is on: rows are printed one column per line",
         Expand::Off => "expanded output is off: rows are printed as tables",
         Expand::Auto => {
-            "expanded output is automatic: rows that are too wide are printed one column a line"
+            "expanded output is automatic: rows that are too wide are printed one column per line"
         }
     }
 }

@@ -82,11 +82,11 @@ impl Shell {
         // Parse the name using the grammar of TRUNCATE, which takes only a table.
         let truncate = sql::parse(&format!("TRUNCATE {named}")).map_err(wrong)?;
         let sql::Statement::Truncate(table) = truncate else {
-            return Err(refuse("that is no table".to_owned()));
+            return Err(refuse("invalid table name".to_owned()));
         };
         let found = self.catalog.siblings_table(&self.session, &table).await?;
-        let found = found
-            .ok_or_else(|| refuse("no such table, or one that keeps no siblings".to_owned()))?;
+        let found =
+            found.ok_or_else(|| refuse("no such table, or not a siblings table".to_owned()))?;
         let text = select_row(&table, &found, key).map_err(refuse)?;
         self.statement_as(&text, true, Expand::On).await
     }

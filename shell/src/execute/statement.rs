@@ -252,8 +252,8 @@ impl Shell {
             Recall::Unknown => None,
             Recall::Forgotten => {
                 note(&format!(
-                    "the context of this row is forgotten, for {} others were seen since: the \
-                     write is sent without it",
+                    "the context of this row was evicted, because the shell keeps only {} \
+                     contexts: the write is sent without it",
                     self.contexts.max()
                 ));
                 None

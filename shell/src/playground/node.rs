@@ -125,9 +125,9 @@ impl Nodes {
             self.0.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
         }
         for mut child in self.0.drain(..) {
-            note(&format!("process {} does not end when asked to, so it is killed", child.id()));
+            note(&format!("process {} did not stop in time; killing it", child.id()));
             if let Err(error) = child.kill().and_then(|()| child.wait().map(drop)) {
-                note(&format!("process {} may still run: {error}", child.id()));
+                note(&format!("process {} may still be running: {error}", child.id()));
             }
         }
     }
@@ -170,7 +170,7 @@ fn reason(agent: &Agent, address: IpAddr) -> Option<String> {
     let mut answer = match agent.get(format!("http://{address}:{ADMIN_PORT}/ready")).call() {
         Ok(answer) if answer.status() == 200 => return None,
         Ok(answer) => answer,
-        Err(_) => return Some(format!("{address} does not answer yet")),
+        Err(_) => return Some(format!("{address} is not responding yet")),
     };
     let text = answer.body_mut().read_to_string().unwrap_or_default();
     let line = text.lines().next().unwrap_or_default();

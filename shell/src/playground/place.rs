@@ -16,7 +16,8 @@ pub(super) const INTERNODE_PORT: u16 = 7000;
 pub(crate) enum PlaceError {
     /// A port that a node needs is already in use.
     #[error(
-        "{address}:{port} is taken: another playground, a node or Cassandra may be running there"
+        "{address}:{port} is already in use: another playground, a node or Cassandra may be \
+         running there"
     )]
     Taken {
         /// The address.
@@ -126,6 +127,6 @@ mod tests {
         check_ports(&[address]).unwrap();
         let _listener = TcpListener::bind((address, INTERNODE_PORT)).unwrap();
         let error = check_ports(&[address]).unwrap_err();
-        assert!(error.to_string().starts_with("127.78.0.1:7000 is taken"), "{error}");
+        assert!(error.to_string().starts_with("127.78.0.1:7000 is already in use"), "{error}");
     }
 }

@@ -22,10 +22,10 @@ fn lines(nodes: u8) -> [String; 5] {
 /// Returns the text shown before the first prompt.
 pub(super) fn banner(nodes: u8) -> String {
     format!(
-        "\n{nodes} real node{plural}. Two writers who did not see each other, and how to resolve \
-         it — copy these lines:\n\n  {tour}\n\n\
-         The fourth shows both carts, the fifth says what became of them. http://127.0.0.1:7080 \
-         shows the cluster in a browser. Leaving the shell stops the nodes; their data stays.\n",
+        "\n{nodes} real node{plural}. To create a conflict between two writes and resolve it, \
+         paste these lines:\n\n  {tour}\n\nThe fourth line shows both carts, and the fifth \
+         resolves them. http://127.0.0.1:7080 shows the cluster in a browser. Leaving the shell \
+         stops the nodes; their data is kept.\n",
         plural = if nodes == 1 { "" } else { "s" },
         tour = lines(nodes).join("\n  "),
     )

@@ -15,7 +15,7 @@ pub(super) fn lines(page: &Page) -> String {
     };
     let mut text = String::new();
     for line in &page.lines {
-        writeln!(text, "{}", object(&line.cells)).expect("a string takes everything");
+        writeln!(text, "{}", object(&line.cells)).expect("writing to a String cannot fail");
     }
     text
 }

@@ -13,11 +13,11 @@ pub(super) fn lines(page: &Page, before: u64, has_colours: bool) -> String {
         let mark = line.mark().map(|mark| format!(" ({mark})")).unwrap_or_default();
         let head = format!("@ row {number}{mark}");
         writeln!(text, "{}", Ink::Head.painted(&head, has_colours))
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         for (name, cell) in names.iter().zip(&line.cells) {
             let plain = cell.plain();
             let value = Ink::of(cell).painted(&plain, has_colours);
-            writeln!(text, " {name:width$} | {value}").expect("a string takes everything");
+            writeln!(text, " {name:width$} | {value}").expect("writing to a String cannot fail");
         }
     }
     text

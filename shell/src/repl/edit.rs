@@ -16,7 +16,7 @@ const DEFAULT: &str = "vi";
 const BYTES_MAX: u64 = 1 << 24;
 
 /// Lets the user edit a text. Returns `None` if it is unchanged.
-#[expect(clippy::disallowed_methods, reason = "where every program looks for a person's editor")]
+#[expect(clippy::disallowed_methods, reason = "EDITOR and VISUAL name the user's editor")]
 pub(super) fn edit(text: &str) -> Result<Option<String>, ShellError> {
     let named = NAMED_BY.iter().filter_map(|name| env::var(name).ok());
     let editor = named.into_iter().find(|it| !it.trim().is_empty());
@@ -42,7 +42,8 @@ fn read(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     File::open(path)?.take(BYTES_MAX + 1).read_to_string(&mut text)?;
     if text.len() as u64 > BYTES_MAX {
-        let why = format!("more than {BYTES_MAX} bytes were edited: save them, and use SOURCE");
+        let why =
+            format!("the edited text exceeds {BYTES_MAX} bytes: save it to a file and use SOURCE");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
     Ok(text)

@@ -28,7 +28,7 @@ fn ask(user: &str) -> rustyline::Result<String> {
     let config = Config::builder().color_mode(ColorMode::Forced).auto_add_history(false).build();
     let mut editor = Editor::<Masked, DefaultHistory>::with_config(config)?;
     editor.set_helper(Some(Masked));
-    editor.readline(&format!("password of {user}: "))
+    editor.readline(&format!("password for {user}: "))
 }
 
 /// Shows a space for each character.

@@ -33,12 +33,12 @@ struct Run {
 impl Pace {
     /// Records the start of a line.
     pub(super) fn line(&self, is_continued: bool) {
-        self.0.lock().expect("nobody panics with it").is_continued = is_continued;
+        self.0.lock().expect("the lock is never poisoned").is_continued = is_continued;
     }
 
     /// Records a keystroke and the resulting line length.
     pub(super) fn key(&self, at: Instant, length: usize) {
-        let mut run = self.0.lock().expect("nobody panics with it");
+        let mut run = self.0.lock().expect("the lock is never poisoned");
         let is_next = run.last.is_some_and(|last| at.saturating_duration_since(last) < PASTED);
         let key = u32::from(length != run.length);
         run.keys = if is_next { run.keys.saturating_add(key) } else { 1 };
@@ -47,12 +47,12 @@ impl Pace {
 
     /// Whether Tab should indent: this is a continuation line with no word to complete yet.
     fn is_indent(&self, before: &str) -> bool {
-        before.trim().is_empty() && self.0.lock().expect("nobody panics with it").is_continued
+        before.trim().is_empty() && self.0.lock().expect("the lock is never poisoned").is_continued
     }
 
     /// Whether a keystroke at this time is part of a paste.
     fn is_pasted(&self, at: Instant) -> bool {
-        let run = *self.0.lock().expect("nobody panics with it");
+        let run = *self.0.lock().expect("the lock is never poisoned");
         run.keys > KEYS_MAX
             && run.last.is_some_and(|last| at.saturating_duration_since(last) < PASTED)
     }
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn many_keys_at_once_are_a_paste() {
         assert!(is_pasted(100, Duration::from_millis(1)));
-        assert!(!is_pasted(KEYS_MAX, Duration::ZERO), "a person behind a slow connection");
+        assert!(!is_pasted(KEYS_MAX, Duration::ZERO), "typing over a slow connection");
         assert!(!is_pasted(100, Duration::from_millis(20)), "a fast typist");
     }
 

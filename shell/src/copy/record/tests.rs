@@ -15,7 +15,7 @@ fn layout(given: &[(&str, &str)]) -> Layout {
 
 fn decoded(layout: &Layout, text: &str) -> Result<Decoded, String> {
     let Found::Record { len, fields } = layout.scan(text.as_bytes(), true) else {
-        panic!("{text:?} is no record")
+        panic!("{text:?} is not a record")
     };
     layout.decode(&text.as_bytes()[..len], fields).map_err(|error| error.to_string())
 }

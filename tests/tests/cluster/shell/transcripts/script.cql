@@ -1,4 +1,4 @@
--- What SOURCE carries out: statements that span lines, and commands.
+-- A script for SOURCE, with multi-line statements and commands.
 CREATE KEYSPACE shop WITH replication =
     {'class': 'SimpleStrategy', 'replication_factor': 1};
 CREATE TABLE shop.visits (page text PRIMARY KEY, n int) WITH conflict = 'lww';
