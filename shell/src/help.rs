@@ -359,7 +359,7 @@ mod tests {
             let text = help(&function.name.to_ascii_uppercase()).unwrap();
             assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
         }
-        let wanted = "abs(number)\n  a number without its sign";
+        let wanted = "abs(number)\n  the absolute value of a number";
         assert_eq!(help("ABS").as_deref(), Some(wanted));
         assert_eq!(help("TOJSON"), help("TO_JSON"));
     }

@@ -93,7 +93,7 @@ SELECT DISTINCT room, topic, sibling_count() FROM chats;
 SELECT context(), said, topic FROM chats WHERE room = 'a' AND n = 1;
 --@ c
 UPDATE chats USING CONTEXT $c SET topic = 'unseen' WHERE room = 'a';
---! 2200 take that of SELECT DISTINCT
+--! 2200 use the context of SELECT DISTINCT
 SELECT DISTINCT context(), topic FROM chats WHERE room = 'a';
 --@ c
 UPDATE chats USING CONTEXT $c SET topic = 'both' WHERE room = 'a';

@@ -51,4 +51,4 @@ CREATE TABLE z (k int PRIMARY KEY) WITH comment = 5;
 CREATE TABLE z (k int PRIMARY KEY) WITH compaction = 'SizeTieredCompactionStrategy';
 --! 2000 Invalid value for property 'compaction'. It should be a map.
 CREATE TABLE z (k int PRIMARY KEY) WITH comment = 'a' AND comment = 'b';
---! 2000 line 1:59: expected an option that was not there before, found `comment`
+--! 2000 line 1:59: expected each option at most once, found `comment`

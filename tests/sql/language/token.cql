@@ -52,7 +52,7 @@ SELECT c FROM pair WHERE token(b, a) > 0;
 SELECT c FROM pair WHERE token(a) > 0;
 --! 2200 The token function arguments must be in the partition key order: a, b
 SELECT k FROM t WHERE token(k) IN (1, 2);
---! 2200 token() is compared by =, <, <=, > or >=
+--! 2200 token() can only be compared with =, <, <=, > or >=
 SELECT k FROM t WHERE token(k) > 9223372036854775808;
 --! 2200 Invalid value for partition key token: 9223372036854775808 is out of the range of bigint
 SELECT k FROM t WHERE 5 < token(k);

@@ -64,7 +64,7 @@ CREATE TYPE looped (x frozen<looped>);
 CREATE TYPE empty ();
 --! 2000 line 1:20: expected a field, found `)`
 CREATE TYPE int (x int);
---! 2200 int is a native type: give the new one another name
+--! 2200 int is a native type: choose another name for the new type
 CREATE TYPE counted (x counter);
 --! 2200 type counter is not supported yet
 CREATE TYPE twice (x int, x text);

@@ -30,7 +30,7 @@ SELECT similarity_cosine(v, [1, 0]) FROM v;
 SELECT similarity_cosine([1.0, 2.0], [2.0, 4.0]) FROM v WHERE k = 1;
 --> 1.0
 SELECT similarity_cosine(v, [0, 0, 0]) FROM v WHERE k = 3;
---! 2200 similarity() takes no vector of nothing but zeros
+--! 2200 similarity() takes only non-zero vectors
 CREATE TABLE bad (k int PRIMARY KEY, v vector<float, 0>);
 --! 2200 vectors may only have positive dimensions; given 0
 CREATE TABLE bad (k int PRIMARY KEY, v vector<float>);

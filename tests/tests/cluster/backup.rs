@@ -211,7 +211,7 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     interrupt(node, &folder)?;
     let resumed = run(node, &["restore", name])?;
     ensure!(resumed.status.success(), "{}", resumed.stderr);
-    ensure!(resumed.stderr.contains("continues after"), "{}", resumed.stderr);
+    ensure!(resumed.stderr.contains("resuming after"), "{}", resumed.stderr);
     for node in target.nodes() {
         ensure!(shown(node, SHOWN)? == before, "{:?}\n{before:?}", shown(node, SHOWN)?);
     }

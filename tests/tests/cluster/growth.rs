@@ -177,7 +177,7 @@ fn a_node_that_comes_and_goes_leaves_on_sigterm_or_says_why_it_cannot() -> Resul
     ensure!(wrong.is_empty(), "while a node came and went: {wrong:#?}");
     cluster.node(2).stop()?;
     let told = cluster.node(2).log()?;
-    let why = "keyspace app keeps 3 copies in datacenter1, which would have 2 nodes";
+    let why = "keyspace app has replication factor 3 in datacenter1, which would have 2 nodes";
     ensure!(told.contains(STAYS) && told.contains(why), "{told}");
     cluster.node(2).start()?;
     cluster.wait_ready()?;

@@ -46,7 +46,7 @@ fn an_import_that_is_killed_over_and_over_loses_and_doubles_nothing() -> Result<
         child.wait()?;
     }
     let said = place.fail(&copy)?;
-    ensure!(said.contains("RESUME = true continues"), "{said}");
+    ensure!(said.contains("RESUME = true to continue it"), "{said}");
     let said = place.run(&format!("{copy} AND RESUME = true"))?;
     ensure!(said.starts_with("continuing after row "), "{said}");
     ensure!(!state.exists(), "the state file was not removed");

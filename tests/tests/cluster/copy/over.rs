@@ -34,11 +34,11 @@ const RESTORE: &str = "COPY app.t FROM 'dump.csv' WITH SIBLINGS = true AND HEADE
 fn a_dump_over_its_own_table_changes_nothing_and_brings_back_what_is_gone() -> Result<()> {
     let (place, mut client) = dumped("copy-over")?;
     let said = place.run(RESTORE)?;
-    ensure!(said.contains("3 there already"), "{said}");
+    ensure!(said.contains("3 already present"), "{said}");
     ensure!(versions(&mut client, 1)? == ["a", "b"]);
     client.run("DELETE FROM app.t WHERE k = 1")?;
     let said = place.run(RESTORE)?;
-    ensure!(said.contains("1 there already"), "{said}");
+    ensure!(said.contains("1 already present"), "{said}");
     ensure!(versions(&mut client, 1)? == ["a", "b"] && versions(&mut client, 2)? == ["c"]);
     place.finish()
 }
@@ -102,7 +102,7 @@ fn a_dump_over_another_table_stands_beside_what_is_there() -> Result<()> {
     client.run("INSERT INTO app.u (k, v) VALUES (1, 'mine')")?;
     for beside in [true, false] {
         let said = place.run(&RESTORE.replace("app.t", "app.u"))?;
-        ensure!(said.contains("1 keys with versions beside") == beside, "{said}");
+        ensure!(said.contains("1 keys now have siblings") == beside, "{said}");
         let rows = client.rows("SELECT v FROM app.u WHERE k = 1")?;
         let mut found = rows.texts("v")?;
         found.sort_unstable();

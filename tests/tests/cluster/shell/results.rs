@@ -54,7 +54,7 @@ fn tables_and_keyspaces_are_found_by_names_with_wildcards() -> Result<()> {
     ensure!(made.len() == 1 && made[0].to_string().contains("system_views.nodes"), "{made:?}");
     let outcome = starling(&["shell", &host, "-e", "\\dt nosuch*"])?;
     ensure!(outcome.status.code() == Some(1), "{}", outcome.stdout);
-    ensure!(outcome.stderr.contains("no table has such a name"), "{}", outcome.stderr);
+    ensure!(outcome.stderr.contains("no table matches this name"), "{}", outcome.stderr);
     cluster.finish()
 }
 
@@ -128,7 +128,7 @@ fn a_write_whose_context_was_forgotten_says_so() -> Result<()> {
     ])?;
     let told = &outcome.stderr;
     ensure!(outcome.status.success(), "{told}");
-    assert_eq!(told.matches("the context of this row is forgotten").count(), 1, "{told}");
+    assert_eq!(told.matches("the context of this row was evicted").count(), 1, "{told}");
     ensure!(told.contains("row now has 2 siblings"), "the write overwrote nothing: {told}");
     cluster.finish()
 }
