@@ -4,6 +4,8 @@
 //! generation), and what is installed here is on disk already; liveness orders and excludes
 //! replicas, it never changes who owns what.
 
+mod features;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +19,7 @@ use schema::{Member, PeerMetadata, Snapshot};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+pub use self::features::{Feature, Features, UnsupportedFeature};
 use crate::clock::Clock;
 
 /// The shared view of the cluster.
@@ -35,10 +38,8 @@ pub struct Cluster {
     clock_bounds: Mutex<BTreeMap<StoreId, i64>>,
     /// `tables.default_conflict` of each node, as it is configured there.
     default_conflicts: Mutex<BTreeMap<HostId, String>>,
-    /// The newest form of the metadata that each node can read.
-    formats: Mutex<BTreeMap<HostId, u8>>,
-    /// The nodes that keep logged batches for others.
-    batch_keepers: Mutex<BTreeSet<HostId>>,
+    /// The features that each node has announced.
+    features: Mutex<BTreeMap<HostId, Features>>,
     /// Since when nodes that do not answer are known not to.
     silent: Mutex<BTreeMap<HostId, Instant>>,
     /// The nodes that were alive at some earlier time since this one started.
@@ -76,8 +77,7 @@ impl Cluster {
             peer_metadata: ArcSwap::default(),
             clock_bounds: Mutex::default(),
             default_conflicts: Mutex::default(),
-            formats: Mutex::default(),
-            batch_keepers: Mutex::default(),
+            features: Mutex::default(),
             silent: Mutex::default(),
             heard: Mutex::default(),
             deaths: AtomicU64::new(0),
@@ -222,34 +222,6 @@ impl Cluster {
     pub fn default_conflict_of(&self, host: HostId) -> Option<String> {
         let known = self.default_conflicts.lock().expect("nothing panics with this lock");
         known.get(&host).cloned()
-    }
-
-    /// Remembers which form of the metadata a node can read.
-    pub fn note_format(&self, host: HostId, format: u8) {
-        let mut known = self.formats.lock().expect("nothing panics while it holds this lock");
-        if known.len() < MET_MAX || known.contains_key(&host) {
-            known.insert(host, format);
-        }
-    }
-
-    /// The newest form of the metadata that a node can read, as far as it has told.
-    pub fn format_of(&self, host: HostId) -> Option<u8> {
-        let known = self.formats.lock().expect("nothing panics while it holds this lock");
-        known.get(&host).copied()
-    }
-
-    /// Remembers that a node keeps logged batches for others: the first releases do not.
-    pub fn note_keeps_batches(&self, host: HostId) {
-        let mut known = self.batch_keepers.lock().expect("nothing panics while it holds this lock");
-        if known.len() < MET_MAX {
-            known.insert(host);
-        }
-    }
-
-    /// Whether a node keeps logged batches for others, as far as it has told.
-    pub fn keeps_batches(&self, host: HostId) -> bool {
-        let known = self.batch_keepers.lock().expect("nothing panics while it holds this lock");
-        known.contains(&host)
     }
 
     /// The highest bounds that stores are known to have had on disk.

@@ -1,6 +1,5 @@
 //! Why an operation was not promised to the client.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use repair::version::StampError;
@@ -8,6 +7,8 @@ use ring::{Tally, Unavailable};
 use schema::{PartitionWrite, Table};
 use serde::{Deserialize, Serialize};
 use types::Consistency;
+
+use crate::cluster::UnsupportedFeature;
 
 /// Why a write was not promised.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -181,15 +182,9 @@ pub enum BatchError {
         /// A table of the partition.
         table: Arc<Table>,
     },
-    /// Nobody who is alive can keep the log. Nothing was done.
-    #[error(
-        "the node at {address} is of an earlier release, which keeps no logged batches: upgrade \
-         it, or use an UNLOGGED batch"
-    )]
-    OldRelease {
-        /// One of those who would have to.
-        address: SocketAddr,
-    },
+    /// No other live node can store the batch log. Nothing was written.
+    #[error("{0}, or use an UNLOGGED batch")]
+    Unsupported(#[from] UnsupportedFeature),
     /// The log is longer than what nodes can send each other. Nothing was done.
     #[error(
         "the batch would be logged with {bytes} bytes, and at most {max} can be: write fewer rows \

@@ -77,7 +77,7 @@ pub(super) fn of_batch(error: &BatchError, level: Consistency) -> ErrorReply {
             }
             return reply;
         }
-        BatchError::OldRelease { .. } => ErrorKind::Overloaded,
+        BatchError::Unsupported(_) => ErrorKind::Overloaded,
         BatchError::TooLong { .. } => ErrorKind::Invalid,
         BatchError::NotLogged { needed } => {
             let consistency = if needed > 1 { Consistency::Two } else { Consistency::One };

@@ -21,7 +21,7 @@ use ring::register::{
     Acceptors, ChangeId, Pace, ProposeError, Proposer, RegisterAnswer, RegisterRequest,
     RegisterValue, SeedList, Step, Stores, Terms,
 };
-use schema::{ChangeError, ClusterMetadata, Declined, FORMAT, Founding, Member, MetadataChange};
+use schema::{ChangeError, ClusterMetadata, Declined, Founding, Member, MetadataChange};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 use super::acceptor::{Vote, VoteError};
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
 use crate::store::commit::{CommitError, CommitHandle};
 
@@ -367,7 +367,7 @@ impl Proposals {
             Some(current) => {
                 let next = change.apply(&current, id)?;
                 if !next.is_readable_by_all() && current.is_readable_by_all() {
-                    self.are_new(&next)?;
+                    self.require_new_format(&next)?;
                 }
                 Ok(next)
             }
@@ -376,18 +376,13 @@ impl Proposals {
         self.drive(proposer, steps, &BTreeMap::new(), make, deadline).await
     }
 
-    /// Whether all living members can read the newest form of the metadata.
-    fn are_new(&self, next: &ClusterMetadata) -> Result<(), ChangeError> {
-        let (alive, me) = (self.cluster.alive(), self.cluster.me());
-        let is_old = |member: &&Member| {
-            member.host != me
-                && alive.contains(&member.host)
-                && self.cluster.format_of(member.host).is_none_or(|format| format < FORMAT)
-        };
-        match next.members.iter().find(is_old) {
-            Some(member) => Err(ChangeError::OldRelease { address: member.internode }),
-            None => Ok(()),
-        }
+    /// Checks that the live members can read metadata format 4. Members that are down are not checked,
+    /// because removing a dead node needs that format too.
+    fn require_new_format(&self, next: &ClusterMetadata) -> Result<(), ChangeError> {
+        let alive = self.cluster.alive();
+        let live = next.members.iter().filter(|member| alive.contains(&member.host));
+        let checked = self.cluster.require(Feature::MetadataV4, live);
+        checked.map_err(|refusal| ChangeError::Unsupported { why: refusal.to_string() })
     }
 
     fn terms(&self) -> Terms {

@@ -35,13 +35,13 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use ring::register::{ChangeId, Generation, Version};
 use ring::{HostId, StoreId};
-use schema::{FORMAT, PeerMetadata};
+use schema::PeerMetadata;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use transport::{Internode, SOMEBODY};
 
 use crate::clock::Clock;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature, Features};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Pool, Target};
 use crate::upkeep::liveness::{Liveness, Outcome, Verdict};
 use crate::upkeep::membership::Phase;
@@ -60,16 +60,6 @@ const CONFLICT_KEY: &str = "conflict";
 
 /// The key under which a node tells the bound of write times that its store has on disk.
 const BOUND_KEY: &str = "bound";
-
-/// The newest form of the metadata that a node can read. The first release does not tell it.
-const FORMAT_KEY: &str = "format";
-
-/// The key under which a node tells that it keeps logged batches for others. The first releases do
-/// not.
-const BATCHES_KEY: &str = "batches";
-
-/// The value under it of a node that does.
-const KEPT: &str = "kept";
 
 /// The value under [`CLIENTS_KEY`] of a node that serves them.
 const SERVED: &str = "served";
@@ -170,9 +160,9 @@ async fn start(
     options: &GossipOptions,
     transport: &dyn Transport,
 ) -> anyhow::Result<ChitchatHandle> {
-    let abilities = [(FORMAT_KEY, FORMAT.to_string()), (BATCHES_KEY, KEPT.to_owned())];
-    let abilities = abilities.map(|(key, value)| (key.to_owned(), value));
-    spawn_chitchat(chitchat_config(options), abilities.into(), transport).await
+    let entries = Feature::ALL.map(Feature::gossip_entry);
+    let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    spawn_chitchat(chitchat_config(options), entries.into(), transport).await
 }
 
 fn chitchat_config(options: &GossipOptions) -> ChitchatConfig {
@@ -280,12 +270,7 @@ impl Watcher {
             if let Some(conflict) = state.get(CONFLICT_KEY) {
                 self.cluster.note_default_conflict(host, conflict);
             }
-            if let Some(format) = state.get(FORMAT_KEY).and_then(|format| format.parse().ok()) {
-                self.cluster.note_format(host, format);
-            }
-            if state.get(BATCHES_KEY) == Some(KEPT) {
-                self.cluster.note_keeps_batches(host);
-            }
+            self.cluster.note_features(host, Features::from_gossip(|key| state.get(key)));
             if let Some((store, bound_us)) = state.get(BOUND_KEY).and_then(read_bound) {
                 self.cluster.note_clock_bound(store, bound_us);
             }
@@ -431,12 +416,16 @@ mod tests {
             node.gossip(options(1).address).unwrap();
             tokio::time::sleep(Duration::from_secs(5)).await;
             let state = live.borrow().get(node.chitchat_id()).cloned();
-            state.map(|state| [FORMAT_KEY, BATCHES_KEY].map(|key| state.contains_key(key)))
+            state.map(|state| Features::from_gossip(|key| state.get(key)))
         };
-        assert_eq!(heard_of(&new).await, Some([true, true]), "it has no metadata yet");
+        assert_eq!(
+            heard_of(&new).await,
+            Some(Features::from_iter(Feature::ALL)),
+            "it has no metadata yet"
+        );
         assert_eq!(heard_of(&old).await, None, "heartbeats alone");
         old.with_chitchat(|it| it.self_node_state().set(CLIENTS_KEY, SERVED)).await;
-        assert_eq!(heard_of(&old).await, Some([false, false]));
+        assert_eq!(heard_of(&old).await, Some(Features::from_iter([])));
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::growth::wait_settled;
 const RELEASED: &str = "../shared/released/starling-72afc4c.zst";
 
 /// What a change of the members is told while a released node answers.
-const UPGRADE_FIRST: &str = "runs an earlier release: upgrade all nodes";
+const UPGRADE_FIRST: &str = "needs a newer release on all nodes: upgrade";
 
 const READ_TIMEOUT: &str = "1 of 2 replicas answered in time";
 

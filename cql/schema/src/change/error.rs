@@ -185,7 +185,7 @@ pub enum ChangeError {
         /// How many ring partitions are affected.
         partitions: usize,
     },
-    /// A node that runs an earlier release would be unable to read the new metadata.
+    /// Like [`Self::Unsupported`]. Only nodes of an earlier release send this variant.
     #[error(
         "the node at {address} runs an earlier release: upgrade all nodes before you add or \
          remove nodes or use newer schema features"
@@ -264,5 +264,11 @@ pub enum ChangeError {
     OtherFields {
         /// The type, as `keyspace.type`.
         kind: String,
+    },
+    /// The change uses a feature that some members do not support yet.
+    #[error("{why}")]
+    Unsupported {
+        /// Names the feature and the nodes to upgrade.
+        why: String,
     },
 }

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::Coordinator;
+use crate::cluster::Feature;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::{BatchError, WriteError};
 use crate::coord::log_holders::{HOLDERS, Location, in_order};
@@ -90,13 +91,12 @@ impl Coordinator {
         let (snapshot, alive, me) = (self.metadata(), self.cluster.alive(), self.cluster.me());
         let members = snapshot.value.members.iter().filter(|it| it.host != me);
         let others: Vec<_> = members.filter(|it| alive.contains(&it.host)).collect();
-        let (mut able, old): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|it| self.cluster.keeps_batches(it.host));
+        let (mut able, old): (Vec<_>, Vec<_>) = others
+            .into_iter()
+            .partition(|it| self.cluster.supports(it.host, Feature::BatchLog) == Some(true));
         let Some(own) = snapshot.member(me).filter(|_| !able.is_empty()) else {
-            return match old.first() {
-                Some(member) => Err(BatchError::OldRelease { address: member.internode }),
-                None => Ok(vec![me]),
-            };
+            self.cluster.require(Feature::BatchLog, old)?;
+            return Ok(vec![me]);
         };
         let turn = self.random.below(able.len());
         able.rotate_left(turn);

@@ -15,7 +15,10 @@ fn rows_that_fail_are_kept_with_their_reason_and_can_be_tried_again() -> Result<
         .write("in.csv", &format!("{good}1,one,a,1,x\n{crowd}3,,a,1,x\n4,1\n5,1,\"b\nc\",1,x\n"))?;
     let said =
         place.fail(&format!("COPY app.t {COLUMNS} FROM 'in.csv' WITH ERRFILE = 'bad.csv'"))?;
-    ensure!(said.contains("4 failed") && said.contains("WITH HEADER = true retries them"), "{said}");
+    ensure!(
+        said.contains("4 failed") && said.contains("WITH HEADER = true retries them"),
+        "{said}"
+    );
     let bad = place.read("bad.csv")?;
     let mut lines: Vec<_> = bad.lines().collect();
     ensure!(lines.remove(0) == "k,c,name,n,v,error()", "{bad}");
@@ -56,7 +59,10 @@ fn a_copy_gives_up_where_too_much_is_wrong_and_says_what_is() -> Result<()> {
     ensure!(place.read("import_app_t.err")?.lines().count() == 4);
     ensure!(place.content("t")?.len() == 2);
     for (statement, error) in [
-        ("COPY app.t TO 'f' WITH COLOUR = 'red'", "COPY TO has no option COLOUR; valid options are FORMAT"),
+        (
+            "COPY app.t TO 'f' WITH COLOUR = 'red'",
+            "COPY TO has no option COLOUR; valid options are FORMAT",
+        ),
         ("COPY app.t TO 'f' WITH SIBLINGS = true", "last-write-wins table"),
         ("COPY app.u TO 'f'", "there is no table app.u"),
         ("COPY app.t (w) TO 'f'", "app.t has no column w"),

@@ -3,6 +3,7 @@
 use repair::logged::{BatchId, LoggedBatch};
 
 use super::*;
+use crate::cluster::Feature;
 use crate::coord::BatchError;
 
 impl Restarted {
@@ -18,7 +19,7 @@ impl Restarted {
     /// Both others tell that they keep batches.
     fn with_keepers(&self) {
         for peer in [2, 3] {
-            self.coordinator.cluster.note_keeps_batches(host(peer));
+            self.coordinator.cluster.note_features(host(peer), Feature::ALL.into_iter().collect());
         }
     }
 
@@ -83,7 +84,7 @@ async fn a_batch_that_nobody_keeps_writes_nothing() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let write = || restarted.coordinator.write_logged(vec![restarted.write()]);
     let old = write().await.unwrap_err();
-    assert!(matches!(old, BatchError::OldRelease { .. }), "{old}");
+    assert!(matches!(old, BatchError::Unsupported(_)), "{old}");
     restarted.with_keepers();
     for peer in &restarted.peers {
         peer.refusal.set(Refusal::NoSpace).unwrap();

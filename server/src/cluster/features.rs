@@ -1,0 +1,177 @@
+//! Feature negotiation for rolling upgrades.
+//!
+//! A node closes the connection on a message that it does not know, and cannot start with metadata
+//! that it cannot read. So each node announces its features by gossip, and code that would send or
+//! store something new first calls [`Cluster::require`].
+//!
+//! To add a feature, add a variant to [`Feature`] with a gossip key of its own.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::PoisonError;
+
+use ring::HostId;
+use schema::Member;
+
+use super::{Cluster, MET_MAX};
+
+/// Something that earlier releases cannot read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// Metadata format 4: moving ring partitions, user-defined types, static columns and more.
+    MetadataV4,
+    /// Storing the batch log of other nodes.
+    BatchLog,
+}
+
+/// The features of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Features(u64);
+
+/// A feature was refused because some members may not support it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub struct UnsupportedFeature {
+    /// The feature.
+    pub feature: Feature,
+    /// The internode addresses of the members that run an earlier release.
+    pub outdated: Vec<SocketAddr>,
+    /// The members that have been down since this node started, so that their release is unknown.
+    pub unknown: Vec<SocketAddr>,
+}
+
+impl Feature {
+    /// The features of this release.
+    pub const ALL: [Self; 2] = [Self::MetadataV4, Self::BatchLog];
+
+    /// The gossip key and value that announce the feature. Released nodes read them, so they must
+    /// never change.
+    pub fn gossip_entry(self) -> (&'static str, &'static str) {
+        match self {
+            Self::MetadataV4 => ("format", "4"),
+            Self::BatchLog => ("batches", "kept"),
+        }
+    }
+
+    /// What a user is trying to do.
+    fn purpose(self) -> &'static str {
+        match self {
+            Self::MetadataV4 => "this change of the members or the schema",
+            Self::BatchLog => "a LOGGED batch of several partitions",
+        }
+    }
+}
+
+impl Features {
+    /// Reads the features from a node's gossip state.
+    pub fn from_gossip<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let is_announced = |feature: &Feature| {
+            let (key, value) = feature.gossip_entry();
+            value_of(key) == Some(value)
+        };
+        Feature::ALL.into_iter().filter(is_announced).collect()
+    }
+
+    /// Whether the node has this feature.
+    pub fn contains(self, feature: Feature) -> bool {
+        self.0 & (1 << feature as u32) != 0
+    }
+}
+
+impl FromIterator<Feature> for Features {
+    fn from_iter<I: IntoIterator<Item = Feature>>(features: I) -> Self {
+        Self(features.into_iter().fold(0, |bits, feature| bits | (1 << feature as u32)))
+    }
+}
+
+impl Cluster {
+    /// Records what a node has announced. This replaces what it announced before a restart.
+    pub fn note_features(&self, host: HostId, features: Features) {
+        let mut known = self.features.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() < MET_MAX || known.contains_key(&host) {
+            known.insert(host, features);
+        }
+    }
+
+    /// Whether a node supports a feature. Returns `None` if its gossip has not arrived.
+    pub fn supports(&self, host: HostId, feature: Feature) -> Option<bool> {
+        let known = self.features.lock().unwrap_or_else(PoisonError::into_inner);
+        (host == self.me).then_some(true).or_else(|| Some(known.get(&host)?.contains(feature)))
+    }
+
+    /// Checks that all `members` support a feature. Call [`Self::snapshot_with_liveness`] first, so
+    /// that a node which has just started has received the gossip of the others.
+    ///
+    /// # Errors
+    /// [`UnsupportedFeature`] names every member that does not, or whose release is unknown.
+    pub fn require<'a>(
+        &self,
+        feature: Feature,
+        members: impl IntoIterator<Item = &'a Member>,
+    ) -> Result<(), UnsupportedFeature> {
+        let (mut outdated, mut unknown) = (Vec::new(), Vec::new());
+        for member in members {
+            match self.supports(member.host, feature) {
+                Some(true) => {}
+                Some(false) => outdated.push(member.internode),
+                None => unknown.push(member.internode),
+            }
+        }
+        if outdated.is_empty() && unknown.is_empty() {
+            return Ok(());
+        }
+        Err(UnsupportedFeature { feature, outdated, unknown })
+    }
+}
+
+impl fmt::Display for UnsupportedFeature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let step = |what: &str, nodes: &[SocketAddr]| {
+            let names: Vec<_> = nodes.iter().map(SocketAddr::to_string).collect();
+            (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")))
+        };
+        let steps = [step("upgrade", &self.outdated), step("start or remove", &self.unknown)];
+        let steps: Vec<_> = steps.into_iter().flatten().collect();
+        let purpose = self.feature.purpose();
+        write!(f, "{purpose} needs a newer release on all nodes: {}", steps.join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use schema::testing::member;
+
+    use super::*;
+
+    #[test]
+    fn a_feature_is_refused_with_every_node_in_its_way_until_all_support_it() {
+        let members = [1, 2, 3, 4].map(member);
+        let cluster = Cluster::new(members[0].host);
+        let require = || cluster.require(Feature::BatchLog, &members).map_err(|it| it.to_string());
+        cluster.note_features(members[1].host, Features::from_iter([]));
+        cluster.note_features(members[2].host, Features::from_iter([Feature::MetadataV4]));
+        let [_, second, third, fourth] = members.each_ref().map(|member| member.internode);
+        let refusal = format!(
+            "a LOGGED batch of several partitions needs a newer release on all nodes: upgrade \
+             {second}, {third}; start or remove {fourth}"
+        );
+        assert_eq!(require(), Err(refusal));
+        for member in &members[1..] {
+            assert!(require().is_err());
+            cluster.note_features(member.host, Features::from_iter(Feature::ALL));
+        }
+        assert_eq!(require(), Ok(()));
+        cluster.note_features(members[1].host, Features::from_iter([]));
+        assert!(require().is_err(), "a node was rolled back");
+    }
+
+    #[test]
+    fn the_gossip_of_both_earlier_releases_is_understood() {
+        assert_eq!(Features::from_gossip(|_| None), Features::from_iter([]));
+        let second = Features::from_gossip(|key| match key {
+            "format" => Some("4"),
+            "batches" => Some("kept"),
+            _ => None,
+        });
+        assert_eq!(second, Features::from_iter([Feature::MetadataV4, Feature::BatchLog]));
+    }
+}
