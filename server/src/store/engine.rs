@@ -54,6 +54,12 @@ impl Family {
         }
     }
 
+    /// Whether every store of every release has this family and needs it. A store without it is
+    /// damaged. Any other family may be absent from an older store or backup.
+    pub fn is_required(self) -> bool {
+        matches!(self, Self::Rows | Self::Hints | Self::Register | Self::Local)
+    }
+
     /// Where the family stands in [`Family::ALL`].
     pub fn index(self) -> usize {
         self as usize

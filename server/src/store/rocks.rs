@@ -205,6 +205,11 @@ impl RocksEngine {
         error
     }
 
+    /// Whether the store has a family. Only one that was opened read-only can lack any.
+    pub(super) fn has_family(&self, family: Family) -> bool {
+        self.db.cf_handle(family.name()).is_some()
+    }
+
     fn family(&self, family: Family) -> &ColumnFamily {
         self.db.cf_handle(family.name()).expect("every family was opened with the database")
     }

@@ -133,7 +133,9 @@ impl<'a> Salvage<'a> {
         let mut copying = Copying::new(&target);
         let (gaps, suspect_ranges) = match self.damaged_rows() {
             Some(source) => {
-                let gaps = copying.copy(&source.rows, &whole())?;
+                let mut stored = whole();
+                stored.retain(|(family, _)| source.rows.has_family(*family));
+                let gaps = copying.copy(&source.rows, &stored)?;
                 drop(source.rows);
                 let suspect_ranges = if source.lacks_files { whole() } else { gaps.clone() };
                 (self.copy_around(&mut copying, &gaps)?, suspect_ranges)

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
-    ErrorKind, InfoLogger, LogLevel, Options, WriteBufferManager,
+    DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, InfoLogger, LogLevel, Options, WriteBufferManager,
 };
 
 use super::{RocksOptions, leave_out, read_error};
@@ -101,17 +101,35 @@ pub(super) fn open_db(
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
     set_house(&mut whole, options);
-    let families = Family::ALL.map(|family| {
-        let mut own = family_options(family, options, &cache);
-        if family == Family::Rows {
+    let is_read_only = matches!(reading, Reading::UpToDamage | Reading::AsItIs);
+    let families = families_to_open(path, is_read_only).into_iter().map(|name| {
+        let family = Family::ALL.into_iter().find(|family| family.name() == name);
+        // A family of another release is left alone, so it gets the options of a small one.
+        let mut own = family_options(family.unwrap_or(Family::Local), options, &cache);
+        if family == Some(Family::Rows) {
             set_merge(&mut own, merges);
         }
-        ColumnFamilyDescriptor::new(family.name(), own)
+        ColumnFamilyDescriptor::new(name, own)
     });
-    if matches!(reading, Reading::UpToDamage | Reading::AsItIs) {
+    if is_read_only {
         return DB::open_cf_descriptors_read_only(&whole, path, families, false);
     }
     DB::open_cf_descriptors(&whole, path, families)
+}
+
+/// The column families that the database has, plus those that it must have. Opening for writing
+/// creates all of this release's families; opening read-only cannot create any.
+fn families_to_open(path: &Path, is_read_only: bool) -> Vec<String> {
+    // If the manifest is missing or damaged, opening creates it or reports the damage.
+    let stored = DB::list_cf(&Options::default(), path).unwrap_or_default();
+    let needed = Family::ALL.into_iter().filter(|family| !is_read_only || family.is_required());
+    let mut names: Vec<String> = needed.map(|family| family.name().to_owned()).collect();
+    for name in stored {
+        if name != DEFAULT_COLUMN_FAMILY_NAME && !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    names
 }
 
 fn set_log(whole: &mut Options, options: &RocksOptions, reading: Reading) {
@@ -203,4 +221,56 @@ pub(super) fn set_merge(own: &mut Options, merges: &Arc<MergeCounters>) {
     own.set_merge_operator_associative(OPERATOR, move |_, base, operands| {
         Some(merges.merge(base, operands))
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use schema::KeyRange;
+
+    use super::*;
+    use crate::store::engine::{Batch, Durability, Engine};
+    use crate::store::rocks::{CopiedRows, RocksEngine};
+
+    /// A store with one row, as another release would leave it: without one of this release's
+    /// families, and with one that this release does not know.
+    fn store_of_another_release(path: &Path) {
+        let mut engine = RocksEngine::open(path, RocksOptions::default()).unwrap();
+        let mut batch = Batch::default();
+        batch.put(Family::Rows, "key", "row");
+        engine.commit(&batch, Durability::Synced).unwrap();
+        let db = &mut engine.db;
+        db.drop_cf(Family::Marks.name()).unwrap();
+        db.create_cf("later", &Options::default()).unwrap();
+        let later = db.cf_handle("later").unwrap();
+        db.put_cf(later, "its", "own").and_then(|()| db.flush_cf(later)).unwrap();
+    }
+
+    #[test]
+    fn a_backup_opens_with_the_families_that_it_has() {
+        let directory = tempfile::tempdir().unwrap();
+        store_of_another_release(directory.path());
+        let (rows, _) =
+            CopiedRows::open(directory.path()).unwrap().page(&KeyRange::all(), 99).unwrap();
+        assert_eq!(rows, [("key".into(), "row".into())]);
+    }
+
+    #[test]
+    fn a_store_opens_for_salvage_with_the_families_that_it_has() {
+        let directory = tempfile::tempdir().unwrap();
+        store_of_another_release(directory.path());
+        let engine = RocksEngine::open_as_it_is(directory.path(), RocksOptions::default()).unwrap();
+        assert!(engine.has_family(Family::Rows) && !engine.has_family(Family::Marks));
+        assert_eq!(engine.get(Family::Rows, b"key"), Ok(Some("row".into())));
+    }
+
+    #[test]
+    fn a_store_gains_missing_families_and_keeps_unknown_ones() {
+        let directory = tempfile::tempdir().unwrap();
+        store_of_another_release(directory.path());
+        let engine = RocksEngine::open(directory.path(), RocksOptions::default()).unwrap();
+        assert!(engine.has_family(Family::Marks));
+        assert_eq!(engine.get(Family::Rows, b"key"), Ok(Some("row".into())));
+        let later = engine.db.cf_handle("later").unwrap();
+        assert_eq!(engine.db.get_cf(later, "its"), Ok(Some(b"own".to_vec())));
+    }
 }
