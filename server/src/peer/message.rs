@@ -462,16 +462,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_about_logged_batches_keep_their_bytes() {
-        let id = Uuid::from_u128(7);
-        let name = [&[16][..], id.as_bytes()].concat();
-        let keep = postcard::to_stdvec(&PeerRequest::KeepBatch { id }).unwrap();
-        assert_eq!(keep, [&[20][..], &name].concat());
-        let forget = PeerRequest::ForgetBatch { id, is_withdrawn: true };
-        assert_eq!(postcard::to_stdvec(&forget).unwrap(), [&[21][..], &name, &[1]].concat());
-    }
-
-    #[test]
     fn row_lists_come_back_and_lies_about_lengths_do_not() {
         let mut list = RowList::default();
         list.push(b"k1", b"row");

@@ -17,6 +17,8 @@ use crate::clock::{Clock, SystemClock};
 use crate::network::TcpNetwork;
 use crate::trace::{Component, Trace};
 
+mod golden;
+
 const READ: PeerRequest = PeerRequest::ReadRow { as_stand_in: false, digest: false };
 
 struct Local {

@@ -62,7 +62,7 @@ fn clients_that_read_no_answers_share_one_bound_and_keep_nobody_else_waiting() -
             match client.query("SELECT v FROM app.t WHERE k = 1")? {
                 Reply::Rows(_) => served += 1,
                 Reply::Refused(refusal) if refusal.message.contains("cql.memory_max") => {
-                    refused += 1
+                    refused += 1;
                 }
                 reply => anyhow::bail!("{reply:?}"),
             }

@@ -1,0 +1,168 @@
+//! Pins the bytes that nodes exchange, because releases run side by side during an upgrade.
+//!
+//! Postcard encodes variants and fields by position. Renaming them is safe, and so is appending a
+//! variant behind a feature check. Reordering, inserting or retyping is not.
+
+use std::fmt::Debug;
+
+use ring::{HostId, StoreId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use types::Consistency;
+use uuid::Uuid;
+
+use crate::coord::{AckCount, RowError, WriteError};
+use crate::peer::message::{Class, Head, Hello, PeerAnswer, PeerRequest, Refusal};
+
+const ID: Uuid = Uuid::from_bytes([0xaa; 16]);
+
+/// Checks the variants of an enum, in order, against their bytes after the variant's index. `ID`
+/// stands for [`ID`]. A variant that is missing from the end of the list fails too.
+#[track_caller]
+fn assert_variants<T>(variants: &[(T, &str)])
+where
+    T: Serialize + DeserializeOwned + PartialEq + Debug,
+{
+    for (index, (value, fields)) in variants.iter().enumerate() {
+        let fields = fields.replace("ID", &format!("10{}", " aa".repeat(16)));
+        let fields =
+            fields.split_whitespace().map(|byte| u8::from_str_radix(byte, 16).expect("hex"));
+        let bytes: Vec<u8> = u8::try_from(index).into_iter().chain(fields).collect();
+        assert_eq!(postcard::to_stdvec(value).as_ref(), Ok(&bytes), "{value:?}");
+        assert_eq!(postcard::from_bytes::<T>(&bytes).as_ref(), Ok(value));
+    }
+    let next = postcard::to_stdvec(&variants.len()).expect("a number can be encoded");
+    assert_eq!(postcard::from_bytes::<T>(&next), Err(postcard::Error::SerdeDeCustom), "unpinned");
+}
+
+#[test]
+fn requests_keep_their_bytes() {
+    use PeerRequest as R;
+    let (table, table_epoch, partition, made_us) = (1, 2, 3, 4);
+    let (host, level) = (HostId(ID), Consistency::Quorum);
+    let range = R::ReadRange {
+        table,
+        table_epoch,
+        first: -1,
+        last: 3,
+        start_len: 4,
+        rows_max: 5,
+        is_reverse: true,
+        as_stand_in: false,
+        digest: false,
+    };
+    assert_variants(&[
+        (R::Ping, ""),
+        (R::Metadata, ""),
+        (R::Register, ""),
+        (R::Propose, ""),
+        (R::HighestEpoch { store: StoreId(7) }, "07"),
+        (R::Gossip, ""),
+        (R::Write { level, as_stand_in: true }, "04 01"),
+        (R::Apply { made_us, missed: vec![host], as_stand_in: true }, "08 01 ID 01"),
+        (R::ReadRow { as_stand_in: false, digest: true }, "00 01"),
+        (range, "01 02 01 06 04 05 01 00 00"),
+        (R::Probe { host }, "ID"),
+        (R::Hint { missed: vec![host] }, "01 ID"),
+        (R::Exchange { table, table_epoch, is_fenced: true, made_us }, "01 02 01 08"),
+        (R::HasHints { table, table_epoch, partition }, "01 02 03"),
+        (R::Holding { table, table_epoch, partition }, "01 02 03"),
+        (R::Purge { made_us }, "08"),
+        (R::Recall, ""),
+        (R::RepairRows { made_us }, "08"),
+        (R::Trace { session: ID }, "ID"),
+        (R::Copy, ""),
+        (R::KeepBatch { id: ID }, "ID"),
+        (R::ForgetBatch { id: ID, is_withdrawn: true }, "ID 01"),
+    ]);
+}
+
+#[test]
+fn responses_keep_their_bytes() {
+    use PeerAnswer as A;
+    assert_variants(&[
+        (A::Pong, ""),
+        (A::Metadata, ""),
+        (A::Register, ""),
+        (A::Proposed, ""),
+        (A::HighestEpoch { epoch: 5, bound_us: Some(3) }, "05 01 06"),
+        (A::Applied, ""),
+        (A::Row, ""),
+        (A::Rows { heads: 2, more: true }, "02 01"),
+        (A::Written, ""),
+        (A::Refused(Refusal::Overloaded), "03"),
+        (A::Silent, ""),
+        (A::Digest([7; 16]), &"07 ".repeat(16)),
+        (A::Hints(true), "01"),
+        (A::Holding, ""),
+        (A::Recall, ""),
+        (A::Exchanged { is_fenced: true }, "01"),
+        (A::Trace, ""),
+        (A::Copied, ""),
+    ]);
+    assert_variants(&[
+        (Refusal::NotReplica { epoch: 5 }, "05"),
+        (Refusal::UnknownTable { table: 5 }, "05"),
+        (Refusal::Stale { age_us: 5 }, "0a"),
+        (Refusal::Overloaded, ""),
+        (Refusal::NoSpace, ""),
+        (Refusal::NotReady, ""),
+        (Refusal::Damaged, ""),
+        (Refusal::StoreFailed, ""),
+        (Refusal::TableEnded { epoch: 5 }, "05"),
+        (Refusal::NoStandIn, ""),
+        (Refusal::Fenced, ""),
+    ]);
+}
+
+#[test]
+fn frame_heads_keep_their_bytes() {
+    let hello = Hello {
+        protocol: 6,
+        cluster_name: "a".to_owned(),
+        cluster_id: Some(ID),
+        host: HostId(ID),
+        store: StoreId(7),
+        internode: ([10, 0, 0, 1], 9).into(),
+        epoch: 5,
+        wall_us: 4,
+        class: Class::Gossip,
+    };
+    let (id, epoch, wait_ms) = (1, 2, 3);
+    assert_variants(&[
+        (Head::Hello(hello), "06 01 61 01 ID ID 07 00 0a 00 00 01 09 05 08 02"),
+        (Head::Unwelcome("a".to_owned()), "01 61"),
+        (Head::Request { id, epoch, wait_ms, request: PeerRequest::Gossip }, "01 02 03 05"),
+        (Head::Answer { id, epoch, answer: PeerAnswer::Row }, "01 02 06"),
+        (Head::Traced { id, epoch, wait_ms, request: PeerRequest::Gossip }, "01 02 03 05"),
+        (Head::TracedAnswer { id, epoch, answer: PeerAnswer::Row, part_len: 4 }, "01 02 06 04"),
+    ]);
+    assert_variants(
+        &[Class::Rows, Class::Control, Class::Gossip, Class::Upkeep].map(|it| (it, "")),
+    );
+}
+
+#[test]
+fn results_of_forwarded_writes_keep_their_bytes() {
+    let level = Consistency::Quorum;
+    assert_variants(&[
+        (WriteError::Unavailable { level, required: 2, alive: 1 }, "04 02 01"),
+        (WriteError::Timeout { level, received: 1, required: 2 }, "04 01 02"),
+        (WriteError::Invalid(RowError::Counter), "04"),
+        (WriteError::Overloaded, ""),
+        (WriteError::NoSpace, ""),
+        (WriteError::NotReady, ""),
+        (WriteError::Damaged, ""),
+        (WriteError::Store, ""),
+        (WriteError::Outdated, ""),
+    ]);
+    assert_variants(&[
+        (RowError::BasesDiffer { columns: vec![7] }, "01 07"),
+        (RowError::TooManySiblings { siblings: 7 }, "07"),
+        (RowError::Set { column: 7 }, "07"),
+        (RowError::ListIndex { column: 7, index: 1, len: 3 }, "07 02 03"),
+        (RowError::Counter, ""),
+        (RowError::TooLong { bytes: 7 }, "07"),
+    ]);
+    assert_eq!(postcard::to_stdvec(&AckCount { replicas: 2, stand_ins: 1 }), Ok(vec![2, 1]));
+}
