@@ -15,7 +15,7 @@ mod token;
 
 use std::sync::Arc;
 
-pub(crate) use memory::{Held, Memory};
+pub(crate) use memory::{Memory, RowGuard};
 pub use token::{Token, TokenError};
 
 use crate::{Session, TableRef};

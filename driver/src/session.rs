@@ -23,7 +23,7 @@ use types::Consistency;
 pub use self::builder::Builder;
 use crate::home::{self, Home};
 use crate::request::{Values, What, serial, theirs};
-use crate::table::Remembered;
+use crate::table::StatementCache;
 use crate::{Answer, Coordinator, ExecuteError, Prepared, Request, Schema, Table, TableRef};
 
 /// A session with a cluster. Any number of tasks may use it concurrently.
@@ -47,7 +47,7 @@ pub struct Session {
     /// The protocol code of the default consistency level.
     level: AtomicU16,
     /// Cached statements for typed rows.
-    remembered: Remembered,
+    remembered: StatementCache,
 }
 
 impl Session {
@@ -102,7 +102,7 @@ impl Session {
     pub fn pages(&self, request: impl Into<Request>) -> Pages<'_> {
         let request = request.into();
         let level = request.level.unwrap_or_else(|| self.consistency());
-        let asked = Arc::new(Asked::default());
+        let asked = Arc::new(AttemptLog::default());
         let statement = match request.what {
             What::Text(text) => {
                 let mut statement = Statement::new(text);
@@ -111,7 +111,7 @@ impl Session {
                 statement.set_is_idempotent(request.is_idempotent);
                 statement.set_tracing(request.is_traced);
                 statement.set_serial_consistency(request.serial.and_then(serial));
-                statement.set_history_listener(Arc::<Asked>::clone(&asked));
+                statement.set_history_listener(Arc::<AttemptLog>::clone(&asked));
                 Planned::Text(statement)
             }
             What::Prepared(mut statement, values) => {
@@ -120,7 +120,7 @@ impl Session {
                 statement.set_is_idempotent(request.is_idempotent);
                 statement.set_tracing(request.is_traced);
                 statement.set_serial_consistency(request.serial.and_then(serial));
-                statement.set_history_listener(Arc::<Asked>::clone(&asked));
+                statement.set_history_listener(Arc::<AttemptLog>::clone(&asked));
                 Planned::Prepared(statement, values)
             }
         };
@@ -236,7 +236,7 @@ impl Session {
         self.with_table(keyspace, table, |_| ()).is_some()
     }
 
-    pub(crate) fn remembered(&self) -> &Remembered {
+    pub(crate) fn remembered(&self) -> &StatementCache {
         &self.remembered
     }
 
@@ -345,7 +345,7 @@ impl Session {
 pub struct Pages<'a> {
     session: &'a Theirs,
     statement: Planned,
-    asked: Arc<Asked>,
+    asked: Arc<AttemptLog>,
     /// The paging state of the next page, or `None` after the last page.
     place: Option<PagingState>,
 }
@@ -418,7 +418,7 @@ impl Pages<'_> {
 
 /// Records the last node that was tried and its error, for error reporting.
 #[derive(Debug, Default)]
-struct Asked(Mutex<Attempt>);
+struct AttemptLog(Mutex<Attempt>);
 
 #[derive(Debug, Default)]
 struct Attempt {
@@ -426,7 +426,7 @@ struct Attempt {
     error: Option<RequestAttemptError>,
 }
 
-impl Asked {
+impl AttemptLog {
     fn last(&self) -> MutexGuard<'_, Attempt> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -444,7 +444,7 @@ impl Asked {
     }
 }
 
-impl HistoryListener for Asked {
+impl HistoryListener for AttemptLog {
     fn log_request_start(&self) -> RequestId {
         RequestId(0)
     }
@@ -483,7 +483,7 @@ mod tests {
 
     #[test]
     fn what_a_node_said_is_told_even_if_no_other_could_be_asked() {
-        let asked = Asked::default();
+        let asked = AttemptLog::default();
         let node = "127.0.0.1:9042".parse().unwrap();
         let attempt = asked.log_attempt_start(RequestId(0), None, node);
         let said = RequestAttemptError::DbError(DbError::IsBootstrapping, "wait".to_owned());

@@ -27,7 +27,7 @@ use scylla::serialize::row::SerializeRow;
 pub(crate) use cells::KeyCells;
 pub use error::TableError;
 pub use handle::{Removal, RowRef, TableRef};
-pub(crate) use statements::Remembered;
+pub(crate) use statements::StatementCache;
 
 /// A Rust type that a row can be read into and written from: one that derives
 /// [`DeserializeRow`](macro@crate::DeserializeRow) and [`SerializeRow`](macro@crate::SerializeRow).

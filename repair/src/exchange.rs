@@ -1,7 +1,7 @@
 //! The anti-entropy protocol: two replicas compare Merkle trees and merge the rows that differ.
 //!
 //! [`ExchangeOp`] is the initiator's state machine for one peer and some ring partitions of one
-//! table epoch. The peer is stateless and responds to each [`Question`] from its stored rows.
+//! table epoch. The peer is stateless and responds to each [`ExchangeRequest`] from its stored rows.
 //!
 //! Invariant: rows are only ever merged, whatever the peer sends. If there are no concurrent
 //! writes, both sides hold the join of their rows at the end of a two-way exchange.
@@ -30,7 +30,7 @@ use bytes::Bytes;
 use crate::bucket::Bucket;
 use crate::merkle::{Digest, Tree};
 
-pub use message::{BucketRange, ExchangeReply, Question, Wanted};
+pub use message::{BucketRange, ExchangeReply, ExchangeRequest, Wanted};
 
 /// The maximum number of row digests in one page.
 pub const PAGE_ROWS_MAX: usize = 4_096;
@@ -58,7 +58,7 @@ pub enum Mode {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// Send this request to the peer, then call [`ExchangeOp::on_reply`].
-    Ask(Question),
+    Ask(ExchangeRequest),
     /// Rehash these local buckets, then call [`ExchangeOp::on_digests`] in the same order.
     Digest {
         /// The buckets to rehash.
@@ -85,7 +85,7 @@ pub enum Step {
 
 /// The statistics of an exchange so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Found {
+pub struct ExchangeStats {
     /// Rows that differ or are missing on one side. Each is counted once, not once per pass.
     pub differences: u64,
     /// Rows that were merged locally.
@@ -97,7 +97,7 @@ pub struct Found {
 /// The peer's response does not match the request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the peer's response does not match the request")]
-pub struct Unfit;
+pub struct ResponseMismatch;
 
 /// The initiator's state for one anti-entropy exchange. See the module documentation.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ pub struct ExchangeOp {
     passes: u32,
     has_pushed: bool,
     state: State,
-    found: Found,
+    found: ExchangeStats,
 }
 
 /// What the operation waits for.
@@ -153,7 +153,7 @@ impl ExchangeOp {
     /// digests that are older than `age_max_ms`.
     pub fn compare(mode: Mode, trees: BTreeMap<u16, Tree>, age_max_ms: u64) -> (Self, Step) {
         let roots = trees.iter().map(|(partition, tree)| (*partition, tree.root()));
-        let ask = Step::Ask(Question::Roots { age_max_ms, roots: roots.collect() });
+        let ask = Step::Ask(ExchangeRequest::Roots { age_max_ms, roots: roots.collect() });
         let op = Self {
             mode,
             trees,
@@ -162,21 +162,21 @@ impl ExchangeOp {
             passes: 0,
             has_pushed: false,
             state: State::Roots,
-            found: Found::default(),
+            found: ExchangeStats::default(),
         };
         (op, ask)
     }
 
     /// Returns the statistics so far.
-    pub fn found(&self) -> Found {
+    pub fn found(&self) -> ExchangeStats {
         self.found
     }
 
     /// Handles the peer's response.
     ///
     /// # Errors
-    /// [`Unfit`] if the response does not match the request. This ends the exchange.
-    pub fn on_reply(&mut self, reply: ExchangeReply) -> Result<Step, Unfit> {
+    /// [`ResponseMismatch`] if the response does not match the request. This ends the exchange.
+    pub fn on_reply(&mut self, reply: ExchangeReply) -> Result<Step, ResponseMismatch> {
         match (self.take_state(), reply) {
             (State::Roots, ExchangeReply::Leaves(theirs)) => self.compare_leaves(&theirs),
             (State::Compared { mine, is_again }, ExchangeReply::Digests(theirs))
@@ -192,7 +192,7 @@ impl ExchangeOp {
             ) => {
                 let advances = theirs.is_none() || theirs > after;
                 if digests.len() > PAGE_ROWS_MAX || !advances {
-                    return Err(Unfit);
+                    return Err(ResponseMismatch);
                 }
                 let until = theirs.or(until);
                 let theirs = digests.into_iter().collect();
@@ -201,11 +201,11 @@ impl ExchangeOp {
             }
             (State::Pulled { page, wanted, after }, ExchangeReply::Rows { rows, until: rest }) => {
                 if rest.is_some() && rest <= after {
-                    return Err(Unfit);
+                    return Err(ResponseMismatch);
                 }
                 Ok(self.take_rows(page, wanted, rows, rest))
             }
-            _ => Err(Unfit),
+            _ => Err(ResponseMismatch),
         }
     }
 
@@ -216,7 +216,7 @@ impl ExchangeOp {
         };
         let mine = buckets.iter().copied().zip(mine.iter().copied()).collect();
         self.state = State::Compared { mine, is_again };
-        Step::Ask(Question::Buckets(buckets))
+        Step::Ask(ExchangeRequest::Buckets(buckets))
     }
 
     /// Handles the result of [`Step::Read`]. `until` is the page's last key if more rows may
@@ -230,7 +230,7 @@ impl ExchangeOp {
             let page = Page { after, until, theirs: BTreeSet::new(), keys: BTreeSet::new() };
             return self.pull(page, Wanted::AllBut(BTreeSet::new()), None);
         }
-        let ask = Question::Page(self.part(after.clone(), until.clone()));
+        let ask = ExchangeRequest::Page(self.part(after.clone(), until.clone()));
         self.state = State::Page { after, until, mine };
         Step::Ask(ask)
     }
@@ -256,14 +256,14 @@ impl ExchangeOp {
         self.next_page(until)
     }
 
-    fn compare_leaves(&mut self, theirs: &[(u16, Vec<Digest>)]) -> Result<Step, Unfit> {
+    fn compare_leaves(&mut self, theirs: &[(u16, Vec<Digest>)]) -> Result<Step, ResponseMismatch> {
         let mut differing = Vec::new();
         for (partition, theirs) in theirs {
             let mine = self.trees.get(partition).filter(|mine| mine.buckets() == theirs.len());
-            let mine = mine.ok_or(Unfit)?;
+            let mine = mine.ok_or(ResponseMismatch)?;
             for (index, theirs) in theirs.iter().enumerate() {
                 if mine.leaf(index) != Some(*theirs) {
-                    let index = u16::try_from(index).map_err(|_| Unfit)?;
+                    let index = u16::try_from(index).map_err(|_| ResponseMismatch)?;
                     differing.push(Bucket { partition: *partition, index });
                 }
             }
@@ -341,7 +341,7 @@ impl ExchangeOp {
 
     fn pull(&mut self, page: Page, wanted: Wanted, rest: Option<Bytes>) -> Step {
         let after = rest.or_else(|| page.after.clone());
-        let ask = Question::Pull {
+        let ask = ExchangeRequest::Pull {
             bucket_range: self.part(after.clone(), page.until.clone()),
             wanted: wanted.clone(),
             keys_only: self.mode == Mode::Preview,

@@ -93,7 +93,7 @@ pub fn was_purged(recalls: &[Recall], others: usize) -> bool {
 
 /// A record that all replicas held the same deleted row, and when that was first confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Confirmed {
+pub struct PurgeConfirmation {
     /// The digest of the row that they held.
     pub digest: Digest,
     /// The time of the first confirmation, in microseconds since the Unix epoch.
@@ -114,12 +114,12 @@ pub enum Verdict {
 /// A stored confirmation cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot decode a purge confirmation of {len} bytes")]
-pub struct ConfirmedError {
+pub struct PurgeConfirmationError {
     /// The length of the input.
     pub len: usize,
 }
 
-impl Confirmed {
+impl PurgeConfirmation {
     /// Decides what to do when all replicas hold `digest` at `now`. `known` is the recorded
     /// confirmation, if any. `age` is in microseconds.
     pub fn verdict(known: Option<Self>, digest: Digest, now: i64, age: i64) -> Verdict {
@@ -143,8 +143,8 @@ impl Confirmed {
     /// Decodes a stored record.
     ///
     /// # Errors
-    /// [`ConfirmedError`] if `bytes` is not an output of [`Self::encode`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, ConfirmedError> {
+    /// [`PurgeConfirmationError`] if `bytes` is not an output of [`Self::encode`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, PurgeConfirmationError> {
         let read = || {
             let (format, rest) = bytes.split_first()?;
             let (digest, since) = rest.split_first_chunk::<DIGEST_LEN>()?;
@@ -152,7 +152,7 @@ impl Confirmed {
             let confirmed = Self { digest: Digest::from_bytes(*digest), since };
             (*format == FORMAT).then_some(confirmed)
         };
-        read().ok_or(ConfirmedError { len: bytes.len() })
+        read().ok_or(PurgeConfirmationError { len: bytes.len() })
     }
 }
 
@@ -201,8 +201,8 @@ mod tests {
 
     #[test]
     fn only_the_second_confirmation_of_the_same_bytes_purges_and_not_before_the_age() {
-        let known = Confirmed { digest: digest(b"t"), since: 1_000 };
-        let verdict = |known, row, now| Confirmed::verdict(known, digest(row), now, 500);
+        let known = PurgeConfirmation { digest: digest(b"t"), since: 1_000 };
+        let verdict = |known, row, now| PurgeConfirmation::verdict(known, digest(row), now, 500);
         assert_eq!(verdict(None, b"t", 9_999), Verdict::Note);
         assert_eq!(verdict(Some(known), b"t", 1_499), Verdict::Wait);
         assert_eq!(verdict(Some(known), b"t", 1_500), Verdict::Purge);
@@ -213,14 +213,17 @@ mod tests {
 
     #[test]
     fn a_confirmation_has_its_bytes_for_ever() {
-        let confirmed = Confirmed { digest: Digest::from_bytes([7; 16]), since: 0x0102 };
+        let confirmed = PurgeConfirmation { digest: Digest::from_bytes([7; 16]), since: 0x0102 };
         let golden = [&[1][..], &[7; 16], &[0, 0, 0, 0, 0, 0, 1, 2]].concat();
         assert_eq!(confirmed.encode(), golden);
-        assert_eq!(Confirmed::decode(&golden), Ok(confirmed));
+        assert_eq!(PurgeConfirmation::decode(&golden), Ok(confirmed));
         for len in [0, 1, 24, 26] {
-            assert_eq!(Confirmed::decode(&vec![1; len]), Err(ConfirmedError { len }));
+            assert_eq!(
+                PurgeConfirmation::decode(&vec![1; len]),
+                Err(PurgeConfirmationError { len })
+            );
         }
-        assert!(Confirmed::decode(&[2; 25]).is_err());
+        assert!(PurgeConfirmation::decode(&[2; 25]).is_err());
     }
 
     #[test]

@@ -29,11 +29,11 @@ mod write;
 #[cfg(test)]
 pub(crate) mod samples;
 
-pub use apply::{Applied, apply};
+pub use apply::{ApplyResult, apply};
 pub use codec::DecodeError;
 pub use columns::{Columns, ColumnsIter, Expiry, VersionColumn};
 pub use dot::{Actor, CounterOverflow, Dot};
-pub use rule::{ActorRule, EpochSource, Minter, SafeRule, Seen};
+pub use rule::{ActorRule, EpochSource, MintContext, Minter, SafeRule};
 pub use siblings::{Merged, Siblings, Version};
 pub use stamp::{StampError, Stamped, stamp, stamp_after};
 pub use vector::VersionVector;

@@ -40,13 +40,13 @@
 //! Source: Dynamo §6.2. The invariants are those of Riak's claim algorithm.
 
 mod lay_out;
-mod mend;
+mod local_search;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use self::lay_out::lay_out;
-use self::mend::mend;
+use self::local_search::local_search;
 use crate::{HostId, Node};
 
 /// Why a claim cannot be computed.
@@ -98,14 +98,15 @@ pub fn claim_by_weight(
         members.iter().enumerate().map(|(place, node)| (node.host, place)).collect();
     let current: Vec<Option<usize>> =
         current.iter().map(|host| host.and_then(|host| places.get(&host).copied())).collect();
-    let law = Law::of(&members, &weights, &current, spread.max(1));
+    let constraints = Constraints::of(&members, &weights, &current, spread.max(1));
     let owners = if current.iter().all(Option::is_none) {
         let dealt = (0..current.len()).map(|partition| Some(partition % members.len())).collect();
-        mend(&law, &current, dealt, 0).unwrap_or_else(|| lay_out(&law, &current))
+        local_search(&constraints, &current, dealt, 0)
+            .unwrap_or_else(|| lay_out(&constraints, &current))
     } else {
-        let laid_out = lay_out(&law, &current);
+        let laid_out = lay_out(&constraints, &current);
         let patience = 2 * current.len();
-        mend(&law, &current, current.clone(), patience)
+        local_search(&constraints, &current, current.clone(), patience)
             .filter(|mended| moves(&current, mended) <= moves(&current, &laid_out))
             .unwrap_or(laid_out)
     };
@@ -143,7 +144,7 @@ fn members(nodes: &[Node]) -> Result<Vec<&Node>, ClaimError> {
 }
 
 /// The constraints that a claim must satisfy. Nodes are indexes into the result of [`members`].
-struct Law {
+struct Constraints {
     /// How many partitions each node gets.
     quotas: Vec<usize>,
     /// The rack of each node.
@@ -163,7 +164,7 @@ struct Rule {
     is_closed: bool,
 }
 
-impl Law {
+impl Constraints {
     fn of(members: &[&Node], weights: &[usize], current: &[Option<usize>], spread: usize) -> Self {
         let racks = racks_of(members);
         let mut held = vec![0_usize; members.len()];

@@ -22,7 +22,7 @@ mod token;
 pub use claim::{ClaimError, claim, claim_by_weight};
 pub use node::{HostId, Node, StoreId, StoreIdError};
 pub use partition::{PartitionId, Partitions};
-pub use preference::{HeldBy, Placement, ReplicaLists, StandIn, stand_ins};
+pub use preference::{ActiveLists, Placement, ReplicaLists, StandIn, stand_ins};
 pub use ring::{Ring, RingError};
 pub use strategy::Strategy;
 pub use tally::{HOSTS_INLINE, Tally, Unavailable};

@@ -92,7 +92,7 @@ impl ReplicaLists {
 
 /// The lists in effect for one partition, as indexes into the lists of a [`Placement`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HeldBy {
+pub struct ActiveLists {
     /// The current lists.
     pub old: u8,
     /// The lists that are also in effect while the partition moves.
@@ -105,7 +105,7 @@ pub struct Placement {
     /// Oldest first. The last element is the target for all partitions. Never empty.
     lists: Vec<Arc<ReplicaLists>>,
     /// Indexed by partition. Empty if `lists` has only one element.
-    held_by: Vec<HeldBy>,
+    held_by: Vec<ActiveLists>,
     /// The replicas of each moving partition: the old list, then the nodes only in the new list.
     moving: BTreeMap<PartitionId, Vec<HostId>>,
 }
@@ -121,7 +121,7 @@ impl Placement {
     /// element is the target. `partitions` must yield every partition once, in order.
     pub fn of_moving(
         lists: Vec<Arc<ReplicaLists>>,
-        partitions: impl Iterator<Item = (PartitionId, HeldBy)>,
+        partitions: impl Iterator<Item = (PartitionId, ActiveLists)>,
     ) -> Self {
         let mut placement = Self { lists, held_by: Vec::new(), moving: BTreeMap::new() };
         for (partition, held_by) in partitions {
@@ -179,7 +179,7 @@ impl Placement {
     /// there. A write that a majority of the old list acknowledged must reach a majority of the new
     /// list.
     pub fn is_covered(&self, partition: PartitionId, counts: impl Fn(HostId) -> bool) -> bool {
-        let HeldBy { old, new } = self.held_by(partition);
+        let ActiveLists { old, new } = self.held_by(partition);
         let old = &self.lists[usize::from(old)];
         let new = new.map_or(self.goal_lists(), |at| &self.lists[usize::from(at)]);
         let is_covered_in = |datacenter: Option<&str>| {
@@ -195,7 +195,7 @@ impl Placement {
     /// Returns the lists in effect for `partition`: one, or two while it moves. Each provides the
     /// data centers of its nodes and its strategy.
     pub fn counted(&self, partition: PartitionId) -> impl Iterator<Item = &ReplicaLists> {
-        let HeldBy { old, new } = self.held_by(partition);
+        let ActiveLists { old, new } = self.held_by(partition);
         [Some(old), new].into_iter().flatten().map(|at| self.lists[usize::from(at)].as_ref())
     }
 
@@ -229,8 +229,8 @@ impl Placement {
         self.lists.last().expect("a placement has at least one set of lists")
     }
 
-    fn held_by(&self, partition: PartitionId) -> HeldBy {
-        self.held_by.get(partition.index()).copied().unwrap_or(HeldBy { old: 0, new: None })
+    fn held_by(&self, partition: PartitionId) -> ActiveLists {
+        self.held_by.get(partition.index()).copied().unwrap_or(ActiveLists { old: 0, new: None })
     }
 }
 

@@ -67,7 +67,7 @@ pub use message::{
     SeedListError, Verdict, Vote,
 };
 pub use proposer::Proposer;
-pub use step::{BadChange, Pace, ProposeError, Step, Terms};
+pub use step::{BadChange, ProposalParams, ProposeError, RetrySchedule, Step};
 
 /// The id of a change: 128 random bits, generated once and reused for every retry of that change.
 #[derive(

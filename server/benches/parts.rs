@@ -19,7 +19,9 @@ use repair::version::{
 };
 use ring::register::{Acceptors, ChangeId, Stores};
 use ring::{HostId, StoreId, Token};
-use schema::{ClusterMetadata, Founding, Member, RowKey, Secret, Secrets, Snapshot, TableEpoch};
+use schema::{
+    ClusterMetadata, InitialMetadata, Member, RowKey, Secret, Secrets, Snapshot, TableEpoch,
+};
 use starling_server::clock::Stopwatch;
 use starling_server::config::Config;
 use starling_server::faults::Faults;
@@ -172,7 +174,7 @@ impl Planner {
     fn new() -> Self {
         let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
         let (cluster_id, name) = (Uuid::from_u128(99), "bench".to_owned());
-        let founding = Founding {
+        let founding = InitialMetadata {
             cluster_id,
             name,
             partitions: 256,

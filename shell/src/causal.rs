@@ -29,10 +29,10 @@ mod rewrite;
 use bytes::Bytes;
 use driver::KeyColumn;
 
-use recent::Recent;
+use recent::LruMap;
 
 pub(crate) use observe::{Read, Seen};
-pub(crate) use rewrite::{Reading, Writing, add_context, table_in_batch};
+pub(crate) use rewrite::{RewrittenSelect, RewrittenWrite, add_context, table_in_batch};
 
 /// A siblings table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,9 +66,9 @@ pub(crate) const CONTEXTS_MAX: usize = 10_000;
 /// The contexts of the most recently shown or written rows.
 #[derive(Debug)]
 pub(crate) struct Contexts {
-    known: Recent<RowName, Seen>,
+    known: LruMap<RowName, Seen>,
     /// Rows whose contexts were evicted.
-    forgotten: Recent<RowName, ()>,
+    forgotten: LruMap<RowName, ()>,
 }
 
 /// The result of looking up a row's context.
@@ -85,7 +85,7 @@ pub(crate) enum Recall {
 impl Contexts {
     /// Creates an empty cache for at most `max` contexts.
     pub(crate) fn new(max: usize) -> Self {
-        Self { known: Recent::new(max), forgotten: Recent::new(max) }
+        Self { known: LruMap::new(max), forgotten: LruMap::new(max) }
     }
 
     /// Returns the capacity in rows.

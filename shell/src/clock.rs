@@ -10,9 +10,9 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Displays a duration in milliseconds or seconds, with a precision that suits its size.
-pub(crate) struct Spelled(pub(crate) Duration);
+pub(crate) struct HumanDuration(pub(crate) Duration);
 
-impl fmt::Display for Spelled {
+impl fmt::Display for HumanDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.0.as_secs_f64() * 1_000.0;
         match ms {
@@ -32,7 +32,7 @@ mod tests {
         for (us, spelled) in
             [(1_234, "1.2 ms"), (123_456, "123 ms"), (12_345_678, "12.3 s"), (0, "0.0 ms")]
         {
-            assert_eq!(Spelled(Duration::from_micros(us)).to_string(), spelled);
+            assert_eq!(HumanDuration(Duration::from_micros(us)).to_string(), spelled);
         }
     }
 }

@@ -44,7 +44,7 @@ pub(crate) enum Command {
     /// Send this DESCRIBE statement to the server.
     Describe(String),
     /// List or describe the objects whose names match a pattern.
-    Find(Sought, Pattern),
+    Find(SearchTarget, Pattern),
     /// Run a script file.
     Source(PathBuf),
     /// Show, start or stop the redirection of results to a file.
@@ -73,7 +73,7 @@ pub(crate) enum Command {
 
 /// What a name pattern searches for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sought {
+pub(crate) enum SearchTarget {
     /// The names of keyspaces.
     Keyspaces,
     /// The names of tables.
@@ -182,9 +182,9 @@ impl Command {
             "DESCRIBE" | "DESC" => Ok(Self::Describe(text.to_owned())),
             "SOURCE" | "\\I" => source(arguments),
             "CAPTURE" => capture(rest, arguments).map(Self::Capture),
-            "\\D" => find(Sought::Definitions, arguments),
-            "\\DT" => find(Sought::Tables, arguments),
-            "\\L" => find(Sought::Keyspaces, arguments),
+            "\\D" => find(SearchTarget::Definitions, arguments),
+            "\\DT" => find(SearchTarget::Tables, arguments),
+            "\\L" => find(SearchTarget::Keyspaces, arguments),
             "SHOW" if matches!(rest, ["TABLES" | "KEYSPACES"]) => Ok(described(rest[0])),
             "SHOW" => show(rest, arguments).map(Self::Show),
             "\\WATCH" => watch(rest),
@@ -211,16 +211,16 @@ fn described(what: &str) -> Command {
 }
 
 /// `\d`, `\dt` and `\l`, with or without a name.
-fn find(sought: Sought, arguments: &[&str]) -> Parsed {
+fn find(sought: SearchTarget, arguments: &[&str]) -> Parsed {
     let pattern = match arguments {
-        [] if sought == Sought::Keyspaces => return Ok(described("KEYSPACES")),
+        [] if sought == SearchTarget::Keyspaces => return Ok(described("KEYSPACES")),
         [] => return Ok(described("TABLES")),
         [name] => Pattern::new(name),
         // Some forms of DESCRIBE have several words.
-        _ if sought == Sought::Definitions => return Ok(described(&arguments.join(" "))),
+        _ if sought == SearchTarget::Definitions => return Ok(described(&arguments.join(" "))),
         _ => return form("one name, in which * stands for any text and ? for one character"),
     };
-    if sought == Sought::Definitions && !pattern.is_wild() {
+    if sought == SearchTarget::Definitions && !pattern.is_wild() {
         return Ok(described(arguments[0])); // The name need not be a table.
     }
     Ok(Command::Find(sought, pattern))

@@ -51,7 +51,7 @@ pub(crate) use error::CopyError;
 pub(crate) use form::{CopyCommand, FormError, is_copy};
 
 use crate::screen::note;
-use form::Way;
+use form::Direction;
 use import::Imported;
 use options::Options;
 use record::Layout;
@@ -93,7 +93,7 @@ impl CopyCommand {
 impl Copier<'_> {
     /// Executes a COPY and returns its summary.
     pub(crate) async fn run(self, copy: &CopyCommand) -> Result<String, CopyError> {
-        if copy.way == Way::From && copy.file.is_none() && self.input_is_taken {
+        if copy.way == Direction::From && copy.file.is_none() && self.input_is_taken {
             return Err(CopyError::InputTaken);
         }
         let named = copy.table.keyspace.as_ref().map(|name| name.text.clone());
@@ -105,8 +105,10 @@ impl Copier<'_> {
             return Err(CopyError::NoSiblings { table: table.shown() });
         }
         match copy.way {
-            Way::To => Ok(export::export(self.session, copy, &table).await?.to_string()),
-            Way::From => said(&import::import(self.session, copy, &table).await?, copy, &table),
+            Direction::To => Ok(export::export(self.session, copy, &table).await?.to_string()),
+            Direction::From => {
+                said(&import::import(self.session, copy, &table).await?, copy, &table)
+            }
         }
     }
 }

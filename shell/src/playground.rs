@@ -23,7 +23,7 @@ use crate::Exit;
 use crate::causal::CONTEXTS_MAX;
 use crate::execute::{Options, Shell, ShellError};
 use crate::print::Format;
-use crate::repl::{CQL_PORT, Talk, ended, interruptible};
+use crate::repl::{CQL_PORT, Repl, ended, interruptible};
 use crate::screen::{Screen, note};
 
 use node::{Nodes, Plan};
@@ -138,7 +138,7 @@ fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
         contexts_max: CONTEXTS_MAX,
     };
     let mut shell = runtime.block_on(interruptible(Shell::connect(&hosts, options)))?;
-    let mut talk = Talk::new(&runtime, &mut shell);
+    let mut talk = Repl::new(&runtime, &mut shell);
     if args.detach {
         if !args.execute.is_empty() {
             talk.statements_or_input(&args.execute)?;

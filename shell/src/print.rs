@@ -53,7 +53,7 @@ pub(crate) enum Expand {
 
 /// Display settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Look {
+pub(crate) struct DisplayOptions {
     /// The screen width in characters, if there is a screen.
     pub(crate) width: Option<usize>,
     /// Whether values are colored by type.
@@ -63,7 +63,7 @@ pub(crate) struct Look {
 }
 
 #[cfg(test)]
-impl Look {
+impl DisplayOptions {
     /// The settings for non-terminal output.
     pub(crate) const PLAIN: Self = Self { width: None, has_colours: false, expand: Expand::Auto };
 }
@@ -223,7 +223,7 @@ fn is_number(column: &Column) -> bool {
 #[derive(Debug)]
 pub(crate) struct Printer {
     format: Format,
-    look: Look,
+    look: DisplayOptions,
     /// Whether the rows turned out to be too wide for the screen.
     is_wide: bool,
     /// How many pages have been printed.
@@ -234,7 +234,7 @@ pub(crate) struct Printer {
 
 impl Printer {
     /// A printer that has printed nothing.
-    pub(crate) fn new(format: Format, look: Look) -> Self {
+    pub(crate) fn new(format: Format, look: DisplayOptions) -> Self {
         Self { format, look, is_wide: false, pages: 0, rows: 0 }
     }
 

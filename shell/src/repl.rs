@@ -97,7 +97,7 @@ fn run(args: &ShellArgs, version: &str) -> Result<(), ShellError> {
     };
     let hosts = [args.host.at(CQL_PORT)];
     let mut shell = runtime.block_on(interruptible(Shell::connect(&hosts, options)))?;
-    let mut talk = Talk::new(&runtime, &mut shell);
+    let mut talk = Repl::new(&runtime, &mut shell);
     if let Some(file) = &args.history {
         talk.history = Some(file.clone());
     }
@@ -121,7 +121,7 @@ pub(crate) fn ended(outcome: Result<(), ShellError>) -> Exit {
 }
 
 /// A shell together with its input state.
-pub(crate) struct Talk<'a> {
+pub(crate) struct Repl<'a> {
     runtime: &'a Runtime,
     shell: &'a mut Shell,
     /// The line editor of an interactive shell.
@@ -129,7 +129,7 @@ pub(crate) struct Talk<'a> {
     /// The history file.
     history: Option<PathBuf>,
     /// The lines of the incomplete statement.
-    begun: Begun,
+    begun: PendingEntry,
     /// Text from the external editor, to be used as the next input.
     edited: Option<String>,
     /// The current nesting depth of SOURCE.
@@ -138,13 +138,13 @@ pub(crate) struct Talk<'a> {
 
 /// An entry that continues in the next line.
 #[derive(Debug, Default)]
-struct Begun {
+struct PendingEntry {
     pending: Pending,
     /// All lines, for the history.
     lines: String,
 }
 
-impl<'a> Talk<'a> {
+impl<'a> Repl<'a> {
     /// Creates a loop that has not read any input yet.
     pub(crate) fn new(runtime: &'a Runtime, shell: &'a mut Shell) -> Self {
         Self {
@@ -152,7 +152,7 @@ impl<'a> Talk<'a> {
             shell,
             editor: None,
             history: history::file(),
-            begun: Begun::default(),
+            begun: PendingEntry::default(),
             edited: None,
             sources: 0,
         }
@@ -231,7 +231,7 @@ impl<'a> Talk<'a> {
             let lines = match self.read()? {
                 Entry::Lines(lines) => lines,
                 Entry::Cancelled => {
-                    self.begun = Begun::default();
+                    self.begun = PendingEntry::default();
                     continue;
                 }
                 Entry::End => return Ok(()),
@@ -359,7 +359,7 @@ impl<'a> Talk<'a> {
     }
 }
 
-impl Begun {
+impl PendingEntry {
     /// Adds lines, and returns the items that are now complete.
     fn push(&mut self, lines: &str) -> Result<Vec<Item>, TooLong> {
         // The history does not keep longer entries anyway.

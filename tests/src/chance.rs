@@ -6,9 +6,9 @@ use crate::wait;
 
 /// A seeded random number generator.
 #[derive(Debug, Clone)]
-pub struct Chance(u64);
+pub struct TestRng(u64);
 
-impl Chance {
+impl TestRng {
     /// Creates a generator with a fresh seed, and prints the seed with the label `what`.
     pub fn new(what: &str) -> Self {
         let seed = wait::wall_us().cast_unsigned();
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn a_seed_makes_the_same_choices_and_all_of_them() {
         let choices = |seed| {
-            let mut chance = Chance::of(seed);
+            let mut chance = TestRng::of(seed);
             (0..100).map(|_| chance.below(5)).collect::<Vec<_>>()
         };
         assert_eq!(choices(7), choices(7));

@@ -27,8 +27,8 @@ use tempfile::TempDir;
 
 use crate::doors::BEHIND_PROXIES;
 use crate::place::{self, INTERNODE_PORT, Network};
-use crate::proxy::{Door, Links};
-use crate::{Chance, log, wait};
+use crate::proxy::{Links, ProxyAddresses};
+use crate::{TestRng, log, wait};
 
 pub use node::Node;
 
@@ -142,7 +142,7 @@ impl Builder {
         let binary = self.program.clone().map_or_else(place::binary, Ok)?;
         let behind = if self.is_behind_proxies { usize::from(BEHIND_PROXIES) } else { 0 };
         let address = |index: usize| network.address(index + behind);
-        let door = |index| Door { front: network.address(index), node: address(index) };
+        let door = |index| ProxyAddresses { front: network.address(index), node: address(index) };
         let doors = || (0..self.nodes).map(door).collect();
         let links = self.is_behind_proxies.then(|| Links::start(doors())).transpose()?;
         let mut nodes: Vec<Node> = (0..self.nodes)
@@ -164,7 +164,7 @@ impl Builder {
             })
             .collect::<Result<_>>()?;
         if self.has_power_disks {
-            let take = |node: &mut Node| node.take_disk(Chance::new("a power disk"));
+            let take = |node: &mut Node| node.take_disk(TestRng::new("a power disk"));
             nodes.iter_mut().try_for_each(take)?;
         }
         Ok(Cluster {

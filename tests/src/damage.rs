@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use crate::Chance;
+use crate::TestRng;
 
 /// Size of a misdirected write.
 const CHUNK: usize = 4096;
@@ -61,14 +61,14 @@ pub const KINDS: [Kind; 7] = [
 
 /// A corruption that was applied, for failure reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Done {
+pub struct AppliedDamage {
     damage: Damage,
     file: PathBuf,
     at: usize,
     sound: Vec<u8>,
 }
 
-impl Done {
+impl AppliedDamage {
     /// Restores the original bytes if the file is an `SSTable` that still exists, which means that
     /// the node has not read the corrupt part.
     pub fn undo(&self) -> Result<()> {
@@ -83,7 +83,7 @@ impl Done {
     }
 }
 
-impl fmt::Display for Done {
+impl fmt::Display for AppliedDamage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { damage, file, at, sound } = self;
         write!(f, "{damage:?} of {} at {at} of {}", file.display(), sound.len())
@@ -121,7 +121,7 @@ impl Kind {
 }
 
 /// Corrupts one file of this kind. Returns `None` if there is no such file.
-pub fn damage(data: &Path, kind: Kind, chance: &mut Chance) -> Result<Option<Done>> {
+pub fn damage(data: &Path, kind: Kind, chance: &mut TestRng) -> Result<Option<AppliedDamage>> {
     let files = kind.files(data)?;
     if files.is_empty() {
         return Ok(None);
@@ -147,7 +147,7 @@ pub fn damage(data: &Path, kind: Kind, chance: &mut Chance) -> Result<Option<Don
         Damage::Truncate => handle.set_len(at as u64)?,
     }
     handle.sync_all()?;
-    Ok(Some(Done { damage, file, at, sound }))
+    Ok(Some(AppliedDamage { damage, file, at, sound }))
 }
 
 /// Flips a bit in the middle of the largest `SSTable`, which corrupts one of its data blocks.
@@ -177,7 +177,7 @@ mod tests {
             for path in &paths {
                 fs::write(path, &sound).unwrap();
             }
-            let done = damage(home.path(), Kind::Table, &mut Chance::of(seed)).unwrap();
+            let done = damage(home.path(), Kind::Table, &mut TestRng::of(seed)).unwrap();
             let changed: Vec<_> =
                 paths.iter().filter(|path| fs::read(path).unwrap() != sound).collect();
             let done = done.unwrap();
@@ -187,7 +187,7 @@ mod tests {
             done.undo().unwrap();
             assert!(paths.iter().all(|path| fs::read(path).unwrap() == sound));
         }
-        let none = damage(home.path(), Kind::Manifest, &mut Chance::of(1)).unwrap();
+        let none = damage(home.path(), Kind::Manifest, &mut TestRng::of(1)).unwrap();
         assert_eq!(none, None);
     }
 }

@@ -67,7 +67,7 @@ pub enum Guarantee {
 
 /// A violation of a session guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Broken {
+pub struct GuaranteeViolation {
     /// The violated guarantee.
     pub guarantee: Guarantee,
     /// The affected session.
@@ -76,7 +76,7 @@ pub struct Broken {
     pub missing: String,
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for GuaranteeViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { guarantee, session, missing } = self;
         write!(f, "{guarantee:?} of session {session}: {missing} is missing")
@@ -103,13 +103,13 @@ impl RowHistory {
     }
 
     /// Starts a read, capturing the session's earlier writes and reads.
-    pub fn begin_read(&self, session: usize) -> ReadBegun {
-        ReadBegun { session, known: self.known.get(&session).cloned().unwrap_or_default() }
+    pub fn begin_read(&self, session: usize) -> PendingRead {
+        PendingRead { session, known: self.known.get(&session).cloned().unwrap_or_default() }
     }
 
     /// Records the values that a read returned.
-    pub fn end_read(&mut self, begun: ReadBegun, found: &[String]) {
-        let ReadBegun { session, known } = begun;
+    pub fn end_read(&mut self, begun: PendingRead, found: &[String]) {
+        let PendingRead { session, known } = begun;
         let state = self.state(found);
         self.known.entry(session).or_default().read.join(&state);
         self.reads.push(Read { session, state, known });
@@ -126,14 +126,18 @@ impl RowHistory {
     }
 
     /// Returns all violations, at most one per read and guarantee.
-    pub fn check(&self) -> Vec<Broken> {
+    pub fn check(&self) -> Vec<GuaranteeViolation> {
         self.reads.iter().flat_map(|read| self.check_read(read)).collect()
     }
 
-    fn check_read(&self, read: &Read) -> Vec<Broken> {
+    fn check_read(&self, read: &Read) -> Vec<GuaranteeViolation> {
         let lacks = |guarantee, session, owed: &Bits| {
             let missing = read.state.first_missing(owed)?;
-            Some(Broken { guarantee, session, missing: self.writes[missing].name.clone() })
+            Some(GuaranteeViolation {
+                guarantee,
+                session,
+                missing: self.writes[missing].name.clone(),
+            })
         };
         let held = || read.state.ones().map(|at| &self.writes[at]);
         let own = lacks(Guarantee::ReadYourWrites, read.session, &read.known.written);
@@ -161,7 +165,7 @@ impl RowHistory {
 
 /// A read in progress.
 #[derive(Debug)]
-pub struct ReadBegun {
+pub struct PendingRead {
     session: usize,
     known: Known,
 }

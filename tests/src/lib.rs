@@ -38,7 +38,7 @@ pub mod terminal;
 pub mod trace;
 pub mod wait;
 
-pub use chance::Chance;
+pub use chance::TestRng;
 pub use cluster::{Cluster, Node};
 pub use cql::{Client, Refusal, Reply, Rows};
 pub use history::History;

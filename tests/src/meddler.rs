@@ -17,7 +17,7 @@ const HELD_MAX: usize = 8;
 
 /// The action for one frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Meddling {
+pub enum FrameAction {
     /// Forward it.
     Pass,
     /// Forward it now, and again after the next frame.
@@ -28,31 +28,31 @@ pub enum Meddling {
 
 /// One direction of a connection.
 #[derive(Debug, Default)]
-pub struct Meddler {
+pub struct FrameShuffler {
     /// The bytes of an incomplete frame.
     partial: Vec<u8>,
     held: Vec<Vec<u8>>,
     is_greeted: bool,
 }
 
-impl Meddler {
+impl FrameShuffler {
     /// Consumes bytes and returns the bytes to forward. Calls `choose` once per frame.
-    pub fn pass(&mut self, bytes: &[u8], mut choose: impl FnMut() -> Meddling) -> Vec<u8> {
+    pub fn pass(&mut self, bytes: &[u8], mut choose: impl FnMut() -> FrameAction) -> Vec<u8> {
         self.partial.extend_from_slice(bytes);
         let mut out = Vec::with_capacity(self.partial.len());
         while let Some(frame) = self.next_frame() {
-            let meddling = if self.is_greeted { choose() } else { Meddling::Pass };
+            let meddling = if self.is_greeted { choose() } else { FrameAction::Pass };
             self.is_greeted = true;
             let is_full = self.held.len() >= HELD_MAX;
             let before = std::mem::take(&mut self.held);
             match meddling {
-                Meddling::Pass => out.extend_from_slice(&frame),
-                Meddling::Repeat => {
+                FrameAction::Pass => out.extend_from_slice(&frame),
+                FrameAction::Repeat => {
                     out.extend_from_slice(&frame);
                     self.held.push(frame);
                 }
-                Meddling::Hold if is_full => out.extend_from_slice(&frame),
-                Meddling::Hold => {
+                FrameAction::Hold if is_full => out.extend_from_slice(&frame),
+                FrameAction::Hold => {
                     // Frames held earlier keep waiting until a frame is forwarded.
                     self.held = before;
                     self.held.push(frame);
@@ -89,7 +89,7 @@ impl Meddler {
 
 #[cfg(test)]
 mod tests {
-    use super::Meddling::{Hold, Pass, Repeat};
+    use super::FrameAction::{Hold, Pass, Repeat};
     use super::*;
 
     fn frames(contents: &[u8]) -> Vec<u8> {
@@ -97,8 +97,8 @@ mod tests {
     }
 
     /// Returns the output after the handshake when these actions apply to frames 1, 2, ….
-    fn passed(meddlings: &[Meddling]) -> Vec<u8> {
-        let mut meddler = Meddler::default();
+    fn passed(meddlings: &[FrameAction]) -> Vec<u8> {
+        let mut meddler = FrameShuffler::default();
         assert_eq!(meddler.pass(&frames(&[0]), || Hold), frames(&[0]), "a greeting passes");
         let mut next = meddlings.iter().copied();
         let all: Vec<u8> = (1..).take(meddlings.len()).collect();
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn what_is_held_is_passed_on_when_nothing_else_comes() {
-        let mut meddler = Meddler::default();
+        let mut meddler = FrameShuffler::default();
         meddler.pass(&frames(&[0]), || Pass);
         assert_eq!(meddler.pass(&frames(&[1]), || Hold), [0; 0]);
         assert!(meddler.is_holding());
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_frame_that_comes_in_pieces_is_one() {
-        let mut meddler = Meddler::default();
+        let mut meddler = FrameShuffler::default();
         let whole = frames(&[1, 2]);
         let mut out = Vec::new();
         for byte in &whole {

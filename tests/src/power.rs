@@ -29,8 +29,8 @@ use fuser::{BackgroundSession, Config, MountOption};
 pub use disk::Tear;
 pub use mount::Mounted;
 
-use crate::Chance;
-use serve::{Powered, Server};
+use crate::TestRng;
+use serve::{PoweredDisk, Server};
 
 /// The name of the file system in the mount table.
 const NAME: &str = "starling-power";
@@ -39,8 +39,8 @@ const NAME: &str = "starling-power";
 #[derive(Debug)]
 pub struct PowerDisk {
     place: PathBuf,
-    powered: Arc<Powered>,
-    chance: Chance,
+    powered: Arc<PoweredDisk>,
+    chance: TestRng,
     session: Option<Session>,
 }
 
@@ -56,9 +56,9 @@ impl PowerDisk {
     ///
     /// # Errors
     /// If `/dev/fuse` is missing or mounting is not permitted.
-    pub fn mount(place: &Path, chance: Chance) -> Result<Self> {
+    pub fn mount(place: &Path, chance: TestRng) -> Result<Self> {
         std::fs::create_dir_all(place)?;
-        let powered = Arc::<Powered>::default();
+        let powered = Arc::<PoweredDisk>::default();
         let mut disk = Self { place: place.to_owned(), powered, chance, session: None };
         disk.attach()?;
         Ok(disk)

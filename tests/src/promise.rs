@@ -10,7 +10,7 @@
 //! replicas   after healing, all replicas are equal, byte for byte
 //! ```
 //!
-//! Every check reports violations as [`Wrong`]. A read must reflect the writes acknowledged before
+//! Every check reports violations as [`Violation`]. A read must reflect the writes acknowledged before
 //! it began, so a client captures what is [owed](siblings::SiblingRow::owed) before it reads. The
 //! checkers are pure: no I/O, no clock.
 
@@ -24,7 +24,7 @@ pub mod siblings;
 
 /// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum WriteOutcome {
     /// The write is in flight, or its outcome is unknown.
     Open,
     /// The write was acknowledged.
@@ -35,7 +35,7 @@ pub enum Fate {
 
 /// A consistency violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wrong {
+pub enum Violation {
     /// After healing, an acknowledged write is neither present nor replaced.
     Lost(String),
     /// A read missed an acknowledged write that was not replaced.
@@ -55,7 +55,7 @@ pub enum Wrong {
     Twin(String),
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lost(name) => write!(f, "lost {name}"),

@@ -30,7 +30,7 @@ use tokio::time::timeout;
 pub use condition::Condition;
 
 use self::condition::Role;
-use self::pump::{Ended, Pump};
+use self::pump::{ConnectionEnd, Pump};
 use crate::place::INTERNODE_PORT;
 
 /// Timeout for a proxy to connect to its node.
@@ -46,7 +46,7 @@ struct State {
 
 /// The proxy address and the real address of a node.
 #[derive(Debug, Clone, Copy)]
-pub struct Door {
+pub struct ProxyAddresses {
     /// The proxy's address, which the node advertises.
     pub front: IpAddr,
     /// The address that the node listens on and connects from.
@@ -63,7 +63,7 @@ pub struct Links {
 
 #[derive(Debug)]
 struct Net {
-    doors: Vec<Door>,
+    doors: Vec<ProxyAddresses>,
     /// Indexed by sender, then by receiver. The last index stands for all non-nodes.
     links: Vec<Vec<watch::Sender<State>>>,
     flips: Arc<AtomicU64>,
@@ -71,7 +71,7 @@ struct Net {
 
 impl Links {
     /// Starts a proxy for every node.
-    pub fn start(doors: Vec<Door>) -> Result<Self> {
+    pub fn start(doors: Vec<ProxyAddresses>) -> Result<Self> {
         let parties = doors.len() + 1;
         let row = || (0..parties).map(|_| watch::Sender::default()).collect();
         let links = (0..parties).map(|_| row()).collect();
@@ -184,14 +184,14 @@ async fn connect(mut dialler: TcpStream, from: usize, to: usize, net: &Net) -> s
                     ended = answers.run(node_reads, dialler_writes) => ended,
                 }
             };
-            if ended == Ended::Reset {
+            if ended == ConnectionEnd::Reset {
                 node.set_zero_linger()?;
             }
             ended
         }
-        None => Ended::Reset,
+        None => ConnectionEnd::Reset,
     };
-    if ended == Ended::Reset {
+    if ended == ConnectionEnd::Reset {
         dialler.set_zero_linger()?;
     }
     Ok(())

@@ -22,7 +22,7 @@ use repair::version::VersionVector;
 use schema::{RowCopy, RowKey, Secret};
 use types::key::decode_component;
 
-use self::evaluate::{Execution, Line, RowCells, View};
+use self::evaluate::{Execution, ResultRow, RowCells, View};
 pub(super) use self::group::Group;
 use super::bind::BoundValues;
 use super::column::order_of;
@@ -30,9 +30,9 @@ use super::context::BindContext;
 use super::error::{DamagedKey, PlanError};
 use super::filter::Filter;
 use super::functions::Calls;
-use super::project::{Item, Of, Projection, Shown};
+use super::project::{Item, Projection, ResolvedSelector, ValueSource};
 use super::seal::{Purpose, seal};
-use super::total::Running;
+use super::total::AggregateState;
 use super::writers::Writers;
 
 /// Formats the result rows of one statement execution.
@@ -61,7 +61,7 @@ pub struct ResultFormat {
 
 /// The running state of an aggregate result row.
 #[derive(Debug, Clone)]
-pub(super) struct Totals {
+pub(super) struct AggregateRow {
     items: Vec<RunningItem>,
     /// Whether a row was added.
     has_row: bool,
@@ -69,11 +69,11 @@ pub(super) struct Totals {
 
 #[derive(Debug, Clone)]
 enum RunningItem {
-    Total(Running),
+    Aggregate(AggregateState),
     /// A non-aggregate selection, which takes its value from the first row.
     First(Option<Vec<u8>>),
     /// An expression over aggregates: its operands, and what is needed to evaluate it.
-    Made(Vec<RunningItem>, Box<(Shown, Execution)>),
+    Made(Vec<RunningItem>, Box<(ResolvedSelector, Execution)>),
 }
 
 impl ResultFormat {
@@ -82,7 +82,7 @@ impl ResultFormat {
         terms: Vec<Option<Vec<u8>>>,
         request: &BindContext<'_>,
     ) -> Self {
-        let writers = if projection.shows(&|of| *of == Of::WriteNode) {
+        let writers = if projection.shows(&|of| *of == ValueSource::WriteNode) {
             Writers::of(request.snapshot)
         } else {
             Writers::default()
@@ -184,17 +184,17 @@ impl ResultFormat {
     }
 
     /// Returns the initial aggregate state.
-    pub(super) fn totals(&self) -> Totals {
+    pub(super) fn totals(&self) -> AggregateRow {
         let items = self.execution.projection.items.iter().map(|item| self.begin(item)).collect();
-        Totals { items, has_row: false }
+        AggregateRow { items, has_row: false }
     }
 
     fn begin(&self, item: &Item) -> RunningItem {
         match item {
             Item::Each(_) => RunningItem::First(None),
-            Item::Total(total, shown) => {
+            Item::Aggregate(total, shown) => {
                 let kind = shown.as_ref().map_or(types::CqlType::Bigint, |it| it.kind.clone());
-                RunningItem::Total(total.begin(kind))
+                RunningItem::Aggregate(total.begin(kind))
             }
             Item::Made(shown, parts) => {
                 let made = Box::new((shown.clone(), self.execution.clone()));
@@ -206,7 +206,7 @@ impl ResultFormat {
     /// Adds the result rows of a stored row to the aggregates.
     pub(super) fn add(
         &self,
-        totals: &mut Totals,
+        totals: &mut AggregateRow,
         key: &Bytes,
         row: &RowCopy,
     ) -> Result<(), PlanError> {
@@ -216,7 +216,7 @@ impl ResultFormat {
     /// Adds at most `most` result rows of a stored row to the aggregates.
     fn add_first(
         &self,
-        totals: &mut Totals,
+        totals: &mut AggregateRow,
         key: &Bytes,
         row: &RowCopy,
         most: usize,
@@ -237,7 +237,7 @@ impl ResultFormat {
         &'a self,
         cells: &'a RowCells,
         row: &'a RowCopy,
-    ) -> impl Iterator<Item = Result<Line<'a>, PlanError>> {
+    ) -> impl Iterator<Item = Result<ResultRow<'a>, PlanError>> {
         let line = move |version| self.line(cells, version);
         self.versions(cells.is_static, row).map(line).filter_map(move |line| {
             let Some(filter) = &self.filter else { return Some(Ok(line)) };
@@ -248,7 +248,7 @@ impl ResultFormat {
         })
     }
 
-    fn add_line(&self, totals: &mut Totals, line: &Line<'_>) -> Result<(), PlanError> {
+    fn add_line(&self, totals: &mut AggregateRow, line: &ResultRow<'_>) -> Result<(), PlanError> {
         let is_first = !std::mem::replace(&mut totals.has_row, true);
         let mut items = self.execution.projection.items.iter().zip(&mut totals.items);
         items.try_for_each(|(item, running)| running.add(item, line, is_first))
@@ -277,7 +277,7 @@ impl ResultFormat {
     fn write_line(
         &self,
         out: &mut impl wire::CellWriter,
-        line: &Line<'_>,
+        line: &ResultRow<'_>,
     ) -> Result<(), PlanError> {
         for item in &self.execution.projection.items {
             if let Item::Each(shown) = item {
@@ -332,7 +332,7 @@ impl ResultFormat {
     }
 }
 
-impl Totals {
+impl AggregateRow {
     /// Appends the aggregate result row.
     ///
     /// # Errors
@@ -344,22 +344,22 @@ impl Totals {
         Ok(())
     }
 
-    fn counts(&mut self) -> impl Iterator<Item = &mut Running> {
+    fn counts(&mut self) -> impl Iterator<Item = &mut AggregateState> {
         self.items.iter_mut().filter_map(|item| match item {
-            RunningItem::Total(running) => Some(running),
+            RunningItem::Aggregate(running) => Some(running),
             RunningItem::First(_) | RunningItem::Made(..) => None,
         })
     }
 }
 
 impl RunningItem {
-    fn add(&mut self, item: &Item, line: &Line<'_>, is_first: bool) -> Result<(), PlanError> {
+    fn add(&mut self, item: &Item, line: &ResultRow<'_>, is_first: bool) -> Result<(), PlanError> {
         match (item, self) {
             (Item::Each(shown), Self::First(value)) if is_first => *value = line.value(shown)?,
-            (Item::Total(_, Some(shown)), Self::Total(running)) => {
+            (Item::Aggregate(_, Some(shown)), Self::Aggregate(running)) => {
                 running.add(line.value(shown)?.as_deref())?;
             }
-            (Item::Total(_, None), Self::Total(running)) => running.add_rows(1),
+            (Item::Aggregate(_, None), Self::Aggregate(running)) => running.add_rows(1),
             (Item::Made(_, parts), Self::Made(running, _)) => {
                 let mut parts = parts.iter().zip(running);
                 parts.try_for_each(|(part, running)| running.add(part, line, is_first))?;
@@ -371,14 +371,14 @@ impl RunningItem {
 
     fn finish(self) -> Result<Option<Vec<u8>>, PlanError> {
         match self {
-            Self::Total(running) => running.finish(),
+            Self::Aggregate(running) => running.finish(),
             Self::First(value) => Ok(value),
             Self::Made(parts, made) => {
                 let (shown, execution) = *made;
                 let parts = parts.into_iter().map(Self::finish).collect::<Result<_, _>>()?;
                 let cells = RowCells { parts, ..RowCells::default() };
                 let (version, statics) = (View::Nothing, View::Nothing);
-                Line { execution: &execution, cells: &cells, version, statics }.value(&shown)
+                ResultRow { execution: &execution, cells: &cells, version, statics }.value(&shown)
             }
         }
     }

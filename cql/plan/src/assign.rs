@@ -24,7 +24,7 @@ use super::error::PlanError;
 
 /// A column and the operations that a statement applies to it.
 #[derive(Debug, Clone)]
-pub(super) struct Assigned {
+pub(super) struct ColumnAssignment {
     column: Column,
     /// At least one operation. Multiple operations never overwrite each other.
     operations: Vec<Operation>,
@@ -79,13 +79,13 @@ pub(super) enum Edit {
 
 /// The edits of one column in one execution.
 #[derive(Debug, Clone)]
-pub(super) struct Edited<'p> {
+pub(super) struct ColumnEdits<'p> {
     pub(super) column: &'p Column,
     /// Never empty.
     pub(super) edits: Vec<Edit>,
 }
 
-impl Assigned {
+impl ColumnAssignment {
     /// Whether the column is static.
     pub(super) fn is_static(&self) -> bool {
         self.column.kind == ColumnKind::Static
@@ -97,12 +97,15 @@ impl Assigned {
     }
 
     /// Binds the request's values. Returns `None` if the column stays unchanged.
-    pub(super) fn bind(&self, values: &BoundValues<'_>) -> Result<Option<Edited<'_>>, PlanError> {
+    pub(super) fn bind(
+        &self,
+        values: &BoundValues<'_>,
+    ) -> Result<Option<ColumnEdits<'_>>, PlanError> {
         let mut edits = Vec::with_capacity(self.operations.len());
         for operation in &self.operations {
             edits.extend(operation.bind(values)?);
         }
-        Ok((!edits.is_empty()).then_some(Edited { column: &self.column, edits }))
+        Ok((!edits.is_empty()).then_some(ColumnEdits { column: &self.column, edits }))
     }
 }
 
@@ -111,7 +114,7 @@ pub(super) fn assignments(
     table: &Table,
     assignments: &[Assignment],
     markers: &mut Markers,
-) -> Result<Vec<Assigned>, PlanError> {
+) -> Result<Vec<ColumnAssignment>, PlanError> {
     let mut assigned = Vec::new();
     for assignment in assignments {
         let column = column::named(table, assignment.target.column())?;
@@ -129,7 +132,7 @@ pub(super) fn removals(
     table: &Table,
     targets: &[Target],
     markers: &mut Markers,
-) -> Result<Vec<Assigned>, PlanError> {
+) -> Result<Vec<ColumnAssignment>, PlanError> {
     let mut assigned = Vec::new();
     for target in targets {
         let column = column::named(table, target.column())?;
@@ -154,7 +157,7 @@ pub(super) fn removals(
         // Deleting the same column twice is redundant, not an error.
         let is_named = assigned
             .iter()
-            .any(|other: &Assigned| is_cleared(other, column) && is_clear(&operation));
+            .any(|other: &ColumnAssignment| is_cleared(other, column) && is_clear(&operation));
         if !is_named {
             add(&mut assigned, table, column, operation)?;
         }
@@ -162,7 +165,7 @@ pub(super) fn removals(
     Ok(assigned)
 }
 
-fn is_cleared(assigned: &Assigned, column: &Column) -> bool {
+fn is_cleared(assigned: &ColumnAssignment, column: &Column) -> bool {
     assigned.column.id == column.id && assigned.operations.iter().all(is_clear)
 }
 
@@ -172,13 +175,13 @@ fn is_clear(operation: &Operation) -> bool {
 
 /// Adds an operation on a column, unless it conflicts with earlier operations on that column.
 fn add(
-    assigned: &mut Vec<Assigned>,
+    assigned: &mut Vec<ColumnAssignment>,
     table: &Table,
     column: &Column,
     operation: Operation,
 ) -> Result<(), PlanError> {
     let Some(same) = assigned.iter_mut().find(|other| other.column.id == column.id) else {
-        assigned.push(Assigned { column: column.clone(), operations: vec![operation] });
+        assigned.push(ColumnAssignment { column: column.clone(), operations: vec![operation] });
         return Ok(());
     };
     same.operations.push(operation);
@@ -323,7 +326,7 @@ fn owned(bound: Bound<'_>) -> Option<Bytes> {
     }
 }
 
-impl Edited<'_> {
+impl ColumnEdits<'_> {
     /// Converts the edits into the change that the stamping replica applies to the base version
     /// (siblings tables).
     pub(super) fn change(self, expiry: Expiry) -> Result<ColumnChange, PlanError> {

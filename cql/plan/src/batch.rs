@@ -116,7 +116,7 @@ pub(super) fn together<'a>(
         if target.using.has_level() {
             return Err(PlanError::InBatch { what: "USING CONSISTENCY of a statement" });
         }
-        values.calls().inspect(|calls| calls.go_on_behind(made));
+        values.calls().inspect(|calls| calls.advance_past(made));
         statement.change(values, &statement_of(request, number), &mut changes)?;
         made = values.calls().map_or(made, Calls::made);
     }

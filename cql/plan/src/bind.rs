@@ -18,7 +18,7 @@ use types::collection::{elements, normalise};
 use types::{CqlType, UserType, vector};
 
 use super::error::PlanError;
-use super::functions::{Calls, Function, is_as_good};
+use super::functions::{Calls, Function, is_assignable};
 
 use self::json::{JsonRow, ReadRow};
 
@@ -113,7 +113,7 @@ impl Markers {
             }
             (TermKind::Call { function, arguments }, wanted) => {
                 let (gives, slot) = self.call(function, arguments, Some(wanted))?;
-                if !is_as_good(&gives, wanted) {
+                if !is_assignable(&gives, wanted) {
                     let given = if arguments.is_empty() { "" } else { "…" };
                     let call = format!("{function}({given})");
                     return Err(PlanError::Returns { call, gives, wanted: wanted.clone() });
@@ -122,7 +122,7 @@ impl Markers {
             }
             (TermKind::Arithmetic { .. } | TermKind::Negated(_), wanted) => {
                 let (gives, slot) = self.operation(term, name, Some(wanted))?;
-                if !is_as_good(&gives, wanted) {
+                if !is_assignable(&gives, wanted) {
                     let (term, wanted) = (term.to_string(), wanted.clone());
                     return Err(PlanError::OtherType { term, gives, wanted });
                 }

@@ -12,7 +12,7 @@ use types::CqlType;
 use types::collection::elements;
 use types::tuple::fields;
 
-use super::assign::{Edit, Edited, place_of};
+use super::assign::{ColumnEdits, Edit, place_of};
 use super::error::PlanError;
 
 /// The stamp of a statement and the expiry of its cells.
@@ -27,7 +27,7 @@ pub(super) struct CellStamp {
 
 /// The cells that one statement writes to each of its rows.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Written {
+pub(super) struct CellWrites {
     pub(super) row: Row,
     pub(super) lists: ListEdits,
 }
@@ -51,7 +51,7 @@ enum ListEditKind {
     Remove(Vec<Bytes>),
 }
 
-impl Written {
+impl CellWrites {
     /// Whether there are neither cells nor deferred list edits.
     pub(super) fn is_empty(&self) -> bool {
         self.row.is_unwritten() && self.lists.is_empty()
@@ -60,10 +60,10 @@ impl Written {
     /// Adds the edits of one column.
     pub(super) fn edit(
         &mut self,
-        edited: Edited<'_>,
+        edited: ColumnEdits<'_>,
         cell_stamp: CellStamp,
     ) -> Result<(), PlanError> {
-        let Edited { column, edits } = edited;
+        let ColumnEdits { column, edits } = edited;
         let refused = |source| PlanError::Value { name: column.name.clone(), source };
         let mut appended = 0;
         for edit in edits {

@@ -23,11 +23,11 @@ use repair::cells::{Ranges, Row};
 use repair::version::{Change, ColumnChange, Write};
 use ring::Token;
 use schema::{
-    CopyChange, KeyRange, PartitionPrefix, PartitionWrite, RowChange, RowCopy, RowKey, Table,
+    KeyRange, PartitionPrefix, PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, Table,
 };
 use types::Consistency;
 
-use super::cells::Written;
+use super::cells::CellWrites;
 use super::context::BindContext;
 use super::error::PlanError;
 use super::guard::Warnings;
@@ -96,7 +96,7 @@ impl RemovedRange {
 #[derive(Debug, Clone)]
 enum Item {
     Versioned { table: Arc<Table>, key: RowKey, write: Write, reads_first: bool },
-    Cells { table: Arc<Table>, key: RowKey, written: Written, timestamp: i64 },
+    Cells { table: Arc<Table>, key: RowKey, written: CellWrites, timestamp: i64 },
     Ranges { table: Arc<Table>, partition: PartitionPrefix, removed: RemovedRange },
     Removal { table: Arc<Table>, rows: RemoveOp },
 }
@@ -176,7 +176,7 @@ impl ChangesOp {
         &mut self,
         table: &Arc<Table>,
         key: RowKey,
-        written: Written,
+        written: CellWrites,
         timestamp: i64,
     ) -> Result<(), PlanError> {
         self.count(|| key.as_bytes().len() + written.row.encode().len())?;
@@ -291,7 +291,7 @@ impl ChangesOp {
         if is_batch {
             replaced::settle(&mut self.items);
         }
-        let mut gathered = Gathered::default();
+        let mut gathered = PartitionGrouper::default();
         for item in self.items {
             gathered.add(item);
         }
@@ -401,14 +401,14 @@ struct Operand {
 }
 
 #[derive(Debug, Default)]
-struct Gathered {
+struct PartitionGrouper {
     places: BTreeMap<PartitionName, usize>,
     /// LWW changes hold an empty operand until `finish` fills in the merged one.
     partitions: Vec<(Token, Vec<RowChange>)>,
     operands: BTreeMap<Bytes, Operand>,
 }
 
-impl Gathered {
+impl PartitionGrouper {
     fn add(&mut self, item: Item) {
         match item {
             Item::Versioned { table, key, write, reads_first } => {
@@ -466,7 +466,7 @@ impl Gathered {
         let mut all = Vec::new();
         for (token, mut changes) in self.partitions {
             for change in &mut changes {
-                if let CopyChange::Cells { key, operand } = &mut change.change {
+                if let ReplicaMutation::Cells { key, operand } = &mut change.change {
                     let Operand { row, ranges } = self.operands.remove(key).unwrap_or_default();
                     let bytes = if ranges.is_empty() { row.encode() } else { ranges.encode() };
                     *operand = bytes.into();

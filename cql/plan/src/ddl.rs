@@ -17,7 +17,7 @@ use schema::{Alteration, MetadataChange};
 use sql::{Name, Statement};
 use wire::SchemaChange;
 
-use self::kind::Kinds;
+use self::kind::TypeResolver;
 use super::catalog::{PrepareContext, refuse_system};
 use super::context::BindContext;
 use super::error::{DefinitionError, PlanError, TABLE};
@@ -33,9 +33,9 @@ const COLUMN_NAME_BYTES_MAX: usize = 1024;
 
 impl PrepareContext<'_> {
     /// Returns the UDTs that a definition in this keyspace may use.
-    fn kinds<'k>(&'k self, keyspace: &'k str) -> Kinds<'k> {
+    fn kinds<'k>(&'k self, keyspace: &'k str) -> TypeResolver<'k> {
         let types = self.snapshot.keyspaces.get(keyspace).map(|entry| &entry.keyspace.types);
-        Kinds { keyspace, types }
+        TypeResolver { keyspace, types }
     }
 }
 

@@ -11,12 +11,12 @@ use sql::Delete;
 use super::assign;
 use super::bind::{BoundValues, Markers};
 use super::catalog::PrepareContext;
-use super::cells::Written;
+use super::cells::CellWrites;
 use super::changes::{ChangesOp, RemovedRange};
 use super::context::BindContext;
 use super::error::PlanError;
 use super::key::{KeyPlan, RowRange};
-use super::static_write::Apart;
+use super::static_write::SplitColumns;
 use super::update::change_columns;
 use super::using::{UsingPlan, Verb};
 use super::write::WriteTarget;
@@ -26,7 +26,7 @@ use super::write::WriteTarget;
 pub(super) struct DeletePlan {
     pub(super) target: WriteTarget,
     /// The columns, elements or fields to clear, or `None` to delete whole rows.
-    columns: Option<Apart>,
+    columns: Option<SplitColumns>,
 }
 
 impl DeletePlan {
@@ -41,7 +41,7 @@ impl DeletePlan {
         }
         let columns = assign::removals(&table, &delete.targets, markers)?;
         let using = UsingPlan::new(&delete.using, &table, Verb::Delete, markers)?;
-        let columns = (!columns.is_empty()).then(|| Apart::new(columns));
+        let columns = (!columns.is_empty()).then(|| SplitColumns::new(columns));
         let mut key = KeyPlan::of_relations(&table, &delete.relations, false, markers)?;
         if let Some(columns) = &columns {
             key = columns.key(key, "DELETE")?;
@@ -69,7 +69,7 @@ impl DeletePlan {
                 Ok(())
             }
             (true, true) => {
-                let mut written = Written::default();
+                let mut written = CellWrites::default();
                 written.row.delete(target.using.timestamp_us(values, request)?);
                 target.cells(written, values, request, changes)
             }
@@ -79,7 +79,7 @@ impl DeletePlan {
                     if let RowRange::Partition { partition, clustering, has_static, .. } = row_range
                     {
                         if has_static {
-                            let mut written = Written::default();
+                            let mut written = CellWrites::default();
                             written.row.delete(timestamp);
                             let key = partition.static_row();
                             changes.cells(&target.table, key, written, timestamp)?;

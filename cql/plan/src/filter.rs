@@ -12,7 +12,7 @@ use types::key::encode_comparable;
 use types::{CqlType, ValueError};
 
 use super::error::PlanError;
-use super::project::{Of, Shown};
+use super::project::{ResolvedSelector, ValueSource};
 
 /// The bound predicates of one execution.
 #[derive(Debug, Clone)]
@@ -24,13 +24,13 @@ pub(super) struct Filter {
 /// A predicate on one value of a row, or on several values compared as a tuple.
 #[derive(Debug, Clone)]
 pub(super) struct RowTest {
-    pub(super) of: Vec<Shown>,
-    pub(super) passes: Passes,
+    pub(super) of: Vec<ResolvedSelector>,
+    pub(super) passes: Predicate,
 }
 
 /// The condition of a predicate. All values are in their [comparable] form.
 #[derive(Debug, Clone)]
-pub(super) enum Passes {
+pub(super) enum Predicate {
     /// Equal to one of these values.
     Among(BTreeSet<Vec<u8>>),
     /// Greater than the value, or equal to it if the flag is set.
@@ -47,7 +47,7 @@ pub(super) enum Passes {
 
 impl Filter {
     pub(super) fn new(tests: Vec<RowTest>) -> Self {
-        let is_regular = |shown: &Shown| matches!(shown.of, Of::Regular(_));
+        let is_regular = |shown: &ResolvedSelector| matches!(shown.of, ValueSource::Regular(_));
         let needs_key = !tests.iter().flat_map(|test| &test.of).all(is_regular);
         Self { tests, needs_key }
     }
@@ -60,7 +60,7 @@ impl Filter {
     /// Whether a row passes all predicates. `value_of` supplies the row's values.
     pub(super) fn passes<'v>(
         &self,
-        value_of: impl Fn(&Of) -> Result<Option<Cow<'v, [u8]>>, PlanError>,
+        value_of: impl Fn(&ValueSource) -> Result<Option<Cow<'v, [u8]>>, PlanError>,
     ) -> Result<bool, PlanError> {
         for test in &self.tests {
             if !test.passes(&value_of)? {
@@ -74,9 +74,9 @@ impl Filter {
 impl RowTest {
     fn passes<'v>(
         &self,
-        value_of: &impl Fn(&Of) -> Result<Option<Cow<'v, [u8]>>, PlanError>,
+        value_of: &impl Fn(&ValueSource) -> Result<Option<Cow<'v, [u8]>>, PlanError>,
     ) -> Result<bool, PlanError> {
-        if let (Passes::Element(_) | Passes::Key(_) | Passes::Entry(..), [shown]) =
+        if let (Predicate::Element(_) | Predicate::Key(_) | Predicate::Entry(..), [shown]) =
             (&self.passes, &self.of[..])
         {
             let collection = value_of(&shown.of)?;
@@ -88,19 +88,19 @@ impl RowTest {
             comparable(&shown.kind, &value, &mut joined)?;
         }
         Ok(match &self.passes {
-            Passes::Among(values) => values.contains(&joined),
-            Passes::Above(than, is_inclusive) => {
+            Predicate::Among(values) => values.contains(&joined),
+            Predicate::Above(than, is_inclusive) => {
                 joined > *than || (*is_inclusive && joined == *than)
             }
-            Passes::Below(than, is_inclusive) => {
+            Predicate::Below(than, is_inclusive) => {
                 joined < *than || (*is_inclusive && joined == *than)
             }
-            Passes::Element(_) | Passes::Key(_) | Passes::Entry(..) => false,
+            Predicate::Element(_) | Predicate::Key(_) | Predicate::Entry(..) => false,
         })
     }
 }
 
-impl Passes {
+impl Predicate {
     /// Whether the collection contains the element, key or entry.
     fn has(&self, kind: &CqlType, collection: &[u8]) -> Result<bool, PlanError> {
         let is = |kind: &CqlType, value: &[u8], wanted: &[u8]| {

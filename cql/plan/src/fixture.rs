@@ -13,8 +13,8 @@ use repair::version::{
 use ring::register::{Acceptors, ChangeId, Stores};
 use ring::{HostId, StoreId};
 use schema::{
-    ClusterMetadata, Conflict, CopyChange, Founding, Member, MetadataChange, PeerMetadata,
-    RowChange, RowKey, Secret, Secrets, Snapshot, Table,
+    ClusterMetadata, Conflict, InitialMetadata, Member, MetadataChange, PeerMetadata,
+    ReplicaMutation, RowChange, RowKey, Secret, Secrets, Snapshot, Table,
 };
 use tokio_util::codec::Decoder;
 use types::{Consistency, CqlType};
@@ -162,7 +162,7 @@ fn guardrails() -> Guardrails {
 
 fn founded() -> ClusterMetadata {
     let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
-    let founding = Founding {
+    let founding = InitialMetadata {
         cluster_id: Uuid::from_u128(99),
         name: "flock".to_owned(),
         partitions: 8,
@@ -254,13 +254,13 @@ pub(super) fn values(sent: &[Sent<'_>]) -> wire::Values {
 
 /// A result as a client reads it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Shown {
+pub(super) struct DecodedResult {
     /// Name and type of each column.
     pub(super) columns: Vec<(String, CqlType)>,
     pub(super) rows: Vec<Vec<Option<Vec<u8>>>>,
 }
 
-impl Shown {
+impl DecodedResult {
     /// Formats each row as text, with cells separated by ` | `.
     pub(super) fn texts(&self) -> Vec<String> {
         let cell = |(cell, (_, kind)): (&Option<Vec<u8>>, &(String, CqlType))| match cell {
@@ -282,7 +282,7 @@ impl Shown {
 pub(super) fn shown(
     columns: &wire::Columns,
     write: impl FnOnce(&mut wire::RowsWriter<'_>),
-) -> Shown {
+) -> DecodedResult {
     let mut out = BytesMut::new();
     let head = wire::RowsHead { columns, paging_state: None, skip_metadata: false };
     let mut rows = wire::ReplyWriter::new(&mut out, 0).rows(&head);
@@ -295,7 +295,7 @@ pub(super) fn shown(
     let row = |body: &mut Bytes| columns.iter().map(|_| read_bytes(body)).collect();
     let rows = (0..count).map(|_| row(&mut body)).collect();
     assert!(body.is_empty(), "the rows end where the frame does");
-    Shown { columns, rows }
+    DecodedResult { columns, rows }
 }
 
 /// Names and types of encoded columns.
@@ -429,11 +429,11 @@ pub(super) fn one_write(plan: Result<Plan, PlanError>) -> OneWrite {
     assert_eq!(partition.changes.len(), 1, "{partition:?}");
     let RowChange { table, reads_first, change } = partition.changes.remove(0);
     match change {
-        CopyChange::Versioned { key, write } => {
+        ReplicaMutation::Versioned { key, write } => {
             assert_eq!(key.token(), partition.token);
             OneWrite { table, key, write, reads_first, level: partition.level, returning }
         }
-        CopyChange::Cells { .. } => panic!("expected a write to a siblings table"),
+        ReplicaMutation::Cells { .. } => panic!("expected a write to a siblings table"),
     }
 }
 

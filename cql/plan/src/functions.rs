@@ -31,7 +31,7 @@ use types::{CqlType, Value, validate};
 
 pub(super) use arithmetic::beside;
 pub(super) use cast::{cast, is_castable};
-pub(super) use choose::{Given, is_as_good, kind_of};
+pub(super) use choose::{ArgumentInfo, is_assignable, kind_of};
 pub(super) use from_json::{Json, column};
 pub(super) use instant::timeuuid_at;
 
@@ -90,7 +90,7 @@ impl Function {
         name: &str,
         arguments: &[CqlType],
     ) -> Result<Option<(Self, CqlType)>, PlanError> {
-        let given: Vec<_> = arguments.iter().map(Given::Typed).collect();
+        let given: Vec<_> = arguments.iter().map(ArgumentInfo::Typed).collect();
         let found = Self::choose(name, &given, None)?;
         Ok(found.map(|function| (function.clone(), function.gives())))
     }
@@ -313,7 +313,7 @@ impl Calls {
     }
 
     /// Advances the UUID counter past that of an earlier statement in the same batch.
-    pub(super) fn go_on_behind(&self, made: u64) {
+    pub(super) fn advance_past(&self, made: u64) {
         self.made.set(made.max(self.made.get()));
     }
 

@@ -13,7 +13,7 @@ use super::bind::Markers;
 use super::column;
 use super::error::{GroupError, PlanError};
 use super::project::Projection;
-use super::total::Total;
+use super::total::Aggregate;
 
 /// Plans the GROUP BY expressions. Returns `None` if the statement has no GROUP BY.
 pub(super) fn groups(
@@ -67,7 +67,7 @@ fn column_of_call<'t>(table: &'t Table, call: &Selector) -> Result<&'t Column, P
     call.has(&|selector| {
         match selector {
             Selector::Column(name) => named.borrow_mut().push(name.clone()),
-            Selector::Call { function, .. } if Total::find(&function.name.text).is_some() => {
+            Selector::Call { function, .. } if Aggregate::find(&function.name.text).is_some() => {
                 aggregate.set(Some(function.to_string()));
             }
             Selector::CountRows => aggregate.set(Some("count".to_owned())),

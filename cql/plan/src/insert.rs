@@ -8,16 +8,16 @@ use repair::version::{Change, Columns, VersionColumn};
 use schema::{Column, Table};
 use sql::{Insert, Missing};
 
-use super::assign::{Assigned, Edit};
+use super::assign::{ColumnAssignment, Edit};
 use super::bind::{BoundValues, Expression, Markers};
 use super::catalog::PrepareContext;
-use super::cells::Written;
+use super::cells::CellWrites;
 use super::changes::ChangesOp;
 use super::column;
 use super::context::BindContext;
 use super::error::PlanError;
 use super::key::KeyPlan;
-use super::static_write::Apart;
+use super::static_write::SplitColumns;
 use super::using::{UsingPlan, Verb};
 use super::write::WriteTarget;
 
@@ -26,7 +26,7 @@ use super::write::WriteTarget;
 pub(super) struct InsertPlan {
     pub(super) target: WriteTarget,
     /// The non-key columns.
-    columns: Apart,
+    columns: SplitColumns,
 }
 
 impl InsertPlan {
@@ -47,8 +47,8 @@ impl InsertPlan {
             named.iter().find(|(column, _)| column.id == key.id).map(|(_, value)| value.clone())
         };
         let columns = named.iter().filter(|(column, _)| !column.kind.is_key());
-        let columns = columns.map(|(column, value)| Assigned::set(column, value.clone()));
-        let columns = Apart::new(columns.collect());
+        let columns = columns.map(|(column, value)| ColumnAssignment::set(column, value.clone()));
+        let columns = SplitColumns::new(columns.collect());
         let names_row = table.clustering_key().any(|column| value_of(column).is_some());
         let key = if columns.is_static() && !names_row {
             KeyPlan::of_static_row(&table, value_of)?
@@ -80,7 +80,7 @@ impl InsertPlan {
     ) -> Result<(), PlanError> {
         if self.target.is_lww() {
             let cell_stamp = self.target.cell_stamp(values, request)?;
-            let mut written = Written::default();
+            let mut written = CellWrites::default();
             written.row.mark(cell_stamp.stamp, cell_stamp.expiry);
             for column in &self.columns.regular {
                 if let Some(edited) = column.bind(values)? {

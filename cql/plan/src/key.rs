@@ -142,7 +142,7 @@ pub(super) enum RowRange {
 }
 
 /// The length of the table id and table epoch at the start of a stored key.
-const LIFE_BYTES: usize = 8;
+const TABLE_EPOCH_BYTES: usize = 8;
 
 /// The serialized values of some columns.
 type Values<'a> = Vec<Cow<'a, [u8]>>;
@@ -539,7 +539,7 @@ impl RowRange {
         let number = |token: &Token| Bytes::copy_from_slice(&token.value().to_be_bytes());
         match self {
             Self::Partition { partition, clustering, .. } => {
-                let own = partition.as_bytes().slice(LIFE_BYTES..);
+                let own = partition.as_bytes().slice(TABLE_EPOCH_BYTES..);
                 let end = clustering
                     .end()
                     .map_or_else(Bytes::new, |end| [b"<", &end[..]].concat().into());

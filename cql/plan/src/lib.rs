@@ -75,6 +75,6 @@ pub use remove::{Removal, RemoveOp};
 pub use rows::LocalRows;
 pub use seal::SealError;
 pub use system::{
-    CQL_VERSION, ConflictsOp, ConflictsRound, ExchangesShown, HintsShown, NodeQuery, NodeTable,
-    RELEASE_VERSION, Record, RequestsShown, SlowQuery, TableSize, records, views,
+    CQL_VERSION, ConflictsOp, ConflictsRound, HintStats, NodeQuery, NodeTable, RELEASE_VERSION,
+    Record, RepairStats, RequestStats, SlowQuery, TableSize, records, views,
 };

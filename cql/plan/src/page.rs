@@ -34,10 +34,10 @@ use schema::{KeyRange, Order, PartitionPrefix, RowCopy, RowKey, Table};
 
 use self::group::Groups;
 use self::guard::PageGuard;
-use self::place::{PagingSeal, Place, Resumed};
+use self::place::{PagePosition, PagingSeal, PagingState};
 pub(super) use self::static_row::StaticRead;
 use self::static_row::StaticRows;
-use super::answer::{Group, ResultFormat, Totals};
+use super::answer::{AggregateRow, Group, ResultFormat};
 use super::context::BindContext;
 use super::error::{DamagedKey, PlanError};
 use super::key::RowRange;
@@ -90,14 +90,14 @@ pub struct PageOp {
     deleted: usize,
     guard: PageGuard,
     cells: wire::Cells,
-    totals: Option<Totals>,
+    totals: Option<AggregateRow>,
     groups: Option<Groups>,
     /// Whether at least one round has completed.
     has_moved: bool,
     /// The number of result rows in the page.
     shown: usize,
     /// The position after which the next page starts.
-    last: Option<Place>,
+    last: Option<PagePosition>,
     state: State,
 }
 
@@ -118,7 +118,7 @@ struct PartitionLimit {
 
 /// The outcome of processing a stored row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Found {
+enum RowOutcome {
     /// The row has no live data.
     Deleted,
     /// The row is live but was skipped.
@@ -261,12 +261,12 @@ impl PageOp {
         self.guard.meet(self.row_ranges.front(), &rows)?;
         for (key, row) in rows {
             match self.take(&key, &row)? {
-                Found::Deleted => {
+                RowOutcome::Deleted => {
                     deleted += 1;
                     self.deleted += 1;
                 }
-                Found::Passed => passed += 1,
-                Found::Shown => {}
+                RowOutcome::Passed => passed += 1,
+                RowOutcome::Shown => {}
             }
             if self.state != State::Reading {
                 return Ok(());
@@ -294,7 +294,7 @@ impl PageOp {
     /// Whether the next round gets a fresh deadline. An aggregate must read to the end, and an
     /// unpaged read continues while it makes progress. An ordinary page has one deadline for all
     /// its rounds.
-    pub fn earns_time(&self) -> bool {
+    pub fn extends_deadline(&self) -> bool {
         let is_whole = self.whole_bytes_max.is_some();
         self.totals.is_some()
             || (is_whole && (self.has_grown || self.is_searching()))
@@ -345,12 +345,12 @@ impl PageOp {
     }
 
     /// Processes the next stored row.
-    fn take(&mut self, key: &Bytes, row: &RowCopy) -> Result<Found, PlanError> {
+    fn take(&mut self, key: &Bytes, row: &RowCopy) -> Result<RowOutcome, PlanError> {
         if RowKey::is_of_static_row(key) {
             return self.take_static(key, row);
         }
         if !self.has_entered(key)? {
-            return Ok(Found::Shown);
+            return Ok(RowOutcome::Shown);
         }
         if self.statics.is_waiting() {
             self.statics.pass(key, self.answer.living(row));
@@ -362,7 +362,7 @@ impl PageOp {
             // An aggregate reads all rows anyway, so deleted rows need not enlarge its rounds.
             self.deleted += usize::from(self.answer.living(row) == 0);
             self.answer.add(totals, key, row)?;
-            return Ok(Found::Shown);
+            return Ok(RowOutcome::Shown);
         }
         let count = self.answer.count(key, row)?;
         let mut versions = count;
@@ -374,13 +374,13 @@ impl PageOp {
         if versions == 0 {
             self.pause_behind(key);
             return Ok(match count {
-                0 if self.answer.living(row) == 0 => Found::Deleted,
-                0 => Found::Passed,
-                _ => Found::Shown,
+                0 if self.answer.living(row) == 0 => RowOutcome::Deleted,
+                0 => RowOutcome::Passed,
+                _ => RowOutcome::Shown,
             });
         }
         self.show(key, &row_key(key.clone())?, row, versions)?;
-        Ok(Found::Shown)
+        Ok(RowOutcome::Shown)
     }
 
     /// Appends the newest versions of a row if they fit, and moves the resume position after `key`.
@@ -434,10 +434,10 @@ impl PageOp {
         }
     }
 
-    fn place_behind(&self, key: &[u8]) -> Place {
+    fn place_behind(&self, key: &[u8]) -> PagePosition {
         let row_range = self.row_ranges.front().expect("rows come from a range");
         let taken = self.of_partition.as_ref().map_or(0, |limit| limit.taken_of(key));
-        Place { row_range: self.range_number(), behind: Some(row_range.tail(key)), taken }
+        PagePosition { row_range: self.range_number(), behind: Some(row_range.tail(key)), taken }
     }
 
     /// Returns the index of the current range.
@@ -470,7 +470,7 @@ impl PageOp {
             }
             _ => 0,
         };
-        self.last = Some(Place { row_range: self.range_number(), behind: None, taken });
+        self.last = Some(PagePosition { row_range: self.range_number(), behind: None, taken });
         self.begin_range();
         Ok(())
     }
@@ -507,8 +507,8 @@ impl PageOp {
     }
 
     /// Resumes where the previous page ended.
-    fn resume(&mut self, resumed: Resumed) -> Result<(), PlanError> {
-        let Resumed { left, place, .. } = resumed;
+    fn resume(&mut self, resumed: PagingState) -> Result<(), PlanError> {
+        let PagingState { left, place, .. } = resumed;
         self.left = left;
         for _ in 0..place.row_range {
             self.end_range()?;
@@ -616,7 +616,7 @@ fn row_key(key: Bytes) -> Result<RowKey, DamagedKey> {
 pub struct Page {
     answer: ResultFormat,
     cells: wire::Cells,
-    totals: Option<Totals>,
+    totals: Option<AggregateRow>,
     /// The final group, which follows the groups in `cells`.
     last_group: Option<Group>,
     paging_state: Option<Bytes>,

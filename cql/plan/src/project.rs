@@ -22,7 +22,7 @@ use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::column;
 use super::error::PlanError;
 use super::functions::Function;
-use super::total::Total;
+use super::total::Aggregate;
 
 /// A resolved selection list.
 #[derive(Debug)]
@@ -45,23 +45,23 @@ pub(super) struct Projection {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Item {
     /// A value computed for each row.
-    Each(Shown),
+    Each(ResolvedSelector),
     /// An aggregate of its argument. Without an argument it is `count(*)`.
-    Total(Total, Option<Shown>),
-    /// An expression over aggregates, which it refers to as [parts](Of::Part).
-    Made(Shown, Vec<Item>),
+    Aggregate(Aggregate, Option<ResolvedSelector>),
+    /// An expression over aggregates, which it refers to as [parts](ValueSource::Part).
+    Made(ResolvedSelector, Vec<Item>),
 }
 
 /// A resolved selector and its type.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Shown {
+pub(super) struct ResolvedSelector {
     pub(super) kind: CqlType,
-    pub(super) of: Of,
+    pub(super) of: ValueSource,
 }
 
 /// The source of a selector's value.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Of {
+pub(super) enum ValueSource {
     /// The partition key column at this position.
     Partition(usize),
     /// The clustering column at this position.
@@ -75,7 +75,7 @@ pub(super) enum Of {
     /// The row's token.
     Token,
     /// The token of another partition key.
-    OtherToken(Vec<Shown>),
+    OtherToken(Vec<ResolvedSelector>),
     /// The write time of the column with this id, or null if the column is null.
     WriteTime(u32),
     /// The write time of the version.
@@ -95,15 +95,15 @@ pub(super) enum Of {
     /// The constant or marker at this index.
     Term(usize),
     /// A function call.
-    Call(Function, Vec<Shown>),
+    Call(Function, Vec<ResolvedSelector>),
     /// A cast to another type.
-    Cast(Box<Shown>, CqlType),
+    Cast(Box<ResolvedSelector>, CqlType),
     /// The collection element whose key is the term at this index.
-    Element(Box<Shown>, usize),
+    Element(Box<ResolvedSelector>, usize),
     /// The operand at this index of an [`Item::Made`].
     Part(usize),
     /// The UDT field at this index.
-    Field(Box<Shown>, usize),
+    Field(Box<ResolvedSelector>, usize),
 }
 
 /// One element or field of a column.
@@ -216,16 +216,16 @@ impl Projection {
 
     /// Whether the only items are `count(*)`, so that no column needs to be decoded.
     pub(super) fn is_count(&self) -> bool {
-        self.items.iter().all(|item| matches!(item, Item::Total(_, None)))
+        self.items.iter().all(|item| matches!(item, Item::Aggregate(_, None)))
     }
 
     /// Whether `context()` is selected.
     pub(super) fn shows_context(&self) -> bool {
-        self.shown().any(|shown| shown.has(&|of| *of == Of::Context))
+        self.shown().any(|shown| shown.has(&|of| *of == ValueSource::Context))
     }
 
     /// Whether any selector matches `is_it`, including function arguments.
-    pub(super) fn shows(&self, is_it: &impl Fn(&Of) -> bool) -> bool {
+    pub(super) fn shows(&self, is_it: &impl Fn(&ValueSource) -> bool) -> bool {
         self.shown().any(|shown| shown.has(is_it))
     }
 
@@ -239,10 +239,10 @@ impl Projection {
         self.terms.iter().map(bind).collect()
     }
 
-    fn shown(&self) -> impl Iterator<Item = &Shown> {
+    fn shown(&self) -> impl Iterator<Item = &ResolvedSelector> {
         self.items.iter().flat_map(Item::parts).filter_map(|item| match item {
-            Item::Each(shown) | Item::Total(_, Some(shown)) => Some(shown),
-            Item::Total(_, None) | Item::Made(..) => None,
+            Item::Each(shown) | Item::Aggregate(_, Some(shown)) => Some(shown),
+            Item::Aggregate(_, None) | Item::Made(..) => None,
         })
     }
 }
@@ -259,27 +259,29 @@ impl Item {
     fn kind(&self) -> CqlType {
         match self {
             Self::Each(shown) | Self::Made(shown, _) => shown.kind.clone(),
-            Self::Total(total, shown) => total.kind(shown.as_ref().map(|shown| &shown.kind)),
+            Self::Aggregate(total, shown) => total.kind(shown.as_ref().map(|shown| &shown.kind)),
         }
     }
 }
 
-impl Shown {
+impl ResolvedSelector {
     /// Returns the selector for a table column, or `None` if it is not a per-row item.
     pub(super) fn of_column(column: &Column) -> Option<Self> {
         match of_column(column).item {
             Item::Each(shown) => Some(shown),
-            Item::Total(..) | Item::Made(..) => None,
+            Item::Aggregate(..) | Item::Made(..) => None,
         }
     }
 
-    fn has(&self, is_it: &impl Fn(&Of) -> bool) -> bool {
+    fn has(&self, is_it: &impl Fn(&ValueSource) -> bool) -> bool {
         is_it(&self.of)
             || match &self.of {
-                Of::Call(_, arguments) | Of::OtherToken(arguments) => {
+                ValueSource::Call(_, arguments) | ValueSource::OtherToken(arguments) => {
                     arguments.iter().any(|argument| argument.has(is_it))
                 }
-                Of::Cast(of, _) | Of::Element(of, _) | Of::Field(of, _) => of.has(is_it),
+                ValueSource::Cast(of, _)
+                | ValueSource::Element(of, _)
+                | ValueSource::Field(of, _) => of.has(is_it),
                 _ => false,
             }
     }
@@ -290,8 +292,8 @@ impl Named {
         &self.name
     }
 
-    fn each(kind: CqlType, of: Of, name: impl Into<String>) -> Self {
-        Self { item: Item::Each(Shown { kind, of }), name: name.into() }
+    fn each(kind: CqlType, of: ValueSource, name: impl Into<String>) -> Self {
+        Self { item: Item::Each(ResolvedSelector { kind, of }), name: name.into() }
     }
 }
 
@@ -302,9 +304,9 @@ fn all(table: &Table) -> impl Iterator<Item = Named> {
 
 fn of_column(column: &Column) -> Named {
     let of = match column.kind {
-        ColumnKind::Partition(at) => Of::Partition(usize::from(at)),
-        ColumnKind::Clustering(at, _) => Of::Clustering(usize::from(at)),
-        ColumnKind::Static | ColumnKind::Regular => Of::Regular(column.id.0),
+        ColumnKind::Partition(at) => ValueSource::Partition(usize::from(at)),
+        ColumnKind::Clustering(at, _) => ValueSource::Clustering(usize::from(at)),
+        ColumnKind::Static | ColumnKind::Regular => ValueSource::Regular(column.id.0),
     };
     Named::each(column.ty.clone(), of, &column.name)
 }
@@ -319,9 +321,10 @@ impl Resolver<'_, '_> {
         match selector {
             Selector::All => Err(PlanError::unsupported("* inside a call")),
             Selector::Column(name) => Ok(of_column(column::named(self.table, name)?)),
-            Selector::CountRows => {
-                Ok(Named { item: Item::Total(Total::Count, None), name: "count".to_owned() })
-            }
+            Selector::CountRows => Ok(Named {
+                item: Item::Aggregate(Aggregate::Count, None),
+                name: "count".to_owned(),
+            }),
             Selector::Call { function, arguments } => self.call(function, arguments),
             Selector::Cast { selector, kind } => self.cast(selector, kind),
             Selector::Field { of, field } => self.field(of, field),
@@ -349,20 +352,20 @@ impl Resolver<'_, '_> {
         match id {
             Some(FunctionId::Context) => {
                 no_arguments(name, arguments)?;
-                Ok(Named::each(CqlType::Blob, Of::Context, "context()"))
+                Ok(Named::each(CqlType::Blob, ValueSource::Context, "context()"))
             }
             Some(FunctionId::SiblingCount) => {
                 no_arguments(name, arguments)?;
-                Ok(Named::each(CqlType::Int, Of::SiblingCount, "sibling_count()"))
+                Ok(Named::each(CqlType::Int, ValueSource::SiblingCount, "sibling_count()"))
             }
             Some(FunctionId::WriteNode) => {
                 no_arguments(name, arguments)?;
-                Ok(Named::each(CqlType::Text, Of::WriteNode, "writenode()"))
+                Ok(Named::each(CqlType::Text, ValueSource::WriteNode, "writenode()"))
             }
             Some(FunctionId::WriteTime)
                 if arguments.is_empty() && self.table.conflict == Conflict::Siblings =>
             {
-                Ok(Named::each(CqlType::Bigint, Of::VersionTime, "writetime()"))
+                Ok(Named::each(CqlType::Bigint, ValueSource::VersionTime, "writetime()"))
             }
             Some(FunctionId::Token) => self.token(arguments),
             Some(id @ (FunctionId::WriteTime | FunctionId::MaxWriteTime | FunctionId::Ttl))
@@ -370,10 +373,16 @@ impl Resolver<'_, '_> {
             {
                 self.of_part(id, name, column, part)
             }
-            Some(FunctionId::WriteTime | FunctionId::MaxWriteTime) => {
-                self.of_regular("writetime", name, arguments, Of::WriteTime, CqlType::Bigint)
+            Some(FunctionId::WriteTime | FunctionId::MaxWriteTime) => self.of_regular(
+                "writetime",
+                name,
+                arguments,
+                ValueSource::WriteTime,
+                CqlType::Bigint,
+            ),
+            Some(FunctionId::Ttl) => {
+                self.of_regular("ttl", name, arguments, ValueSource::Ttl, CqlType::Int)
             }
-            Some(FunctionId::Ttl) => self.of_regular("ttl", name, arguments, Of::Ttl, CqlType::Int),
             _ => self.of_values(name, arguments)?.ok_or_else(unknown),
         }
     }
@@ -389,7 +398,7 @@ impl Resolver<'_, '_> {
         let names: Vec<_> = arguments.iter().map(ToString::to_string).collect();
         let name = format!("system.token({})", names.join(", "));
         if is_own {
-            return Ok(Named::each(CqlType::Bigint, Of::Token, name));
+            return Ok(Named::each(CqlType::Bigint, ValueSource::Token, name));
         }
         let refused = || {
             let kinds: Vec<_> = key.iter().map(|column| column.ty.to_string()).collect();
@@ -404,7 +413,7 @@ impl Resolver<'_, '_> {
             let value = match argument {
                 Selector::Term(term) => {
                     let at = self.bound(term, &column.name, &column.ty)?;
-                    Shown { kind: column.ty.clone(), of: Of::Term(at) }
+                    ResolvedSelector { kind: column.ty.clone(), of: ValueSource::Term(at) }
                 }
                 other => self.each(other, None)?.0,
             };
@@ -413,7 +422,7 @@ impl Resolver<'_, '_> {
             }
             values.push(value);
         }
-        Ok(Named::each(CqlType::Bigint, Of::OtherToken(values), name))
+        Ok(Named::each(CqlType::Bigint, ValueSource::OtherToken(values), name))
     }
 
     /// Resolves `writetime()` or `ttl()` of an element, field or slice of a column.
@@ -426,8 +435,8 @@ impl Resolver<'_, '_> {
     ) -> Result<Named, PlanError> {
         let column = column::named(self.table, column)?;
         let is_ttl = id == FunctionId::Ttl;
-        let one = if is_ttl { Of::ElementTtl } else { Of::ElementTime };
-        let many = if is_ttl { Of::ElementTtls } else { Of::ElementTimes };
+        let one = if is_ttl { ValueSource::ElementTtl } else { ValueSource::ElementTime };
+        let many = if is_ttl { ValueSource::ElementTtls } else { ValueSource::ElementTimes };
         let kind = if is_ttl { CqlType::Int } else { CqlType::Bigint };
         let (shown, inner) = match part {
             Selector::Element { key, .. } => {
@@ -455,7 +464,7 @@ impl Resolver<'_, '_> {
         called: &str,
         column: &Column,
         ends: [Option<&Term>; 2],
-        of: fn(u32, Ends) -> Of,
+        of: fn(u32, Ends) -> ValueSource,
         kind: CqlType,
     ) -> Result<Named, PlanError> {
         let by = key_of(column, called)?;
@@ -477,7 +486,7 @@ impl Resolver<'_, '_> {
         function: &'static str,
         called: &str,
         arguments: &[Selector],
-        of: fn(u32) -> Of,
+        of: fn(u32) -> ValueSource,
         kind: CqlType,
     ) -> Result<Named, PlanError> {
         let [Selector::Column(name)] = arguments else {
@@ -490,12 +499,12 @@ impl Resolver<'_, '_> {
         }
         let name = format!("{called}({})", column.name);
         let is_many = self.table.conflict == Conflict::Lww && is_collection(&column.ty);
-        let of_all = |of: fn(u32, Ends) -> Of| of(column.id.0, Ends::default());
+        let of_all = |of: fn(u32, Ends) -> ValueSource| of(column.id.0, Ends::default());
         // Each element of a multi-cell column has a separate write time and TTL.
         Ok(match function {
-            "ttl" if is_many => Named::each(list_of(kind), of_all(Of::ElementTtls), name),
+            "ttl" if is_many => Named::each(list_of(kind), of_all(ValueSource::ElementTtls), name),
             _ if is_many && called == "writetime" => {
-                Named::each(list_of(kind), of_all(Of::ElementTimes), name)
+                Named::each(list_of(kind), of_all(ValueSource::ElementTimes), name)
             }
             _ => Named::each(kind, of(column.id.0), name),
         })

@@ -16,7 +16,7 @@ use super::key::{FilterPlan, KeyPlan};
 use super::limit::{bind_limit, limit, per_partition};
 use super::page::{PageOp, PageRequest, StaticRead};
 use super::plan::{Plan, ReadPartitionPlan, ReadRowPlan};
-use super::project::{Of, Projection};
+use super::project::{Projection, ValueSource};
 use super::seal::SealError;
 use super::static_read;
 use super::using::{UsingPlan, Verb};
@@ -174,14 +174,14 @@ fn check_distinct(
     shown: &Projection,
     has_groups: bool,
 ) -> Result<(), PlanError> {
-    let is_other = |of: &Of| !static_read::is_of_partition(shown, of);
+    let is_other = |of: &ValueSource| !static_read::is_of_partition(shown, of);
     let is_total = shown.is_total() && !has_groups;
     if is_total || shown.shows(&is_other) {
         let name = if is_total { "an aggregate" } else { "another column" };
         return Err(PlanError::DistinctOther { name: name.to_owned() });
     }
     for (at, column) in table.partition_key().enumerate().filter(|_| key.is_scan()) {
-        if !shown.shows(&|of| *of == Of::Partition(at)) {
+        if !shown.shows(&|of| *of == ValueSource::Partition(at)) {
             return Err(PlanError::DistinctPart { column: column.name.clone() });
         }
     }

@@ -6,7 +6,7 @@ use super::column::has_static;
 use super::error::{PlanError, StaticError};
 use super::key::{FilterPlan, KeyPlan};
 use super::page::StaticRead;
-use super::project::{Of, Projection};
+use super::project::{Projection, ValueSource};
 
 /// Decides how the statement handles static rows.
 ///
@@ -22,7 +22,7 @@ pub(super) fn of(
     if !has_static(table) {
         return Ok(StaticRead::Ignore);
     }
-    let is_of_row = |of: &Of| !is_of_partition(shown, of) || is_of_stored_row(of);
+    let is_of_row = |of: &ValueSource| !is_of_partition(shown, of) || is_of_stored_row(of);
     match (is_distinct, key.has_clustering(), shown.shows_static()) {
         (true, ..) => Ok(StaticRead::Distinct),
         (false, false, _) => Ok(StaticRead::OrAlone),
@@ -44,22 +44,28 @@ pub(super) fn row_of(key: KeyPlan, statics: StaticRead) -> Result<KeyPlan, PlanE
 
 /// Whether `of` has the same value in all rows of a CQL partition, ignoring siblings of the static
 /// row.
-pub(super) fn is_of_partition(shown: &Projection, of: &Of) -> bool {
+pub(super) fn is_of_partition(shown: &Projection, of: &ValueSource) -> bool {
     match of {
-        Of::Partition(_)
-        | Of::Token
-        | Of::OtherToken(_)
-        | Of::Term(_)
-        | Of::Call(..)
-        | Of::Cast(..)
-        | Of::Element(..)
-        | Of::Field(..) => true,
+        ValueSource::Partition(_)
+        | ValueSource::Token
+        | ValueSource::OtherToken(_)
+        | ValueSource::Term(_)
+        | ValueSource::Call(..)
+        | ValueSource::Cast(..)
+        | ValueSource::Element(..)
+        | ValueSource::Field(..) => true,
         of if is_of_stored_row(of) => !shown.statics.is_empty(),
         of => shown.is_of_static(of),
     }
 }
 
 /// Whether `of` describes a stored row as a whole. In SELECT DISTINCT, that is the static row.
-fn is_of_stored_row(of: &Of) -> bool {
-    matches!(of, Of::Context | Of::SiblingCount | Of::VersionTime | Of::WriteNode)
+fn is_of_stored_row(of: &ValueSource) -> bool {
+    matches!(
+        of,
+        ValueSource::Context
+            | ValueSource::SiblingCount
+            | ValueSource::VersionTime
+            | ValueSource::WriteNode
+    )
 }

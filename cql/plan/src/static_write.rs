@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use repair::version::{Change, ColumnChange, Write};
 use schema::RowKey;
 
-use super::assign::{Assigned, Edited};
+use super::assign::{ColumnAssignment, ColumnEdits};
 use super::bind::BoundValues;
-use super::cells::Written;
+use super::cells::CellWrites;
 use super::changes::ChangesOp;
 use super::context::BindContext;
 use super::error::PlanError;
@@ -26,16 +26,16 @@ use super::write::WriteTarget;
 
 /// The columns that a statement writes, split into regular and static.
 #[derive(Debug, Clone)]
-pub(super) struct Apart {
+pub(super) struct SplitColumns {
     /// The regular columns.
-    pub(super) regular: Vec<Assigned>,
+    pub(super) regular: Vec<ColumnAssignment>,
     /// The static columns.
-    pub(super) shared: Vec<Assigned>,
+    pub(super) shared: Vec<ColumnAssignment>,
 }
 
-impl Apart {
-    pub(super) fn new(columns: Vec<Assigned>) -> Self {
-        let (shared, regular) = columns.into_iter().partition(Assigned::is_static);
+impl SplitColumns {
+    pub(super) fn new(columns: Vec<ColumnAssignment>) -> Self {
+        let (shared, regular) = columns.into_iter().partition(ColumnAssignment::is_static);
         Self { regular, shared }
     }
 
@@ -73,13 +73,13 @@ impl Apart {
 
 fn write_cells(
     target: &WriteTarget,
-    edited: Vec<Edited<'_>>,
+    edited: Vec<ColumnEdits<'_>>,
     values: &BoundValues<'_>,
     request: &BindContext<'_>,
     changes: &mut ChangesOp,
 ) -> Result<(), PlanError> {
     let cell_stamp = target.cell_stamp(values, request)?;
-    let mut written = Written::default();
+    let mut written = CellWrites::default();
     for column in edited {
         target.check_edited(&column, request, changes)?;
         written.edit(column, cell_stamp)?;
@@ -95,7 +95,7 @@ fn write_cells(
 
 fn write_versions(
     target: &WriteTarget,
-    edited: Vec<Edited<'_>>,
+    edited: Vec<ColumnEdits<'_>>,
     values: &BoundValues<'_>,
     request: &BindContext<'_>,
     changes: &mut ChangesOp,

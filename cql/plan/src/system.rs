@@ -29,12 +29,12 @@ pub(super) use describe::Described as DescribedTable;
 pub(super) use select::{SystemAnswer, SystemSelect};
 pub(super) use table::SystemTable;
 
-pub use activity::{RequestsShown, SlowQuery, TableSize};
+pub use activity::{RequestStats, SlowQuery, TableSize};
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use node::NodeQuery;
 pub use table::{NodeTable, Record};
-pub use views::{ExchangesShown, HintsShown};
+pub use views::{HintStats, RepairStats};
 
 /// Converts the node's runtime state into system table rows.
 pub mod records {

@@ -11,7 +11,7 @@ use super::error::PlanError;
 
 /// An aggregate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Total {
+pub(super) enum Aggregate {
     /// The number of values.
     Count,
     /// The minimum.
@@ -26,8 +26,8 @@ pub(super) enum Total {
 
 /// The running state of an aggregate.
 #[derive(Debug, Clone)]
-pub(super) struct Running {
-    total: Total,
+pub(super) struct AggregateState {
+    total: Aggregate,
     kind: CqlType,
     count: i64,
     /// The minimum or maximum so far, as its order-preserving encoding and its value.
@@ -49,7 +49,7 @@ enum Sum {
 /// The maximum difference in scale between two summed decimals, which bounds the sum's length.
 const ZEROS_MAX: u32 = 10_000;
 
-impl Total {
+impl Aggregate {
     /// Looks up an aggregate by name.
     pub(super) fn find(name: &str) -> Option<Self> {
         Some(match name {
@@ -81,7 +81,7 @@ impl Total {
     }
 
     /// Returns the initial state for an argument of this type.
-    pub(super) fn begin(self, kind: CqlType) -> Running {
+    pub(super) fn begin(self, kind: CqlType) -> AggregateState {
         let sum = match kind {
             CqlType::Float | CqlType::Double => Sum::Floats { sum: 0.0, lost: 0.0 },
             CqlType::Varint | CqlType::Decimal => {
@@ -89,22 +89,23 @@ impl Total {
             }
             _ => Sum::Integers(0),
         };
-        Running { total: self, kind, count: 0, best: None, sum }
+        AggregateState { total: self, kind, count: 0, best: None, sum }
     }
 }
 
-impl Running {
+impl AggregateState {
     /// Adds one value.
     pub(super) fn add(&mut self, value: Option<&[u8]>) -> Result<(), PlanError> {
         let Some(value) = value else { return Ok(()) };
-        if matches!(self.total, Total::Sum | Total::Avg) && self.kind.is_empty_value(value) {
+        if matches!(self.total, Aggregate::Sum | Aggregate::Avg) && self.kind.is_empty_value(value)
+        {
             return Ok(());
         }
         self.count += 1;
         match self.total {
-            Total::Count => Ok(()),
-            Total::Min | Total::Max => self.compare(value),
-            Total::Sum | Total::Avg => self.sum(value),
+            Aggregate::Count => Ok(()),
+            Aggregate::Min | Aggregate::Max => self.compare(value),
+            Aggregate::Sum | Aggregate::Avg => self.sum(value),
         }
     }
 
@@ -116,9 +117,9 @@ impl Running {
     /// Returns the partial state: the value count, and the minimum, maximum or sum.
     pub(super) fn state(&self) -> (i64, Option<Vec<u8>>) {
         let value = match self.total {
-            Total::Count => None,
-            Total::Min | Total::Max => self.best.as_ref().map(|(_, value)| value.clone()),
-            Total::Sum | Total::Avg => Some(self.sum.encode()),
+            Aggregate::Count => None,
+            Aggregate::Min | Aggregate::Max => self.best.as_ref().map(|(_, value)| value.clone()),
+            Aggregate::Sum | Aggregate::Avg => Some(self.sum.encode()),
         };
         (self.count, value)
     }
@@ -126,9 +127,9 @@ impl Running {
     /// Restores a partial [state](Self::state). Returns `None` if it does not match this aggregate.
     pub(super) fn resume(&mut self, count: i64, value: Option<&[u8]>) -> Option<()> {
         match (self.total, value) {
-            (Total::Count, _) | (Total::Min | Total::Max, None) => {}
-            (Total::Min | Total::Max, Some(value)) => self.compare(value).ok()?,
-            (Total::Sum | Total::Avg, value) => self.sum = self.sum.decode(value?)?,
+            (Aggregate::Count, _) | (Aggregate::Min | Aggregate::Max, None) => {}
+            (Aggregate::Min | Aggregate::Max, Some(value)) => self.compare(value).ok()?,
+            (Aggregate::Sum | Aggregate::Avg, value) => self.sum = self.sum.decode(value?)?,
         }
         self.count = count;
         Some(())
@@ -137,10 +138,10 @@ impl Running {
     /// Returns the final value.
     pub(super) fn finish(self) -> Result<Option<Vec<u8>>, PlanError> {
         match self.total {
-            Total::Count => Ok(Some(self.count.to_be_bytes().to_vec())),
-            Total::Min | Total::Max => Ok(self.best.map(|(_, value)| value)),
-            Total::Sum => self.encode(self.sum.clone()).map(Some),
-            Total::Avg => {
+            Aggregate::Count => Ok(Some(self.count.to_be_bytes().to_vec())),
+            Aggregate::Min | Aggregate::Max => Ok(self.best.map(|(_, value)| value)),
+            Aggregate::Sum => self.encode(self.sum.clone()).map(Some),
+            Aggregate::Avg => {
                 let is_decimal = self.kind == CqlType::Decimal;
                 self.encode(self.sum.clone().over(self.count.max(1), is_decimal)).map(Some)
             }
@@ -153,7 +154,7 @@ impl Running {
             .map_err(|source| self.refused(source))?;
         let is_better = match &self.best {
             None => true,
-            Some((best, _)) if self.total == Total::Min => sorts_as < *best,
+            Some((best, _)) if self.total == Aggregate::Min => sorts_as < *best,
             Some((best, _)) => sorts_as > *best,
         };
         if is_better {
@@ -315,7 +316,11 @@ mod tests {
 
     use super::*;
 
-    fn over(total: Total, kind: &CqlType, values: &[Option<Value>]) -> Result<String, PlanError> {
+    fn over(
+        total: Aggregate,
+        kind: &CqlType,
+        values: &[Option<Value>],
+    ) -> Result<String, PlanError> {
         let mut running = total.begin(kind.clone());
         for value in values {
             let bytes = value.as_ref().map(|value| value.encode(kind).unwrap());
@@ -330,11 +335,11 @@ mod tests {
     #[test]
     fn nothing_counts_as_cassandras_nothing() {
         for (total, wanted) in [
-            (Total::Count, "0"),
-            (Total::Min, "null"),
-            (Total::Max, "null"),
-            (Total::Sum, "0"),
-            (Total::Avg, "0"),
+            (Aggregate::Count, "0"),
+            (Aggregate::Min, "null"),
+            (Aggregate::Max, "null"),
+            (Aggregate::Sum, "0"),
+            (Aggregate::Avg, "0"),
         ] {
             assert_eq!(over(total, &CqlType::Int, &[None]), Ok(wanted.to_owned()), "{total:?}");
         }
@@ -344,10 +349,10 @@ mod tests {
     fn a_sum_that_does_not_fit_is_refused_and_its_mean_is_not() {
         let two = [Some(Value::Int(i32::MAX)), Some(Value::Int(i32::MAX))];
         let overflow = PlanError::Overflow { function: "sum", kind: CqlType::Int };
-        assert_eq!(over(Total::Sum, &CqlType::Int, &two), Err(overflow));
-        assert_eq!(over(Total::Avg, &CqlType::Int, &two), Ok(i32::MAX.to_string()));
+        assert_eq!(over(Aggregate::Sum, &CqlType::Int, &two), Err(overflow));
+        assert_eq!(over(Aggregate::Avg, &CqlType::Int, &two), Ok(i32::MAX.to_string()));
         let great = [Some(Value::Double(f64::INFINITY)), Some(Value::Double(1.0))];
-        assert_eq!(over(Total::Sum, &CqlType::Double, &great), Ok("Infinity".to_owned()));
+        assert_eq!(over(Aggregate::Sum, &CqlType::Double, &great), Ok("Infinity".to_owned()));
     }
 
     #[test]
@@ -355,29 +360,29 @@ mod tests {
         let decimals = ["1.5", "2.25", "-1e3"].map(|text| Value::parse(&CqlType::Decimal, text));
         let decimals = decimals.map(|value| Some(value.unwrap()));
         let of = |total, values: &[Option<Value>]| over(total, &CqlType::Decimal, values).unwrap();
-        assert_eq!(of(Total::Sum, &decimals), "-996.25");
-        assert_eq!(of(Total::Avg, &decimals), "-332.08");
+        assert_eq!(of(Aggregate::Sum, &decimals), "-996.25");
+        assert_eq!(of(Aggregate::Avg, &decimals), "-332.08");
         let halves =
             ["0.5", "0.2"].map(|text| Some(Value::parse(&CqlType::Decimal, text).unwrap()));
-        assert_eq!(of(Total::Avg, &halves), "0.4", "0.35 rounds half to even");
+        assert_eq!(of(Aggregate::Avg, &halves), "0.4", "0.35 rounds half to even");
         let whole = ["1", "2", "3", "5"];
         let whole = whole.map(|text| Some(Value::parse(&CqlType::Decimal, text).unwrap()));
-        assert_eq!(of(Total::Avg, &whole), "3", "2.75 rounded to scale 0");
+        assert_eq!(of(Aggregate::Avg, &whole), "3", "2.75 rounded to scale 0");
         let great = Value::parse(&CqlType::Varint, "100000000000000000000").unwrap();
         let varints = [Some(great), Some(Value::parse(&CqlType::Varint, "-1").unwrap())];
         let of = |total| over(total, &CqlType::Varint, &varints).unwrap();
-        assert_eq!(of(Total::Sum), "99999999999999999999");
-        assert_eq!(of(Total::Avg), "49999999999999999999");
+        assert_eq!(of(Aggregate::Sum), "99999999999999999999");
+        assert_eq!(of(Aggregate::Avg), "49999999999999999999");
         let far =
             ["1", "1e-2000000000"].map(|text| Some(Value::parse(&CqlType::Decimal, text).unwrap()));
-        assert!(over(Total::Sum, &CqlType::Decimal, &far).is_err(), "the sum is too long");
+        assert!(over(Aggregate::Sum, &CqlType::Decimal, &far).is_err(), "the sum is too long");
     }
 
     #[test]
     fn order_is_that_of_the_type() {
         let texts = ["b", "", "abc"].map(|text| Some(Value::Text(text.to_owned())));
-        assert_eq!(over(Total::Max, &CqlType::Text, &texts), Ok("b".to_owned()));
-        assert_eq!(over(Total::Min, &CqlType::Text, &texts), Ok(String::new()));
+        assert_eq!(over(Aggregate::Max, &CqlType::Text, &texts), Ok("b".to_owned()));
+        assert_eq!(over(Aggregate::Min, &CqlType::Text, &texts), Ok(String::new()));
     }
 
     proptest! {
@@ -388,12 +393,12 @@ mod tests {
             let sum: i64 = wide.iter().sum();
             let mean = sum / i64::try_from(wide.len()).unwrap();
             let of = |total| over(total, &CqlType::Int, &values);
-            prop_assert_eq!(of(Total::Avg), Ok(mean.to_string()));
-            prop_assert_eq!(of(Total::Min), Ok(numbers.iter().min().unwrap().to_string()));
-            prop_assert_eq!(of(Total::Max), Ok(numbers.iter().max().unwrap().to_string()));
+            prop_assert_eq!(of(Aggregate::Avg), Ok(mean.to_string()));
+            prop_assert_eq!(of(Aggregate::Min), Ok(numbers.iter().min().unwrap().to_string()));
+            prop_assert_eq!(of(Aggregate::Max), Ok(numbers.iter().max().unwrap().to_string()));
             match i32::try_from(sum) {
-                Ok(sum) => prop_assert_eq!(of(Total::Sum), Ok(sum.to_string())),
-                Err(_) => prop_assert!(of(Total::Sum).is_err()),
+                Ok(sum) => prop_assert_eq!(of(Aggregate::Sum), Ok(sum.to_string())),
+                Err(_) => prop_assert!(of(Aggregate::Sum).is_err()),
             }
         }
     }

@@ -9,15 +9,15 @@ use std::collections::BTreeMap;
 use repair::version::{Change, ColumnChange};
 use sql::Update;
 
-use super::assign::{self, Assigned};
+use super::assign::{self, ColumnAssignment};
 use super::bind::{BoundValues, Markers};
 use super::catalog::PrepareContext;
-use super::cells::Written;
+use super::cells::CellWrites;
 use super::changes::ChangesOp;
 use super::context::BindContext;
 use super::error::PlanError;
 use super::key::KeyPlan;
-use super::static_write::Apart;
+use super::static_write::SplitColumns;
 use super::using::{UsingPlan, Verb};
 use super::write::WriteTarget;
 
@@ -25,7 +25,7 @@ use super::write::WriteTarget;
 #[derive(Debug, Clone)]
 pub(super) struct UpdatePlan {
     pub(super) target: WriteTarget,
-    assignments: Apart,
+    assignments: SplitColumns,
 }
 
 impl UpdatePlan {
@@ -40,7 +40,7 @@ impl UpdatePlan {
         }
         let using = UsingPlan::new(&update.using, &table, Verb::Update, markers)?;
         let assignments = assign::assignments(&table, &update.assignments, markers)?;
-        let assignments = Apart::new(assignments);
+        let assignments = SplitColumns::new(assignments);
         let key = KeyPlan::of_relations(&table, &update.relations, false, markers)?;
         let key = assignments.key(key, "UPDATE")?;
         let target = WriteTarget::new(table, key, using, &update.returning)?;
@@ -61,7 +61,7 @@ impl UpdatePlan {
 /// Adds a statement's changes to these columns of its rows.
 pub(super) fn change_columns(
     target: &WriteTarget,
-    columns: &[Assigned],
+    columns: &[ColumnAssignment],
     values: &BoundValues<'_>,
     request: &BindContext<'_>,
     changes: &mut ChangesOp,
@@ -75,7 +75,7 @@ pub(super) fn change_columns(
     }
     if target.is_lww() {
         let cell_stamp = target.cell_stamp(values, request)?;
-        let mut written = Written::default();
+        let mut written = CellWrites::default();
         for column in edited {
             written.edit(column, cell_stamp)?;
         }

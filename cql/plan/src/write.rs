@@ -11,9 +11,9 @@ use sql::Selection;
 
 use self::guard::ValueGuard;
 use super::answer::ResultFormat;
-use super::assign::Edited;
+use super::assign::ColumnEdits;
 use super::bind::BoundValues;
-use super::cells::{CellStamp, Written};
+use super::cells::{CellStamp, CellWrites};
 use super::changes::ChangesOp;
 use super::context::BindContext;
 use super::error::PlanError;
@@ -110,7 +110,7 @@ impl WriteTarget {
     /// Adds the cells for each target row of an LWW table.
     pub(super) fn cells(
         &self,
-        written: Written,
+        written: CellWrites,
         values: &BoundValues<'_>,
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
@@ -144,7 +144,7 @@ impl WriteTarget {
     /// Checks a column's edits against the size guardrails.
     pub(super) fn check_edited(
         &self,
-        edited: &Edited<'_>,
+        edited: &ColumnEdits<'_>,
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 pub use self::error::ChangeError;
 use super::alter::{Alteration, truncate};
-use super::layout::{DatacenterOwners, Layout, Leaving, Place};
+use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::tables::{
     Column, ColumnId, Conflict, FIRST_COLUMN, Keyspace, Schema, Table, TableId, TableSpec,
 };
@@ -96,14 +96,14 @@ pub enum MetadataChange {
         name: String,
     },
     /// Sets a member's weight. A member with weight 0 owns no ring partitions.
-    Weigh {
+    SetWeight {
         /// The member.
         host: HostId,
         /// The member's share relative to other members. The default is [`WEIGHT`].
         weight: u16,
     },
     /// Marks a member as leaving or lost, or cancels that mark.
-    Stand {
+    SetLeaving {
         /// The member.
         host: HostId,
         /// Why the member leaves, or `None` if it stays.
@@ -168,7 +168,7 @@ pub enum MetadataChange {
     },
     /// Decommissions a member and postpones rebalancing among the others until it has left, because
     /// a member that is down cannot hand off data.
-    GiveWay {
+    LeaveWithoutRebalance {
         /// The member.
         host: HostId,
     },
@@ -179,14 +179,14 @@ pub const WEIGHT: u16 = 100;
 
 /// Why a change produces no new register value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Declined {
+pub enum ChangeDeclined {
     /// The change would have no effect.
     Nothing,
     /// The change is invalid for the current metadata.
     Refused(ChangeError),
 }
 
-impl From<ChangeError> for Declined {
+impl From<ChangeError> for ChangeDeclined {
     fn from(error: ChangeError) -> Self {
         Self::Refused(error)
     }
@@ -194,7 +194,7 @@ impl From<ChangeError> for Declined {
 
 /// The parameters from which a new cluster's first metadata value is built.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Founding {
+pub struct InitialMetadata {
     /// A random cluster id.
     pub cluster_id: Uuid,
     /// The cluster name from the configuration.
@@ -211,7 +211,7 @@ pub struct Founding {
     pub secrets: Secrets,
 }
 
-impl Founding {
+impl InitialMetadata {
     /// Builds the first metadata value. Its only member owns the whole ring until others register.
     pub fn value(&self, acceptors: Acceptors) -> ClusterMetadata {
         let owners = DatacenterOwners {
@@ -228,7 +228,7 @@ impl Founding {
             nodes_min: self.nodes_min,
             members: vec![self.member.clone()],
             layouts: vec![Layout { owners: vec![owners], strategies: BTreeMap::new() }],
-            places: vec![Place::default(); self.partitions as usize],
+            places: vec![PartitionState::default(); self.partitions as usize],
             weights: BTreeMap::new(),
             leaving: BTreeMap::new(),
             schema: Schema::default(),
@@ -242,16 +242,16 @@ impl MetadataChange {
     /// Returns the metadata after this change, with the next epoch and with `id` recorded.
     ///
     /// # Errors
-    /// [`Declined`] if the change is invalid or has no effect.
+    /// [`ChangeDeclined`] if the change is invalid or has no effect.
     pub fn apply(
         &self,
         current: &ClusterMetadata,
         id: ChangeId,
-    ) -> Result<ClusterMetadata, Declined> {
+    ) -> Result<ClusterMetadata, ChangeDeclined> {
         let mut next = current.clone();
         self.change(&mut next)?;
         if next == *current {
-            return Err(Declined::Nothing);
+            return Err(ChangeDeclined::Nothing);
         }
         next.epoch += 1;
         next.changes.remember(id, next.epoch);
@@ -283,7 +283,7 @@ impl MetadataChange {
                     return Err(ChangeError::NoKeyspace { keyspace: name.clone() });
                 }
                 next.layouts.iter_mut().for_each(|layout| drop(layout.strategies.remove(name)));
-                moves::tidy(next);
+                moves::advance_moves(next);
                 Ok(())
             }
             Self::CreateTable { spec, default_conflict, if_not_exists } => {
@@ -302,9 +302,9 @@ impl MetadataChange {
                 keyspace.map_or(Ok(()), |keyspace| user_types::resolve_table(keyspace, name))
             }
             Self::Truncate { keyspace, name } => truncate(table_mut(next, keyspace, name)?),
-            Self::Weigh { host, weight } => moves::weigh(next, *host, *weight),
-            Self::Stand { host, leaving } => moves::stand(next, *host, *leaving),
-            Self::GiveWay { host } => moves::give_way(next, *host),
+            Self::SetWeight { host, weight } => moves::weigh(next, *host, *weight),
+            Self::SetLeaving { host, leaving } => moves::stand(next, *host, *leaving),
+            Self::LeaveWithoutRebalance { host } => moves::leave_without_rebalance(next, *host),
             Self::Ready { store, partitions } => {
                 moves::ready(next, *store, partitions);
                 Ok(())
@@ -457,6 +457,6 @@ fn replace_acceptor(
     }
     let why = |error: ReplaceError| ChangeError::Acceptors { why: error.to_string() };
     next.acceptors = next.acceptors.replaced(old, new, next.epoch + 1).map_err(why)?;
-    moves::tidy(next);
+    moves::advance_moves(next);
     Ok(())
 }

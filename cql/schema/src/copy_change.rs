@@ -11,7 +11,7 @@ use super::keys::RowKey;
 /// A mutation of one row, or of a range of rows in one CQL partition.
 #[expect(clippy::large_enum_variant, reason = "few exist at a time, each for one statement")]
 #[derive(Debug, Clone)]
-pub enum CopyChange {
+pub enum ReplicaMutation {
     /// A write to a row of a siblings table. It must be stamped with a dot.
     Versioned {
         /// The row key.
@@ -28,7 +28,7 @@ pub enum CopyChange {
     },
 }
 
-impl CopyChange {
+impl ReplicaMutation {
     /// Returns the storage key.
     #[inline]
     pub fn key(&self) -> &Bytes {

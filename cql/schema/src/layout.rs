@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ring::{HeldBy, HostId, Placement, ReplicaLists, Ring, RingError, StoreId, Strategy};
+use ring::{ActiveLists, HostId, Placement, ReplicaLists, Ring, RingError, StoreId, Strategy};
 use serde::{Deserialize, Serialize};
 
 use super::value::{ClusterMetadata, Member};
@@ -39,7 +39,7 @@ pub struct DatacenterOwners {
 
 /// The layout that a ring partition uses, and the progress of its move.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Place {
+pub struct PartitionState {
     /// The index of the current layout.
     pub held: u8,
     /// The index of the target layout while the partition is joint. Both replica sets then count.
@@ -54,7 +54,7 @@ pub struct Place {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Leaving {
     /// The member is being decommissioned: it hands off its rows and then leaves.
-    HandsOver,
+    Decommissioning,
     /// The member and its data are permanently lost.
     Lost {
         /// Whether the operator accepts losing rows that have too few remaining replicas.
@@ -91,7 +91,7 @@ impl Layout {
 
 /// The replica placement of all keyspaces.
 #[derive(Debug)]
-pub(super) struct Placing {
+pub(super) struct KeyspacePlacements {
     /// The ring of each layout.
     pub(super) rings: Vec<Arc<Ring>>,
     /// The placements by keyspace name. Keyspaces with equal strategies share one.
@@ -100,7 +100,7 @@ pub(super) struct Placing {
     pub(super) distinct: Vec<Arc<Placement>>,
 }
 
-impl Placing {
+impl KeyspacePlacements {
     /// Computes the replica sets.
     ///
     /// Cost: one short ring walk per layout, ring partition and distinct strategy.
@@ -139,7 +139,8 @@ impl Placing {
         let lists = self.rings.iter().zip(strategies);
         let lists = lists.map(|(ring, strategy)| ReplicaLists::new(ring, (*strategy).clone()));
         let lists: Vec<_> = lists.map(Arc::new).collect();
-        let held_by = value.places.iter().map(|place| HeldBy { old: place.held, new: place.joint });
+        let held_by =
+            value.places.iter().map(|place| ActiveLists { old: place.held, new: place.joint });
         Placement::of_moving(lists, self.rings[0].partitions().iter().zip(held_by))
     }
 }

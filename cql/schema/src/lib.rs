@@ -43,18 +43,18 @@ mod user_types;
 mod value;
 
 pub use alter::{Alteration, TableOptions};
-pub use change::{ChangeError, Declined, Founding, MetadataChange, WEIGHT};
-pub use copy_change::{CopyChange, removes_only};
+pub use change::{ChangeDeclined, ChangeError, InitialMetadata, MetadataChange, WEIGHT};
+pub use copy_change::{ReplicaMutation, removes_only};
 pub use key_range::{KeyRange, Order};
 pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
-pub use layout::{DatacenterOwners, Layout, Leaving, Place};
+pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 pub use moves::LAYOUTS_MAX;
 pub use request::{PartitionWrite, RangeRead, RowChange, RowRead};
-pub use restored::Misfit;
+pub use restored::SchemaMismatch;
 pub use row_copy::{CopyError, ReadDigest, RowCopy};
 pub use snapshot::{Copies, EpochState, KeyspaceEntry, PeerMetadata, Snapshot};
-pub use speculative::{NoSpeculativeRetry, Percentile, SpeculativeRetry};
-pub use stored::{DecodeError, FORMAT, FirstForm};
+pub use speculative::{InvalidSpeculativeRetry, Percentile, SpeculativeRetry};
+pub use stored::{DecodeError, FORMAT, MetadataV1};
 pub use tables::{
     COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnId, ColumnKind, Conflict, Keyspace, Schema, Table,
     TableId, TableSpec,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use ring::{HostId, Node, PartitionId, Placement, StoreId, Strategy};
 
 use super::change::{ChangeError, WEIGHT};
-use super::layout::{DatacenterOwners, Layout, Leaving, Place, Placing};
+use super::layout::{DatacenterOwners, KeyspacePlacements, Layout, Leaving, PartitionState};
 use super::value::{ClusterMetadata, Member};
 
 /// The maximum number of layouts in use at one time.
@@ -60,7 +60,7 @@ impl ClusterMetadata {
     /// during a topology change, `joining`, `leaving` or `lost`.
     pub fn role_of(&self, host: HostId) -> &'static str {
         match self.leaving.get(&host) {
-            Some(Leaving::HandsOver) => "leaving",
+            Some(Leaving::Decommissioning) => "leaving",
             Some(Leaving::Lost { .. }) => "lost",
             None if self.owns_partitions(host) => "replica",
             None if self.layouts.iter().any(|layout| layout.names(host)) => "joining",
@@ -89,15 +89,16 @@ impl ClusterMetadata {
         !votes && !self.layouts.iter().any(|layout| layout.names(host))
     }
 
-    fn placing(&self) -> Placing {
-        Placing::of(self).expect("owners are members, and all layouts have the same partitions")
+    fn placing(&self) -> KeyspacePlacements {
+        KeyspacePlacements::of(self)
+            .expect("owners are members, and all layouts have the same partitions")
     }
 
     fn host_of(&self, store: StoreId) -> Option<HostId> {
         self.members.iter().find(|member| member.store == store).map(|member| member.host)
     }
 
-    fn has_told(&self, place: &Place, host: HostId) -> bool {
+    fn has_reported(&self, place: &PartitionState, host: HostId) -> bool {
         self.member(host).is_some_and(|member| place.told.contains(&member.store))
     }
 }
@@ -107,12 +108,12 @@ impl ClusterMetadata {
 pub(super) fn plan(next: &mut ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
     let owners = owners(next, datacenter);
     if owners.is_empty() {
-        return Err(ChangeError::NobodyLeft);
+        return Err(ChangeError::NoOwnersLeft);
     }
     if next.layouts.last().is_none_or(|goal| goal.owners != owners) {
         next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
     }
-    tidy(next);
+    advance_moves(next);
     is_bounded(next)
 }
 
@@ -129,7 +130,7 @@ pub(super) fn replicate(
     }
     let owners = next.layouts.last().map_or(Vec::new(), |goal| goal.owners.clone());
     next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
-    tidy(next);
+    advance_moves(next);
     is_bounded(next)
 }
 
@@ -177,7 +178,7 @@ fn claim(next: &ClusterMetadata, datacenter: &str, nodes: &[Node]) -> Datacenter
 
 /// Advances every move that has the reports it needs. Then removes unused layouts, and lost members
 /// that are no longer referenced.
-pub(super) fn tidy(next: &mut ClusterMetadata) {
+pub(super) fn advance_moves(next: &mut ClusterMetadata) {
     // A partition that has finished one move may need no copying for the next one.
     while next.places.iter().any(|place| place.held != next.goal()) && step(next) {}
     forget_layouts(next);
@@ -197,19 +198,19 @@ fn step(next: &mut ClusterMetadata) -> bool {
     for partition in placing.rings[0].partitions().iter() {
         let place = &next.places[partition.index()];
         let told = Vec::new();
-        let has_told = |host: HostId| next.has_told(place, host);
+        let has_reported = |host: HostId| next.has_reported(place, host);
         let stepped = if let Some(joint) = place.joint {
-            let is_done = |it: &Arc<Placement>| is_done(it, partition, &has_told);
+            let is_done = |it: &Arc<Placement>| is_done(it, partition, &has_reported);
             let is_done = placing.distinct.iter().all(is_done);
-            is_done.then_some(Place { held: joint, joint: None, since, told })
+            is_done.then_some(PartitionState { held: joint, joint: None, since, told })
         } else if place.held == goal {
             None
         } else if placing.distinct.iter().all(|it| are_equal(pair(it, partition))) {
-            Some(Place { held: goal, joint: None, since: place.since, told })
+            Some(PartitionState { held: goal, joint: None, since: place.since, told })
         } else {
-            let are_ready = newcomers(&placing, partition).into_iter().all(has_told);
+            let are_ready = newcomers(&placing, partition).into_iter().all(has_reported);
             let are_ready = are_ready && !place.told.is_empty();
-            are_ready.then_some(Place { held: place.held, joint: Some(goal), since, told })
+            are_ready.then_some(PartitionState { held: place.held, joint: Some(goal), since, told })
         };
         if let Some(place) = stepped {
             next.places[partition.index()] = place;
@@ -249,7 +250,7 @@ pub(super) fn stand(
 ) -> Result<(), ChangeError> {
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let datacenter = datacenter.ok_or(ChangeError::NoHost { host })?;
-    if leaving == Some(Leaving::HandsOver) && next.is_lost(host) {
+    if leaving == Some(Leaving::Decommissioning) && next.is_lost(host) {
         // The member is already gone, so ignore this late decommission request.
         return Ok(());
     }
@@ -258,10 +259,10 @@ pub(super) fn stand(
         None => next.leaving.remove(&host),
     };
     if leaving.is_some() {
-        has_room(next, &datacenter)?;
+        check_enough_nodes(next, &datacenter)?;
     }
     if let Some(Leaving::Lost { accepts_loss: false }) = leaving {
-        has_copies(next)?;
+        check_enough_replicas(next)?;
     }
     plan_fewer(next, &datacenter)
 }
@@ -271,8 +272,11 @@ pub(super) fn stand(
 /// Each of the member's ring partitions goes to the next owner on the ring. Replica sets therefore
 /// lose only this member, and no node that is down has to hand off data. Ownership is rebalanced
 /// after the member has left.
-pub(super) fn give_way(next: &mut ClusterMetadata, host: HostId) -> Result<(), ChangeError> {
-    let leaving = Some(Leaving::HandsOver);
+pub(super) fn leave_without_rebalance(
+    next: &mut ClusterMetadata,
+    host: HostId,
+) -> Result<(), ChangeError> {
+    let leaving = Some(Leaving::Decommissioning);
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let datacenter = datacenter.ok_or(ChangeError::NoHost { host })?;
     let goal = next.layouts.last().expect("there is always a goal layout");
@@ -282,15 +286,15 @@ pub(super) fn give_way(next: &mut ClusterMetadata, host: HostId) -> Result<(), C
         return stand(next, host, leaving);
     };
     next.leaving.extend(leaving.map(|leaving| (host, leaving)));
-    has_room(next, &datacenter)?;
+    check_enough_nodes(next, &datacenter)?;
     let hosts = own.hosts.clone();
     let stays_after = |at: usize| hosts[at..].iter().chain(&hosts[..at]).find(|it| **it != host);
     for (at, owner) in own.hosts.iter_mut().enumerate().filter(|(_, owner)| **owner == host) {
-        *owner = *stays_after(at).ok_or(ChangeError::NobodyLeft)?;
+        *owner = *stays_after(at).ok_or(ChangeError::NoOwnersLeft)?;
     }
     next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
     needs_fewer(next);
-    tidy(next);
+    advance_moves(next);
     is_bounded(next)
 }
 
@@ -321,14 +325,14 @@ pub(super) fn weigh(
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let Some(datacenter) = datacenter else { return Ok(()) };
     if weight == 0 {
-        has_room(next, &datacenter)?;
+        check_enough_nodes(next, &datacenter)?;
         return plan_fewer(next, &datacenter);
     }
     plan(next, &datacenter)
 }
 
 /// Checks that enough members stay for every replication factor and for the register's acceptors.
-fn has_room(next: &ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
+fn check_enough_nodes(next: &ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
     let staying = || next.members.iter().filter(|member| next.stays(member.host));
     let near = staying().filter(|member| member.datacenter == datacenter).count();
     for keyspace in next.schema.keyspaces.values() {
@@ -349,7 +353,7 @@ fn has_room(next: &ClusterMetadata, datacenter: &str) -> Result<(), ChangeError>
 
 /// Checks that every ring partition still has at least half of its replicas, so that no write
 /// acknowledged at QUORUM is lost.
-fn has_copies(next: &ClusterMetadata) -> Result<(), ChangeError> {
+fn check_enough_replicas(next: &ClusterMetadata) -> Result<(), ChangeError> {
     let placing = next.placing();
     let is_lost = |host: &&HostId| next.is_lost(**host);
     for (name, placement) in &placing.placements {
@@ -372,18 +376,18 @@ fn has_copies(next: &ClusterMetadata) -> Result<(), ChangeError> {
 /// its data.
 pub(super) fn left(next: &mut ClusterMetadata, host: HostId) {
     let Some(member) = next.member(host).cloned() else { return };
-    if next.leaving.get(&host) != Some(&Leaving::HandsOver) {
+    if next.leaving.get(&host) != Some(&Leaving::Decommissioning) {
         return;
     }
     if next.is_free(host) {
         forget_member(next, host);
     } else if is_spare(next, host) {
         next.leaving.insert(host, Leaving::Lost { accepts_loss: false });
-        tidy(next);
+        advance_moves(next);
     } else {
         return;
     }
-    // After `give_way`, some members own more than their share, so rebalance.
+    // After `leave_without_rebalance`, some members own more than their share, so rebalance.
     let mut even = next.clone();
     if plan(&mut even, &member.datacenter).is_ok() {
         *next = even;
@@ -418,7 +422,7 @@ pub(super) fn ready(next: &mut ClusterMetadata, store: StoreId, partitions: &[u1
             tell(place, store);
         }
     }
-    tidy(next);
+    advance_moves(next);
 }
 
 /// Records that a store has every write that the old replica sets have acknowledged. A report
@@ -434,7 +438,7 @@ pub(super) fn complete(next: &mut ClusterMetadata, store: StoreId, partitions: &
             tell(place, store);
         }
     }
-    tidy(next);
+    advance_moves(next);
 }
 
 /// Returns joint ring partitions to their old replica sets, because a node that their moves need is
@@ -444,23 +448,23 @@ pub(super) fn withdraw(next: &mut ClusterMetadata, partitions: &[(u16, u64)]) {
     for (partition, since) in partitions {
         let place = next.places.get_mut(usize::from(*partition));
         if let Some(place) = place.filter(|place| place.joint.is_some() && place.since == *since) {
-            *place = Place { held: place.held, joint: None, since: now, told: Vec::new() };
+            *place = PartitionState { held: place.held, joint: None, since: now, told: Vec::new() };
         }
     }
-    tidy(next);
+    advance_moves(next);
 }
 
 /// Returns whether a joint partition's new replica set may take over.
 fn is_done(
     placement: &Placement,
     partition: PartitionId,
-    has_told: &impl Fn(HostId) -> bool,
+    has_reported: &impl Fn(HostId) -> bool,
 ) -> bool {
     let (old, new) = pair(placement, partition);
-    if new.iter().any(|host| !old.contains(host) && !has_told(*host)) {
+    if new.iter().any(|host| !old.contains(host) && !has_reported(*host)) {
         return false;
     }
-    placement.is_covered(partition, has_told)
+    placement.is_covered(partition, has_reported)
 }
 
 /// Returns a ring partition's current replica set and its next one.
@@ -473,16 +477,16 @@ fn are_equal((old, new): (&[HostId], &[HostId])) -> bool {
 }
 
 /// Returns the nodes that become replicas of a ring partition in at least one keyspace.
-fn newcomers(placing: &Placing, partition: PartitionId) -> BTreeSet<HostId> {
+fn newcomers(placing: &KeyspacePlacements, partition: PartitionId) -> BTreeSet<HostId> {
     let pairs = placing.distinct.iter().map(|placement| pair(placement, partition));
     pairs.flat_map(|(old, new)| new.iter().filter(|host| !old.contains(host))).copied().collect()
 }
 
-fn is_in_new(placing: &Placing, partition: PartitionId, host: HostId) -> bool {
+fn is_in_new(placing: &KeyspacePlacements, partition: PartitionId, host: HostId) -> bool {
     placing.distinct.iter().any(|placement| placement.next(partition).contains(&host))
 }
 
-fn tell(place: &mut Place, store: StoreId) {
+fn tell(place: &mut PartitionState, store: StoreId) {
     if !place.told.contains(&store) {
         place.told.push(store);
     }

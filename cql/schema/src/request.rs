@@ -10,7 +10,7 @@ use repair::version::{VersionVector, Write};
 use ring::Token;
 use types::Consistency;
 
-use super::copy_change::CopyChange;
+use super::copy_change::ReplicaMutation;
 use super::key_range::{KeyRange, Order};
 use super::keys::RowKey;
 use super::tables::Table;
@@ -35,7 +35,7 @@ pub struct RowChange {
     /// Whether the statement is a DELETE without a causal context, which reads the row first.
     pub reads_first: bool,
     /// The mutation that each replica applies.
-    pub change: CopyChange,
+    pub change: ReplicaMutation,
 }
 
 /// A read of one row.
@@ -76,18 +76,22 @@ impl PartitionWrite {
 
     /// Returns whether the write contains only last-write-wins cells, and so needs no stamp.
     pub fn is_blind(&self) -> bool {
-        self.changes.iter().all(|it| matches!(it.change, CopyChange::Cells { .. }))
+        self.changes.iter().all(|it| matches!(it.change, ReplicaMutation::Cells { .. }))
     }
 }
 
 impl RowChange {
     /// A change of a row of a siblings table, which a replica stamps.
     pub fn versioned(table: Arc<Table>, key: RowKey, write: Write, reads_first: bool) -> Self {
-        Self { table, reads_first, change: CopyChange::Versioned { key, write } }
+        Self { table, reads_first, change: ReplicaMutation::Versioned { key, write } }
     }
 
     /// Cells and tombstones of a last-write-wins table, which replicas merge without a read.
     pub fn cells(table: Arc<Table>, key: impl Into<Bytes>, operand: Bytes) -> Self {
-        Self { table, reads_first: false, change: CopyChange::Cells { key: key.into(), operand } }
+        Self {
+            table,
+            reads_first: false,
+            change: ReplicaMutation::Cells { key: key.into(), operand },
+        }
     }
 }

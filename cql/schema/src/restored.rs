@@ -16,7 +16,7 @@ use super::value::ClusterMetadata;
 
 /// Why a table cannot accept the rows of a backed-up table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Misfit {
+pub enum SchemaMismatch {
     /// The conflict modes differ.
     #[error("it has conflict = '{there}', but the table in the backup has '{stored}'")]
     Conflict {
@@ -45,11 +45,11 @@ impl Table {
     /// Checks that rows written for the table `stored` mean the same in this table.
     ///
     /// # Errors
-    /// [`Misfit`] with the first incompatibility.
-    pub fn takes_rows_of(&self, stored: &Self) -> Result<(), Misfit> {
+    /// [`SchemaMismatch`] with the first incompatibility.
+    pub fn accepts_rows_of(&self, stored: &Self) -> Result<(), SchemaMismatch> {
         if self.conflict != stored.conflict {
             let (there, stored) = (self.conflict.name(), stored.conflict.name());
-            return Err(Misfit::Conflict { there, stored });
+            return Err(SchemaMismatch::Conflict { there, stored });
         }
         let [key, stored_key]: [Vec<_>; 2] =
             [self, stored].map(|it| it.partition_key().chain(it.clustering_key()).collect());
@@ -58,18 +58,18 @@ impl Table {
         if key.len() != stored_key.len()
             || !key.iter().zip(stored_key).all(|(own, it)| takes(own, it))
         {
-            return Err(Misfit::Key);
+            return Err(SchemaMismatch::Key);
         }
         for column in stored.statics().chain(stored.regular()) {
             match self.column(&column.name) {
                 Some(own) if takes(own, column) => {
                     if own.id != column.id {
-                        return Err(Misfit::Numbers);
+                        return Err(SchemaMismatch::Numbers);
                     }
                 }
                 _ => {
                     let (column, ty) = (column.name.clone(), column.ty.to_string());
-                    return Err(Misfit::Column { column, ty });
+                    return Err(SchemaMismatch::Column { column, ty });
                 }
             }
         }
@@ -78,7 +78,7 @@ impl Table {
         let is_clear =
             self.statics().chain(self.regular()).all(|column| !dropped.contains(&column.id));
         let is_behind = self.next_column >= stored.next_column;
-        if is_clear && is_behind { Ok(()) } else { Err(Misfit::Numbers) }
+        if is_clear && is_behind { Ok(()) } else { Err(SchemaMismatch::Numbers) }
     }
 
     /// Validates the table definition, which may have been read from a file.
@@ -106,7 +106,7 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
     if let Some(there) = keyspace.tables.get(&stored.name) {
         let (keyspace, table) = name();
         let refused = |_| ChangeError::TableExists { keyspace, table };
-        return there.takes_rows_of(stored).map_err(refused);
+        return there.accepts_rows_of(stored).map_err(refused);
     }
     if !stored.is_sound() {
         let (keyspace, table) = name();
@@ -178,11 +178,11 @@ mod tests {
     fn rows_are_taken_where_they_mean_the_same() {
         let plain = cluster(&[]);
         let wider = cluster(&[add("w", CqlType::Int)]);
-        assert_eq!(table(&wider).takes_rows_of(table(&plain)), Ok(()));
-        let missing = Misfit::Column { column: "w".to_owned(), ty: "int".to_owned() };
-        assert_eq!(table(&plain).takes_rows_of(table(&wider)), Err(missing));
+        assert_eq!(table(&wider).accepts_rows_of(table(&plain)), Ok(()));
+        let missing = SchemaMismatch::Column { column: "w".to_owned(), ty: "int".to_owned() };
+        assert_eq!(table(&plain).accepts_rows_of(table(&wider)), Err(missing));
         let lww = Table { conflict: super::super::Conflict::Lww, ..table(&plain).clone() };
-        assert!(matches!(lww.takes_rows_of(table(&plain)), Err(Misfit::Conflict { .. })));
+        assert!(matches!(lww.accepts_rows_of(table(&plain)), Err(SchemaMismatch::Conflict { .. })));
     }
 
     #[test]
@@ -190,10 +190,13 @@ mod tests {
         let dropped = cluster(&[add("w", CqlType::Int), drop("w")]);
         let (plain, other) = (cluster(&[]), cluster(&[add("x", CqlType::Int)]));
         for there in [&plain, &other] {
-            assert_eq!(table(there).takes_rows_of(table(&dropped)), Err(Misfit::Numbers));
+            assert_eq!(table(there).accepts_rows_of(table(&dropped)), Err(SchemaMismatch::Numbers));
         }
-        assert_eq!(table(&dropped).takes_rows_of(table(&plain)), Ok(()));
+        assert_eq!(table(&dropped).accepts_rows_of(table(&plain)), Ok(()));
         let added_again = cluster(&[drop("v"), add("v", CqlType::Text)]);
-        assert_eq!(table(&added_again).takes_rows_of(table(&plain)), Err(Misfit::Numbers));
+        assert_eq!(
+            table(&added_again).accepts_rows_of(table(&plain)),
+            Err(SchemaMismatch::Numbers)
+        );
     }
 }

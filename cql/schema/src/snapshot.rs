@@ -7,8 +7,8 @@ use ring::register::{RegisterValue as _, Version};
 use ring::{HostId, PartitionId, Placement, Ring, RingError};
 use uuid::Uuid;
 
-use super::layout::Placing;
-use super::stored_third::ThirdSchema;
+use super::layout::KeyspacePlacements;
+use super::stored_third::SchemaV3;
 use super::tables::{Keyspace, Table, TableId};
 use super::value::{ClusterMetadata, Member};
 
@@ -86,7 +86,7 @@ impl Snapshot {
     /// # Errors
     /// [`RingError`] if the members and the owners are inconsistent.
     pub fn new(value: ClusterMetadata) -> Result<Self, RingError> {
-        let Placing { rings, placements, .. } = Placing::of(&value)?;
+        let KeyspacePlacements { rings, placements, .. } = KeyspacePlacements::of(&value)?;
         // Both maps are sorted by keyspace name.
         let keyspaces = value.schema.keyspaces.values().zip(placements);
         let keyspaces: BTreeMap<_, _> = keyspaces
@@ -179,7 +179,7 @@ fn schema_version(value: &ClusterMetadata) -> Uuid {
         keyspace.tables.values_mut().for_each(|table| table.epoch = 0);
     }
     // Hash format 3 if possible, so that old and new nodes agree during a rolling upgrade.
-    let bytes = match ThirdSchema::of(&schema) {
+    let bytes = match SchemaV3::of(&schema) {
         Some(third) => postcard::to_stdvec(&third),
         None => postcard::to_stdvec(&schema),
     };

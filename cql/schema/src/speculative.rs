@@ -91,12 +91,12 @@ impl fmt::Display for SpeculativeRetry {
 /// The text is not a valid `speculative_retry` value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid speculative_retry value")]
-pub struct NoSpeculativeRetry;
+pub struct InvalidSpeculativeRetry;
 
 impl FromStr for SpeculativeRetry {
-    type Err = NoSpeculativeRetry;
+    type Err = InvalidSpeculativeRetry;
 
-    fn from_str(text: &str) -> Result<Self, NoSpeculativeRetry> {
+    fn from_str(text: &str) -> Result<Self, InvalidSpeculativeRetry> {
         let text = text.trim().to_ascii_uppercase();
         match text.as_str() {
             "ALWAYS" => return Ok(Self::Always),
@@ -104,10 +104,10 @@ impl FromStr for SpeculativeRetry {
             _ => {}
         }
         if let Some(ms) = text.strip_suffix("MS") {
-            return milliseconds(ms).map(|ms| Self::After { ms }).ok_or(NoSpeculativeRetry);
+            return milliseconds(ms).map(|ms| Self::After { ms }).ok_or(InvalidSpeculativeRetry);
         }
         let percent = text.strip_suffix("PERCENTILE").or_else(|| text.strip_suffix('P'));
-        percent.and_then(percentile).map(Self::Percentile).ok_or(NoSpeculativeRetry)
+        percent.and_then(percentile).map(Self::Percentile).ok_or(InvalidSpeculativeRetry)
     }
 }
 
@@ -183,7 +183,7 @@ mod tests {
             "sometimes",
             "9 9p",
         ] {
-            assert_eq!(text.parse::<SpeculativeRetry>(), Err(NoSpeculativeRetry), "{text}");
+            assert_eq!(text.parse::<SpeculativeRetry>(), Err(InvalidSpeculativeRetry), "{text}");
         }
     }
 

@@ -23,9 +23,9 @@ use ring::{HostId, Strategy};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
-use super::layout::{DatacenterOwners, Layout, Leaving, Place};
+use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::speculative::SpeculativeRetry;
-use super::stored_third::ThirdSchema;
+use super::stored_third::SchemaV3;
 use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
 
@@ -55,7 +55,7 @@ pub enum DecodeError {
 impl ClusterMetadata {
     /// Encodes the metadata as a version byte followed by postcard.
     pub fn encode(&self) -> Bytes {
-        let third = self.only_owners().zip(ThirdSchema::of(&self.schema));
+        let third = self.only_owners().zip(SchemaV3::of(&self.schema));
         let bytes = if let Some((owners, schema)) = third {
             postcard::to_extend(&self.stored(schema, owners), vec![ONE_LAYOUT])
         } else {
@@ -67,7 +67,7 @@ impl ClusterMetadata {
 
     /// Returns whether releases that predate layouts can decode this metadata.
     pub fn is_readable_by_all(&self) -> bool {
-        self.only_owners().is_some() && ThirdSchema::of(&self.schema).is_some()
+        self.only_owners().is_some() && SchemaV3::of(&self.schema).is_some()
     }
 
     /// Returns the owner of each ring partition, if that list fully describes ownership.
@@ -78,7 +78,7 @@ impl ClusterMetadata {
             return None;
         };
         let [owners] = &owners[..] else { return None };
-        let has_moved = self.places.iter().any(|place| *place != Place::default());
+        let has_moved = self.places.iter().any(|place| *place != PartitionState::default());
         (!has_moved).then(|| owners.hosts.clone())
     }
 
@@ -106,9 +106,9 @@ impl ClusterMetadata {
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
             FORMAT => whole::<Stored<Schema, Plans>>(rest).map(Self::from).filter(Self::is_sound),
-            ONE_LAYOUT => whole::<Stored<ThirdSchema>>(rest).map(Self::from),
-            2 => whole::<Stored<EarlierSchema<SecondTable>>>(rest).map(Self::from),
-            1 => whole::<FirstForm>(rest).map(Self::from),
+            ONE_LAYOUT => whole::<Stored<SchemaV3>>(rest).map(Self::from),
+            2 => whole::<Stored<EarlierSchema<TableV2>>>(rest).map(Self::from),
+            1 => whole::<MetadataV1>(rest).map(Self::from),
             0 => None,
             found => return Err(DecodeError::Newer { found }),
         };
@@ -156,7 +156,7 @@ struct Stored<S, O = Vec<HostId>> {
 #[derive(Serialize, Deserialize)]
 struct Plans {
     layouts: Vec<Layout>,
-    places: Vec<Place>,
+    places: Vec<PartitionState>,
     weights: BTreeMap<HostId, u16>,
     leaving: BTreeMap<HostId, Leaving>,
 }
@@ -176,7 +176,8 @@ impl ClusterMetadata {
         let mut owners = self.layouts.iter().flat_map(|layout| &layout.owners);
         let are_owned = owners.all(|owners| owners.hosts.len() == partitions);
         let is_there = |layout: u8| usize::from(layout) < self.layouts.len();
-        let is_held = |place: &Place| is_there(place.held) && place.joint.is_none_or(is_there);
+        let is_held =
+            |place: &PartitionState| is_there(place.held) && place.joint.is_none_or(is_there);
         let are_held = self.places.len() == partitions && self.places.iter().all(is_held);
         !self.layouts.is_empty() && are_owned && are_held
     }
@@ -198,7 +199,7 @@ impl Owners for Vec<HostId> {
         let owners = members.iter().filter(|member| self.contains(&member.host));
         let datacenters: BTreeSet<_> = owners.map(|member| &member.datacenter).collect();
         let only = datacenters.first().filter(|_| datacenters.len() == 1);
-        let places = vec![Place::default(); self.len()];
+        let places = vec![PartitionState::default(); self.len()];
         let owners = DatacenterOwners { datacenter: only.map(ToString::to_string), hosts: self };
         let layout = Layout { owners: vec![owners], strategies: BTreeMap::new() };
         let (weights, leaving) = Default::default();
@@ -232,10 +233,10 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
 /// Format version 1. Other structures embedded it without a version byte.
 #[derive(Deserialize)]
 #[serde(transparent)]
-pub struct FirstForm(Stored<EarlierSchema<FirstTable>>);
+pub struct MetadataV1(Stored<EarlierSchema<TableV1>>);
 
-impl From<FirstForm> for ClusterMetadata {
-    fn from(FirstForm(stored): FirstForm) -> Self {
+impl From<MetadataV1> for ClusterMetadata {
+    fn from(MetadataV1(stored): MetadataV1) -> Self {
         stored.into()
     }
 }
@@ -257,7 +258,7 @@ struct EarlierKeyspace<T> {
 }
 
 #[derive(Deserialize)]
-struct FirstTable {
+struct TableV1 {
     id: TableId,
     epoch: u32,
     keyspace: String,
@@ -268,8 +269,8 @@ struct FirstTable {
 }
 
 #[derive(Deserialize)]
-struct SecondTable {
-    first: FirstTable,
+struct TableV2 {
+    first: TableV1,
     next_column: u32,
 }
 
@@ -292,17 +293,17 @@ impl<T: Into<Table>> From<EarlierKeyspace<T>> for Keyspace {
     }
 }
 
-impl From<FirstTable> for Table {
-    fn from(first: FirstTable) -> Self {
+impl From<TableV1> for Table {
+    fn from(first: TableV1) -> Self {
         // Releases that wrote this format could not drop columns.
         let next_column = first.columns.iter().map(|column| column.id.0.saturating_add(1)).max();
-        SecondTable { next_column: next_column.unwrap_or(0), first }.into()
+        TableV2 { next_column: next_column.unwrap_or(0), first }.into()
     }
 }
 
-impl From<SecondTable> for Table {
-    fn from(SecondTable { first, next_column }: SecondTable) -> Self {
-        let FirstTable { id, epoch, keyspace, name, conflict, columns, comment } = first;
+impl From<TableV2> for Table {
+    fn from(TableV2 { first, next_column }: TableV2) -> Self {
+        let TableV1 { id, epoch, keyspace, name, conflict, columns, comment } = first;
         // Releases that wrote this format had only strict quorums. Their tables keep that
         // guarantee.
         let sloppy_quorum = false;

@@ -10,23 +10,23 @@ use super::speculative::SpeculativeRetry;
 use super::tables::{Column, ColumnKind, Conflict, Keyspace, Schema, Table, TableId};
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct ThirdSchema {
-    keyspaces: BTreeMap<String, ThirdKeyspace>,
+pub(super) struct SchemaV3 {
+    keyspaces: BTreeMap<String, KeyspaceV3>,
     next_table: u32,
 }
 
 #[derive(Serialize, Deserialize)]
-struct ThirdKeyspace {
+struct KeyspaceV3 {
     name: String,
     strategy: Strategy,
     durable_writes: bool,
     conflict: Option<Conflict>,
     sloppy_quorum: Option<bool>,
-    tables: BTreeMap<String, ThirdTable>,
+    tables: BTreeMap<String, TableV3>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct ThirdTable {
+struct TableV3 {
     id: TableId,
     epoch: u32,
     keyspace: String,
@@ -39,7 +39,7 @@ struct ThirdTable {
     next_column: u32,
 }
 
-impl ThirdSchema {
+impl SchemaV3 {
     /// Converts a schema to format 3. Returns `None` if it uses features that the format lacks.
     pub(super) fn of(schema: &Schema) -> Option<Self> {
         let keyspaces = schema.keyspaces.iter();
@@ -48,13 +48,13 @@ impl ThirdSchema {
     }
 }
 
-fn third(keyspace: &Keyspace) -> Option<ThirdKeyspace> {
+fn third(keyspace: &Keyspace) -> Option<KeyspaceV3> {
     let Keyspace { name, strategy, durable_writes, conflict, sloppy_quorum, tables, types } =
         keyspace.clone();
     let tables = tables.into_iter().map(|(name, table)| Some((name, third_table(table)?)));
     let tables = tables.collect::<Option<_>>()?;
     let is_known = types.is_empty();
-    is_known.then_some(ThirdKeyspace {
+    is_known.then_some(KeyspaceV3 {
         name,
         strategy,
         durable_writes,
@@ -64,11 +64,11 @@ fn third(keyspace: &Keyspace) -> Option<ThirdKeyspace> {
     })
 }
 
-fn third_table(table: Table) -> Option<ThirdTable> {
+fn third_table(table: Table) -> Option<TableV3> {
     let is_known = table.default_ttl == 0
         && table.options.is_empty()
         && table.columns.iter().all(|it| it.kind != ColumnKind::Static && is_known(&it.ty));
-    is_known.then_some(ThirdTable {
+    is_known.then_some(TableV3 {
         id: table.id,
         epoch: table.epoch,
         keyspace: table.keyspace,
@@ -92,15 +92,15 @@ fn is_known(kind: &CqlType) -> bool {
     }
 }
 
-impl From<ThirdSchema> for Schema {
-    fn from(schema: ThirdSchema) -> Self {
+impl From<SchemaV3> for Schema {
+    fn from(schema: SchemaV3) -> Self {
         let keyspaces = schema.keyspaces.into_iter().map(|(name, of)| (name, of.into()));
         Self { keyspaces: keyspaces.collect(), next_table: schema.next_table }
     }
 }
 
-impl From<ThirdKeyspace> for Keyspace {
-    fn from(keyspace: ThirdKeyspace) -> Self {
+impl From<KeyspaceV3> for Keyspace {
+    fn from(keyspace: KeyspaceV3) -> Self {
         let tables = keyspace.tables.into_iter().map(|(name, table)| (name, table.into()));
         Self {
             name: keyspace.name,
@@ -114,8 +114,8 @@ impl From<ThirdKeyspace> for Keyspace {
     }
 }
 
-impl From<ThirdTable> for Table {
-    fn from(table: ThirdTable) -> Self {
+impl From<TableV3> for Table {
+    fn from(table: TableV3) -> Self {
         Self {
             id: table.id,
             epoch: table.epoch,

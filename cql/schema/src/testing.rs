@@ -8,7 +8,7 @@ use ring::{HostId, StoreId, Strategy};
 use types::{CqlType, Order, UserType};
 use uuid::Uuid;
 
-use super::change::{Founding, MetadataChange};
+use super::change::{InitialMetadata, MetadataChange};
 use super::speculative::SpeculativeRetry;
 use super::tables::{ColumnKind, Conflict, Keyspace, TableSpec};
 use super::value::{ClusterMetadata, Member, Secret, Secrets};
@@ -33,7 +33,7 @@ pub fn member(number: u8) -> Member {
 
 /// A one-member cluster with eight ring partitions that needs `nodes_min` members to form.
 pub fn founded(nodes_min: u32) -> ClusterMetadata {
-    let founding = Founding {
+    let founding = InitialMetadata {
         cluster_id: Uuid::from_u128(7),
         name: "starling".to_owned(),
         partitions: 8,

@@ -16,7 +16,7 @@ fn create_keyspace(if_not_exists: bool) -> MetadataChange {
 
 fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> ChangeError {
     match change.apply(value, ChangeId(1)) {
-        Err(Declined::Refused(error)) => error,
+        Err(ChangeDeclined::Refused(error)) => error,
         other => panic!("{other:?}"),
     }
 }
@@ -43,7 +43,7 @@ fn partitions_are_shared_as_nodes_register_while_there_is_no_keyspace() {
 fn a_member_that_registers_again_changes_its_record_and_nothing_else() {
     let value = formed();
     let same = MetadataChange::Join(member(2)).apply(&value, ChangeId(1));
-    assert_eq!(same, Err(Declined::Nothing));
+    assert_eq!(same, Err(ChangeDeclined::Nothing));
     let moved = Member { store: StoreId(999), ..member(2) };
     let next = after(value.clone(), &[MetadataChange::Join(moved.clone())]);
     assert_eq!((next.member(host(2)), &next.layouts), (Some(&moved), &value.layouts));
@@ -62,7 +62,7 @@ fn what_exists_is_an_error_unless_the_statement_says_otherwise() {
     assert_eq!(refusal(&value, &create_keyspace(false)), keyspace);
     assert!(matches!(refusal(&value, &create_table(false)), ChangeError::TableExists { .. }));
     for change in [create_keyspace(true), create_table(true)] {
-        assert_eq!(change.apply(&value, ChangeId(1)), Err(Declined::Nothing));
+        assert_eq!(change.apply(&value, ChangeId(1)), Err(ChangeDeclined::Nothing));
     }
 }
 
@@ -70,10 +70,10 @@ fn what_exists_is_an_error_unless_the_statement_says_otherwise() {
 fn what_is_missing_is_an_error_unless_the_statement_says_otherwise() {
     let value = after(formed(), &[create_keyspace(false)]);
     assert!(matches!(refusal(&value, &drop_table(false)), ChangeError::NoTable { .. }));
-    assert_eq!(drop_table(true).apply(&value, ChangeId(1)), Err(Declined::Nothing));
+    assert_eq!(drop_table(true).apply(&value, ChangeId(1)), Err(ChangeDeclined::Nothing));
     let gone = |if_exists| MetadataChange::DropKeyspace { name: "gone".to_owned(), if_exists };
     assert!(matches!(refusal(&value, &gone(false)), ChangeError::NoKeyspace { .. }));
-    assert_eq!(gone(true).apply(&value, ChangeId(1)), Err(Declined::Nothing));
+    assert_eq!(gone(true).apply(&value, ChangeId(1)), Err(ChangeDeclined::Nothing));
     assert!(matches!(refusal(&formed(), &create_table(false)), ChangeError::NoKeyspace { .. }));
 }
 
@@ -85,7 +85,7 @@ fn a_table_that_is_made_anew_has_another_number() {
     assert_ne!(id(&first), id(&second));
 }
 
-fn altered(value: &ClusterMetadata, alteration: Alteration) -> Result<Table, Declined> {
+fn altered(value: &ClusterMetadata, alteration: Alteration) -> Result<Table, ChangeDeclined> {
     let next = alter(alteration, false).apply(value, ChangeId(1))?;
     Ok(next.schema.keyspaces["app"].tables["t"].clone())
 }
@@ -173,7 +173,7 @@ fn what_an_alteration_does_not_find_is_an_error_unless_the_statement_says_otherw
     let value = with_table();
     for alteration in [add(&["v"], true), dropping(&["x"], true), rename("x", "y", true)] {
         let same = alter(alteration, false).apply(&value, ChangeId(1));
-        assert_eq!(same, Err(Declined::Nothing));
+        assert_eq!(same, Err(ChangeDeclined::Nothing));
     }
     let added = altered(&value, add(&["v", "w"], true)).unwrap();
     assert_eq!(columns(&added), [("k", 1), ("v", 2), ("w", 3)]);
@@ -184,7 +184,7 @@ fn what_an_alteration_does_not_find_is_an_error_unless_the_statement_says_otherw
     let gone = after(value, &[drop_table(false)]);
     let altered = |if_exists| alter(add(&["a"], false), if_exists);
     assert!(matches!(refusal(&gone, &altered(false)), ChangeError::NoTable { .. }));
-    assert_eq!(altered(true).apply(&gone, ChangeId(1)), Err(Declined::Nothing));
+    assert_eq!(altered(true).apply(&gone, ChangeId(1)), Err(ChangeDeclined::Nothing));
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_comment_is_altered_where_the_statement_names_one() {
     };
     assert_eq!(altered(&value, comment(Some("new"))).unwrap().comment, "new");
     let same = alter(comment(None), false).apply(&value, ChangeId(1));
-    assert_eq!(same, Err(Declined::Nothing));
+    assert_eq!(same, Err(ChangeDeclined::Nothing));
 }
 
 #[test]
@@ -386,7 +386,7 @@ fn whether_stand_ins_count_is_altered_where_the_statement_says() {
     };
     let value = after(with_table(), &[options(Some(false))]);
     assert!(!value.schema.keyspaces["app"].tables["t"].sloppy_quorum);
-    assert_eq!(options(None).apply(&value, ChangeId(9)), Err(Declined::Nothing));
+    assert_eq!(options(None).apply(&value, ChangeId(9)), Err(ChangeDeclined::Nothing));
 }
 
 #[test]
@@ -398,7 +398,7 @@ fn when_reads_ask_one_more_is_altered_where_the_statement_says() {
     let value = after(with_table(), &[options(Some(SpeculativeRetry::Never))]);
     let table = &value.schema.keyspaces["app"].tables["t"];
     assert_eq!(table.speculative_retry, SpeculativeRetry::Never);
-    assert_eq!(options(None).apply(&value, ChangeId(9)), Err(Declined::Nothing));
+    assert_eq!(options(None).apply(&value, ChangeId(9)), Err(ChangeDeclined::Nothing));
 }
 
 #[test]

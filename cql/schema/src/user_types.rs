@@ -200,7 +200,7 @@ mod tests {
 
     use super::*;
     use crate::testing::{after, create_rich_table, create_type, formed, keyspace};
-    use crate::{ClusterMetadata, Declined, MetadataChange};
+    use crate::{ChangeDeclined, ClusterMetadata, MetadataChange};
 
     fn with_type() -> ClusterMetadata {
         let strategy = ring::Strategy::Simple { replication_factor: 3 };
@@ -221,7 +221,7 @@ mod tests {
 
     fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> String {
         match change.apply(value, ChangeId(1)) {
-            Err(Declined::Refused(error)) => error.to_string(),
+            Err(ChangeDeclined::Refused(error)) => error.to_string(),
             other => panic!("{other:?}"),
         }
     }

@@ -8,8 +8,8 @@ use ring::{HostId, Node, StoreId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::change::Declined;
-use super::layout::{Layout, Leaving, Place};
+use super::change::ChangeDeclined;
+use super::layout::{Layout, Leaving, PartitionState};
 use super::tables::Schema;
 
 /// A node that has registered with the cluster.
@@ -77,7 +77,7 @@ pub struct ClusterMetadata {
     /// value already has a member.
     pub layouts: Vec<Layout>,
     /// For each ring partition, the layouts that it uses.
-    pub places: Vec<Place>,
+    pub places: Vec<PartitionState>,
     /// The weights of members whose weight is not the default.
     pub weights: BTreeMap<HostId, u16>,
     /// Members that are being decommissioned or are lost.
@@ -91,7 +91,7 @@ pub struct ClusterMetadata {
 }
 
 impl RegisterValue for ClusterMetadata {
-    type Reject = Declined;
+    type Reject = ChangeDeclined;
 
     fn acceptors(&self) -> &Acceptors {
         &self.acceptors

@@ -32,7 +32,7 @@ pub struct Form {
     /// How many trailing parameters are optional.
     pub optional: usize,
     /// The return type.
-    pub gives: Gives,
+    pub gives: ReturnType,
 }
 
 /// The values that a parameter accepts.
@@ -66,7 +66,7 @@ pub enum Parameter {
 
 /// The return type of a function.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Gives {
+pub enum ReturnType {
     /// A fixed type.
     Is(CqlType),
     /// The type of the first argument.
@@ -155,21 +155,21 @@ macro_rules! function {
     };
 }
 
-const NUMBER: &[Form] = &[form!(&[Number], Gives::Same)];
-const TIMESTAMP: &[Form] = &[form!(&[], Gives::Is(CqlType::Timestamp))];
-const DATE: &[Form] = &[form!(&[], Gives::Is(CqlType::Date))];
-const TIME: &[Form] = &[form!(&[], Gives::Is(CqlType::Time))];
-const TIMEUUID: &[Form] = &[form!(&[], Gives::Is(CqlType::Timeuuid))];
-const ANY: &[Form] = &[form!(&[Any], Gives::Same)];
+const NUMBER: &[Form] = &[form!(&[Number], ReturnType::Same)];
+const TIMESTAMP: &[Form] = &[form!(&[], ReturnType::Is(CqlType::Timestamp))];
+const DATE: &[Form] = &[form!(&[], ReturnType::Is(CqlType::Date))];
+const TIME: &[Form] = &[form!(&[], ReturnType::Is(CqlType::Time))];
+const TIMEUUID: &[Form] = &[form!(&[], ReturnType::Is(CqlType::Timeuuid))];
+const ANY: &[Form] = &[form!(&[Any], ReturnType::Same)];
 const BOUND_OF_TIMEUUIDS: &[Form] =
-    &[form!(&[Of(CqlType::Timestamp)], Gives::Is(CqlType::Timeuuid))];
+    &[form!(&[Of(CqlType::Timestamp)], ReturnType::Is(CqlType::Timeuuid))];
 const PART_OF_TEXT: &[Form] = &[Form {
     takes: &[Text, Of(CqlType::Int), Of(CqlType::Int), Of(CqlType::Text)],
     optional: 1,
-    gives: Gives::Same,
+    gives: ReturnType::Same,
 }];
-const WRITE_TIME: &[Form] = &[form!(&[Column], Gives::Is(CqlType::Bigint))];
-const SIMILARITY: &[Form] = &[form!(&[Vector, Vector], Gives::Is(CqlType::Float))];
+const WRITE_TIME: &[Form] = &[form!(&[Column], ReturnType::Is(CqlType::Bigint))];
+const SIMILARITY: &[Form] = &[form!(&[Vector, Vector], ReturnType::Is(CqlType::Float))];
 
 /// All functions, by name.
 pub const FUNCTIONS: &[Function] = &[
@@ -179,49 +179,49 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::CollectionAvg,
         "collection_avg",
         &[],
-        &[form!(&[Numbers], Gives::Element)],
+        &[form!(&[Numbers], ReturnType::Element)],
         "the mean of a collection's elements",
     ),
     function!(
         FunctionId::CollectionCount,
         "collection_count",
         &[],
-        &[form!(&[Collection], Gives::Is(CqlType::Int))],
+        &[form!(&[Collection], ReturnType::Is(CqlType::Int))],
         "how many elements a collection has",
     ),
     function!(
         FunctionId::CollectionMax,
         "collection_max",
         &[],
-        &[form!(&[Elements], Gives::Element)],
+        &[form!(&[Elements], ReturnType::Element)],
         "the greatest element of a collection",
     ),
     function!(
         FunctionId::CollectionMin,
         "collection_min",
         &[],
-        &[form!(&[Elements], Gives::Element)],
+        &[form!(&[Elements], ReturnType::Element)],
         "the least element of a collection",
     ),
     function!(
         FunctionId::CollectionSum,
         "collection_sum",
         &[],
-        &[form!(&[Numbers], Gives::Element)],
+        &[form!(&[Numbers], ReturnType::Element)],
         "the sum of a collection's elements",
     ),
     function!(
         FunctionId::Context,
         "context",
         &[],
-        &[form!(&[], Gives::Is(CqlType::Blob))],
+        &[form!(&[], ReturnType::Is(CqlType::Blob))],
         "the row's causal context; a write USING CONTEXT replaces the siblings that were read",
     ),
     function!(
         FunctionId::Count,
         "count",
         &[],
-        &[form!(&[Any], Gives::Is(CqlType::Bigint))],
+        &[form!(&[Any], ReturnType::Is(CqlType::Bigint))],
         "how many rows have a value; count(*) counts all",
     ),
     function!(FunctionId::CurrentDate, "current_date", &["currentdate"], DATE, "today, in UTC"),
@@ -255,14 +255,14 @@ pub const FUNCTIONS: &[Function] = &[
             Form {
                 takes: &[Of(CqlType::Timestamp), Of(CqlType::Duration), Same],
                 optional: 1,
-                gives: Gives::Same,
+                gives: ReturnType::Same,
             },
             Form {
                 takes: &[Of(CqlType::Date), Of(CqlType::Duration), Same],
                 optional: 1,
-                gives: Gives::Same,
+                gives: ReturnType::Same,
             },
-            form!(&[Of(CqlType::Time), Of(CqlType::Duration)], Gives::Same),
+            form!(&[Of(CqlType::Time), Of(CqlType::Duration)], ReturnType::Same),
         ],
         "a time rounded down to a multiple of a duration, counted from 1970 or the third argument",
     ),
@@ -270,7 +270,7 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::FromJson,
         "from_json",
         &["fromjson"],
-        &[form!(&[Of(CqlType::Text)], Gives::Wanted)],
+        &[form!(&[Of(CqlType::Text)], ReturnType::Wanted)],
         "parses a JSON string as a value of the type that the context requires",
     ),
     function!(FunctionId::Log, "log", &[], NUMBER, "the natural logarithm of a number"),
@@ -279,14 +279,14 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::MapKeys,
         "map_keys",
         &[],
-        &[form!(&[Map], Gives::Keys)],
+        &[form!(&[Map], ReturnType::Keys)],
         "the keys of a map",
     ),
     function!(
         FunctionId::MapValues,
         "map_values",
         &[],
-        &[form!(&[Map], Gives::Values)],
+        &[form!(&[Map], ReturnType::Values)],
         "the values of a map",
     ),
     function!(
@@ -300,7 +300,11 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::MaskHash,
         "mask_hash",
         &[],
-        &[Form { takes: &[Any, Of(CqlType::Text)], optional: 1, gives: Gives::Is(CqlType::Blob) }],
+        &[Form {
+            takes: &[Any, Of(CqlType::Text)],
+            optional: 1,
+            gives: ReturnType::Is(CqlType::Blob)
+        }],
         "masks a value with its hash: SHA-256 (default), SHA-224, SHA-384 or SHA-512",
     ),
     function!(
@@ -322,7 +326,7 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::MaskReplace,
         "mask_replace",
         &[],
-        &[form!(&[Any, Same], Gives::Same)],
+        &[form!(&[Any, Same], ReturnType::Same)],
         "masks the first argument with the second",
     ),
     function!(FunctionId::Max, "max", &[], ANY, "the greatest value of all rows"),
@@ -354,7 +358,7 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::SiblingCount,
         "sibling_count",
         &[],
-        &[form!(&[], Gives::Is(CqlType::Int))],
+        &[form!(&[], ReturnType::Is(CqlType::Int))],
         "the number of siblings in the row",
     ),
     function!(
@@ -384,10 +388,10 @@ pub const FUNCTIONS: &[Function] = &[
         "to_date",
         &["todate"],
         &[
-            form!(&[Of(CqlType::Timestamp)], Gives::Is(CqlType::Date)),
-            form!(&[Of(CqlType::Timeuuid)], Gives::Is(CqlType::Date)),
-            form!(&[Of(CqlType::Date)], Gives::Is(CqlType::Date)),
-            form!(&[Of(CqlType::Bigint)], Gives::Is(CqlType::Date)),
+            form!(&[Of(CqlType::Timestamp)], ReturnType::Is(CqlType::Date)),
+            form!(&[Of(CqlType::Timeuuid)], ReturnType::Is(CqlType::Date)),
+            form!(&[Of(CqlType::Date)], ReturnType::Is(CqlType::Date)),
+            form!(&[Of(CqlType::Bigint)], ReturnType::Is(CqlType::Date)),
         ],
         "the date of a timestamp or timeuuid",
     ),
@@ -395,7 +399,7 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::ToJson,
         "to_json",
         &["tojson"],
-        &[form!(&[Any], Gives::Is(CqlType::Text))],
+        &[form!(&[Any], ReturnType::Is(CqlType::Text))],
         "a value as JSON",
     ),
     function!(
@@ -403,9 +407,9 @@ pub const FUNCTIONS: &[Function] = &[
         "to_timestamp",
         &["totimestamp", "dateof"],
         &[
-            form!(&[Of(CqlType::Timestamp)], Gives::Is(CqlType::Timestamp)),
-            form!(&[Of(CqlType::Timeuuid)], Gives::Is(CqlType::Timestamp)),
-            form!(&[Of(CqlType::Date)], Gives::Is(CqlType::Timestamp)),
+            form!(&[Of(CqlType::Timestamp)], ReturnType::Is(CqlType::Timestamp)),
+            form!(&[Of(CqlType::Timeuuid)], ReturnType::Is(CqlType::Timestamp)),
+            form!(&[Of(CqlType::Date)], ReturnType::Is(CqlType::Timestamp)),
         ],
         "the timestamp of a timeuuid, or midnight of a date",
     ),
@@ -414,10 +418,10 @@ pub const FUNCTIONS: &[Function] = &[
         "to_unix_timestamp",
         &["tounixtimestamp", "unixtimestampof"],
         &[
-            form!(&[Of(CqlType::Timestamp)], Gives::Is(CqlType::Bigint)),
-            form!(&[Of(CqlType::Timeuuid)], Gives::Is(CqlType::Bigint)),
-            form!(&[Of(CqlType::Date)], Gives::Is(CqlType::Bigint)),
-            form!(&[Of(CqlType::Bigint)], Gives::Is(CqlType::Bigint)),
+            form!(&[Of(CqlType::Timestamp)], ReturnType::Is(CqlType::Bigint)),
+            form!(&[Of(CqlType::Timeuuid)], ReturnType::Is(CqlType::Bigint)),
+            form!(&[Of(CqlType::Date)], ReturnType::Is(CqlType::Bigint)),
+            form!(&[Of(CqlType::Bigint)], ReturnType::Is(CqlType::Bigint)),
         ],
         "a time as milliseconds since 1970",
     ),
@@ -425,28 +429,28 @@ pub const FUNCTIONS: &[Function] = &[
         FunctionId::Token,
         "token",
         &[],
-        &[form!(&[Key], Gives::Is(CqlType::Bigint))],
+        &[form!(&[Key], ReturnType::Is(CqlType::Bigint))],
         "the token of a partition key: its position on the ring",
     ),
     function!(
         FunctionId::Ttl,
         "ttl",
         &[],
-        &[form!(&[Column], Gives::Is(CqlType::Int))],
+        &[form!(&[Column], ReturnType::Is(CqlType::Int))],
         "the remaining TTL of a column, in seconds",
     ),
     function!(
         FunctionId::Uuid,
         "uuid",
         &[],
-        &[form!(&[], Gives::Is(CqlType::Uuid))],
+        &[form!(&[], ReturnType::Is(CqlType::Uuid))],
         "a new random uuid",
     ),
     function!(
         FunctionId::WriteNode,
         "writenode",
         &[],
-        &[form!(&[], Gives::Is(CqlType::Text))],
+        &[form!(&[], ReturnType::Is(CqlType::Text))],
         "the node that wrote a sibling",
     ),
     function!(

@@ -42,7 +42,7 @@ pub use complete::{Completion, Names, complete};
 pub use constant::ConstantError;
 pub use describe::{Describe, DescribeKind, DescribeSubject};
 pub use error::SyntaxError;
-pub use function::{FUNCTIONS, Form, Function, FunctionId, Gives, Parameter};
+pub use function::{FUNCTIONS, Form, Function, FunctionId, Parameter, ReturnType};
 pub use parser::{DEPTH_MAX, parse};
 pub use position::{At, Position};
 pub use split::{Fragment, Open, Rest, Split, split};

@@ -11,7 +11,7 @@ use crate::{
 impl Statement {
     /// Returns the statement's bind markers in source order.
     pub fn markers(&self) -> Vec<&Marker> {
-        let mut found = Found(Vec::new());
+        let mut found = MarkerCollector(Vec::new());
         match self {
             Self::Select(select) => found.in_select(select),
             Self::Insert(insert) => found.in_insert(insert),
@@ -42,9 +42,9 @@ impl Statement {
 }
 
 /// The markers found so far.
-struct Found<'a>(Vec<&'a Marker>);
+struct MarkerCollector<'a>(Vec<&'a Marker>);
 
-impl<'a> Found<'a> {
+impl<'a> MarkerCollector<'a> {
     fn in_select(&mut self, select: &'a Select) {
         self.in_selections(&select.selections);
         if !select.is_using_last {

@@ -168,9 +168,11 @@ impl<'a> ReplyWriter<'a> {
     /// Starts a `RESULT` with rows. Append the cells to the returned writer.
     pub fn rows(self, head: &RowsHead<'_>) -> RowsWriter<'a> {
         let told = match self.known_columns {
-            Some(id) if self.version > Version::V4 && id != head.columns.id() => Told::New,
-            _ if head.skip_metadata => Told::Nothing,
-            _ => Told::Columns,
+            Some(id) if self.version > Version::V4 && id != head.columns.id() => {
+                MetadataDetail::New
+            }
+            _ if head.skip_metadata => MetadataDetail::Nothing,
+            _ => MetadataDetail::Columns,
         };
         let reply = self.open_result(kind::ROWS);
         put_columns(reply.out, head.columns, head.paging_state, told);
@@ -257,7 +259,8 @@ impl Prepared<'_> {
             out.put_u16(*marker);
         }
         out.put_slice(markers.specs());
-        let told = if self.columns.is_empty() { Told::Nothing } else { Told::Columns };
+        let told =
+            if self.columns.is_empty() { MetadataDetail::Nothing } else { MetadataDetail::Columns };
         put_columns(out, self.columns, None, told);
     }
 }
@@ -426,7 +429,7 @@ impl Drop for OpenReply<'_> {
 
 /// How much column metadata a result includes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Told {
+enum MetadataDetail {
     /// Only the column count.
     Nothing,
     Columns,
@@ -434,23 +437,28 @@ enum Told {
     New,
 }
 
-fn put_columns(out: &mut BytesMut, columns: &Columns, paging_state: Option<&[u8]>, told: Told) {
+fn put_columns(
+    out: &mut BytesMut,
+    columns: &Columns,
+    paging_state: Option<&[u8]>,
+    told: MetadataDetail,
+) {
     let table = match (told, columns.is_of_one_table()) {
-        (Told::Nothing, _) => columns_flag::NO_COLUMNS,
+        (MetadataDetail::Nothing, _) => columns_flag::NO_COLUMNS,
         (_, true) => columns_flag::ONE_TABLE,
         (_, false) => 0,
     };
-    let new = if told == Told::New { columns_flag::NEW_ID } else { 0 };
+    let new = if told == MetadataDetail::New { columns_flag::NEW_ID } else { 0 };
     let pages = if paging_state.is_some() { columns_flag::MORE_PAGES } else { 0 };
     out.put_i32(table | pages | new);
     put_count(out, columns.len());
     if paging_state.is_some() {
         put_bytes(out, paging_state);
     }
-    if told == Told::New {
+    if told == MetadataDetail::New {
         put_short_bytes(out, columns.id());
     }
-    if told != Told::Nothing {
+    if told != MetadataDetail::Nothing {
         out.put_slice(columns.specs());
     }
 }

@@ -48,10 +48,10 @@ impl Memory {
     }
 
     /// Locks the row, waiting for any other request of this session that holds it.
-    pub(crate) async fn hold(&self, table: &str, key: &KeyCells) -> Held {
+    pub(crate) async fn hold(&self, table: &str, key: &KeyCells) -> RowGuard {
         let slot = self.rows().slot((table.to_owned(), key.clone()));
         let turn = Arc::clone(&slot.turn).lock_owned().await;
-        Held(Some((slot, turn)))
+        RowGuard(Some((slot, turn)))
     }
 
     pub(super) fn set_rows_max(&self, rows_max: usize) {
@@ -131,9 +131,9 @@ impl Rows {
 
 /// A locked row and its latest context. Empty for a session without causal guarantees.
 #[derive(Debug)]
-pub(crate) struct Held(Option<(Arc<Slot>, OwnedMutexGuard<()>)>);
+pub(crate) struct RowGuard(Option<(Arc<Slot>, OwnedMutexGuard<()>)>);
 
-impl Held {
+impl RowGuard {
     /// The guard for a session without causal guarantees.
     pub(crate) fn nothing() -> Self {
         Self(None)
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn a_session_without_guarantees_remembers_nothing() {
-        let mut held = Held::nothing();
+        let mut held = RowGuard::nothing();
         held.saw(&context(1));
         assert_eq!(held.context(), None);
     }

@@ -9,7 +9,7 @@ use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::statement::batch::{Batch, BatchType};
 use uuid::Uuid;
 
-use super::{Asked, Session};
+use super::{AttemptLog, Session};
 use crate::request::{What, theirs};
 use crate::{ExecuteError, Prepared, Request};
 
@@ -38,11 +38,11 @@ impl Session {
         prepared: &Prepared,
         rows: Vec<Vec<Option<Bytes>>>,
     ) -> Result<(), ExecuteError> {
-        let asked = Arc::new(Asked::default());
+        let asked = Arc::new(AttemptLog::default());
         let mut batch = Batch::new(BatchType::Unlogged);
         batch.set_consistency(theirs(self.consistency()));
         batch.set_is_idempotent(true);
-        batch.set_history_listener(Arc::<Asked>::clone(&asked));
+        batch.set_history_listener(Arc::<AttemptLog>::clone(&asked));
         batch.set_load_balancing_policy(Some(Arc::new(DefaultPolicy::default())));
         let mut values = Vec::with_capacity(rows.len());
         for row in rows {

@@ -12,7 +12,7 @@ use super::Session;
 use crate::ConnectError;
 use crate::home::Home;
 use crate::policies::Policies;
-use crate::table::Remembered;
+use crate::table::StatementCache;
 
 /// The default request timeout. It is longer than the nodes' own timeouts.
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
@@ -166,7 +166,7 @@ impl Builder {
             home.begin_at(contact, &session.get_cluster_state());
         }
         let level = AtomicU16::new(self.level.code());
-        Ok(Session { theirs: session, home, level, remembered: Remembered::default() })
+        Ok(Session { theirs: session, home, level, remembered: StatementCache::default() })
     }
 }
 

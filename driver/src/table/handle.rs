@@ -3,7 +3,7 @@
 use scylla::serialize::row::SerializeRow;
 use types::Consistency;
 
-use super::place::Place;
+use super::place::RowAccess;
 use super::{TableError, TypedRow, update};
 use crate::causal::Memory;
 use crate::{Context, Resolve, Session, Versions};
@@ -126,7 +126,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// # }
     /// ```
     pub async fn read<T: TypedRow>(&self) -> Result<Versions<T>, TableError> {
-        Place::typed::<T, K>(self).await?.read().await
+        RowAccess::typed::<T, K>(self).await?.read().await
     }
 
     /// Writes a value that replaces the versions covered by `seen`. Returns the row's versions on
@@ -155,7 +155,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
         value: &T,
         seen: &Context,
     ) -> Result<Versions<T>, TableError> {
-        Place::typed::<T, K>(self).await?.write(value, seen).await
+        RowAccess::typed::<T, K>(self).await?.write(value, seen).await
     }
 
     /// Deletes the versions covered by `seen`. With [`Context::nothing`] it deletes all versions
@@ -171,7 +171,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// # }
     /// ```
     pub async fn delete(&self, seen: &Context) -> Result<Removal, TableError> {
-        let (context, left) = Place::untyped(self).await?.delete(seen).await?;
+        let (context, left) = RowAccess::untyped(self).await?.delete(seen).await?;
         Ok(Removal { context, left })
     }
 
@@ -215,7 +215,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
         &self,
         mut merge: impl FnMut(Versions<T>) -> T,
     ) -> Result<Versions<T>, TableError> {
-        let mut place = Place::typed::<T, K>(self).await?;
+        let mut place = RowAccess::typed::<T, K>(self).await?;
         let first = update::read(&mut place).await?;
         let context = first.context().clone();
         let value = merge(first);
@@ -256,7 +256,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
         resolver: impl Resolve<T>,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<Versions<T>, TableError> {
-        let mut place = Place::typed::<T, K>(self).await?;
+        let mut place = RowAccess::typed::<T, K>(self).await?;
         let first: Versions<T> = update::read(&mut place).await?;
         let context = first.context().clone();
         let resolve = |versions: Versions<T>| versions.resolve(&resolver).unwrap_or_default();

@@ -14,11 +14,11 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The backoff state of one operation.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct Backoff {
     failed: u32,
 }
 
-impl Pace {
+impl Backoff {
     /// Sleeps before the next attempt. Returns `false` immediately if no attempts are left.
     pub(super) async fn wait(&mut self) -> bool {
         let Some(longest) = self.next() else { return false };
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn waits_grow_to_a_bound_and_end() {
-        let mut pace = Pace::default();
+        let mut pace = Backoff::default();
         let waits: Vec<_> = std::iter::from_fn(|| pace.next()).collect();
         assert_eq!(u32::try_from(waits.len()), Ok(TRIES_MAX - 1));
         assert_eq!(waits[..3], [10, 20, 40].map(Duration::from_millis));

@@ -15,20 +15,20 @@ use super::shape::{Shape, short_name};
 use super::statements::{Statement, Statements, WriteForm};
 use super::stored::{self, Unreadable};
 use super::{KeyCells, TableError, TypedRow};
-use crate::causal::Held;
+use crate::causal::RowGuard;
 use crate::{Context, ExecuteError, Request, Session, Versions};
 
 /// One row of one table, with the statements for one Rust type. In a causal session it also holds
 /// the row's lock and latest context.
-pub(super) struct Place<'s> {
+pub(super) struct RowAccess<'s> {
     session: &'s Session,
     statements: Arc<Statements>,
     level: Option<Consistency>,
     key: KeyCells,
-    seen: Held,
+    seen: RowGuard,
 }
 
-impl<'s> Place<'s> {
+impl<'s> RowAccess<'s> {
     /// Resolves the row for access as a `T`.
     pub(super) async fn typed<T: TypedRow, K: SerializeRow>(
         row: &RowRef<'s, K>,
@@ -68,7 +68,7 @@ impl<'s> Place<'s> {
             .map_err(|why| TableError::Key { table: table.clone(), why })?;
         let seen = match row.table.memory {
             Some(memory) => memory.hold(&table, &key).await,
-            None => Held::nothing(),
+            None => RowGuard::nothing(),
         };
         Ok(Self { session, statements, level: row.table.level, key, seen })
     }

@@ -130,9 +130,9 @@ impl Statement {
 
 /// A session's statement cache, keyed by table and Rust type.
 #[derive(Debug, Default)]
-pub(crate) struct Remembered(Mutex<BTreeMap<(String, TypeId), Arc<Statements>>>);
+pub(crate) struct StatementCache(Mutex<BTreeMap<(String, TypeId), Arc<Statements>>>);
 
-impl Remembered {
+impl StatementCache {
     /// Returns the statements of `T` for a table, rebuilding them if the table's columns have
     /// changed.
     pub(super) fn of<T: 'static>(

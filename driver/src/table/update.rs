@@ -1,13 +1,15 @@
 //! The read-merge-write loop, which repeats while there are concurrent writes.
 
-use super::pace::Pace;
-use super::place::Place;
+use super::pace::Backoff;
+use super::place::RowAccess;
 use super::{TableError, TypedRow};
 use crate::{Context, Versions};
 
 /// Reads the row, retrying transient errors.
-pub(super) async fn read<T: TypedRow>(place: &mut Place<'_>) -> Result<Versions<T>, TableError> {
-    let mut pace = Pace::default();
+pub(super) async fn read<T: TypedRow>(
+    place: &mut RowAccess<'_>,
+) -> Result<Versions<T>, TableError> {
+    let mut pace = Backoff::default();
     loop {
         match place.read().await {
             Err(error) if error.is_passing() && pace.wait().await => {}
@@ -18,12 +20,12 @@ pub(super) async fn read<T: TypedRow>(place: &mut Place<'_>) -> Result<Versions<
 
 /// Writes a value with the context `seen`, then merges concurrent writes until one version is left.
 pub(super) async fn settle<T: TypedRow>(
-    place: &mut Place<'_>,
+    place: &mut RowAccess<'_>,
     mut value: T,
     mut seen: Context,
     mut merge: impl FnMut(Versions<T>) -> T,
 ) -> Result<Versions<T>, TableError> {
-    let mut pace = Pace::default();
+    let mut pace = Backoff::default();
     let mut done = None;
     loop {
         let left = match (write(place, &value, &seen).await, done) {
@@ -52,11 +54,11 @@ pub(super) async fn settle<T: TypedRow>(
 
 /// Writes the row, retrying transient errors after which nothing was written.
 async fn write<T: TypedRow>(
-    place: &mut Place<'_>,
+    place: &mut RowAccess<'_>,
     value: &T,
     seen: &Context,
 ) -> Result<Versions<T>, TableError> {
-    let mut pace = Pace::default();
+    let mut pace = Backoff::default();
     loop {
         match place.write(value, seen).await {
             Err(error) if error.is_passing() && error.is_retry_safe() && pace.wait().await => {}

@@ -73,7 +73,7 @@ pub fn merge_counted<'a>(
     base: Option<&'a [u8]>,
     operands: impl IntoIterator<Item = &'a [u8]>,
 ) -> Merged {
-    let mut salvaged = Salvaged::default();
+    let mut salvaged = SalvagedValue::default();
     let mut unreadable = 0;
     for bytes in base.into_iter().chain(operands) {
         unreadable += usize::from(!salvaged.take_in(bytes));
@@ -85,21 +85,21 @@ pub fn merge_counted<'a>(
 /// failed in a way that should be impossible.
 pub fn poison<'a>(values: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
     let unreadable = values.into_iter().map(Bytes::copy_from_slice).collect();
-    Salvaged { unreadable, ..Salvaged::default() }.encode()
+    SalvagedValue { unreadable, ..SalvagedValue::default() }.encode()
 }
 
 /// Extracts the readable parts of a value, which may be poisoned.
 ///
 /// To repair the row, merge the row from another replica into the result and store that.
-pub fn salvage(value: &[u8]) -> Salvaged {
-    let mut salvaged = Salvaged::default();
+pub fn salvage(value: &[u8]) -> SalvagedValue {
+    let mut salvaged = SalvagedValue::default();
     salvaged.take_in(value);
     salvaged
 }
 
 /// The readable and the unreadable parts of one or more values.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Salvaged {
+pub struct SalvagedValue {
     /// The readable rows, merged.
     pub row: Option<Row>,
     /// The readable range tombstones, merged.
@@ -108,7 +108,7 @@ pub struct Salvaged {
     pub unreadable: BTreeSet<Bytes>,
 }
 
-impl Salvaged {
+impl SalvagedValue {
     /// Joins one value; returns whether it could be read.
     fn take_in(&mut self, bytes: &[u8]) -> bool {
         let bytes = Bytes::copy_from_slice(bytes);

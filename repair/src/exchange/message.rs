@@ -49,7 +49,7 @@ impl Wanted {
 
 /// A request to the peer about one table epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum ExchangeRequest {
     /// Requests the leaves of each partition whose Merkle root differs from the given one.
     Roots {
         /// The maximum age of a cached digest that the peer may use, in milliseconds.

@@ -6,7 +6,7 @@ use super::{ActorRule, EpochSource, Merged, Minter, Siblings};
 
 /// The result of [`apply`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
+pub struct ApplyResult {
     /// The row to store, unless nothing changed.
     pub row: Siblings,
     /// Whether the row changed.
@@ -18,7 +18,7 @@ pub struct Applied {
 
 /// Merges `incoming` into the local row.
 ///
-/// This never fails, because sibling limits apply only to client writes. `is_mended` means that the
+/// This never fails, because sibling limits apply only to client writes. `is_salvaged` means that the
 /// local row was salvaged from damaged data. Such a row always gets a fresh actor epoch.
 ///
 /// If the actor rule requires a fresh epoch, its vector entry is added to the returned row, so it
@@ -26,17 +26,17 @@ pub struct Applied {
 pub fn apply<E: EpochSource, R: ActorRule>(
     local: Option<&Siblings>,
     incoming: &Siblings,
-    is_mended: bool,
+    is_salvaged: bool,
     minter: &mut Minter<E, R>,
-) -> Applied {
+) -> ApplyResult {
     let mut row = local.cloned().unwrap_or_default();
     let Merged { mut changed, duplicate_dots } = row.merge(incoming);
     let known = local.map(Siblings::vector);
-    if let Some(entry) = minter.renewal(known, incoming.vector(), is_mended) {
+    if let Some(entry) = minter.renewal(known, incoming.vector(), is_salvaged) {
         row.record(entry);
         changed = true;
     }
-    Applied { row, changed, duplicate_dots }
+    ApplyResult { row, changed, duplicate_dots }
 }
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
         let local = row([dot(1, 1, 1)], [version(dot(1, 1, 1), "old")]);
         let incoming = row([dot(1, 1, 1), dot(2, 1, 1)], [version(dot(2, 1, 1), "new")]);
         let applied = apply(Some(&local), &incoming, false, &mut minter(1));
-        assert_eq!(applied, Applied { row: incoming, changed: true, duplicate_dots: 0 });
+        assert_eq!(applied, ApplyResult { row: incoming, changed: true, duplicate_dots: 0 });
     }
 
     #[test]
@@ -58,7 +58,10 @@ mod tests {
         let incoming = row([dot(1, 1, 1)], [version(dot(1, 1, 1), "old")]);
         for again in [&incoming, &local, &Siblings::default()] {
             let applied = apply(Some(&local), again, false, &mut minter(1));
-            assert_eq!(applied, Applied { row: local.clone(), changed: false, duplicate_dots: 0 });
+            assert_eq!(
+                applied,
+                ApplyResult { row: local.clone(), changed: false, duplicate_dots: 0 }
+            );
         }
     }
 

@@ -8,7 +8,7 @@
 //! * The local row has no vector entry for this store.
 //! * A client context or another replica has an entry for this store that the local row lacks, or
 //!   has with a lower counter.
-//! * The row is stamped for the first time after a crash ([`EpochSource::counts_on_from`]). Rows
+//! * The row is stamped for the first time after a crash ([`EpochSource::first_safe_epoch`]). Rows
 //!   are replicated during their fsync, so a crash can lose dots that other replicas have.
 //!
 //! [`ActorRule`] is a trait so that tests can show that weaker rules lose writes.
@@ -26,14 +26,14 @@ pub trait EpochSource {
 
     /// The first epoch whose counters the store may continue. In earlier epochs, a crash may have
     /// lost dots that were already replicated.
-    fn counts_on_from(&self) -> u64 {
+    fn first_safe_epoch(&self) -> u64 {
         0
     }
 }
 
 /// The version vectors that a store has when it stamps or merges a row.
 #[derive(Debug, Clone, Copy)]
-pub struct Seen<'a> {
+pub struct MintContext<'a> {
     /// The store.
     pub store: StoreId,
     /// The vector of the local row, or `None` if the store has no such row.
@@ -42,7 +42,7 @@ pub struct Seen<'a> {
     pub incoming: &'a VersionVector,
 }
 
-impl Seen<'_> {
+impl MintContext<'_> {
     /// Returns this store's entry with the highest epoch in the local vector.
     pub fn newest_own(&self) -> Option<Dot> {
         self.local.and_then(|local| local.dots_of(self.store).next_back())
@@ -76,10 +76,14 @@ pub trait ActorRule {
     ///
     /// # Errors
     /// [`CounterOverflow`] if the actor's counter is exhausted.
-    fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow>;
+    fn mint(
+        &self,
+        seen: MintContext<'_>,
+        epochs: &mut dyn EpochSource,
+    ) -> Result<Dot, CounterOverflow>;
 
     /// Whether the row needs an entry with a fresh epoch after the incoming row is merged.
-    fn needs_fresh_epoch(&self, seen: Seen<'_>) -> bool;
+    fn needs_fresh_epoch(&self, seen: MintContext<'_>) -> bool;
 
     /// Returns the part of a merged row to keep. This is the whole row, except in tests that show
     /// what is lost otherwise.
@@ -93,8 +97,12 @@ pub trait ActorRule {
 pub struct SafeRule;
 
 impl ActorRule for SafeRule {
-    fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
-        let counts_on = |own: &Dot| own.actor.epoch >= epochs.counts_on_from();
+    fn mint(
+        &self,
+        seen: MintContext<'_>,
+        epochs: &mut dyn EpochSource,
+    ) -> Result<Dot, CounterOverflow> {
+        let counts_on = |own: &Dot| own.actor.epoch >= epochs.first_safe_epoch();
         let actor = match seen.newest_own().filter(counts_on) {
             Some(own) if !seen.is_local_behind() => own.actor,
             _ => seen.fresh_actor(epochs),
@@ -102,17 +110,21 @@ impl ActorRule for SafeRule {
         seen.next_dot(actor)
     }
 
-    fn needs_fresh_epoch(&self, seen: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, seen: MintContext<'_>) -> bool {
         seen.is_local_behind()
     }
 }
 
 impl<R: ActorRule + ?Sized> ActorRule for &R {
-    fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+    fn mint(
+        &self,
+        seen: MintContext<'_>,
+        epochs: &mut dyn EpochSource,
+    ) -> Result<Dot, CounterOverflow> {
         (**self).mint(seen, epochs)
     }
 
-    fn needs_fresh_epoch(&self, seen: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, seen: MintContext<'_>) -> bool {
         (**self).needs_fresh_epoch(seen)
     }
 
@@ -139,7 +151,7 @@ impl<E: EpochSource, R: ActorRule> Minter<E, R> {
         local: Option<&VersionVector>,
         context: &VersionVector,
     ) -> Result<Dot, CounterOverflow> {
-        let seen = Seen { store: self.store, local, incoming: context };
+        let seen = MintContext { store: self.store, local, incoming: context };
         self.rule.mint(seen, &mut self.epochs)
     }
 
@@ -148,10 +160,10 @@ impl<E: EpochSource, R: ActorRule> Minter<E, R> {
         &mut self,
         local: Option<&VersionVector>,
         incoming: &VersionVector,
-        is_mended: bool,
+        is_salvaged: bool,
     ) -> Option<Dot> {
-        let seen = Seen { store: self.store, local, incoming };
-        let is_needed = is_mended || self.rule.needs_fresh_epoch(seen);
+        let seen = MintContext { store: self.store, local, incoming };
+        let is_needed = is_salvaged || self.rule.needs_fresh_epoch(seen);
         is_needed.then(|| Dot::first_of(seen.fresh_actor(&mut self.epochs)))
     }
 }
@@ -186,7 +198,7 @@ mod tests {
             fn next_epoch(&mut self) -> u64 {
                 self.0.next_epoch()
             }
-            fn counts_on_from(&self) -> u64 {
+            fn first_safe_epoch(&self) -> u64 {
                 7
             }
         }

@@ -7,7 +7,7 @@ use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
 use starling_repair::bucket::Bucket;
 use starling_repair::exchange::{
-    ExchangeOp, ExchangeReply, Mode, PAGE_ROWS_MAX, Question, Step, Unfit,
+    ExchangeOp, ExchangeReply, ExchangeRequest, Mode, PAGE_ROWS_MAX, ResponseMismatch, Step,
 };
 use starling_repair::merkle::Digest;
 
@@ -135,8 +135,8 @@ fn an_answer_that_does_not_fit_ends_the_exchange() {
     let other_partition = ExchangeReply::Leaves(vec![(9, vec![Digest::ZERO; 4])]);
     for unfit in [page(), other_leaves, other_partition, ExchangeReply::Digests(Vec::new())] {
         let mut op = begun();
-        assert_eq!(op.on_reply(unfit), Err(Unfit));
-        assert_eq!(op.on_reply(page()), Err(Unfit), "the exchange has ended");
+        assert_eq!(op.on_reply(unfit), Err(ResponseMismatch));
+        assert_eq!(op.on_reply(page()), Err(ResponseMismatch), "the exchange has ended");
     }
 }
 
@@ -146,18 +146,21 @@ fn a_page_is_bounded_and_goes_on_behind_the_last_one() {
         op.on_reply(ExchangeReply::Leaves(vec![(0, vec![Digest::ZERO; 4])])).unwrap();
         let asked = op.on_digests(&[Digest::of_row(b"k", b"v")]);
         let buckets = vec![Bucket { partition: 0, index: 0 }];
-        assert_eq!(asked, Step::Ask(Question::Buckets(buckets)));
+        assert_eq!(asked, Step::Ask(ExchangeRequest::Buckets(buckets)));
         op.on_reply(ExchangeReply::Digests(vec![Digest::ZERO])).unwrap();
-        assert!(matches!(op.on_rows(Vec::new(), None), Step::Ask(Question::Page(_))));
+        assert!(matches!(op.on_rows(Vec::new(), None), Step::Ask(ExchangeRequest::Page(_))));
     };
     let mut op = begun();
     ask_page(&mut op);
     let digests = vec![Digest::ZERO; PAGE_ROWS_MAX + 1];
-    assert_eq!(op.on_reply(ExchangeReply::Page { digests, until: None }), Err(Unfit));
+    assert_eq!(op.on_reply(ExchangeReply::Page { digests, until: None }), Err(ResponseMismatch));
     let mut op = begun();
     ask_page(&mut op);
     let until = Some(Bytes::from("m"));
     op.on_reply(ExchangeReply::Page { digests: Vec::new(), until: until.clone() }).unwrap();
-    assert!(matches!(op.on_rows(Vec::new(), None), Step::Ask(Question::Page(_))));
-    assert_eq!(op.on_reply(ExchangeReply::Page { digests: Vec::new(), until }), Err(Unfit));
+    assert!(matches!(op.on_rows(Vec::new(), None), Step::Ask(ExchangeRequest::Page(_))));
+    assert_eq!(
+        op.on_reply(ExchangeReply::Page { digests: Vec::new(), until }),
+        Err(ResponseMismatch)
+    );
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use starling_repair::bucket::Bucket;
 use starling_repair::exchange::{
-    BucketRange, ExchangeOp, ExchangeReply, Found, Mode, Question, Step,
+    BucketRange, ExchangeOp, ExchangeReply, ExchangeRequest, ExchangeStats, Mode, Step,
 };
 use starling_repair::merkle::{BucketDigest, Digest, Tree};
 
@@ -106,24 +106,24 @@ impl Model {
         }
     }
 
-    pub(crate) fn answer(&self, question: Question) -> ExchangeReply {
+    pub(crate) fn answer(&self, question: ExchangeRequest) -> ExchangeReply {
         match question {
-            Question::Roots { roots, .. } => {
+            ExchangeRequest::Roots { roots, .. } => {
                 let trees = self.trees();
                 let differ =
                     roots.iter().filter(|(partition, theirs)| trees[partition].root() != *theirs);
                 let leaves = |partition| (partition, trees[&partition].leaves());
                 ExchangeReply::Leaves(differ.map(|(partition, _)| leaves(*partition)).collect())
             }
-            Question::Buckets(buckets) => {
+            ExchangeRequest::Buckets(buckets) => {
                 ExchangeReply::Digests(buckets.iter().map(|bucket| self.digest(*bucket)).collect())
             }
-            Question::Page(bucket_range) => {
+            ExchangeRequest::Page(bucket_range) => {
                 let (rows, until) = self.page(&bucket_range);
                 let digests = rows.into_iter().map(|(_, digest)| digest).collect();
                 ExchangeReply::Page { digests, until }
             }
-            Question::Pull { bucket_range, wanted, keys_only } => {
+            ExchangeRequest::Pull { bucket_range, wanted, keys_only } => {
                 let mut rows = self.part(&bucket_range);
                 let len = rows.len();
                 rows.truncate(self.page_max);
@@ -141,7 +141,7 @@ impl Model {
 }
 
 /// Runs an exchange to its end.
-pub(crate) fn talk(mode: Mode, mine: &mut Model, peer: &mut Model) -> (Found, Traffic) {
+pub(crate) fn talk(mode: Mode, mine: &mut Model, peer: &mut Model) -> (ExchangeStats, Traffic) {
     let (mut op, mut step) = ExchangeOp::compare(mode, mine.trees(), u64::MAX);
     let mut traffic = Traffic::default();
     loop {
@@ -149,7 +149,7 @@ pub(crate) fn talk(mode: Mode, mine: &mut Model, peer: &mut Model) -> (Found, Tr
             Step::Ask(question) => {
                 traffic.messages += 1;
                 assert!(traffic.messages < 10_000, "the exchange does not terminate");
-                if matches!(question, Question::Pull { .. }) {
+                if matches!(question, ExchangeRequest::Pull { .. }) {
                     peer.rows.values_mut().for_each(|row| row.extend(peer.written));
                 }
                 let reply = peer.answer(question);

@@ -3,7 +3,9 @@
 //! They validate the simulation. If it did not catch these rules, a pass for the safe rule would
 //! prove nothing.
 
-use super::version::{Actor, ActorRule, CounterOverflow, Dot, EpochSource, Seen, VersionVector};
+use super::version::{
+    Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, VersionVector,
+};
 
 /// An actor rule that any node can use.
 pub(crate) type Rule = &'static (dyn ActorRule + Sync);
@@ -58,11 +60,11 @@ pub(crate) static CAUGHT: [Caught; 4] = [
 struct CounterPerRow;
 
 impl ActorRule for CounterPerRow {
-    fn mint(&self, seen: Seen<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+    fn mint(&self, seen: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
         seen.next_dot(first_actor(seen))
     }
 
-    fn needs_fresh_epoch(&self, _: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, _: MintContext<'_>) -> bool {
         false
     }
 }
@@ -71,12 +73,16 @@ impl ActorRule for CounterPerRow {
 struct CounterPerStore;
 
 impl ActorRule for CounterPerStore {
-    fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+    fn mint(
+        &self,
+        seen: MintContext<'_>,
+        epochs: &mut dyn EpochSource,
+    ) -> Result<Dot, CounterOverflow> {
         let actor = first_actor(seen);
         Ok(seen.next_dot(actor)?.max(Dot::after(actor, epochs.next_epoch())?))
     }
 
-    fn needs_fresh_epoch(&self, _: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, _: MintContext<'_>) -> bool {
         false
     }
 }
@@ -85,14 +91,18 @@ impl ActorRule for CounterPerStore {
 struct FreshWhereNotFound;
 
 impl ActorRule for FreshWhereNotFound {
-    fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+    fn mint(
+        &self,
+        seen: MintContext<'_>,
+        epochs: &mut dyn EpochSource,
+    ) -> Result<Dot, CounterOverflow> {
         let is_fresh =
             seen.local.is_none_or(|local| newest(seen, seen.incoming) > newest(seen, local));
         let own = seen.newest_own().map_or(first_actor(seen), |own| own.actor);
         seen.next_dot(if is_fresh { seen.fresh_actor(epochs) } else { own })
     }
 
-    fn needs_fresh_epoch(&self, _: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, _: MintContext<'_>) -> bool {
         false
     }
 }
@@ -101,21 +111,25 @@ impl ActorRule for FreshWhereNotFound {
 struct FreshWhereForgotten;
 
 impl ActorRule for FreshWhereForgotten {
-    fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+    fn mint(
+        &self,
+        seen: MintContext<'_>,
+        epochs: &mut dyn EpochSource,
+    ) -> Result<Dot, CounterOverflow> {
         FreshWhereNotFound.mint(seen, epochs)
     }
 
-    fn needs_fresh_epoch(&self, seen: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, seen: MintContext<'_>) -> bool {
         newest(seen, seen.incoming) > seen.local.and_then(|local| newest(seen, local))
     }
 }
 
 /// The actor of a store that never starts an epoch.
-fn first_actor(seen: Seen<'_>) -> Actor {
+fn first_actor(seen: MintContext<'_>) -> Actor {
     Actor { store: seen.store, epoch: 0 }
 }
 
 /// The store's entry of the highest epoch in `vector`.
-fn newest(seen: Seen<'_>, vector: &VersionVector) -> Option<Dot> {
+fn newest(seen: MintContext<'_>, vector: &VersionVector) -> Option<Dot> {
     vector.dots_of(seen.store).next_back()
 }

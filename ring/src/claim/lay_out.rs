@@ -26,18 +26,18 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{Law, Rule, sums};
+use super::{Constraints, Rule, sums};
 
-/// Returns a claim that satisfies `law`. `current` holds the previous owners.
-pub(super) fn lay_out(law: &Law, current: &[Option<usize>]) -> Vec<usize> {
-    let rule = law.rules.last().expect("the owner constraint always exists");
+/// Returns a claim that satisfies `constraints`. `current` holds the previous owners.
+pub(super) fn lay_out(constraints: &Constraints, current: &[Option<usize>]) -> Vec<usize> {
+    let rule = constraints.rules.last().expect("the owner constraint always exists");
     let before: Vec<Option<usize>> =
         current.iter().map(|owner| owner.map(|node| rule.kinds[node])).collect();
-    let amounts = sums(&law.quotas, &rule.kinds);
+    let amounts = sums(&constraints.quotas, &rule.kinds);
     let order = down_the_columns(rule, &amounts);
     let mut owners = vec![None; order.len()];
     for (kind, places) in fill(&order, amounts, &before) {
-        share_out(&nodes_of(law, rule, kind), &places, current, &mut owners);
+        share_out(&nodes_of(constraints, rule, kind), &places, current, &mut owners);
     }
     owners.into_iter().map(|owner| owner.expect("the kinds fill the ring")).collect()
 }
@@ -88,8 +88,8 @@ fn fill(
 }
 
 /// The nodes of a kind, with their quotas.
-fn nodes_of(law: &Law, rule: &Rule, kind: usize) -> BTreeMap<usize, usize> {
-    let of_kind = law.quotas.iter().copied().enumerate();
+fn nodes_of(constraints: &Constraints, rule: &Rule, kind: usize) -> BTreeMap<usize, usize> {
+    let of_kind = constraints.quotas.iter().copied().enumerate();
     of_kind.filter(|&(node, _)| rule.kinds[node] == kind).collect()
 }
 

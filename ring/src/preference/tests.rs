@@ -124,7 +124,8 @@ fn where_copies_become_fewer_a_majority_of_those_who_stay_has_to_count() {
     let ring = ring(&[(1, 1); 4], &[0, 1, 2, 0, 1, 2]);
     let lists = |factor| Arc::new(ReplicaLists::new(&ring, simple(factor)));
     let is_covered = |from, to, by: &[usize]| {
-        let partitions = ring.partitions().iter().map(|it| (it, HeldBy { old: 0, new: Some(1) }));
+        let partitions =
+            ring.partitions().iter().map(|it| (it, ActiveLists { old: 0, new: Some(1) }));
         let placement = Placement::of_moving(vec![lists(from), lists(to)], partitions);
         let first = ring.partitions().iter().next().unwrap();
         placement.is_covered(first, |it| by.iter().any(|node| host(*node) == it))
@@ -138,7 +139,7 @@ fn where_copies_become_fewer_a_majority_of_those_who_stay_has_to_count() {
 fn while_a_partition_moves_both_lists_count() {
     let [old, new] = two_lists();
     let partitions = Partitions::new(6).unwrap();
-    let held_by = |partition: PartitionId| HeldBy {
+    let held_by = |partition: PartitionId| ActiveLists {
         old: u8::from(partition.index() == 5),
         new: (partition.index() == 0).then_some(1),
     };

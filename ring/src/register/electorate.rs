@@ -11,9 +11,9 @@ use crate::StoreId;
 
 /// The sets that must agree, each with its quorum size.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Electorate(Vec<(Stores, usize)>);
+pub(super) struct JointQuorum(Vec<(Stores, usize)>);
 
-impl Electorate {
+impl JointQuorum {
     /// Every one of `stores` must agree.
     pub(super) fn every(stores: &Stores) -> Self {
         Self(vec![(stores.clone(), stores.as_slice().len())])
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn joint_majorities_need_both_sets() {
-        let both = Electorate::majority(&stores(&[1, 2, 3])).and_majority(&stores(&[1, 2, 4]));
+        let both = JointQuorum::majority(&stores(&[1, 2, 3])).and_majority(&stores(&[1, 2, 4]));
         assert!(both.is_met(&set(&[1, 2])));
         assert!(both.is_met(&set(&[1, 3, 4])));
         assert!(!both.is_met(&set(&[1, 4])));
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn one_silent_store_holds_up_every() {
-        let every = Electorate::every(&stores(&[1, 2, 3]));
+        let every = JointQuorum::every(&stores(&[1, 2, 3]));
         assert!(!every.is_met(&set(&[1, 2])) && !every.is_lost(&set(&[])));
         assert!(every.is_met(&set(&[1, 2, 3])) && every.is_lost(&set(&[2])));
     }

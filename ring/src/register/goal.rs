@@ -25,7 +25,7 @@
 //! refuse the old generation. The base value is the newest of the cached value and their accepted
 //! values.
 
-use super::electorate::Electorate;
+use super::electorate::JointQuorum;
 use super::flaw::{Flaw, is_planted};
 use super::{
     Acceptors, BadChange, Call, ChangeId, Generation, ProposeError, RegisterValue, SeedList,
@@ -70,17 +70,17 @@ impl Goal {
         &self,
         known: Option<&V>,
         found: Option<&V>,
-    ) -> Electorate {
+    ) -> JointQuorum {
         let readers = match (self, known) {
             (Self::Form { stores, .. }, _) if is_planted(Flaw::FormsWithoutAll) => {
-                Electorate::majority(stores)
+                JointQuorum::majority(stores)
             }
             (Self::Form { stores, .. } | Self::Reform { stores, .. }, _) => {
-                Electorate::every(stores)
+                JointQuorum::every(stores)
             }
             (Self::Change(_) | Self::Read, known) => {
                 let known = known.expect("only formation starts without a chosen value");
-                Electorate::majority(known.acceptors().now())
+                JointQuorum::majority(known.acceptors().now())
             }
         };
         match found.map(RegisterValue::acceptors) {
@@ -92,9 +92,9 @@ impl Goal {
     }
 
     /// Returns the accept quorum for `value`.
-    pub(super) fn voters<V: RegisterValue>(&self, known: Option<&V>, value: &V) -> Electorate {
+    pub(super) fn voters<V: RegisterValue>(&self, known: Option<&V>, value: &V) -> JointQuorum {
         let acceptors = value.acceptors();
-        let now = Electorate::majority(acceptors.now());
+        let now = JointQuorum::majority(acceptors.now());
         match acceptors.before() {
             Some(_) if is_planted(Flaw::NewMajorityAlone) => now,
             Some(before) if !self.is_settled(known, acceptors) => now.and_majority(before),
@@ -106,7 +106,7 @@ impl Goal {
     pub(super) fn call<V: RegisterValue>(
         &self,
         store: StoreId,
-        readers: &Electorate,
+        readers: &JointQuorum,
         known: Option<&V>,
     ) -> Call {
         let version = known.map(RegisterValue::version);
@@ -218,7 +218,7 @@ impl Goal {
     }
 }
 
-fn with_voters(readers: Electorate, found: &Acceptors) -> Electorate {
+fn with_voters(readers: JointQuorum, found: &Acceptors) -> JointQuorum {
     let readers = readers.and_majority(found.now());
     match found.before() {
         Some(before) => readers.and_majority(before),
@@ -257,10 +257,10 @@ fn reformed(generation: Generation, stores: &Stores, epoch: u64) -> Acceptors {
 /// The number of metadata epochs that a reform skips. A value that was lost with its acceptors may
 /// have used one of them, and nodes that cached it compare epochs to tell which of two replica
 /// lists is newer.
-pub(super) const EPOCHS_LEFT_OUT: u64 = 1 << 20;
+pub(super) const EPOCHS_SKIPPED: u64 = 1 << 20;
 
 fn epoch_of_reform<V: RegisterValue>(base: Option<&V>) -> u64 {
-    epoch_after(base).saturating_add(EPOCHS_LEFT_OUT)
+    epoch_after(base).saturating_add(EPOCHS_SKIPPED)
 }
 
 fn epoch_after<V: RegisterValue>(base: Option<&V>) -> u64 {

@@ -16,13 +16,13 @@
 
 use std::time::Duration;
 
-use super::electorate::Electorate;
+use super::electorate::JointQuorum;
 use super::flaw::{Flaw, is_planted};
 use super::goal::{Goal, Plan};
 use super::phase::{End, Phase, Round};
 use super::{
-    Accept, BadChange, Ballot, ChangeId, Generation, Prepare, ProposeError, Refusal,
-    RegisterAnswer, RegisterRequest, RegisterValue, SeedList, Step, Stores, Terms, Verdict, Vote,
+    Accept, BadChange, Ballot, ChangeId, Generation, Prepare, ProposalParams, ProposeError,
+    Refusal, RegisterAnswer, RegisterRequest, RegisterValue, SeedList, Step, Stores, Verdict, Vote,
 };
 use crate::StoreId;
 
@@ -33,7 +33,7 @@ use crate::StoreId;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Proposer<V: RegisterValue> {
     goal: Goal,
-    terms: Terms,
+    terms: ProposalParams,
     /// The newest chosen value, fixed while a ballot runs.
     known: Option<V>,
     /// A newer chosen value, to be used by the next ballot.
@@ -47,13 +47,13 @@ pub struct Proposer<V: RegisterValue> {
 
 impl<V: RegisterValue> Proposer<V> {
     /// Starts `change` from `known`, this node's newest chosen value.
-    pub fn change(known: V, change: ChangeId, terms: Terms) -> (Self, Vec<Step<V>>) {
+    pub fn change(known: V, change: ChangeId, terms: ProposalParams) -> (Self, Vec<Step<V>>) {
         Self::begin(Goal::Change(change), Some(known), terms)
     }
 
     /// Starts a linearizable read (§2.2: the identity change). [`Step::Chosen`] returns a value at
     /// least as new as any that was chosen before this call. The metadata epoch does not change.
-    pub fn read(known: V, terms: Terms) -> (Self, Vec<Step<V>>) {
+    pub fn read(known: V, terms: ProposalParams) -> (Self, Vec<Step<V>>) {
         Self::begin(Goal::Read, Some(known), terms)
     }
 
@@ -62,7 +62,7 @@ impl<V: RegisterValue> Proposer<V> {
     ///
     /// # Panics
     /// If there is not exactly one store per seed, because a subset could form a separate cluster.
-    pub fn form(seeds: SeedList, stores: Stores, terms: Terms) -> (Self, Vec<Step<V>>) {
+    pub fn form(seeds: SeedList, stores: Stores, terms: ProposalParams) -> (Self, Vec<Step<V>>) {
         let (addresses, found) = (seeds.as_slice().len(), stores.as_slice().len());
         assert_eq!(addresses, found, "expected exactly one store per seed address");
         Self::begin(Goal::Form { seeds, stores }, None, terms)
@@ -77,7 +77,7 @@ impl<V: RegisterValue> Proposer<V> {
         known: V,
         stores: Stores,
         change: ChangeId,
-        terms: Terms,
+        terms: ProposalParams,
     ) -> (Self, Vec<Step<V>>) {
         let generation = known.version().generation;
         let goal = if generation.reform == change {
@@ -88,7 +88,7 @@ impl<V: RegisterValue> Proposer<V> {
         Self::begin(goal, Some(known), terms)
     }
 
-    fn begin(goal: Goal, known: Option<V>, terms: Terms) -> (Self, Vec<Step<V>>) {
+    fn begin(goal: Goal, known: Option<V>, terms: ProposalParams) -> (Self, Vec<Step<V>>) {
         let ballot = Ballot {
             generation: Generation::FIRST,
             counter: 0,
@@ -182,7 +182,7 @@ impl<V: RegisterValue> Proposer<V> {
         self.ballot
     }
 
-    /// The highest ballot counter seen, for the [`Terms`] of this node's next proposal.
+    /// The highest ballot counter seen, for the [`ProposalParams`] of this node's next proposal.
     pub fn counter(&self) -> u64 {
         self.terms.counter
     }
@@ -206,7 +206,7 @@ impl<V: RegisterValue> Proposer<V> {
     }
 
     /// Sends the prepare request to the `readers` that have not been contacted yet.
-    fn ask(&mut self, readers: &Electorate) -> Vec<Step<V>> {
+    fn ask(&mut self, readers: &JointQuorum) -> Vec<Step<V>> {
         let Phase::Preparing { round, .. } = &mut self.phase else {
             return Vec::new();
         };

@@ -169,7 +169,7 @@ pub enum BadChange {
 
 /// The identity and the retry parameters of a proposal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Terms {
+pub struct ProposalParams {
     /// The proposing node's store.
     pub proposer: StoreId,
     /// A fresh random seed for each proposal. It makes ballots unique and adds jitter to backoffs.
@@ -180,12 +180,12 @@ pub struct Terms {
     /// [`Proposer::counter`]: super::Proposer::counter
     pub counter: u64,
     /// The timeouts and the retry limit.
-    pub pace: Pace,
+    pub pace: RetrySchedule,
 }
 
 /// The timeouts, backoff and retry limit of a proposal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Pace {
+pub struct RetrySchedule {
     /// The timeout of one round.
     pub round: Duration,
     /// The maximum backoff after the first failed ballot. It doubles with each further failure.
@@ -196,7 +196,7 @@ pub struct Pace {
     pub attempts_max: u32,
 }
 
-impl Default for Pace {
+impl Default for RetrySchedule {
     fn default() -> Self {
         Self {
             round: Duration::from_millis(500),

@@ -1,6 +1,6 @@
 //! Which nodes have missed rows, and how hand-over to them gets on.
 
-use plan::HintsShown;
+use plan::HintStats;
 use serde::Serialize;
 
 use super::status::AdminState;
@@ -54,8 +54,8 @@ impl AdminState {
     }
 }
 
-impl From<HintsShown> for HintTarget {
-    fn from(shown: HintsShown) -> Self {
+impl From<HintStats> for HintTarget {
+    fn from(shown: HintStats) -> Self {
         Self {
             host_id: shown.host.to_string(),
             address: shown.address.map(|address| address.to_string()).unwrap_or_default(),

@@ -149,7 +149,7 @@ async fn replace_seed(
     if let (Ok(_), Some(host)) = (&outcome, lost) {
         // Its copies are gone as well as its vote.
         let leaving = Some(Leaving::Lost { accepts_loss: false });
-        let change = MetadataChange::Stand { host, leaving };
+        let change = MetadataChange::SetLeaving { host, leaving };
         if let Err(error) = state.proposals.propose(change, deadline).await {
             tracing::warn!(%host, %error, "a node that lost its data stays a member");
         }

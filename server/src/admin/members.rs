@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use ring::register::ChangeId;
-use schema::{Declined, Leaving, Member, MetadataChange, Snapshot};
+use schema::{ChangeDeclined, Leaving, Member, MetadataChange, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -62,7 +62,7 @@ async fn leave(
 ) -> Response {
     let leaving = |state: &AdminState, member: &Member| {
         if state.cluster.alive().contains(&member.host) {
-            return Ok(Some(Leaving::HandsOver));
+            return Ok(Some(Leaving::Decommissioning));
         }
         let address = member.internode;
         Err(format!(
@@ -111,8 +111,8 @@ async fn stand(
     let change = find(state, &snapshot, asked.node.as_deref()).and_then(|member| {
         let host = member.host;
         Ok(match leaving(state, member)? {
-            Some(Leaving::HandsOver) => to_leave(&snapshot, &state.cluster.alive(), host),
-            leaving => MetadataChange::Stand { host, leaving },
+            Some(Leaving::Decommissioning) => to_leave(&snapshot, &state.cluster.alive(), host),
+            leaving => MetadataChange::SetLeaving { host, leaving },
         })
     });
     let change = match change {
@@ -121,10 +121,10 @@ async fn stand(
     };
     let planned = match change.apply(&snapshot.value, ChangeId(0)) {
         Ok(next) => Snapshot::new(next),
-        Err(Declined::Nothing) => {
+        Err(ChangeDeclined::Nothing) => {
             return Json(json!({ "shares": shares(state, &snapshot) })).into_response();
         }
-        Err(Declined::Refused(error)) => return refused(&error.to_string()),
+        Err(ChangeDeclined::Refused(error)) => return refused(&error.to_string()),
     };
     let Ok(planned) = planned else { return refused("the plan contradicts itself") };
     if !asked.dry_run {

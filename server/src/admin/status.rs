@@ -289,10 +289,10 @@ fn moves(snapshot: &Snapshot) -> Vec<String> {
         let address = member.internode;
         let (has, gives) = (planned - to_copy, held.saturating_sub(planned - to_copy));
         match snapshot.value.leaving.get(&member.host) {
-            Some(Leaving::HandsOver) if gives == 0 => {
+            Some(Leaving::Decommissioning) if gives == 0 => {
                 Some(format!("{address} is leaving: it hands over what it keeps for others"))
             }
-            Some(Leaving::HandsOver) => {
+            Some(Leaving::Decommissioning) => {
                 Some(format!("{address} is leaving: it has {gives} copies to hand over"))
             }
             Some(Leaving::Lost { .. }) => {

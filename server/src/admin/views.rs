@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use plan::{ExchangesShown, HintsShown, TableSize};
+use plan::{HintStats, RepairStats, TableSize};
 use repair::hint::Hint;
 use ring::HostId;
 use schema::{KeyRange, Order, Table, TableEpoch};
@@ -68,7 +68,7 @@ impl fmt::Debug for Views {
 
 #[async_trait]
 impl NodeViews for Views {
-    async fn hints(&self) -> Result<Vec<HintsShown>, ViewFailure> {
+    async fn hints(&self) -> Result<Vec<HintStats>, ViewFailure> {
         let pending = self.pending().await.map_err(|_| ViewFailure)?;
         let snapshot = self.cluster.snapshot();
         let (alive, progress) = (self.cluster.alive(), self.handoff.targets());
@@ -76,7 +76,7 @@ impl NodeViews for Views {
         let shown = |(host, pending): (HostId, u64)| {
             let progress = progress.get(&host);
             let left = progress.and_then(|progress| progress.time_left(pending, now));
-            HintsShown {
+            HintStats {
                 host,
                 address: snapshot.as_ref().and_then(|it| Some(it.member(host)?.internode)),
                 is_up: alive.contains(&host),
@@ -89,12 +89,12 @@ impl NodeViews for Views {
         Ok(pending.into_iter().map(shown).collect())
     }
 
-    fn exchanges(&self) -> Vec<ExchangesShown> {
+    fn exchanges(&self) -> Vec<RepairStats> {
         let snapshot = self.cluster.snapshot();
         let shown = |exchanges: Exchanges| {
             let (keyspace, table) = exchanges.table.split_once('.')?;
             let host = HostId(exchanges.peer.parse().ok()?);
-            Some(ExchangesShown {
+            Some(RepairStats {
                 keyspace: keyspace.to_owned(),
                 table: table.to_owned(),
                 host: host.0,

@@ -19,7 +19,7 @@ use repair::cells::{Kind, kind_of};
 use repair::is_sound;
 use ring::Token;
 use schema::{
-    ClusterMetadata, Conflict, Keyspace, MetadataChange, Misfit, RowKey, Snapshot, Table,
+    ClusterMetadata, Conflict, Keyspace, MetadataChange, RowKey, SchemaMismatch, Snapshot, Table,
     TableEpoch, TableId,
 };
 use serde::Serialize;
@@ -116,11 +116,11 @@ pub enum RestoreError {
         "table {into} cannot take the rows of the backup: {why}. Drop it, or restore into another \
          table with --into"
     )]
-    Misfit {
+    SchemaMismatch {
         /// The table that is there.
         into: String,
         /// Why.
-        why: Misfit,
+        why: SchemaMismatch,
     },
     /// The user-defined type that is there cannot take the values.
     #[error(
@@ -245,9 +245,9 @@ impl Restore {
         }
         // Of the same table no number of a column is ever given to another one.
         let is_same = now.value.cluster_id == stored.cluster_id && there.id == table.id;
-        let fits = if is_same { Ok(()) } else { there.takes_rows_of(table) };
+        let fits = if is_same { Ok(()) } else { there.accepts_rows_of(table) };
         let into = || format!("{}.{}", into.keyspace, into.name);
-        fits.map_err(|why| RestoreError::Misfit { into: into(), why })
+        fits.map_err(|why| RestoreError::SchemaMismatch { into: into(), why })
     }
 
     fn refuse_old(&self, there: &Table, taken_us: i64) -> Result<(), RestoreError> {

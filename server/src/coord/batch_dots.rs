@@ -21,7 +21,9 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
-use repair::version::{Actor, ActorRule, CounterOverflow, Dot, EpochSource, Seen, VersionVector};
+use repair::version::{
+    Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, VersionVector,
+};
 use ring::StoreId;
 use schema::RowKey;
 use smallvec::SmallVec;
@@ -85,12 +87,12 @@ pub(super) struct RowDots<'a> {
 }
 
 impl ActorRule for RowDots<'_> {
-    fn mint(&self, seen: Seen<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+    fn mint(&self, seen: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
         let nothing = VersionVector::default();
         self.dots.next(self.store, self.row, seen.local.unwrap_or(&nothing))
     }
 
-    fn needs_fresh_epoch(&self, _: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, _: MintContext<'_>) -> bool {
         false
     }
 }
@@ -116,7 +118,7 @@ mod tests {
         let key = RowKey::new(TableEpoch { table: 1, epoch: 1 }, Token::new(0), b"k", row);
         let (rule, seen) = (dots.of(&key, || StoreId(7)), VersionVector::from_iter(seen.to_vec()));
         let nothing = VersionVector::default();
-        let seen = Seen { store: rule.store, local: Some(&seen), incoming: &nothing };
+        let seen = MintContext { store: rule.store, local: Some(&seen), incoming: &nothing };
         rule.mint(seen, &mut NoEpochs).unwrap()
     }
 

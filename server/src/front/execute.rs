@@ -119,7 +119,7 @@ impl Front {
             if page.is_searching() && coordinator.is_late(deadline) && page.on_late() {
                 break;
             }
-            if page.earns_time() {
+            if page.extends_deadline() {
                 deadline = coordinator.read_deadline();
             }
         }

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use plan::RequestsShown;
+use plan::RequestStats;
 use tokio::time::Instant;
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
@@ -179,14 +179,14 @@ impl Requests {
     }
 
     /// Everything since the start, with the speed of the last minute.
-    pub(super) fn shown(&self, now: Instant) -> Vec<RequestsShown> {
+    pub(super) fn shown(&self, now: Instant) -> Vec<RequestStats> {
         let samples = self.samples.lock().expect("nothing panics while it holds this lock");
         let before = samples.front();
         let over = before.map(|(at, _)| now.saturating_duration_since(*at).as_secs_f64());
         let shown = |(series, total): (Series, Counted)| {
             let lately = before.map(|(_, totals)| total.since(&totals[series.place()]));
             let lately = lately.unwrap_or_default();
-            RequestsShown {
+            RequestStats {
                 operation: series.operation.name(),
                 level: series.level,
                 outcome: series.ending.name(),

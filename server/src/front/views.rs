@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use plan::{
-    self, ConflictsOp, ExchangesShown, HintsShown, LocalRows, NodeQuery, NodeTable, Plan, Record,
+    self, ConflictsOp, HintStats, LocalRows, NodeQuery, NodeTable, Plan, Record, RepairStats,
     TableSize, TypeNames, records,
 };
 use schema::Order;
@@ -36,10 +36,10 @@ pub trait NodeViews: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// [`ViewFailure`].
-    async fn hints(&self) -> Result<Vec<HintsShown>, ViewFailure>;
+    async fn hints(&self) -> Result<Vec<HintStats>, ViewFailure>;
 
     /// How its exchanges get on.
-    fn exchanges(&self) -> Vec<ExchangesShown>;
+    fn exchanges(&self) -> Vec<RepairStats>;
 
     /// What each table takes of its disk.
     fn table_sizes(&self) -> Vec<TableSize>;

@@ -63,7 +63,7 @@ impl Departure {
             "stopping without leaving the cluster: {why}. If this node does not come back, run `starling remove \
              {address}` on another one"
         );
-        let stays = MetadataChange::Stand { host: me, leaving: None };
+        let stays = MetadataChange::SetLeaving { host: me, leaving: None };
         if let Err(error) = self.proposals.propose(stays, self.clock.now() + STAY_WAIT).await {
             tracing::info!(%error, "the others still take this node for one that leaves");
         }

@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use ring::StoreId;
 use ring::register::{Acceptor, AcceptorState, Call, RegisterAnswer, RegisterRequest, SeedList};
-use schema::{ClusterMetadata, FirstForm};
+use schema::{ClusterMetadata, MetadataV1};
 
 use super::metadata_cache::CHOSEN;
 use crate::store::commit::{Mutation, View};
@@ -100,7 +100,7 @@ fn decode(bytes: &[u8]) -> Option<AcceptorState<ClusterMetadata>> {
     match format {
         FORMAT => postcard::from_bytes(state).ok(),
         1 => {
-            let state: AcceptorState<FirstForm> = postcard::from_bytes(state).ok()?;
+            let state: AcceptorState<MetadataV1> = postcard::from_bytes(state).ok()?;
             Some(state.map(ClusterMetadata::from))
         }
         _ => None,

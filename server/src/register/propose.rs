@@ -18,10 +18,12 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ring::StoreId;
 use ring::register::{
-    Acceptors, ChangeId, Pace, ProposeError, Proposer, RegisterAnswer, RegisterRequest,
-    RegisterValue, SeedList, Step, Stores, Terms,
+    Acceptors, ChangeId, ProposalParams, ProposeError, Proposer, RegisterAnswer, RegisterRequest,
+    RegisterValue, RetrySchedule, SeedList, Step, Stores,
 };
-use schema::{ChangeError, ClusterMetadata, Declined, Founding, Member, MetadataChange};
+use schema::{
+    ChangeDeclined, ChangeError, ClusterMetadata, InitialMetadata, Member, MetadataChange,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -244,7 +246,7 @@ impl Proposals {
     pub async fn form(
         &self,
         stores: &BTreeMap<StoreId, SocketAddr>,
-        founding: &Founding,
+        founding: &InitialMetadata,
         deadline: Instant,
     ) -> Result<(), ProposeFailure> {
         let named = Stores::new(stores.keys().copied()).map_err(|error| {
@@ -253,7 +255,7 @@ impl Proposals {
         let (proposer, steps) = Proposer::form(self.seeds.clone(), named, self.terms());
         let make = |_: Option<ClusterMetadata>, acceptors| match acceptors {
             Some(acceptors) => Ok(founding.value(acceptors)),
-            None => Err(Declined::Nothing),
+            None => Err(ChangeDeclined::Nothing),
         };
         self.drive(proposer, steps, stores, make, deadline).await.map(|_| ())
     }
@@ -287,7 +289,7 @@ impl Proposals {
         let (proposer, steps) = Proposer::reform(known, stores, id, self.terms());
         let make = |current: Option<ClusterMetadata>, acceptors: Option<Acceptors>| {
             let (Some(mut next), Some(acceptors)) = (current, acceptors) else {
-                return Err(Declined::Nothing);
+                return Err(ChangeDeclined::Nothing);
             };
             next.epoch = acceptors.since().epoch;
             next.acceptors = acceptors;
@@ -371,7 +373,7 @@ impl Proposals {
                 }
                 Ok(next)
             }
-            None => Err(Declined::Nothing),
+            None => Err(ChangeDeclined::Nothing),
         };
         self.drive(proposer, steps, &BTreeMap::new(), make, deadline).await
     }
@@ -385,13 +387,13 @@ impl Proposals {
         checked.map_err(|refusal| ChangeError::Unsupported { why: refusal.to_string() })
     }
 
-    fn terms(&self) -> Terms {
+    fn terms(&self) -> ProposalParams {
         let store_identity = self.commits.store_identity();
-        Terms {
+        ProposalParams {
             proposer: store_identity.store,
             seed: self.random.next_u64(),
             counter: self.counter.load(Ordering::Relaxed),
-            pace: Pace::default(),
+            pace: RetrySchedule::default(),
         }
     }
 
@@ -401,7 +403,10 @@ impl Proposals {
         mut proposer: Proposer<ClusterMetadata>,
         mut steps: Vec<Step<ClusterMetadata>>,
         addresses: &BTreeMap<StoreId, SocketAddr>,
-        make: impl Fn(Option<ClusterMetadata>, Option<Acceptors>) -> Result<ClusterMetadata, Declined>,
+        make: impl Fn(
+            Option<ClusterMetadata>,
+            Option<Acceptors>,
+        ) -> Result<ClusterMetadata, ChangeDeclined>,
         deadline: Instant,
     ) -> Result<Proposed, ProposeFailure> {
         let mut calls = FuturesUnordered::new();
@@ -426,8 +431,12 @@ impl Proposals {
                         self.learn(value).await?;
                         return Ok(Proposed::Chosen { epoch });
                     }
-                    Step::Rejected { reject: Declined::Nothing } => return Ok(Proposed::Nothing),
-                    Step::Rejected { reject: Declined::Refused(error) } => return Err(error.into()),
+                    Step::Rejected { reject: ChangeDeclined::Nothing } => {
+                        return Ok(Proposed::Nothing);
+                    }
+                    Step::Rejected { reject: ChangeDeclined::Refused(error) } => {
+                        return Err(error.into());
+                    }
                     Step::Failed { error } => return Err(error.into()),
                 }
             }

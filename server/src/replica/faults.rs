@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use repair::cells;
 use repair::version::{
-    Actor, ActorRule, CounterOverflow, Dot, EpochSource, SafeRule, Seen, Siblings, Version,
+    Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, SafeRule, Siblings, Version,
 };
 use schema::RowKey;
 
@@ -17,7 +17,11 @@ const DROP_EVERY: u32 = 1_000;
 pub(super) struct Rule(pub(super) Faults);
 
 impl ActorRule for Rule {
-    fn mint(&self, seen: Seen<'_>, epochs: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+    fn mint(
+        &self,
+        seen: MintContext<'_>,
+        epochs: &mut dyn EpochSource,
+    ) -> Result<Dot, CounterOverflow> {
         if self.0.on(Fault::ReuseDot) {
             // Take an epoch and leave it unused. Otherwise the next start would notice that a peer
             // has seen an epoch that was never issued, and hide the bug behind a new store id.
@@ -30,7 +34,7 @@ impl ActorRule for Rule {
         }
     }
 
-    fn needs_fresh_epoch(&self, seen: Seen<'_>) -> bool {
+    fn needs_fresh_epoch(&self, seen: MintContext<'_>) -> bool {
         !self.0.on(Fault::ReuseDot) && SafeRule.needs_fresh_epoch(seen)
     }
 

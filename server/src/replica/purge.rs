@@ -15,7 +15,7 @@ use bytes::Bytes;
 use repair::cells::{self, Kind, Ranges, kind_of};
 use repair::hint::Hint;
 use repair::merkle::Digest;
-use repair::tombstone::{Confirmed, Verdict, is_removed};
+use repair::tombstone::{PurgeConfirmation, Verdict, is_removed};
 use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 
@@ -61,14 +61,14 @@ struct Head {
     digest: Digest,
     ranges: Ranges,
     /// The confirmation that is noted of them.
-    known: Option<Confirmed>,
+    known: Option<PurgeConfirmation>,
     /// Whether some row under them does not bear its deletion.
     covers: bool,
 }
 
 impl Head {
     /// The range tombstones that lie under a key; none where something else does.
-    fn read(key: &[u8], value: &Bytes, known: Option<Confirmed>) -> Option<Self> {
+    fn read(key: &[u8], value: &Bytes, known: Option<PurgeConfirmation>) -> Option<Self> {
         if kind_of(value) != Some(Kind::Ranges) {
             return None;
         }
@@ -139,19 +139,19 @@ impl Walk {
     }
 
     /// The confirmation of the row that comes now. Those before it are of rows that are gone.
-    fn known(&mut self, key: &[u8], noted: &mut Noted) -> Option<Confirmed> {
+    fn known(&mut self, key: &[u8], noted: &mut Noted) -> Option<PurgeConfirmation> {
         while let Some((gone, _)) = noted.next_if(|(noted, _)| noted.as_ref() < key) {
             self.forget(gone);
         }
         let (key, note) = noted.next_if(|(noted, _)| noted.as_ref() == key)?;
-        let known = Confirmed::decode(&note).ok();
+        let known = PurgeConfirmation::decode(&note).ok();
         if known.is_none() {
             self.forget(key);
         }
         known
     }
 
-    fn take(&mut self, key: &[u8], value: &[u8], known: Option<Confirmed>) {
+    fn take(&mut self, key: &[u8], value: &[u8], known: Option<PurgeConfirmation>) {
         if self.head.as_ref().is_some_and(|head| head.ends_before(key)) {
             self.end_head();
         }
@@ -184,8 +184,8 @@ impl Walk {
     }
 
     /// Sorts something of which nothing is to be seen by what is known of it.
-    fn judge(&mut self, key: &[u8], digest: Digest, known: Option<Confirmed>) {
-        let verdict = Confirmed::verdict(known, digest, self.now, self.age);
+    fn judge(&mut self, key: &[u8], digest: Digest, known: Option<PurgeConfirmation>) {
+        let verdict = PurgeConfirmation::verdict(known, digest, self.now, self.age);
         if verdict == Verdict::Wait {
             self.removed.waiting += 1;
             return;
@@ -216,7 +216,7 @@ impl Walk {
 }
 
 /// Confirmations to be noted; what is noted under a key that has none here is forgotten.
-struct Notes(Vec<(Bytes, Option<Confirmed>)>);
+struct Notes(Vec<(Bytes, Option<PurgeConfirmation>)>);
 
 impl Mutation for Notes {
     type Answer = ();
@@ -395,7 +395,7 @@ impl Replica {
     /// The store took them not, or may have lost them; some may be noted all the same.
     pub async fn note_confirmed(
         &self,
-        notes: Vec<(Bytes, Option<Confirmed>)>,
+        notes: Vec<(Bytes, Option<PurgeConfirmation>)>,
     ) -> Result<(), CommitError> {
         for piece in notes.chunks(PIECE) {
             self.commits.commit(Notes(piece.to_vec())).await?;

@@ -9,7 +9,7 @@ use repair::version::{
     ActorRule, Dot, EpochSource, Minter, SafeRule, Siblings, Stamped, Write, stamp_after,
 };
 use ring::HostId;
-use schema::{CopyChange, RowKey};
+use schema::{ReplicaMutation, RowKey};
 
 use super::faults::Rule;
 use super::hints::{Missed, put_hints};
@@ -22,7 +22,7 @@ use crate::store::identity::EpochError;
 #[derive(Debug)]
 pub struct Stamp<R = SafeRule> {
     /// What it does, in this order: a later change of a row has seen the earlier ones.
-    pub changes: Vec<CopyChange>,
+    pub changes: Vec<ReplicaMutation>,
     /// Who has missed it already.
     pub missed: Missed,
     /// Under which actor; tests plant unsafe rules here.
@@ -69,11 +69,11 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
     type Answer = Result<Arc<StampedRows>, WriteFailure>;
 
     fn size(&self) -> usize {
-        self.changes.iter().map(CopyChange::size).sum()
+        self.changes.iter().map(ReplicaMutation::size).sum()
     }
 
     fn may_use_reserve(&self) -> bool {
-        self.changes.iter().all(CopyChange::is_removal)
+        self.changes.iter().all(ReplicaMutation::is_removal)
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
@@ -86,8 +86,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         let mut operands = Vec::new();
         for change in changes {
             match change {
-                CopyChange::Cells { key, operand } => operands.push((key, operand)),
-                CopyChange::Versioned { key, write } => {
+                ReplicaMutation::Cells { key, operand } => operands.push((key, operand)),
+                ReplicaMutation::Versioned { key, write } => {
                     stamping.stamp(view, key, &write, &rule, &counters)?;
                 }
             }
@@ -110,11 +110,11 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
 }
 
 /// The keys of the rows that are to be hinted; none where nobody has missed them.
-fn hinted_keys(changes: &[CopyChange], missed: &[HostId]) -> Vec<Bytes> {
+fn hinted_keys(changes: &[ReplicaMutation], missed: &[HostId]) -> Vec<Bytes> {
     if missed.is_empty() {
         return Vec::new();
     }
-    changes.iter().map(CopyChange::key).cloned().collect()
+    changes.iter().map(ReplicaMutation::key).cloned().collect()
 }
 
 /// The versioned changes of a write, so far.
@@ -175,7 +175,7 @@ impl Replica {
     /// [`WriteFailure`].
     pub async fn write(
         &self,
-        changes: Vec<CopyChange>,
+        changes: Vec<ReplicaMutation>,
         missed: &[HostId],
     ) -> Result<Arc<StampedRows>, WriteFailure> {
         let stamp = self.to_stamp(changes, missed)?;
@@ -186,7 +186,7 @@ impl Replica {
     /// nothing can be stamped, at once.
     pub fn write_with_callback(
         &self,
-        changes: Vec<CopyChange>,
+        changes: Vec<ReplicaMutation>,
         missed: &[HostId],
         writer: impl StampListener,
     ) {
@@ -199,14 +199,15 @@ impl Replica {
     /// What the commit loop has to do.
     fn to_stamp(
         &self,
-        changes: Vec<CopyChange>,
+        changes: Vec<ReplicaMutation>,
         missed: &[HostId],
     ) -> Result<Stamp<Rule>, WriteFailure> {
-        if !changes.iter().all(CopyChange::is_readable) {
+        if !changes.iter().all(ReplicaMutation::is_readable) {
             return Err(WriteFailure::Damaged);
         }
         let (missed, counters) = (missed.into(), Arc::clone(&self.counters));
-        let mints = changes.iter().any(|change| matches!(change, CopyChange::Versioned { .. }));
+        let mints =
+            changes.iter().any(|change| matches!(change, ReplicaMutation::Versioned { .. }));
         if mints && self.is_fenced() {
             return Err(WriteFailure::Epoch(EpochError::Fenced));
         }
@@ -271,7 +272,7 @@ impl EpochSource for Epochs<'_, '_> {
         }
     }
 
-    fn counts_on_from(&self) -> u64 {
-        self.view.counts_on_from()
+    fn first_safe_epoch(&self) -> u64 {
+        self.view.first_safe_epoch()
     }
 }

@@ -169,8 +169,8 @@ impl View<'_> {
     }
 
     /// The first epoch in which rows of this store may count on.
-    pub fn counts_on_from(&self) -> u64 {
-        self.identity.counts_on_from()
+    pub fn first_safe_epoch(&self) -> u64 {
+        self.identity.first_safe_epoch()
     }
 
     /// The sequence number of this group's writes: greater than that of every group before it,

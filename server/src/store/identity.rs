@@ -180,7 +180,7 @@ pub struct Identity {
     /// The same, as the disk has it.
     noted_end: u64,
     /// The first epoch in which rows may count on.
-    counts_on_from: u64,
+    first_safe_epoch: u64,
     /// The end of the lease that the batch being built asks for.
     staged_end: Option<u64>,
     is_lease_failing: bool,
@@ -264,7 +264,7 @@ impl Identity {
             lease_end,
             issued_end: used.issued_end,
             noted_end: used.issued_end,
-            counts_on_from: used.counts_on_from,
+            first_safe_epoch: used.first_safe_epoch,
             staged_end: None,
             is_lease_failing: false,
             is_closed: false,
@@ -299,8 +299,8 @@ impl Identity {
     }
 
     /// The first epoch in which rows may count on.
-    pub fn counts_on_from(&self) -> u64 {
-        self.counts_on_from
+    pub fn first_safe_epoch(&self) -> u64 {
+        self.first_safe_epoch
     }
 
     /// Whether rows that were stamped so far may leave before they are synced: after a crash this store
@@ -311,13 +311,13 @@ impl Identity {
 
     /// What was stamped is not on disk, but others may have it.
     pub(super) fn forget_stamped(&mut self) {
-        self.counts_on_from = self.next_epoch;
+        self.first_safe_epoch = self.next_epoch;
     }
 
     /// The store is stopped in order: all that it has stamped is on disk.
     pub(super) fn stop(&self, engine: &dyn Engine) -> Result<(), EngineError> {
         let mut batch = Batch::default();
-        let left = Left { in_use: false, since: 0, counts_on_from: self.counts_on_from };
+        let left = Left { in_use: false, since: 0, first_safe_epoch: self.first_safe_epoch };
         stop::note(&mut batch, self.current.store, left);
         engine.commit(&batch, Durability::Synced)
     }
@@ -361,7 +361,7 @@ impl Identity {
         self.lease_end = lease_end;
         self.issued_end = FIRST_EPOCH;
         self.noted_end = FIRST_EPOCH;
-        self.counts_on_from = 0;
+        self.first_safe_epoch = 0;
         Ok(())
     }
 
@@ -412,12 +412,12 @@ struct Used {
     /// The first epoch that nobody can have seen.
     issued_end: u64,
     /// The first one in which rows may count on.
-    counts_on_from: u64,
+    first_safe_epoch: u64,
 }
 
 impl Used {
     /// Those of a new store.
-    const NONE: Self = Self { issued_end: FIRST_EPOCH, counts_on_from: 0 };
+    const NONE: Self = Self { issued_end: FIRST_EPOCH, first_safe_epoch: 0 };
 
     /// Those of a store that was there, by what its rows say.
     fn found(engine: &dyn Engine, kept: &Record) -> Result<Self, EngineError> {
@@ -425,14 +425,14 @@ impl Used {
         let issued_end = issued::read(engine, kept.store)?.unwrap_or(kept.lease_end);
         let left = stop::read(engine, kept.store)?;
         if !left.in_use {
-            return Ok(Self { issued_end, counts_on_from: left.counts_on_from });
+            return Ok(Self { issued_end, first_safe_epoch: left.first_safe_epoch });
         }
         // Where the first epoch of that life lay further away than that, it was not sent early. Never beyond
         // the lease: the next life of this very store begins there.
         let early_end = issued_end + EARLY_MAX;
         let seen = if early_end <= left.since { issued_end } else { early_end };
         let issued_end = issued_end.max(kept.lease_end.min(seen));
-        Ok(Self { issued_end, counts_on_from: kept.lease_end })
+        Ok(Self { issued_end, first_safe_epoch: kept.lease_end })
     }
 }
 
@@ -449,7 +449,7 @@ fn persist(
     batch.put(Family::Local, NAME, bytes.clone());
     issued::note(&mut batch, record.store, used.issued_end);
     let since = record.lease_end - LEASE_BLOCK;
-    let left = Left { in_use: true, since, counts_on_from: used.counts_on_from };
+    let left = Left { in_use: true, since, first_safe_epoch: used.first_safe_epoch };
     stop::note(&mut batch, record.store, left);
     engine.commit(&batch, Durability::Synced)?;
     files.replace(NAME, &bytes)?;

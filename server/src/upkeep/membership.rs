@@ -25,7 +25,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use ring::StoreId;
-use schema::{Founding, Member, MetadataChange, PeerMetadata, Secret, Secrets, Snapshot};
+use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets, Snapshot};
 use tokio::time::{Instant, timeout};
 
 pub use self::phase::Phase;
@@ -307,12 +307,12 @@ impl Membership {
         }
     }
 
-    fn founding(&self) -> Founding {
+    fn founding(&self) -> InitialMetadata {
         let FoundingTerms { name, partitions, claim_spread, nodes_min } = self.terms.clone();
         let mut key = [0; 32];
         key[..16].copy_from_slice(&self.random.next_u128().to_be_bytes());
         key[16..].copy_from_slice(&self.random.next_u128().to_be_bytes());
-        Founding {
+        InitialMetadata {
             cluster_id: uuid::Builder::from_random_bytes(self.random.next_u128().to_be_bytes())
                 .into_uuid(),
             name,
@@ -464,7 +464,7 @@ impl Membership {
         }
         let deadline = self.clock.now() + PROPOSE_WAIT;
         let proposed =
-            self.proposals.propose(MetadataChange::Weigh { host, weight }, deadline).await;
+            self.proposals.propose(MetadataChange::SetWeight { host, weight }, deadline).await;
         if let Err(error) = &proposed {
             tracing::warn!(%error, "node.weight does not count: this node owns as much as before");
         }

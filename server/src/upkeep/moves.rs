@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use ring::{HostId, PartitionId};
-use schema::{Layout, Leaving, MetadataChange, Place, Snapshot};
+use schema::{Layout, Leaving, MetadataChange, PartitionState, Snapshot};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -369,7 +369,7 @@ impl Moves {
     async fn keep_cleaning(&self) {
         let mut epochs = self.cluster.watch_epoch();
         // For which places all was clean, since when, and when to look again.
-        let mut clean: Option<(Vec<Place>, Instant, Duration)> = None;
+        let mut clean: Option<(Vec<PartitionState>, Instant, Duration)> = None;
         // Whether this node was to go when it was a member last; none before it is one.
         let mut stood: Option<Option<Leaving>> = None;
         loop {
@@ -381,7 +381,7 @@ impl Moves {
                 let goes_ahead = has_told && now.value.is_lost(me);
                 match stood.take_if(|_| is_gone) {
                     // It may have been cut off, and hear of nothing but the end.
-                    Some(leaving) if !has_told && leaving != Some(Leaving::HandsOver) => {
+                    Some(leaving) if !has_told && leaving != Some(Leaving::Decommissioning) => {
                         tracing::warn!(
                             "this node was removed from the cluster as lost: its data directory may have rows \
                              that nobody else has"

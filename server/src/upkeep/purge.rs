@@ -25,7 +25,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::join_all;
 use repair::cells;
 use repair::merkle::{DIGEST_LEN, Digest};
-use repair::tombstone::Confirmed;
+use repair::tombstone::PurgeConfirmation;
 use ring::{HostId, PartitionId};
 use schema::{Snapshot, Table, TableEpoch};
 
@@ -211,7 +211,7 @@ impl PurgeWorker {
     async fn note(&self, rows: impl Iterator<Item = (Bytes, Digest)>) -> Result<usize, Blocked> {
         let since = self.clock.wall_us();
         let notes: Vec<_> =
-            rows.map(|(key, digest)| (key, Some(Confirmed { digest, since }))).collect();
+            rows.map(|(key, digest)| (key, Some(PurgeConfirmation { digest, since }))).collect();
         let count = notes.len();
         self.replica.note_confirmed(notes).await?;
         Ok(count)

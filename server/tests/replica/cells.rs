@@ -12,7 +12,7 @@ use repair::version::{self, Columns, SafeRule, SiblingLimits, StampError, Versio
 use ring::Token;
 use schema::{
     Conflict::{Lww, Siblings},
-    CopyChange, KeyRange, Order, PartitionPrefix, RowCopy, RowKey, TableEpoch,
+    KeyRange, Order, PartitionPrefix, ReplicaMutation, RowCopy, RowKey, TableEpoch,
 };
 use starling_server::faults::{Fault, Faults};
 use starling_server::replica::{Apply, FetchFailure, Incoming, Missed, ReplicaPage, WriteFailure};
@@ -37,9 +37,9 @@ fn row(timestamp: i64, value: Option<&'static str>) -> cells::Row {
     row
 }
 
-fn cell(key: &RowKey, timestamp: i64, value: &'static str) -> CopyChange {
+fn cell(key: &RowKey, timestamp: i64, value: &'static str) -> ReplicaMutation {
     let operand = row(timestamp, Some(value)).encode().into();
-    CopyChange::Cells { key: key.as_bytes().clone(), operand }
+    ReplicaMutation::Cells { key: key.as_bytes().clone(), operand }
 }
 
 fn covered(start: &'static [u8], end: Option<&'static [u8]>, timestamp: i64) -> Ranges {
@@ -48,8 +48,8 @@ fn covered(start: &'static [u8], end: Option<&'static [u8]>, timestamp: i64) -> 
     ranges
 }
 
-fn cover(partition: &PartitionPrefix, ranges: &Ranges) -> CopyChange {
-    CopyChange::Cells { key: partition.as_bytes().clone(), operand: ranges.encode().into() }
+fn cover(partition: &PartitionPrefix, ranges: &Ranges) -> ReplicaMutation {
+    ReplicaMutation::Cells { key: partition.as_bytes().clone(), operand: ranges.encode().into() }
 }
 
 fn insert(text: &'static str) -> Write {
@@ -59,8 +59,8 @@ fn insert(text: &'static str) -> Write {
     write(&VersionVector::default(), change)
 }
 
-fn versioned(number: u64, write: Write) -> CopyChange {
-    CopyChange::Versioned { key: key(number), write }
+fn versioned(number: u64, write: Write) -> ReplicaMutation {
+    ReplicaMutation::Versioned { key: key(number), write }
 }
 
 fn stored(store: &Store, key: &RowKey) -> Option<Bytes> {
@@ -221,7 +221,7 @@ fn a_row_without_clustering_is_one_read_another_one_two() {
     let mut deleted = row(3, Some("x"));
     deleted.delete(2);
     let operand = deleted.encode().into();
-    let change = CopyChange::Cells { key: alone.as_bytes().clone(), operand };
+    let change = ReplicaMutation::Cells { key: alone.as_bytes().clone(), operand };
     store.stamp_all(vec![change, cell(&within, 1, "y")], SafeRule).unwrap();
     let replica = reader(&store.disk);
     for (row, expected) in [(&alone, 1), (&within, 2)] {
@@ -299,7 +299,7 @@ fn what_cannot_be_read_is_taken_in_from_nobody() {
         let bad = Bytes::from(bad);
         let sent = vec![(key.clone(), good.clone()), (key.clone(), bad.clone())];
         assert_eq!(block_on(replica.apply(sent, &[])), Err(WriteFailure::Damaged));
-        let change = CopyChange::Cells { key: key.clone(), operand: bad };
+        let change = ReplicaMutation::Cells { key: key.clone(), operand: bad };
         assert_eq!(block_on(replica.write(vec![change], &[])), Err(WriteFailure::Damaged));
     }
 }
@@ -313,7 +313,7 @@ fn cells_are_deleted_when_only_the_reserve_of_the_disk_is_left() {
     let refused = store.stamp_all(vec![cell(&row_key, 2, "y")], SafeRule);
     assert!(matches!(refused, Err(Refused::Loop(CommitError::NoSpace { .. }))), "{refused:?}");
     let operand = row(2, None).encode().into();
-    let null = CopyChange::Cells { key: row_key.as_bytes().clone(), operand };
+    let null = ReplicaMutation::Cells { key: row_key.as_bytes().clone(), operand };
     let head = cover(&partition(1), &covered(b"", None, 1));
     store.stamp_all(vec![null, head], SafeRule).unwrap();
     assert_eq!(stored(&store, &row_key), Some(row(2, None).encode().into()));

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use repair::version::{
     Change, Columns, Expiry, SafeRule, Siblings, Stamped, VersionColumn, VersionVector, Write,
 };
-use schema::{Conflict, CopyChange, KeyRange, Order};
+use schema::{Conflict, KeyRange, Order, ReplicaMutation};
 use starling_server::faults::Faults;
 use starling_server::replica::{FetchFailure, Missed, Replica, Stamp, StandInQuota, WriteFailure};
 use starling_server::store::commit::{CommitError, Job, QueueLimits, queue};
@@ -44,7 +44,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
     let (jobs, answers): (Vec<_>, Vec<_>) = (0..64)
         .map(|number| {
             let (key, write) = (key(1), insert(&number.to_string()));
-            let changes = vec![CopyChange::Versioned { key, write }];
+            let changes = vec![ReplicaMutation::Versioned { key, write }];
             Job::new(Stamp {
                 changes,
                 missed: Missed::new(),

@@ -34,7 +34,7 @@ fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
     let insert = Change::Insert { columns: Columns::default(), marker: Expiry::Never };
     let write = write(&VersionVector::default(), insert);
     let counters = Arc::clone(&store.counters);
-    let changes = vec![schema::CopyChange::Versioned { key: key(row), write }];
+    let changes = vec![schema::ReplicaMutation::Versioned { key: key(row), write }];
     Job::new(Stamp { changes, missed: Missed::new(), rule: SafeRule, counters })
 }
 

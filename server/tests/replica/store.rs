@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::version::{self, ActorRule, SiblingLimits, Siblings, Stamped, VersionVector, Write};
 use ring::{StoreId, Token};
-use schema::{CopyChange, RowKey, TableEpoch};
+use schema::{ReplicaMutation, RowKey, TableEpoch};
 use starling_server::faults::Faults;
 use starling_server::replica::{Apply, Incoming, Missed, ReplicaCounters, Stamp, WriteFailure};
 use starling_server::store::commit::{CommitError, Committer, Mutation, View};
@@ -79,13 +79,13 @@ impl Store {
         write: Write,
         rule: R,
     ) -> Result<Stamped, Refused<WriteFailure>> {
-        let stamped = self.stamp_all(vec![CopyChange::Versioned { key, write }], rule)?;
+        let stamped = self.stamp_all(vec![ReplicaMutation::Versioned { key, write }], rule)?;
         Ok(stamped.into_iter().next().expect("each versioned change is answered"))
     }
 
     pub(crate) fn stamp_all<R: ActorRule + Send + 'static>(
         &mut self,
-        changes: Vec<CopyChange>,
+        changes: Vec<ReplicaMutation>,
         rule: R,
     ) -> Result<Vec<Stamped>, Refused<WriteFailure>> {
         let stamp =

@@ -44,7 +44,7 @@ struct Request<'a> {
 
 /// The response: the part that each node wrote.
 #[derive(Debug, Deserialize)]
-struct Taken {
+struct BackupResult {
     parts: Vec<Part>,
 }
 
@@ -61,10 +61,10 @@ pub fn backup(args: &BackupArgs) -> Exit {
     let (this_node, accept_missing, resume) = (*this_node, *accept_missing, *resume);
     let request = Request { folder, this_node, accept_missing, resume };
     let answer = Answer::post_within(admin, "/api/backup", &request, LIMIT);
-    ended(answer.and_then(|answer| answer.text(admin, |taken: Taken| taken.text())))
+    ended(answer.and_then(|answer| answer.text(admin, |taken: BackupResult| taken.text())))
 }
 
-impl Taken {
+impl BackupResult {
     fn text(&self) -> String {
         let mut table = Table::new(["node", "bytes", "folder on its machine"]);
         for Part { node, folder, bytes } in &self.parts {
@@ -83,7 +83,7 @@ mod tests {
     fn each_copy_is_told_with_its_node_and_folder() {
         let answer =
             r#"{"parts": [{"node": "a:7000", "folder": "/b/node-h", "bytes": 12, "epoch": 3}]}"#;
-        let taken: Taken = serde_json::from_str(answer).unwrap();
+        let taken: BackupResult = serde_json::from_str(answer).unwrap();
         let expected = concat!(
             " node   | bytes | folder on its machine\n",
             "--------+-------+-----------------------\n",

@@ -88,11 +88,11 @@ struct Status {
     #[serde(default)]
     moves: Vec<String>,
     #[serde(default)]
-    members: Vec<Standing>,
+    members: Vec<MemberRole>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Standing {
+struct MemberRole {
     role: String,
 }
 

@@ -53,13 +53,13 @@ struct Request<'a> {
 
 /// The response to starting a round.
 #[derive(Debug, Deserialize)]
-struct Begun {
+struct RoundStarted {
     round: u64,
 }
 
 /// The response to a progress poll.
 #[derive(Debug, Deserialize)]
-struct Told {
+struct RepairStatus {
     round: Option<Round>,
 }
 
@@ -116,7 +116,7 @@ pub fn repair(args: &RepairArgs) -> Exit {
 fn begin(args: &RepairArgs) -> Result<(u64, String), AdminError> {
     let request = Request { table: args.table.as_deref(), preview: args.preview };
     let answer = Answer::post(&args.admin, "/api/repair", &request)?;
-    let (begun, text): (Begun, String) = answer.read_as()?;
+    let (begun, text): (RoundStarted, String) = answer.read_as()?;
     Ok((begun.round, text))
 }
 
@@ -133,7 +133,7 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
             }
             answer => answer?,
         };
-        let (told, text): (Told, String) = answer.read_as()?;
+        let (told, text): (RepairStatus, String) = answer.read_as()?;
         // A different round means that the node restarted or that a later round was started.
         let round = told.round.filter(|round| round.id == id);
         let Some(round) = round else {

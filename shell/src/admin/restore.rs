@@ -202,7 +202,7 @@ impl RestoreArgs {
 
     /// Reads and counts all selected rows.
     fn check(&self, backup: &dyn StoredRows) -> Result<Vec<Counted>, RestoreError> {
-        let mut pace = Pace::new();
+        let mut pace = Throttle::new();
         let mut counts = Vec::new();
         for table in backup.tables().into_iter().filter(|table| self.is_wanted(table)) {
             let (mut rows, mut from) = (0, None);
@@ -250,7 +250,7 @@ impl RestoreArgs {
         progress: &mut Progress,
         path: &Path,
     ) -> Result<(), RestoreError> {
-        let (mut pace, mut can_note) = (Pace::new(), true);
+        let (mut pace, mut can_note) = (Throttle::new(), true);
         while let Some(at) = progress.next_table() {
             let target = progress.tables[at].clone();
             let table = (target.keyspace.clone(), target.name.clone());
@@ -349,11 +349,11 @@ impl Progress {
 }
 
 /// Rate-limits progress messages.
-struct Pace {
+struct Throttle {
     told: Instant,
 }
 
-impl Pace {
+impl Throttle {
     fn new() -> Self {
         Self { told: clock::now() }
     }

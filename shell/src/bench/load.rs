@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
-use super::times::Times;
+use super::times::Histogram;
 use super::workload::{Tables, Workload};
 use crate::clock::now;
 
@@ -43,7 +43,7 @@ pub(super) struct Load {
 #[derive(Debug, Default)]
 pub(super) struct Done {
     /// The latencies of successful operations.
-    pub(super) times: Times,
+    pub(super) times: Histogram,
     /// How many operations failed.
     pub(super) failures: u64,
     /// The first error.
@@ -154,7 +154,7 @@ impl Shared {
             }
             let key = u32::try_from(key).expect("keys are below the key count");
             let tables = &self.load.tables;
-            match tables.carry_out(self.workload, key, &self.value, random.next()).await {
+            match tables.execute_operation(self.workload, key, &self.value, random.next()).await {
                 Ok(()) => done.times.note(due.elapsed()),
                 Err(why) => {
                     done.failures += 1;

@@ -7,13 +7,13 @@ const BITS: u32 = 5;
 
 /// A histogram of durations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Times {
+pub(super) struct Histogram {
     counts: Vec<u64>,
     count: u64,
     longest_us: u64,
 }
 
-impl Times {
+impl Histogram {
     /// Records one duration.
     pub(super) fn note(&mut self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn percentiles_are_those_of_all_times_together() {
-        let (mut one, mut other) = (Times::default(), Times::default());
+        let (mut one, mut other) = (Histogram::default(), Histogram::default());
         (1..=90).for_each(|_| one.note(Duration::from_millis(1)));
         (1..=10).for_each(|_| other.note(Duration::from_millis(100)));
         one.add(&other);

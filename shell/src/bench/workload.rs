@@ -112,7 +112,7 @@ impl Tables {
     }
 
     /// Executes one operation on the row `key`. `choice` is a random number.
-    pub(super) async fn carry_out(
+    pub(super) async fn execute_operation(
         &self,
         workload: Workload,
         key: u32,

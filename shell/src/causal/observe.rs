@@ -8,7 +8,7 @@ use driver::{Answer, Column, Row};
 use types::Value;
 
 use super::rewrite::{APPENDED, KeyPlace};
-use super::{Contexts, Reading, RowName, Writing};
+use super::{Contexts, RewrittenSelect, RewrittenWrite, RowName};
 use crate::print::Sibling;
 
 /// The last seen state of a row.
@@ -36,7 +36,7 @@ impl Read {
     }
 }
 
-impl Reading {
+impl RewrittenSelect {
     /// Stores the contexts of a page's rows, and returns the rows to show.
     pub(crate) fn observe(&self, page: &Answer, contexts: &mut Contexts) -> Vec<Read> {
         let places = self.key_places(&page.columns);
@@ -145,7 +145,7 @@ fn context(row: &Row) -> Option<Bytes> {
 
 /// The state of a row after a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Written {
+pub(crate) enum WriteOutcome {
     /// Nothing to report.
     Plain,
     /// The write replaced this many known siblings.
@@ -161,7 +161,7 @@ pub(crate) enum Written {
     Left(u32),
 }
 
-impl Writing {
+impl RewrittenWrite {
     /// Returns the result rows as versions of the written row.
     pub(crate) fn shown(answer: &Answer) -> Vec<Read> {
         let is_none = answer.rows.is_empty();
@@ -177,8 +177,8 @@ impl Writing {
         answer: &Answer,
         used: Option<&Seen>,
         contexts: &mut Contexts,
-    ) -> Written {
-        let Some(row) = answer.rows.first() else { return Written::Plain };
+    ) -> WriteOutcome {
+        let Some(row) = answer.rows.first() else { return WriteOutcome::Plain };
         let versions = versions(row);
         let is_expected = versions <= u32::from(!self.is_removal);
         let are_shown = self.is_shown && is_whole(&answer.rows);
@@ -189,15 +189,15 @@ impl Writing {
             contexts.remember(self.row.clone(), Seen { context, versions });
         }
         match used {
-            _ if !is_expected && self.is_removal => Written::Left(versions),
-            _ if !is_expected => Written::Siblings { count: versions, are_shown },
-            Some(before) if before.versions > 1 => Written::Resolved(before.versions),
-            _ => Written::Plain,
+            _ if !is_expected && self.is_removal => WriteOutcome::Left(versions),
+            _ if !is_expected => WriteOutcome::Siblings { count: versions, are_shown },
+            Some(before) if before.versions > 1 => WriteOutcome::Resolved(before.versions),
+            _ => WriteOutcome::Plain,
         }
     }
 }
 
-impl fmt::Display for Written {
+impl fmt::Display for WriteOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Plain => Ok(()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A map with a fixed capacity that evicts the least recently used entry.
 #[derive(Debug)]
-pub(crate) struct Recent<K, V> {
+pub(crate) struct LruMap<K, V> {
     max: usize,
     /// A counter that is incremented on every use of any entry.
     uses: u64,
@@ -14,7 +14,7 @@ pub(crate) struct Recent<K, V> {
     order: BTreeMap<u64, K>,
 }
 
-impl<K: Ord + Clone, V> Recent<K, V> {
+impl<K: Ord + Clone, V> LruMap<K, V> {
     /// An empty map for `max` entries.
     pub(crate) fn new(max: usize) -> Self {
         Self { max, uses: 0, entries: BTreeMap::new(), order: BTreeMap::new() }
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_entry_not_used_for_longest_makes_room() {
-        let mut recent = Recent::new(2);
+        let mut recent = LruMap::new(2);
         assert_eq!(recent.put("a", 1), None);
         assert_eq!(recent.put("b", 2), None);
         assert_eq!(recent.get(&"a"), Some(&1));
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn putting_again_replaces_and_counts_as_use() {
-        let mut recent = Recent::new(2);
+        let mut recent = LruMap::new(2);
         recent.put("a", 1);
         recent.put("b", 2);
         assert_eq!(recent.put("a", 3), None);
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn what_was_removed_is_gone_and_makes_room() {
-        let mut recent = Recent::new(1);
+        let mut recent = LruMap::new(1);
         recent.put("a", 1);
         assert_eq!(recent.remove(&"a"), Some(1));
         assert_eq!((recent.remove(&"a"), recent.put("b", 2)), (None, None));

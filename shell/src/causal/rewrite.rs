@@ -14,7 +14,7 @@ pub(super) const APPENDED: [&str; 4] = ["writetime", "writenode", "context", "si
 
 /// A SELECT, rewritten to also return the keys and contexts of its rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Reading {
+pub(crate) struct RewrittenSelect {
     /// The rewritten statement.
     pub(crate) text: String,
     /// The table that is read.
@@ -41,7 +41,7 @@ pub(crate) enum KeyPlace {
 
 /// A single-row write, rewritten to also return the row's resulting versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Writing {
+pub(crate) struct RewrittenWrite {
     /// The statement without a remembered context.
     statement: Statement,
     /// The row that is written.
@@ -54,7 +54,7 @@ pub(crate) struct Writing {
     pub(crate) takes_context: bool,
 }
 
-impl Reading {
+impl RewrittenSelect {
     /// Rewrites a SELECT. Returns `None` if it must be sent unchanged because its result rows do
     /// not correspond to table rows.
     pub(crate) fn of(select: &Select, table: &SiblingsTable) -> Option<Self> {
@@ -98,7 +98,7 @@ impl Reading {
     }
 }
 
-impl Writing {
+impl RewrittenWrite {
     /// Rewrites a write. Returns `None` if it must be sent unchanged because it is conditional or
     /// does not identify a single row by constants.
     pub(crate) fn of(statement: &Statement, table: &SiblingsTable) -> Option<Self> {

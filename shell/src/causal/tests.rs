@@ -5,7 +5,7 @@ use driver::{Answer, Column, Coordinator, Row};
 use sql::Statement;
 use types::{CqlType, Value};
 
-use super::observe::Written;
+use super::observe::WriteOutcome;
 use super::rewrite::KeyPlace;
 use super::*;
 use crate::print::Sibling;
@@ -20,13 +20,13 @@ fn table() -> SiblingsTable {
     }
 }
 
-fn reading(text: &str) -> Option<Reading> {
+fn reading(text: &str) -> Option<RewrittenSelect> {
     let Ok(Statement::Select(select)) = sql::parse(text) else { panic!("{text}") };
-    Reading::of(&select, &table())
+    RewrittenSelect::of(&select, &table())
 }
 
-fn writing(text: &str) -> Option<Writing> {
-    Writing::of(&sql::parse(text).unwrap(), &table())
+fn writing(text: &str) -> Option<RewrittenWrite> {
+    RewrittenWrite::of(&sql::parse(text).unwrap(), &table())
 }
 
 fn row_name(k: i32, c: &str) -> RowName {
@@ -287,7 +287,7 @@ fn a_write_over_what_was_read_resolves() {
     let insert = writing("INSERT INTO t (k, c) VALUES (1, 'a')").unwrap();
     let before = seen(b"old", 2);
     let written = insert.observe(&returned(b"new", 1), Some(&before), &mut contexts);
-    assert_eq!(written, Written::Resolved(2));
+    assert_eq!(written, WriteOutcome::Resolved(2));
     assert_eq!(written.to_string(), "resolved 2 siblings");
     assert_eq!(contexts.recall(&insert.row), Recall::Known(seen(b"new", 1)));
 }
@@ -298,7 +298,7 @@ fn a_write_beside_others_is_said_and_their_context_is_not_kept() {
     let insert = writing("INSERT INTO t (k, c) VALUES (1, 'a')").unwrap();
     contexts.remember(insert.row.clone(), seen(b"old", 1));
     let written = insert.observe(&returned(b"both", 2), None, &mut contexts);
-    assert_eq!(written, Written::Siblings { count: 2, are_shown: false });
+    assert_eq!(written, WriteOutcome::Siblings { count: 2, are_shown: false });
     assert!(written.to_string().starts_with("row now has 2 siblings"));
     assert_eq!(contexts.recall(&insert.row), Recall::Unknown);
 }
@@ -308,7 +308,7 @@ fn siblings_that_a_write_shows_can_be_resolved_by_the_next() {
     let mut contexts = Contexts::new(9);
     let insert = writing("INSERT INTO t (k, c) VALUES (1, 'a') RETURNING v").unwrap();
     let written = insert.observe(&returned(b"both", 2), None, &mut contexts);
-    assert_eq!(written, Written::Siblings { count: 2, are_shown: true });
+    assert_eq!(written, WriteOutcome::Siblings { count: 2, are_shown: true });
     assert_eq!(contexts.recall(&insert.row), Recall::Known(seen(b"both", 2)));
 }
 
@@ -316,10 +316,10 @@ fn siblings_that_a_write_shows_can_be_resolved_by_the_next() {
 fn a_removal_leaves_a_context_or_the_versions_that_it_did_not_know() {
     let mut contexts = Contexts::new(9);
     let delete = writing("DELETE FROM t WHERE k = 1 AND c = 'a'").unwrap();
-    assert_eq!(delete.observe(&returned(b"gone", 0), None, &mut contexts), Written::Plain);
+    assert_eq!(delete.observe(&returned(b"gone", 0), None, &mut contexts), WriteOutcome::Plain);
     assert_eq!(contexts.recall(&delete.row), Recall::Known(seen(b"gone", 0)));
     let left = delete.observe(&returned(b"left", 1), Some(&seen(b"gone", 0)), &mut contexts);
-    assert_eq!(left, Written::Left(1));
+    assert_eq!(left, WriteOutcome::Left(1));
     assert_eq!(contexts.recall(&delete.row), Recall::Unknown);
 }
 
@@ -348,7 +348,7 @@ fn a_statement_of_a_batch_takes_the_context_of_its_row() {
     let mut rows = Vec::new();
     for statement in &mut batch.statements {
         assert_eq!(table_in_batch(statement).name.text, "t");
-        if let Some(writing) = Writing::in_batch(statement, &table())
+        if let Some(writing) = RewrittenWrite::in_batch(statement, &table())
             && writing.takes_context
         {
             add_context(statement, &Bytes::from_static(&[0xab]));

@@ -24,7 +24,7 @@ const BUFFER: usize = 256 << 10;
 
 /// A checkpoint: the first `bytes` bytes of the file contain exactly the rows up to `token`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Mark {
+struct Checkpoint {
     token: i64,
     bytes: u64,
     rows: u64,
@@ -39,9 +39,9 @@ pub(super) struct Dump {
     /// The number of bytes and rows written, including those still in the buffer.
     bytes: u64,
     rows: u64,
-    mark: Mark,
+    mark: Checkpoint,
     /// The last saved checkpoint and when it was saved.
-    saved: (Instant, Mark),
+    saved: (Instant, Checkpoint),
 }
 
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Dump {
         table: &Table,
         layout: Layout,
     ) -> Result<Self, CopyError> {
-        let begin = Mark { token: copy.options.begin_token, bytes: 0, rows: 0 };
+        let begin = Checkpoint { token: copy.options.begin_token, bytes: 0, rows: 0 };
         let (out, mark) = match &copy.file {
             None => (Out::Standard, begin),
             Some(path) => {
@@ -92,12 +92,12 @@ impl Dump {
         path: PathBuf,
         state: StateFile,
         copy: &CopyCommand,
-        begin: Mark,
-    ) -> Result<(Out, Mark), CopyError> {
+        begin: Checkpoint,
+    ) -> Result<(Out, Checkpoint), CopyError> {
         let name = path.clone();
         let of_file = of_file(&name);
         let mark = match copy.options.resume {
-            Some(true) => state.load::<Mark>()?,
+            Some(true) => state.load::<Checkpoint>()?,
             _ => None,
         };
         let Some(mark) = mark else {
@@ -143,7 +143,7 @@ impl Dump {
 
     /// Records that all rows up to `token` are written.
     pub(super) fn reach(&mut self, token: i64) -> Result<(), CopyError> {
-        self.mark = Mark { token, bytes: self.bytes, rows: self.rows };
+        self.mark = Checkpoint { token, bytes: self.bytes, rows: self.rows };
         if self.saved.0.elapsed() >= SAVE_EVERY { self.save() } else { Ok(()) }
     }
 

@@ -114,12 +114,12 @@ fn longer(path: &Path, end: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::copy::form::Way;
+    use crate::copy::form::Direction;
     use crate::copy::options::Options;
     use crate::copy::table::example;
 
     fn layout() -> Layout {
-        Layout::new(&Options::new(Way::From, None, vec![]).unwrap(), example::table().columns)
+        Layout::new(&Options::new(Direction::From, None, vec![]).unwrap(), example::table().columns)
     }
 
     fn read(path: &Path) -> String {

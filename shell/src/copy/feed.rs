@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::CopyError;
-use super::frontier::Spot;
+use super::frontier::FilePosition;
 use super::input::{Input, Record, line_ends};
 use super::options::Options;
 use super::record::{Decoded, Layout};
@@ -47,7 +47,7 @@ impl Line {
 /// Where an import starts or resumes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Begin {
-    pub(super) spot: Spot,
+    pub(super) spot: FilePosition,
     /// Rows after `spot` that need no further processing.
     pub(super) settled: BTreeSet<u64>,
     /// When the COPY began, in microseconds since the Unix epoch.
@@ -60,7 +60,7 @@ pub(super) struct Unit {
     /// The number of the first row, counted from 0.
     pub(super) first: u64,
     /// Where the last one ends.
-    pub(super) end: Spot,
+    pub(super) end: FilePosition,
     pub(super) content: Content,
 }
 
@@ -176,7 +176,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::copy::form::Way;
+    use crate::copy::form::Direction;
     use crate::copy::table::example;
 
     async fn units(text: &str, given: &[(&str, &str)], begin: Begin) -> Vec<Unit> {
@@ -193,7 +193,7 @@ mod tests {
         let path = directory.path().join("t.csv");
         fs::write(&path, text).unwrap();
         let given = given.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let options = Options::new(Way::From, Some(&path), given.collect()).unwrap();
+        let options = Options::new(Direction::From, Some(&path), given.collect()).unwrap();
         let layout = Layout::new(&options, example::table().columns);
         let input = Input::of_file(&path).unwrap();
         let mut feed = Feed::new(input, layout, key, &options, begin).unwrap();

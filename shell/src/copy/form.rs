@@ -18,7 +18,7 @@ pub(crate) struct CopyCommand {
     pub(super) table: Qualified,
     /// The listed columns. Empty means all columns.
     pub(super) columns: Vec<String>,
-    pub(super) way: Way,
+    pub(super) way: Direction,
     /// The file, or `None` for standard output or input.
     pub(super) file: Option<PathBuf>,
     pub(super) options: Options,
@@ -26,12 +26,12 @@ pub(crate) struct CopyCommand {
 
 /// The direction of a COPY: export or import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     To,
     From,
 }
 
-impl Way {
+impl Direction {
     pub(super) fn word(self) -> &'static str {
         match self {
             Self::To => "TO",
@@ -153,8 +153,11 @@ impl Reader {
         self.word(&["COPY"], "COPY")?;
         let table = self.table()?;
         let columns = if self.takes('(') { self.columns()? } else { Vec::new() };
-        let way =
-            if self.word(&["TO", "FROM"], "TO or FROM")? == "TO" { Way::To } else { Way::From };
+        let way = if self.word(&["TO", "FROM"], "TO or FROM")? == "TO" {
+            Direction::To
+        } else {
+            Direction::From
+        };
         let file = self.file(way)?;
         let options = Options::new(way, file.as_deref(), self.options()?)?;
         Ok(CopyCommand { table, columns, way, file, options })
@@ -176,8 +179,8 @@ impl Reader {
         if self.takes(')') { Ok(columns) } else { Err(self.expected("a comma or )")) }
     }
 
-    fn file(&mut self, way: Way) -> Result<Option<PathBuf>, FormError> {
-        let standard = if way == Way::To { "STDOUT" } else { "STDIN" };
+    fn file(&mut self, way: Direction) -> Result<Option<PathBuf>, FormError> {
+        let standard = if way == Direction::To { "STDOUT" } else { "STDIN" };
         let file = self.0.next_if(|next| match next {
             Token::Text(_) => true,
             Token::Word(word) => word.eq_ignore_ascii_case(standard),
@@ -186,7 +189,7 @@ impl Reader {
         match file {
             Some(Token::Text(path)) => Ok(Some(PathBuf::from(path))),
             Some(_) => Ok(None),
-            None if way == Way::To => Err(self.expected("'file' or STDOUT")),
+            None if way == Direction::To => Err(self.expected("'file' or STDOUT")),
             None => Err(self.expected("'file' or STDIN")),
         }
     }
@@ -268,11 +271,11 @@ mod tests {
         assert_eq!(copy.table.keyspace, Some(Name::new("k")));
         assert_eq!(copy.table.name, Name::new("T"));
         assert_eq!(copy.columns, ["a", "B c"]);
-        assert_eq!((copy.way, copy.file), (Way::To, Some(PathBuf::from("x'y.csv"))));
+        assert_eq!((copy.way, copy.file), (Direction::To, Some(PathBuf::from("x'y.csv"))));
         assert!(copy.options.has_header && copy.options.dialect.null == "-");
         let copy =
             parsed("COPY t\n FROM stdin\n WITH BEGINTOKEN=1".replace("BEGINTOKEN", "TTL").as_str());
-        assert_eq!((copy.way, copy.file, copy.options.ttl), (Way::From, None, Some(1)));
+        assert_eq!((copy.way, copy.file, copy.options.ttl), (Direction::From, None, Some(1)));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use super::feed::Line;
-use super::frontier::Spot;
+use super::frontier::FilePosition;
 
 /// Rows of one key that are to be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) struct Rows {
     /// The number of the first row.
     pub(super) first: u64,
     /// Where the last one ends.
-    pub(super) end: Spot,
+    pub(super) end: FilePosition,
     pub(super) lines: Vec<Line>,
     /// Their estimated memory use.
     pub(super) bytes: usize,
@@ -32,7 +32,7 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 
 /// Waiting units, grouped by replica set.
 #[derive(Debug)]
-pub(super) struct Gather {
+pub(super) struct Batcher {
     waiting: BTreeMap<Vec<Uuid>, Batch>,
     /// How many units are waiting.
     units: usize,
@@ -47,7 +47,7 @@ struct Batch {
     bytes: usize,
 }
 
-impl Gather {
+impl Batcher {
     /// Creates a batcher with at most `batch_max` units per batch.
     pub(super) fn new(batch_max: usize) -> Self {
         Self { waiting: BTreeMap::new(), units: 0, held_bytes: 0, batch_max }
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     fn rows(first: u64) -> Rows {
-        Rows { first, end: Spot::default(), lines: Vec::new(), bytes: 1 }
+        Rows { first, end: FilePosition::default(), lines: Vec::new(), bytes: 1 }
     }
 
     fn firsts(batch: Option<Vec<Rows>>) -> Option<Vec<u64>> {
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn units_of_the_same_replicas_go_together_in_order() {
-        let mut gather = Gather::new(3);
+        let mut gather = Batcher::new(3);
         let [a, b] = [1, 2].map(|node| vec![Uuid::from_u128(node)]);
         for (first, replicas) in [(0, &a), (1, &b), (2, &a), (3, &b)] {
             assert_eq!(gather.put(replicas, rows(first)), None);
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn large_units_go_in_small_batches_and_hold_others_up_until_they_are_done() {
-        let mut gather = Gather::new(1_000);
+        let mut gather = Batcher::new(1_000);
         let large = |first| Rows { bytes: BATCH_BYTES / 2, ..rows(first) };
         let mut under_way = Vec::new();
         while !gather.is_full() {
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn what_waits_is_bounded() {
-        let mut gather = Gather::new(2);
+        let mut gather = Batcher::new(2);
         for node in 0..2 * BATCHES_MAX as u64 {
             assert!(!gather.is_full());
             gather.put(&[Uuid::from_u128(node.into())], rows(node));

@@ -14,16 +14,16 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use super::CopyError;
 use super::feed::{Content, Feed, Line, Unit};
 use super::form::CopyCommand;
-use super::gather::{Gather, Rows};
+use super::gather::{Batcher, Rows};
 use super::header;
 use super::input::Input;
-use super::late::Late;
+use super::late::DuplicateCheck;
 use super::ledger::{Ledger, Outcome};
 use super::options::Options;
 use super::progress::{Progress, Rate};
 use super::retry::Retries;
 use super::table::Table;
-use super::target::{Doubt, Target, Written};
+use super::target::{PriorWrites, Target, UnitOutcome};
 
 /// How long to wait when the rate limit is reached or the input stalls.
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
@@ -82,10 +82,11 @@ async fn run(
     ledger: &mut Ledger,
     options: &Options,
     progress: &Progress,
-) -> Result<(u64, Late), CopyError> {
-    let mut gather = Gather::new(if target.takes_batches() { options.batch_rows.get() } else { 1 });
+) -> Result<(u64, DuplicateCheck), CopyError> {
+    let mut gather =
+        Batcher::new(if target.takes_batches() { options.batch_rows.get() } else { 1 });
     let mut under_way = FuturesUnordered::new();
-    let mut late = Late::default();
+    let mut late = DuplicateCheck::default();
     let (mut fed, mut rows, mut is_fed) = (ledger.spot().rows, 0, false);
     loop {
         let has_room = under_way.len() < options.requests_max.get();
@@ -117,7 +118,7 @@ async fn run(
         };
         if let Some(batch) = batch {
             let doubt = batch.iter().map(|rows| ledger.doubt(rows)).max();
-            under_way.push(write(target, batch, doubt.unwrap_or(Doubt::None)));
+            under_way.push(write(target, batch, doubt.unwrap_or(PriorWrites::None)));
         }
         progress.at(ledger.spot().bytes, rows);
     }
@@ -135,7 +136,7 @@ fn is_paced(options: &Options, rows: u64, progress: &Progress) -> bool {
 fn take(
     target: &Target<'_>,
     ledger: &mut Ledger,
-    gather: &mut Gather,
+    gather: &mut Batcher,
     unit: Unit,
 ) -> Result<Option<Vec<Rows>>, CopyError> {
     let Unit { first, end, content } = unit;
@@ -152,7 +153,11 @@ fn take(
     }
 }
 
-async fn write(target: &Target<'_>, batch: Vec<Rows>, doubt: Doubt) -> Vec<(Rows, Written)> {
+async fn write(
+    target: &Target<'_>,
+    batch: Vec<Rows>,
+    doubt: PriorWrites,
+) -> Vec<(Rows, UnitOutcome)> {
     let written = if target.takes_batches() {
         let units: Vec<&[Line]> = batch.iter().map(|rows| &*rows.lines).collect();
         target.write_all(&units).await
@@ -164,9 +169,9 @@ async fn write(target: &Target<'_>, batch: Vec<Rows>, doubt: Doubt) -> Vec<(Rows
 
 fn settle(
     ledger: &mut Ledger,
-    gather: &mut Gather,
-    late: &mut Late,
-    done: Vec<(Rows, Written)>,
+    gather: &mut Batcher,
+    late: &mut DuplicateCheck,
+    done: Vec<(Rows, UnitOutcome)>,
 ) -> Result<(), CopyError> {
     for (rows, written) in done {
         for (place, reason) in &written.failed {

@@ -18,7 +18,7 @@ use super::CopyError;
 use super::csv::Field;
 use super::encoding::{self, Reading};
 use super::error::of_file;
-use super::frontier::Spot;
+use super::frontier::FilePosition;
 use super::record::{Found, Layout};
 
 /// How much is read at a time.
@@ -40,7 +40,7 @@ pub(super) struct Record {
     pub(super) text: Vec<u8>,
     pub(super) fields: Vec<Field>,
     /// Where it ends.
-    pub(super) end: Spot,
+    pub(super) end: FilePosition,
 }
 
 /// A source of records.
@@ -52,7 +52,7 @@ pub(super) struct Input {
     buffer: Vec<u8>,
     at: usize,
     /// The file position of `at`.
-    spot: Spot,
+    spot: FilePosition,
     is_end: bool,
     /// The decoder, if the file is not UTF-8. Positions then refer to the decoded text.
     reading: Option<Reading>,
@@ -80,7 +80,7 @@ impl Input {
     }
 
     fn new(name: String, from: From) -> Self {
-        let spot = Spot::default();
+        let spot = FilePosition::default();
         let (buffer, reading) = (Vec::new(), None);
         Self { name, from, buffer, at: 0, spot, is_end: false, reading, skipping: 0 }
     }
@@ -109,12 +109,12 @@ impl Input {
     }
 
     /// Returns the position of the next record, or of blank lines before it.
-    pub(super) fn spot(&self) -> Spot {
+    pub(super) fn spot(&self) -> FilePosition {
         self.spot
     }
 
     /// Seeks to the start of a record.
-    pub(super) fn go_to(&mut self, spot: Spot) -> Result<(), CopyError> {
+    pub(super) fn go_to(&mut self, spot: FilePosition) -> Result<(), CopyError> {
         if let From::File(file) = &mut self.from {
             let begin = match &mut self.reading {
                 Some(reading) => {

@@ -15,12 +15,12 @@ const BYTES_MAX: usize = 16 << 20;
 
 /// The rows to check.
 #[derive(Debug, Default)]
-pub(super) struct Late {
+pub(super) struct DuplicateCheck {
     rows: Vec<Rows>,
     bytes: usize,
 }
 
-impl Late {
+impl DuplicateCheck {
     /// Stores rows, up to the memory limit.
     pub(super) fn put(&mut self, rows: Rows) {
         if self.bytes + rows.bytes <= BYTES_MAX {

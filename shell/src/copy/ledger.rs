@@ -21,13 +21,13 @@ use super::CopyError;
 use super::failures::{self, Failures};
 use super::feed::Begin;
 use super::form::CopyCommand;
-use super::frontier::{Frontier, Spot};
+use super::frontier::{FilePosition, Frontier};
 use super::gather::Rows;
 use super::progress::{now, wall_us};
 use super::record::Layout;
 use super::state::StateFile;
 use super::table::Table;
-use super::target::{Doubt, Written};
+use super::target::{PriorWrites, UnitOutcome};
 use crate::screen::note;
 
 /// The longest time between checkpoints while the import makes progress.
@@ -53,8 +53,8 @@ pub(super) struct Outcome {
 
 /// The checkpoint on disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Mark {
-    spot: Spot,
+struct Checkpoint {
+    spot: FilePosition,
     /// How many rows after `spot` may already be written.
     unsure_rows: u64,
     /// Rows after `spot` that are in the error file.
@@ -81,7 +81,7 @@ pub(super) struct Ledger {
     pub(super) outcome: Outcome,
     /// The state file, if the input can be resumed.
     state: Option<StateFile>,
-    saved: (Instant, Spot),
+    saved: (Instant, FilePosition),
     chunk_rows: u64,
     file_bytes: u64,
     began_us: i64,
@@ -98,7 +98,7 @@ impl Ledger {
         copy: &CopyCommand,
         table: &Table,
         layout: Layout,
-        first: Spot,
+        first: FilePosition,
         file_len: Option<u64>,
         is_empty: bool,
     ) -> Result<Self, CopyError> {
@@ -149,7 +149,7 @@ impl Ledger {
     }
 
     /// Returns the position up to which all rows are done.
-    pub(super) fn spot(&self) -> Spot {
+    pub(super) fn spot(&self) -> FilePosition {
         self.frontier.spot()
     }
 
@@ -165,13 +165,13 @@ impl Ledger {
     }
 
     /// Returns whether and why these rows may already be in the table.
-    pub(super) fn doubt(&self, rows: &Rows) -> Doubt {
+    pub(super) fn doubt(&self, rows: &Rows) -> PriorWrites {
         if rows.first < self.unsure_until || rows.lines.iter().any(|row| row.was_refused) {
-            Doubt::Unanswered
+            PriorWrites::Unanswered
         } else if self.was_empty {
-            Doubt::None
+            PriorWrites::None
         } else {
-            Doubt::Old
+            PriorWrites::Old
         }
     }
 
@@ -179,7 +179,7 @@ impl Ledger {
     pub(super) fn refused(
         &mut self,
         row: u64,
-        end: Spot,
+        end: FilePosition,
         text: &[u8],
         reason: &str,
     ) -> Result<(), CopyError> {
@@ -209,7 +209,7 @@ impl Ledger {
     }
 
     /// Adds the outcome of a unit to the counts.
-    pub(super) fn written(&mut self, written: &Written) {
+    pub(super) fn written(&mut self, written: &UnitOutcome) {
         self.outcome.written += written.rows as u64;
         self.outcome.there += written.there as u64;
         self.outcome.beside += u64::from(written.is_beside);
@@ -217,7 +217,7 @@ impl Ledger {
     }
 
     /// Marks the rows from `first` up to `end` as done.
-    pub(super) fn done(&mut self, first: u64, end: Spot) -> Result<(), CopyError> {
+    pub(super) fn done(&mut self, first: u64, end: FilePosition) -> Result<(), CopyError> {
         self.frontier.done(first, end);
         let (at, saved) = (self.frontier.spot().rows, self.saved.1.rows);
         let is_late = at > saved && self.saved.0.elapsed() >= SAVE_EVERY;
@@ -229,7 +229,7 @@ impl Ledger {
         self.beyond_failed = self.beyond_failed.split_off(&spot.rows);
         if let Some(state) = &self.state {
             self.failures.sync()?;
-            state.save(&Mark {
+            state.save(&Checkpoint {
                 spot,
                 unsure_rows: self.unsure_rows(),
                 failed: self.beyond_failed.clone(),
@@ -286,13 +286,13 @@ fn earlier(
     state: Option<&StateFile>,
     resume: Option<bool>,
     file_bytes: u64,
-) -> Result<Option<Mark>, CopyError> {
+) -> Result<Option<Checkpoint>, CopyError> {
     let Some(state) = state else { return Ok(None) };
     match resume {
         None if state.exists() => Err(CopyError::Begun { state: state.shown() }),
         None | Some(false) => state.remove().map(|()| None),
         Some(true) => {
-            let mark: Option<Mark> = state.load()?;
+            let mark: Option<Checkpoint> = state.load()?;
             match mark {
                 Some(mark) if mark.file_bytes != file_bytes => {
                     Err(state.other("the file's length has changed".to_owned()))

@@ -9,7 +9,7 @@ use encoding_rs::{Encoding, UTF_8};
 
 use super::csv::Dialect;
 use super::encoding;
-use super::form::Way;
+use super::form::Direction;
 use super::spelling::Spelling;
 
 /// The file format.
@@ -161,7 +161,7 @@ const WITHOUT_EFFECT: [&str; 5] =
     ["NUMPROCESSES", "REPORTFREQUENCY", "PAGETIMEOUT", "MINBATCHSIZE", "PREPAREDSTATEMENTS"];
 
 fn known(way: &str) -> Vec<&'static str> {
-    let own = if way == Way::To.word() { &OF_TO[..] } else { &OF_FROM[..] };
+    let own = if way == Direction::To.word() { &OF_TO[..] } else { &OF_FROM[..] };
     COMMON.iter().chain(own).copied().collect()
 }
 
@@ -184,7 +184,7 @@ const BATCH_ROWS_MAX: usize = 1_000;
 impl Options {
     /// Builds the options from upper-case names and their values. All others keep their defaults.
     pub(super) fn new(
-        way: Way,
+        way: Direction,
         file: Option<&Path>,
         given: Vec<(String, String)>,
     ) -> Result<Self, OptionError> {
@@ -197,7 +197,7 @@ impl Options {
             if seen.contains(&name) {
                 return Err(OptionError::Twice { name });
             }
-            options.set(&Given { name: &name, value: &value })?;
+            options.set(&RawOption { name: &name, value: &value })?;
             if OF_ROWS.contains(&&*name) {
                 let value = value.replace('\'', "''");
                 write!(options.again, " AND {name} = '{value}'")
@@ -210,13 +210,13 @@ impl Options {
             options.again.push_str(" AND FORMAT = 'jsonl'");
         }
         options.check(file)?;
-        if way == Way::To && options.encoding.is_some() {
+        if way == Direction::To && options.encoding.is_some() {
             return Err(OptionError::Together { why: "COPY TO writes UTF-8 only" });
         }
         Ok(options)
     }
 
-    fn defaults(way: Way, file: Option<&Path>) -> Self {
+    fn defaults(way: Direction, file: Option<&Path>) -> Self {
         let is_jsonl = file.and_then(Path::extension).is_some_and(|it| it == "jsonl");
         Self {
             format: if is_jsonl { FileFormat::Jsonl } else { FileFormat::Csv },
@@ -227,7 +227,7 @@ impl Options {
             siblings: false,
             resume: None,
             attempts_max: ATTEMPTS,
-            requests_max: if way == Way::To { PAGES_UNDER_WAY } else { WRITES_UNDER_WAY },
+            requests_max: if way == Direction::To { PAGES_UNDER_WAY } else { WRITES_UNDER_WAY },
             page_rows: PAGE_ROWS,
             begin_token: i64::MIN,
             end_token: i64::MAX,
@@ -245,7 +245,7 @@ impl Options {
         }
     }
 
-    fn set(&mut self, given: &Given<'_>) -> Result<(), OptionError> {
+    fn set(&mut self, given: &RawOption<'_>) -> Result<(), OptionError> {
         match given.name {
             "FORMAT" => self.format = given.format()?,
             "SIBLINGS" => self.siblings = given.boolean()?,
@@ -314,12 +314,12 @@ impl Options {
 }
 
 /// An option's name and unparsed value.
-struct Given<'a> {
+struct RawOption<'a> {
     name: &'a str,
     value: &'a str,
 }
 
-impl Given<'_> {
+impl RawOption<'_> {
     fn wanted(&self, wanted: &'static str) -> OptionError {
         let (name, value) = (self.name.to_owned(), self.value.to_owned());
         OptionError::Value { name, wanted, value }
@@ -411,26 +411,26 @@ impl Given<'_> {
 mod tests {
     use super::*;
 
-    fn options(way: Way, given: &[(&str, &str)]) -> Result<Options, OptionError> {
+    fn options(way: Direction, given: &[(&str, &str)]) -> Result<Options, OptionError> {
         let given = given.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Options::new(way, Some(Path::new("f.csv")), given.collect())
     }
 
     #[test]
     fn an_unknown_option_is_told_which_there_are() {
-        let error = options(Way::To, &[("TTL", "1")]).unwrap_err().to_string();
+        let error = options(Direction::To, &[("TTL", "1")]).unwrap_err().to_string();
         assert!(
             error.starts_with("COPY TO has no option TTL; valid options are FORMAT, "),
             "{error}"
         );
         assert!(error.contains("ENDTOKEN") && !error.contains("ERRFILE"), "{error}");
-        let error = options(Way::From, &[("PAGESIZE", "1")]).unwrap_err().to_string();
+        let error = options(Direction::From, &[("PAGESIZE", "1")]).unwrap_err().to_string();
         assert!(error.contains("ERRFILE") && !error.contains("ENDTOKEN"), "{error}");
     }
 
     #[test]
     fn every_option_that_is_known_can_be_set() {
-        for way in [Way::To, Way::From] {
+        for way in [Direction::To, Direction::From] {
             for name in known(way.word()) {
                 let value = match name {
                     "FORMAT" => "jsonl",
@@ -451,7 +451,7 @@ mod tests {
 
     #[test]
     fn a_copy_of_the_error_file_needs_what_rows_mean() {
-        let again = |given: &[(&str, &str)]| options(Way::From, given).unwrap().again;
+        let again = |given: &[(&str, &str)]| options(Direction::From, given).unwrap().again;
         assert_eq!(again(&[("HEADER", "true"), ("SKIPROWS", "2"), ("ENCODING", "cp1252")]), "");
         assert_eq!(
             again(&[("DELIMITER", ";"), ("FORMAT", "csv"), ("THOUSANDSSEP", "'"), ("TTL", "5")]),
@@ -483,15 +483,16 @@ mod tests {
             ("DELIMITER", "\"", "DELIMITER must differ from QUOTE and ESCAPE"),
             ("NULL", "a,b", "NULL must not contain DELIMITER, QUOTE, ESCAPE or a line break"),
         ] {
-            assert_eq!(options(Way::From, &[(name, value)]).unwrap_err().to_string(), error);
+            assert_eq!(options(Direction::From, &[(name, value)]).unwrap_err().to_string(), error);
         }
-        let twice = options(Way::From, &[("TTL", "1"), ("TTL", "2")]).unwrap_err();
+        let twice = options(Direction::From, &[("TTL", "1"), ("TTL", "2")]).unwrap_err();
         assert_eq!(twice.to_string(), "TTL is given twice");
     }
 
     #[test]
     fn a_file_says_by_its_name_that_it_has_json() {
-        let of = |file: &str| Options::new(Way::To, Some(Path::new(file)), vec![]).unwrap().format;
+        let of =
+            |file: &str| Options::new(Direction::To, Some(Path::new(file)), vec![]).unwrap().format;
         assert_eq!(of("a.jsonl"), FileFormat::Jsonl);
         assert_eq!(of("a.json.csv"), FileFormat::Csv);
     }
@@ -499,7 +500,7 @@ mod tests {
     #[test]
     fn standard_output_cannot_be_gone_on_with() {
         let resume = vec![("RESUME".to_owned(), "true".to_owned())];
-        let error = Options::new(Way::To, None, resume).unwrap_err();
+        let error = Options::new(Direction::To, None, resume).unwrap_err();
         assert_eq!(error, OptionError::Together { why: "RESUME needs a file" });
     }
 }

@@ -45,7 +45,7 @@ struct Siblings {
 
 /// Whether rows may already be in the table before they are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Doubt {
+pub(super) enum PriorWrites {
     /// They are not.
     None,
     /// They may be, from acknowledged writes.
@@ -56,7 +56,7 @@ pub(super) enum Doubt {
 
 /// The outcome of writing a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Written {
+pub(super) struct UnitOutcome {
     /// How many rows were written.
     pub(super) rows: usize,
     /// How many were already in the table.
@@ -130,7 +130,7 @@ impl<'a> Target<'a> {
     }
 
     /// Writes units as one batch. If the batch is rejected, writes them one by one.
-    pub(super) async fn write_all(&self, units: &[&[Line]]) -> Vec<Written> {
+    pub(super) async fn write_all(&self, units: &[&[Line]]) -> Vec<UnitOutcome> {
         let sent = self.retries.of(|| {
             let rows = units.iter().flat_map(|rows| *rows).map(|row| self.values(row));
             self.session.execute_rows(&self.insert, rows.collect())
@@ -141,30 +141,30 @@ impl<'a> Target<'a> {
             Err(_) => return self.write_each(units).await,
         };
         let outcome = |rows: &&[Line]| match &error {
-            None => Written { rows: rows.len(), ..Written::default() },
+            None => UnitOutcome { rows: rows.len(), ..UnitOutcome::default() },
             Some(why) => {
                 let failed = (0..rows.len()).map(|row| (row, why.clone())).collect();
-                Written { failed, ..Written::default() }
+                UnitOutcome { failed, ..UnitOutcome::default() }
             }
         };
         units.iter().map(outcome).collect()
     }
 
-    async fn write_each(&self, units: &[&[Line]]) -> Vec<Written> {
+    async fn write_each(&self, units: &[&[Line]]) -> Vec<UnitOutcome> {
         let mut written = Vec::new();
         for rows in units {
-            written.push(self.write(rows, Doubt::None).await);
+            written.push(self.write(rows, PriorWrites::None).await);
         }
         written
     }
 
     /// Writes those rows of a unit that are not yet in the table.
-    pub(super) async fn write(&self, rows: &[Line], doubt: Doubt) -> Written {
+    pub(super) async fn write(&self, rows: &[Line], doubt: PriorWrites) -> UnitOutcome {
         let mut work = Work::new(self, rows, doubt);
         work.run().await;
-        let Written { rows: written, failed, .. } = &work.written;
+        let UnitOutcome { rows: written, failed, .. } = &work.written;
         let there = (rows.len() - failed.len()).saturating_sub(*written);
-        Written { there, ..work.written }
+        UnitOutcome { there, ..work.written }
     }
 
     /// Reads the live versions of a row, with the file's columns.
@@ -175,13 +175,13 @@ impl<'a> Target<'a> {
         &self,
         siblings: &Siblings,
         row: &Line,
-        doubt: Doubt,
+        doubt: PriorWrites,
     ) -> Result<Answer, ExecuteError> {
         let key = self.key.iter().map(|place| row.values[*place].clone()).collect();
         let request = siblings.select.bind_raw(key).map_err(|error| unsent(&error))?.idempotent();
         let request = match doubt {
-            Doubt::Unanswered => request.at(Consistency::All),
-            Doubt::Old | Doubt::None => request.at(seeing(self.session.consistency())),
+            PriorWrites::Unanswered => request.at(Consistency::All),
+            PriorWrites::Old | PriorWrites::None => request.at(seeing(self.session.consistency())),
         };
         self.session.execute(request).await
     }
@@ -215,7 +215,7 @@ impl<'a> Target<'a> {
     /// Whether some row of a unit has more live copies than the file has.
     pub(super) async fn is_doubled(&self, rows: &[Line]) -> Result<bool, ExecuteError> {
         let Some(siblings) = &self.siblings else { return Ok(false) };
-        let ask = || self.living(siblings, &rows[0], Doubt::Unanswered);
+        let ask = || self.living(siblings, &rows[0], PriorWrites::Unanswered);
         let living = self.retries.of(ask).await?.rows;
         let (_, left) = self.pair(rows, 0..rows.len(), &living);
         Ok(left.iter().any(|version| rows.iter().any(|row| self.is_equal(version, row))))
@@ -246,20 +246,20 @@ struct Work<'a> {
     /// The indexes of the rows that remain to be written. The next one is last.
     missing: Vec<usize>,
     /// Whether the table may have rows of this unit that have not been looked up.
-    doubt: Doubt,
+    doubt: PriorWrites,
     /// The context that the next write carries.
     context: Option<Bytes>,
     /// Whether a write got no response and may still be applied.
     may_come_late: bool,
-    written: Written,
+    written: UnitOutcome,
 }
 
 impl<'a> Work<'a> {
-    fn new(target: &'a Target<'a>, rows: &'a [Line], doubt: Doubt) -> Self {
+    fn new(target: &'a Target<'a>, rows: &'a [Line], doubt: PriorWrites) -> Self {
         // SELECT lists the newest version first, so writing in reverse preserves the order.
         let missing = (0..rows.len()).collect();
-        let context = rows[0].context.clone().filter(|_| doubt > Doubt::None);
-        let written = Written::default();
+        let context = rows[0].context.clone().filter(|_| doubt > PriorWrites::None);
+        let written = UnitOutcome::default();
         Self { target, rows, missing, doubt, context, may_come_late: false, written }
     }
 
@@ -281,8 +281,8 @@ impl<'a> Work<'a> {
 
     fn give_up(&mut self, error: &ExecuteError) {
         let unknown = match self.doubt {
-            Doubt::Unanswered => " (the row may have been written)",
-            Doubt::Old | Doubt::None => "",
+            PriorWrites::Unanswered => " (the row may have been written)",
+            PriorWrites::Old | PriorWrites::None => "",
         };
         let why = format!("{error}{unknown}");
         self.written.failed.extend(self.missing.drain(..).map(|row| (row, why.clone())));
@@ -291,7 +291,7 @@ impl<'a> Work<'a> {
     /// Reads the live versions and recomputes which rows are missing.
     async fn look(&mut self) -> Result<(), ExecuteError> {
         let Some(siblings) = &self.target.siblings else { return Ok(()) };
-        if self.doubt == Doubt::None {
+        if self.doubt == PriorWrites::None {
             return Ok(());
         }
         let living = self.target.living(siblings, &self.rows[0], self.doubt).await?.rows;
@@ -300,7 +300,7 @@ impl<'a> Work<'a> {
         if living.is_empty() {
             self.context = None; // There is nothing to replace.
         }
-        self.doubt = Doubt::None;
+        self.doubt = PriorWrites::None;
         Ok(())
     }
 
@@ -323,7 +323,7 @@ impl<'a> Work<'a> {
                     self.written.rows += 1;
                     self.written.is_again |= self.may_come_late;
                     if context.is_some() {
-                        self.doubt = Doubt::Old;
+                        self.doubt = PriorWrites::Old;
                         return Err(Halt::Look);
                     }
                 }
@@ -334,7 +334,7 @@ impl<'a> Work<'a> {
                 Err(error) if may_pass(&error) => {
                     self.context = context;
                     if error.may_have_applied() {
-                        self.doubt = Doubt::Unanswered;
+                        self.doubt = PriorWrites::Unanswered;
                         self.may_come_late = true;
                     }
                     return Err(Halt::Later(error));

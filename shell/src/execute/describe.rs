@@ -11,9 +11,9 @@ use std::fmt::Write as _;
 use driver::{Answer, Request, Row};
 use types::Value;
 
-use super::statement::heard;
+use super::statement::report_metadata;
 use super::{Shell, ShellError};
-use crate::command::{Pattern, Sought, unquoted};
+use crate::command::{Pattern, SearchTarget, unquoted};
 use crate::print::{Format, Page, Printer, harmless_lines};
 
 /// The width of name lists if the terminal width is unknown.
@@ -29,23 +29,23 @@ impl Shell {
         let request = Request::from(text).idempotent();
         let answered = self.session.execute(request).await.map_err(ShellError::from);
         let answer = answered.map_err(|error| error.within(text))?;
-        heard(&answer, &mut self.home);
+        report_metadata(&answer, &mut self.home);
         self.show_described(&answer, answer.columns.len())
     }
 
     /// Prints the keyspaces, tables or table definitions whose names match a pattern.
     pub(super) async fn find(
         &mut self,
-        sought: Sought,
+        sought: SearchTarget,
         pattern: &Pattern,
     ) -> Result<(), ShellError> {
         // DESCRIBE TABLES lists only the current keyspace, but the full schema has all of them.
         let request = Request::from("DESCRIBE FULL SCHEMA").idempotent();
         let mut answer = self.session.execute(request).await?;
-        heard(&answer, &mut self.home);
-        let is_named = sought == Sought::Keyspaces || pattern.has_keyspace();
+        report_metadata(&answer, &mut self.home);
+        let is_named = sought == SearchTarget::Keyspaces || pattern.has_keyspace();
         let used = self.session.keyspace().filter(|_| !is_named);
-        let kind = if sought == Sought::Keyspaces { "keyspace" } else { "table" };
+        let kind = if sought == SearchTarget::Keyspaces { "keyspace" } else { "table" };
         answer.rows.retain(|row| {
             let [keyspace, name] =
                 ["keyspace_name", "name"].map(|column| unquoted(&text(row, column)));
@@ -56,7 +56,7 @@ impl Shell {
         if answer.rows.is_empty() {
             return Err(ShellError::NothingFits { kind });
         }
-        let width = if sought == Sought::Definitions { answer.columns.len() } else { NAMES };
+        let width = if sought == SearchTarget::Definitions { answer.columns.len() } else { NAMES };
         self.show_described(&answer, width)
     }
 

@@ -98,7 +98,7 @@ impl Reader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::print::{Cell, Format, Line, Look};
+    use crate::print::{Cell, DisplayOptions, Format, Line};
     use types::Value;
 
     /// Returns these choices, and then always `Turn::Next`.
@@ -135,7 +135,8 @@ mod tests {
         let answers = Answers(vec![Turn::Stop, Turn::Find("milk".to_owned())]);
         let mut pause: Option<Box<dyn Pause>> = Some(Box::new(answers));
         let size = PageSize { rows: 2.try_into().unwrap(), asks: true };
-        let (mut reader, mut printer) = (Reader::default(), Printer::new(Format::Csv, Look::PLAIN));
+        let (mut reader, mut printer) =
+            (Reader::default(), Printer::new(Format::Csv, DisplayOptions::PLAIN));
         let mut shown = String::new();
         for values in [["tea", "milk"], ["rice", "corn"], ["oats", "Milk"], ["salt", "tea"]] {
             shown += &reader.page(page(values), &mut printer);

@@ -4,7 +4,7 @@ use driver::Request;
 use sql::{Name, Qualified};
 use types::Value;
 
-use super::statement::heard;
+use super::statement::report_metadata;
 use super::{Shell, ShellError};
 use crate::causal::SiblingsTable;
 use crate::command::{Show, terms};
@@ -41,7 +41,7 @@ impl Shell {
     async fn show_version(&mut self) -> Result<(), ShellError> {
         let request = Request::from("SELECT * FROM system.local").idempotent();
         let answer = self.session.execute(request).await?;
-        heard(&answer, &mut self.home);
+        report_metadata(&answer, &mut self.home);
         self.output.data(&format!("starling shell {}\n", self.version))?;
         for column in
             ["starling_version", "release_version", "cql_version", "native_protocol_version"]
@@ -57,7 +57,7 @@ impl Shell {
     async fn show_host(&mut self) -> Result<(), ShellError> {
         let request = Request::from("SELECT cluster_name FROM system.local").idempotent();
         let answer = self.session.execute(request).await?;
-        heard(&answer, &mut self.home);
+        report_metadata(&answer, &mut self.home);
         let cluster = self.session.cluster_name();
         let (address, host) = (answer.coordinator.address, answer.coordinator.host);
         Ok(self.output.data(&format!("connected to {cluster} at {address} (host id {host})\n"))?)

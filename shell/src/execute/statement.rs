@@ -9,9 +9,11 @@ use sql::{Batch, Qualified, Statement};
 
 use super::paging::Reader;
 use super::{Shell, ShellError};
-use crate::causal::{Read, Reading, Recall, RowName, Seen, Writing, add_context, table_in_batch};
-use crate::clock::{Spelled, now};
-use crate::print::{Expand, Format, Line, Look, Page, Printer, count_of_rows};
+use crate::causal::{
+    Read, Recall, RewrittenSelect, RewrittenWrite, RowName, Seen, add_context, table_in_batch,
+};
+use crate::clock::{HumanDuration, now};
+use crate::print::{DisplayOptions, Expand, Format, Line, Page, Printer, count_of_rows};
 use crate::screen::note;
 
 /// The maximum number of traces shown for one statement. Each page has a separate trace.
@@ -31,7 +33,7 @@ pub(super) struct Done {
 impl Done {
     /// Handles a response's metadata: its coordinator, warnings and trace id.
     fn take(&mut self, answer: &Answer, home: &mut Option<Coordinator>) {
-        heard(answer, home);
+        report_metadata(answer, home);
         if let Some(trace) = answer.trace.filter(|_| self.traces.len() < TRACES_MAX) {
             self.traces.push(trace.to_string());
         }
@@ -59,7 +61,7 @@ impl Shell {
         expand: Expand,
     ) -> Result<(), ShellError> {
         let begun = now();
-        let done = self.carry_out(text, is_causal, expand).await;
+        let done = self.dispatch(text, is_causal, expand).await;
         let done = done.map_err(|error| error.within(text))?;
         self.foot(&done, begun.elapsed())?;
         for trace in &done.traces {
@@ -68,7 +70,7 @@ impl Shell {
         Ok(())
     }
 
-    async fn carry_out(
+    async fn dispatch(
         &mut self,
         text: &str,
         is_causal: bool,
@@ -84,12 +86,12 @@ impl Shell {
             _ => None,
         };
         match (&statement, table) {
-            (Statement::Select(select), Some(table)) => match Reading::of(select, &table) {
+            (Statement::Select(select), Some(table)) => match RewrittenSelect::of(select, &table) {
                 Some(reading) => self.read(text, &reading, expand).await,
                 None => self.send(Request::from(text).idempotent()).await,
             },
             (Statement::Select(_), None) => self.send(Request::from(text).idempotent()).await,
-            (_, Some(table)) => match Writing::of(&statement, &table) {
+            (_, Some(table)) => match RewrittenWrite::of(&statement, &table) {
                 Some(writing) => self.write(&writing).await,
                 None => self.send(text.into()).await,
             },
@@ -143,12 +145,12 @@ impl Shell {
     async fn read(
         &mut self,
         text: &str,
-        reading: &Reading,
+        reading: &RewrittenSelect,
         expand: Expand,
     ) -> Result<Done, ShellError> {
         let request = self.told(Request::from(reading.text.as_str()).idempotent());
         let mut pages = self.session.pages(request);
-        let mut printer = Printer::new(self.format, Look { expand, ..self.look() });
+        let mut printer = Printer::new(self.format, DisplayOptions { expand, ..self.look() });
         let (mut done, mut reader) = (Done::default(), Reader::default());
         loop {
             let answer = match pages.next().await {
@@ -178,7 +180,7 @@ impl Shell {
     }
 
     /// Sends a single-row write with its stored context, and reports the row's resulting siblings.
-    async fn write(&mut self, writing: &Writing) -> Result<Done, ShellError> {
+    async fn write(&mut self, writing: &RewrittenWrite) -> Result<Done, ShellError> {
         let used = self.recalled(writing);
         let sent = writing.text(used.as_ref().map(|seen| &seen.context));
         let answer = match self.session.execute(self.told(sent.into())).await {
@@ -192,7 +194,7 @@ impl Shell {
         done.take(&answer, &mut self.home);
         if writing.is_shown {
             let mut printer = Printer::new(self.format, self.look());
-            let page = cut(&answer, Writing::shown(&answer), Writing::APPENDED);
+            let page = cut(&answer, RewrittenWrite::shown(&answer), RewrittenWrite::APPENDED);
             self.output.data(&printer.page(&page))?;
             done = done.with(&printer);
         }
@@ -212,7 +214,8 @@ impl Shell {
         for statement in &mut batch.statements {
             let table = table_in_batch(statement);
             let table = self.catalog.siblings_table(&self.session, table).await?;
-            let Some(writing) = table.and_then(|it| Writing::in_batch(statement, &it)) else {
+            let Some(writing) = table.and_then(|it| RewrittenWrite::in_batch(statement, &it))
+            else {
                 continue;
             };
             if let Some(seen) = self.recalled(&writing) {
@@ -243,7 +246,7 @@ impl Shell {
     }
 
     /// Returns the stored context to send with a write, if any.
-    fn recalled(&mut self, writing: &Writing) -> Option<Seen> {
+    fn recalled(&mut self, writing: &RewrittenWrite) -> Option<Seen> {
         if !writing.takes_context {
             return None;
         }
@@ -274,10 +277,10 @@ impl Shell {
     }
 
     /// Returns the current display settings.
-    pub(super) fn look(&self) -> Look {
+    pub(super) fn look(&self) -> DisplayOptions {
         let screen = self.output.screen;
         let is_watched = self.output.is_watched();
-        Look {
+        DisplayOptions {
             width: screen.width().filter(|_| is_watched),
             has_colours: screen.has_colours() && is_watched,
             expand: self.expand,
@@ -297,7 +300,7 @@ impl Shell {
             ));
         }
         let rows = done.rows.map(count_of_rows);
-        let took = Spelled(took);
+        let took = HumanDuration(took);
         let text = match (rows, self.timing) {
             (Some(rows), Some(false)) => format!("({rows})"),
             (Some(rows), _) => format!("({rows}, {took})"),
@@ -314,7 +317,7 @@ impl Shell {
 }
 
 /// Prints a response's warnings, and a notice if the coordinator has changed.
-pub(super) fn heard(answer: &Answer, home: &mut Option<Coordinator>) {
+pub(super) fn report_metadata(answer: &Answer, home: &mut Option<Coordinator>) {
     let now = answer.coordinator;
     if let Some(before) = home.replace(now).filter(|before| before.host != now.host) {
         let (before, now) = (before.address, now.address);

@@ -5,7 +5,7 @@ use comfy_table::{
     Table as Layout, TableStyle, Width,
 };
 
-use super::{Expand, Ink, Look, Page, harmless, is_number};
+use super::{DisplayOptions, Expand, Ink, Page, harmless, is_number};
 
 /// Bars between columns and a rule below the names.
 ///
@@ -112,7 +112,7 @@ impl Table {
 }
 
 /// Formats a page as a table. Returns `None` if it does not fit the screen.
-pub(super) fn rows(page: &Page, look: Look) -> Option<String> {
+pub(super) fn rows(page: &Page, look: DisplayOptions) -> Option<String> {
     let mark = page.has_siblings().then_some("");
     let names = page.columns.iter().map(|column| column.name.as_str()).chain(mark);
     let mut table = Table::new(names);

@@ -61,7 +61,7 @@ fn of_all_sorts() -> Page {
 }
 
 fn printed(format: Format, page: &Page) -> String {
-    Printer::new(format, Look::PLAIN).page(page)
+    Printer::new(format, DisplayOptions::PLAIN).page(page)
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn later_pages_go_on_where_the_first_ended() {
         (page(vec![vec![number(1), text("a")]]), page(vec![vec![number(2), text("b")]]));
     let none = page(Vec::new());
     let print = |format| {
-        let mut printer = Printer::new(format, Look::PLAIN);
+        let mut printer = Printer::new(format, DisplayOptions::PLAIN);
         let text = [&one, &two, &none].map(|page| printer.page(page)).concat();
         assert_eq!(printer.rows(), 2);
         text
@@ -167,7 +167,7 @@ fn no_rows_are_a_header_for_people_and_nothing_for_json() {
 
 /// What is printed on a screen of this width.
 fn on_screen(width: usize, expand: Expand, page: &Page) -> String {
-    let look = Look { width: Some(width), has_colours: false, expand };
+    let look = DisplayOptions { width: Some(width), has_colours: false, expand };
     Printer::new(Format::Table, look).page(page)
 }
 
@@ -187,7 +187,7 @@ fn a_table_fits_the_screen_or_turns_into_a_column_a_line() {
 
 #[test]
 fn pages_after_a_wide_one_are_printed_like_it() {
-    let look = Look { width: Some(20), has_colours: false, expand: Expand::Auto };
+    let look = DisplayOptions { width: Some(20), has_colours: false, expand: Expand::Auto };
     let mut printer = Printer::new(Format::Table, look);
     let wide = page(vec![vec![number(1), text(&"x".repeat(99))]]);
     assert!(printer.page(&wide).starts_with("@ row 1\n"));
@@ -196,7 +196,7 @@ fn pages_after_a_wide_one_are_printed_like_it() {
 
 #[test]
 fn colours_change_nothing_but_colours() {
-    let look = Look { width: None, has_colours: true, expand: Expand::Auto };
+    let look = DisplayOptions { width: None, has_colours: true, expand: Expand::Auto };
     for (format, page) in [
         (Format::Table, with_siblings()),
         (Format::Vertical, with_siblings()),

@@ -15,7 +15,7 @@ use crate::command::Command;
 use crate::complete::{complete, hint};
 use crate::print::Ink;
 
-use super::tab::Pace;
+use super::tab::KeyTiming;
 
 /// Longer entries get no highlighting, hints or completion, which would slow down every keystroke.
 /// Such entries are pasted rather than typed.
@@ -28,7 +28,7 @@ pub(super) struct Helper {
     /// The earlier lines of a multi-line statement.
     pub(super) begun: String,
     /// Keystroke timing, for paste detection.
-    pub(super) pace: Pace,
+    pub(super) pace: KeyTiming,
     has_colours: bool,
     history: HistoryHinter,
 }
@@ -39,7 +39,7 @@ impl Helper {
         Self {
             names: Names::default(),
             begun: String::new(),
-            pace: Pace::default(),
+            pace: KeyTiming::default(),
             has_colours,
             history: HistoryHinter::new(),
         }

@@ -17,7 +17,7 @@ const KEYS_MAX: u32 = 24;
 
 /// Keystroke timing, shared by the editor's helper and the Tab key handler.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Pace(Arc<Mutex<Run>>);
+pub(super) struct KeyTiming(Arc<Mutex<Run>>);
 
 /// A burst of keystrokes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -30,7 +30,7 @@ struct Run {
     is_continued: bool,
 }
 
-impl Pace {
+impl KeyTiming {
     /// Records the start of a line.
     pub(super) fn line(&self, is_continued: bool) {
         self.0.lock().expect("the lock is never poisoned").is_continued = is_continued;
@@ -58,7 +58,7 @@ impl Pace {
     }
 }
 
-impl ConditionalEventHandler for Pace {
+impl ConditionalEventHandler for KeyTiming {
     fn handle(
         &self,
         _: &Event,
@@ -77,7 +77,7 @@ mod tests {
 
     /// Whether a keystroke counts as pasted after `keys` others at intervals of `apart`.
     fn is_pasted(keys: u32, apart: Duration) -> bool {
-        let (pace, begun) = (Pace::default(), now());
+        let (pace, begun) = (KeyTiming::default(), now());
         (1..=keys).for_each(|key| pace.key(begun + apart * (key - 1), key as usize));
         pace.is_pasted(begun + apart * keys)
     }
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_later_line_is_indented() {
-        let pace = Pace::default();
+        let pace = KeyTiming::default();
         assert!(!pace.is_indent(""), "Tab lists what may begin");
         pace.line(true);
         assert!(pace.is_indent(" ") && !pace.is_indent(" sel"));

@@ -12,8 +12,8 @@ use crate::host::{Host, NODES, SEEDS};
 use crate::ledger::Ledger;
 use crate::members::Members;
 use crate::plan::Plan;
-use crate::record::Record;
-use crate::trouble::{SLOW_DISK, SLOWEST_DISK, Trouble, World};
+use crate::record::Tracer;
+use crate::trouble::{Disruption, SLOW_DISK, SLOWEST_DISK, World};
 
 /// Maximum pause between two faults.
 const PAUSE_MAX: Duration = Duration::from_millis(900);
@@ -56,14 +56,14 @@ pub(crate) struct Chaos {
     world: World,
     random: Random,
     next_at: Duration,
-    troubles: Vec<(Duration, Trouble)>,
+    troubles: Vec<(Duration, Disruption)>,
     losses: u32,
     members: Members,
     /// A snapshot of a node's disk, to which the disk will be rolled back.
-    earlier: Option<(u8, Earlier)>,
+    earlier: Option<(u8, DiskSnapshot)>,
     /// Whether a disk has been rolled back in this run.
     was_log_cut: bool,
-    parting: Option<Parting>,
+    parting: Option<IsolatedPair>,
     /// Number of faults injected so far.
     pub(crate) count: u32,
 }
@@ -74,7 +74,7 @@ impl Chaos {
         hosts: Vec<Rc<Host>>,
         fabric: Fabric,
         ledger: Rc<Ledger>,
-        record: Record,
+        record: Tracer,
     ) -> Self {
         let random = Random::seeded(!seed);
         let world = World { hosts, fabric, ledger, record, random: random.clone() };
@@ -104,11 +104,11 @@ impl Chaos {
             std::mem::take(&mut self.troubles).into_iter().partition(|(until, _)| *until <= now);
         self.troubles = rest;
         for (_, trouble) in due {
-            if let Trouble::Dying(node) = trouble {
+            if let Disruption::Dying(node) = trouble {
                 let lasts = self.random.up_to(DEAD_MAX);
                 self.troubles.push((now + lasts, self.world.cut_power(sim, node)));
             }
-            self.world.mend(sim, trouble);
+            self.world.heal(sim, trouble);
         }
         if now < self.next_at {
             return;
@@ -133,7 +133,7 @@ impl Chaos {
     /// Heals all faults.
     pub(crate) fn end(&mut self, sim: &mut Sim<'_>) {
         for (_, trouble) in std::mem::take(&mut self.troubles) {
-            self.world.mend(sim, trouble);
+            self.world.heal(sim, trouble);
         }
     }
 
@@ -195,8 +195,8 @@ impl Chaos {
     }
 
     /// Applies a fault to a node, unless the node is down.
-    fn if_up(&self, node: u8, act: impl FnOnce(&World) -> Trouble) -> Option<Trouble> {
-        let is_down = |(_, trouble): &(Duration, Trouble)| trouble.is_down(node);
+    fn if_up(&self, node: u8, act: impl FnOnce(&World) -> Disruption) -> Option<Disruption> {
+        let is_down = |(_, trouble): &(Duration, Disruption)| trouble.is_down(node);
         (!self.troubles.iter().any(is_down)).then(|| act(&self.world))
     }
 
@@ -242,18 +242,18 @@ impl Chaos {
         if let Some(trouble) = self.world.part(&[down, cut], now) {
             self.count += 1;
             self.troubles.push((now + PARTED_MAX, trouble));
-            let earlier = Earlier::of(&self.world, cut);
+            let earlier = DiskSnapshot::of(&self.world, cut);
             let defined = self.world.ledger.defined();
-            self.parting = Some(Parting { down, cut, earlier, since: now, defined });
+            self.parting = Some(IsolatedPair { down, cut, earlier, since: now, defined });
         }
     }
 
     /// Once the isolated pair has committed a metadata change or accepted rows, stops one node and
     /// truncates the WAL of the other. The remaining seed nodes must not choose a different value,
     /// and no read may miss the rows.
-    fn go_on_parting(&mut self, sim: &mut Sim<'_>, parting: Parting) {
+    fn go_on_parting(&mut self, sim: &mut Sim<'_>, parting: IsolatedPair) {
         let now = sim.elapsed();
-        let Parting { down, cut, earlier, since, defined } = &parting;
+        let IsolatedPair { down, cut, earlier, since, defined } = &parting;
         if self.troubles.is_empty() {
             self.was_log_cut = true;
             return;
@@ -319,13 +319,13 @@ impl Chaos {
 
     /// Crashes a node and truncates its WAL, at most once per run. The first call only takes the
     /// disk snapshot to roll back to.
-    fn cut_log(&mut self, sim: &mut Sim<'_>, node: u8) -> Option<Trouble> {
+    fn cut_log(&mut self, sim: &mut Sim<'_>, node: u8) -> Option<Disruption> {
         // If two nodes lose data, each may need the copies that the other lost.
         if self.was_log_cut || self.members.has_lost_disk {
             return None;
         }
         let Some((node, earlier)) = self.earlier.take() else {
-            self.earlier = Some((node, Earlier::of(&self.world, node)));
+            self.earlier = Some((node, DiskSnapshot::of(&self.world, node)));
             return None;
         };
         let may_cut =
@@ -339,13 +339,13 @@ impl Chaos {
 }
 
 /// A snapshot of a node's disk.
-struct Earlier {
+struct DiskSnapshot {
     disk: MemoryDisk,
     /// Number of disk replacements of the node when the snapshot was taken.
     new_disks: u32,
 }
 
-impl Earlier {
+impl DiskSnapshot {
     fn of(world: &World, node: u8) -> Self {
         let host = &world.hosts[usize::from(node)];
         Self { disk: host.disk().copy(), new_disks: host.new_disks() }
@@ -358,12 +358,12 @@ impl Earlier {
 }
 
 /// Two nodes that are isolated from the rest.
-struct Parting {
+struct IsolatedPair {
     /// The node that will be stopped.
     down: u8,
     /// The node whose WAL will be truncated, and the snapshot of its disk.
     cut: u8,
-    earlier: Earlier,
+    earlier: DiskSnapshot,
     since: Duration,
     /// Number of tables that clients had created when the isolation began.
     defined: usize,

@@ -8,7 +8,7 @@ use ring::HostId;
 use schema::{ClusterMetadata, Conflict, RowCopy, RowKey, Snapshot, TableId};
 use server::store::engine::Family;
 use server::store::memory::MemoryDisk;
-use tests::promise::Fate;
+use tests::promise::WriteOutcome;
 use tests::promise::replicas::{Copy, Difference, differences};
 
 use crate::host::{Host, NODES, address};
@@ -134,8 +134,8 @@ pub(crate) fn check_metadata(hosts: &[Rc<Host>], ledger: &Ledger) {
     let Some(metadata) = metadata(hosts) else { return };
     for (name, fate) in ledger.definitions.borrow().iter() {
         match (fate, metadata.table(KEYSPACE, name).is_some()) {
-            (Fate::Acknowledged, false) => ledger.is_wrong(format!("lost table {name}")),
-            (Fate::Refused, true) => ledger.is_wrong(format!("phantom table {name}")),
+            (WriteOutcome::Acknowledged, false) => ledger.is_wrong(format!("lost table {name}")),
+            (WriteOutcome::Refused, true) => ledger.is_wrong(format!("phantom table {name}")),
             _ => {}
         }
     }

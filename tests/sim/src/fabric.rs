@@ -24,13 +24,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use server::clock::Random;
 use server::network::{Connection, Listening, Network, PEER_SILENCE_MAX, Purpose};
-use tests::meddler::Meddling;
+use tests::meddler::FrameAction;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use turmoil::net::{TcpListener, TcpStream};
 
 use self::meddling::MeddlingReader;
-use crate::record::{Record, digest};
+use crate::record::{Tracer, digest};
 
 /// On an affected link, one message in this many is duplicated and another one is delayed.
 const MEDDLED_EVERY: usize = 4;
@@ -40,7 +40,7 @@ const MEDDLED_EVERY: usize = 4;
 pub(crate) struct Fabric {
     state: Arc<Mutex<State>>,
     random: Random,
-    record: Record,
+    record: Tracer,
 }
 
 #[derive(Default)]
@@ -88,7 +88,7 @@ impl fmt::Debug for Fabric {
 }
 
 impl Fabric {
-    pub(crate) fn new(seed: u64, record: Record) -> Self {
+    pub(crate) fn new(seed: u64, record: Tracer) -> Self {
         Self { state: Arc::default(), random: Random::seeded(seed.rotate_left(32)), record }
     }
 
@@ -105,7 +105,7 @@ impl Fabric {
     }
 
     /// Unblocks traffic from one host to another.
-    pub(crate) fn mend(&self, from: IpAddr, to: IpAddr, now: Duration) {
+    pub(crate) fn heal(&self, from: IpAddr, to: IpAddr, now: Duration) {
         if self.lock().cuts.remove(&(from, to)).is_some() {
             self.record.note_at(now, format_args!("mend {from}>{to}"));
             self.wake_all();
@@ -152,14 +152,14 @@ impl Fabric {
     }
 
     /// Decides what happens to the next message from one host to another.
-    fn meddling(&self, from: IpAddr, to: IpAddr) -> Meddling {
+    fn meddling(&self, from: IpAddr, to: IpAddr) -> FrameAction {
         if !self.lock().meddled.contains(&(from, to)) {
-            return Meddling::Pass;
+            return FrameAction::Pass;
         }
         match self.random.below(MEDDLED_EVERY) {
-            0 => Meddling::Repeat,
-            1 => Meddling::Hold,
-            _ => Meddling::Pass,
+            0 => FrameAction::Repeat,
+            1 => FrameAction::Hold,
+            _ => FrameAction::Pass,
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The statistics of one run, or the sum of many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Figures {
+pub(crate) struct RunStats {
     pub(crate) acknowledged: u32,
     pub(crate) statements: u32,
     pub(crate) faults: u32,
@@ -21,7 +21,7 @@ pub(crate) struct Figures {
     pub(crate) memory_mib: u64,
 }
 
-impl Figures {
+impl RunStats {
     /// Adds this process's CPU time and peak memory, or zero if the kernel does not report them.
     pub(crate) fn with_costs(self) -> Self {
         Self { cost: cost().unwrap_or_default(), memory_mib: memory_mib().unwrap_or(0), ..self }
@@ -46,7 +46,7 @@ impl Figures {
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for RunStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { acknowledged, statements, faults, memory_mib, .. } = self;
         write!(

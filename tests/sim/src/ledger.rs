@@ -6,13 +6,13 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tests::promise::Fate;
+use tests::promise::WriteOutcome;
 use tests::promise::echoes::EchoRow;
 use tests::promise::latest::LatestRow;
 use tests::promise::siblings::SiblingRow;
 use tokio::time::sleep;
 
-use crate::record::Record;
+use crate::record::Tracer;
 use crate::tables::Table;
 
 /// The stage of a run.
@@ -41,19 +41,19 @@ pub(crate) struct Ledger {
     latest: RefCell<BTreeMap<RowId, LatestRow>>,
     echoes: RefCell<BTreeMap<RowId, EchoRow>>,
     /// Outcomes of the CREATE TABLE statements issued during faults, by table name.
-    pub(crate) definitions: RefCell<BTreeMap<String, Fate>>,
+    pub(crate) definitions: RefCell<BTreeMap<String, WriteOutcome>>,
     /// Outcomes of logged batches, by name.
-    pub(crate) batches: RefCell<BTreeMap<String, Fate>>,
+    pub(crate) batches: RefCell<BTreeMap<String, WriteOutcome>>,
     /// Rows of which a replica has lost its copy.
     damaged: RefCell<BTreeSet<RowId>>,
     /// The damaged rows whose replica is unaware of the loss. A quorum may then miss an
     /// acknowledged write, so reads are not checked for staleness until the end of the run.
     weakened: RefCell<BTreeSet<RowId>>,
-    record: Record,
+    record: Tracer,
 }
 
 impl Ledger {
-    pub(crate) fn new(record: Record) -> Rc<Self> {
+    pub(crate) fn new(record: Tracer) -> Rc<Self> {
         Rc::new(Self {
             stage: Cell::new(Stage::Preparing),
             done: Cell::default(),
@@ -100,7 +100,7 @@ impl Ledger {
     /// Returns the number of tables created during faults.
     pub(crate) fn defined(&self) -> usize {
         let definitions = self.definitions.borrow();
-        definitions.values().filter(|fate| **fate == Fate::Acknowledged).count()
+        definitions.values().filter(|fate| **fate == WriteOutcome::Acknowledged).count()
     }
 
     /// Records that a replica has lost its copy of a row and will detect that at startup. It must

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-use crate::figures::Figures;
+use crate::figures::RunStats;
 use crate::{Options, say};
 
 /// The results of all seeds so far.
@@ -20,7 +20,7 @@ use crate::{Options, say};
 struct Outcomes {
     runs: u32,
     found: u32,
-    sum: Figures,
+    sum: RunStats,
     /// The maximum CPU time, convergence time and memory of any seed.
     most: Duration,
     most_settled: Duration,
@@ -74,7 +74,7 @@ impl Outcomes {
     fn note(&mut self, line: &Result<String>, is_search: bool) -> bool {
         self.runs += 1;
         let line = line.as_deref().unwrap_or_default();
-        let Some(run) = Figures::read(line) else {
+        let Some(run) = RunStats::read(line) else {
             let has_found = !is_search || line.contains("promises broken");
             self.found += u32::from(has_found);
             return has_found;

@@ -12,9 +12,9 @@ use turmoil::Sim;
 
 use crate::copies;
 use crate::host::{NODES, address};
-use crate::plan::{Mover, Plan};
+use crate::plan::{MoveCause, Plan};
 use crate::tables::KEYSPACE;
-use crate::trouble::{Trouble, World};
+use crate::trouble::{Disruption, World};
 
 /// The operator's retry interval.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -25,14 +25,14 @@ pub(crate) struct Members {
     seed: u64,
     /// Maximum number of remaining changes.
     left: u32,
-    going: Option<Going>,
+    going: Option<PendingRemoval>,
     /// Whether some disk was lost.
     pub(crate) has_lost_disk: bool,
 }
 
 /// A member that is being removed.
 #[derive(Clone, Copy)]
-struct Going {
+struct PendingRemoval {
     node: u8,
     host: HostId,
     leaving: Leaving,
@@ -64,20 +64,20 @@ impl Members {
         world: &World,
         sim: &mut Sim<'_>,
         may_lose_disk: bool,
-    ) -> (bool, Option<Trouble>) {
+    ) -> (bool, Option<Disruption>) {
         self.left -= 1;
         let now = sim.elapsed();
         let Some(metadata) = copies::metadata(&world.hosts) else { return (false, None) };
         let [node, asked] = [0, 1].map(|_| world.node());
         match self.plan.mover(self.seed, &world.random) {
-            Mover::Weight => (self.weigh(world, &metadata, [node, asked], now), None),
-            Mover::Factor => (self.replicate(world, &metadata, asked, now), None),
-            Mover::Leave => (self.leave(&metadata, node, now), None),
-            Mover::Disk if may_lose_disk => {
+            MoveCause::Weight => (self.weigh(world, &metadata, [node, asked], now), None),
+            MoveCause::Factor => (self.replicate(world, &metadata, asked, now), None),
+            MoveCause::Leave => (self.leave(&metadata, node, now), None),
+            MoveCause::Disk if may_lose_disk => {
                 let lost = self.lose_disk(world, &metadata, sim, node);
                 (lost.is_some(), lost)
             }
-            Mover::Disk => (false, None),
+            MoveCause::Disk => (false, None),
         }
     }
 
@@ -93,7 +93,7 @@ impl Members {
         let weight = if metadata.value.stays(host) { 0 } else { WEIGHT };
         world.record.note_at(now, format_args!("{node} gets weight {weight} through {asked}"));
         world.host(node).set_weight(weight);
-        world.host(asked).order(MetadataChange::Weigh { host, weight });
+        world.host(asked).order(MetadataChange::SetWeight { host, weight });
         true
     }
 
@@ -122,10 +122,10 @@ impl Members {
         let Some(host) = self.host_of(metadata, node).filter(|_| self.going.is_none()) else {
             return false;
         };
-        self.going = Some(Going {
+        self.going = Some(PendingRemoval {
             node,
             host,
-            leaving: Leaving::HandsOver,
+            leaving: Leaving::Decommissioning,
             epoch: metadata.epoch(),
             next_at: now,
         });
@@ -139,7 +139,7 @@ impl Members {
         metadata: &Snapshot,
         sim: &mut Sim<'_>,
         node: u8,
-    ) -> Option<Trouble> {
+    ) -> Option<Disruption> {
         let now = sim.elapsed();
         let host = self.host_of(metadata, node).filter(|_| self.going.is_none())?;
         if self.has_lost_disk || !world.may_lose_since(node, &MemoryDisk::new()) {
@@ -147,7 +147,8 @@ impl Members {
         }
         self.has_lost_disk = true;
         let leaving = Leaving::Lost { accepts_loss: false };
-        self.going = Some(Going { node, host, leaving, epoch: metadata.epoch(), next_at: now });
+        self.going =
+            Some(PendingRemoval { node, host, leaving, epoch: metadata.epoch(), next_at: now });
         Some(world.lose_disk(sim, node))
     }
 
@@ -170,19 +171,19 @@ impl Members {
         let Some(going) = self.going.as_mut().filter(|going| going.next_at <= now) else { return };
         going.next_at = now + ASK_EVERY;
         let Some(metadata) = copies::metadata(&world.hosts) else { return };
-        let Going { node, host, leaving, epoch, .. } = *going;
+        let PendingRemoval { node, host, leaving, epoch, .. } = *going;
         if metadata.epoch() < epoch {
             return;
         }
         // A node that leaves before a down node has taken over is listed as lost until then.
-        let is_first = leaving == Leaving::HandsOver && metadata.value.is_lost(host);
+        let is_first = leaving == Leaving::Decommissioning && metadata.value.is_lost(host);
         if metadata.member(host).is_some() && !(is_first && world.host(node).has_ended()) {
             if metadata.value.leaving.get(&host) != Some(&leaving) && !is_first {
                 self.ask(world, &metadata, now);
             }
             return;
         }
-        if leaving == Leaving::HandsOver {
+        if leaving == Leaving::Decommissioning {
             // The node's process has exited or is about to.
             world.replace(sim, node);
         }
@@ -192,7 +193,7 @@ impl Members {
     /// Proposes the removal of a member. If another node has zero weight, may restore that first,
     /// so that enough owners remain.
     fn ask(&self, world: &World, metadata: &Snapshot, now: Duration) {
-        let Some(Going { node, host, leaving, .. }) = self.going else { return };
+        let Some(PendingRemoval { node, host, leaving, .. }) = self.going else { return };
         let mut others = (0..NODES).filter(|other| *other != node);
         let idle = others.find_map(|other| {
             let host = self.host_of(metadata, other)?;
@@ -202,13 +203,15 @@ impl Members {
         let change = match idle.filter(|_| world.random.below(2) == 0) {
             Some((other, host)) => {
                 world.host(other).set_weight(WEIGHT);
-                MetadataChange::Weigh { host, weight: WEIGHT }
+                MetadataChange::SetWeight { host, weight: WEIGHT }
             }
             // This is the change that a leaving node proposes when it sees another node down.
-            None if leaving == Leaving::HandsOver && (node % 2 == 0 || self.plan.is_scenario()) => {
-                MetadataChange::GiveWay { host }
+            None if leaving == Leaving::Decommissioning
+                && (node % 2 == 0 || self.plan.is_scenario()) =>
+            {
+                MetadataChange::LeaveWithoutRebalance { host }
             }
-            None => MetadataChange::Stand { host, leaving: Some(leaving) },
+            None => MetadataChange::SetLeaving { host, leaving: Some(leaving) },
         };
         world.record.note_at(now, format_args!("removing {node}, {asked} proposes {change:?}"));
         world.host(asked).order(change);

@@ -60,7 +60,7 @@ pub(crate) enum Plan {
 
 /// The cause of a ring partition move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mover {
+pub(crate) enum MoveCause {
     /// A node's weight is set to zero or restored.
     Weight,
     /// The replication factor changes.
@@ -114,11 +114,12 @@ impl Plan {
     }
 
     /// Picks the cause of the next move.
-    pub(crate) fn mover(self, seed: u64, random: &Random) -> Mover {
+    pub(crate) fn mover(self, seed: u64, random: &Random) -> MoveCause {
         match (self, (seed / 8) % 4) {
-            (Self::Moves, 0 | 2) => Mover::Weight,
-            (Self::Moves, 1) => Mover::Factor,
-            _ => [Mover::Weight, Mover::Factor, Mover::Leave, Mover::Disk][random.below(4)],
+            (Self::Moves, 0 | 2) => MoveCause::Weight,
+            (Self::Moves, 1) => MoveCause::Factor,
+            _ => [MoveCause::Weight, MoveCause::Factor, MoveCause::Leave, MoveCause::Disk]
+                [random.below(4)],
         }
     }
 

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 /// Trace lines in event order, or `None` if tracing is off. Clones share the lines.
 #[derive(Clone)]
-pub(crate) struct Record(Option<Arc<Mutex<String>>>);
+pub(crate) struct Tracer(Option<Arc<Mutex<String>>>);
 
-impl fmt::Debug for Record {
+impl fmt::Debug for Tracer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Record")
     }
 }
 
-impl Record {
+impl Tracer {
     pub(crate) fn new(is_kept: bool) -> Self {
         Self(is_kept.then(Arc::default))
     }

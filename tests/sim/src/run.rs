@@ -16,11 +16,11 @@ use crate::Options;
 use crate::chaos::Chaos;
 use crate::copies;
 use crate::fabric::Fabric;
-use crate::figures::Figures;
+use crate::figures::RunStats;
 use crate::host::{Host, NODES, address};
 use crate::ledger::{Ledger, Stage};
 use crate::plan::Plan;
-use crate::record::Record;
+use crate::record::Tracer;
 use crate::scenarios::Testbed;
 use crate::trouble::LATENCY_MAX;
 use crate::writer::{self, WRITERS, Writer};
@@ -54,9 +54,9 @@ const LISTED: [&str; 3] = [
 ];
 
 /// Runs one seed and returns its statistics.
-pub(crate) fn run(options: &Options) -> Result<Figures> {
+pub(crate) fn run(options: &Options) -> Result<RunStats> {
     let errors = log(options)?;
-    let record = Record::new(options.trace.is_some());
+    let record = Tracer::new(options.trace.is_some());
     let outcome = simulate(options, &record);
     if let Some(path) = &options.trace {
         std::fs::write(path, record.text())?;
@@ -71,7 +71,7 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
     Ok(figures)
 }
 
-fn simulate(options: &Options, record: &Record) -> Result<Figures> {
+fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
     let (seed, planted) = (options.seed, options.planted.map(|(fault, _)| fault));
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
@@ -136,13 +136,13 @@ fn simulate(options: &Options, record: &Record) -> Result<Figures> {
     }
     let wrong = ledger.wrong.borrow();
     ensure!(wrong.is_empty(), "{} promises broken: {}", wrong.len(), wrong.join("; "));
-    Ok(Figures {
+    Ok(RunStats {
         acknowledged: ledger.acknowledged.get(),
         statements: ledger.statements.get(),
         faults: chaos.count,
         simulated: sim.elapsed(),
         settled: settling.map(|settling| settling.took).unwrap_or_default(),
-        ..Figures::default()
+        ..RunStats::default()
     })
 }
 
@@ -166,7 +166,7 @@ impl Settling {
         is_settled: bool,
         hosts: &[Rc<Host>],
         ledger: &Ledger,
-        record: &Record,
+        record: &Tracer,
     ) -> bool {
         if now < self.next_look {
             return false;

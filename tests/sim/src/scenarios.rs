@@ -31,7 +31,7 @@ use crate::copies;
 use crate::fabric::Fabric;
 use crate::host::{Host, NODES, address};
 use crate::ledger::{Ledger, RowId};
-use crate::record::Record;
+use crate::record::Tracer;
 use crate::tables::{KEYSPACE, Table};
 use crate::writer::Writer;
 
@@ -101,7 +101,7 @@ pub(crate) struct Testbed {
     pub(crate) hosts: Vec<Rc<Host>>,
     pub(crate) fabric: Fabric,
     pub(crate) ledger: Rc<Ledger>,
-    pub(crate) record: Record,
+    pub(crate) record: Tracer,
     pub(crate) random: Random,
 }
 
@@ -231,7 +231,7 @@ impl Testbed {
     fn join(&self, some: &[u8], others: &[u8]) {
         let now = turmoil::sim_elapsed().unwrap_or_default();
         for (one, other) in pairs(some, others) {
-            self.fabric.mend(address(one), address(other), now);
+            self.fabric.heal(address(one), address(other), now);
         }
     }
 

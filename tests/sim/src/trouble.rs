@@ -14,7 +14,7 @@ use crate::copies;
 use crate::fabric::Fabric;
 use crate::host::{Host, NODES, address};
 use crate::ledger::Ledger;
-use crate::record::Record;
+use crate::record::Tracer;
 use crate::writer;
 
 /// Maximum latency of a slow link.
@@ -31,7 +31,7 @@ pub(crate) const SLOWEST_DISK: Duration = Duration::from_millis(600);
 const JUMP_US: i64 = 3_600_000_000;
 
 /// An active fault.
-pub(crate) enum Trouble {
+pub(crate) enum Disruption {
     /// These directions are blocked.
     Cut(Vec<(IpAddr, IpAddr)>),
     /// A node is down.
@@ -50,7 +50,7 @@ pub(crate) enum Trouble {
     FullDisk(u8),
 }
 
-impl Trouble {
+impl Disruption {
     /// Whether the node is down, or about to be.
     pub(crate) fn is_down(&self, node: u8) -> bool {
         matches!(self, Self::Down(it) | Self::Dying(it) if *it == node)
@@ -62,53 +62,53 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Rc<Host>>,
     pub(crate) fabric: Fabric,
     pub(crate) ledger: Rc<Ledger>,
-    pub(crate) record: Record,
+    pub(crate) record: Tracer,
     pub(crate) random: Random,
 }
 
 impl World {
     /// Splits the network into two random groups of nodes.
-    pub(crate) fn split(&self, now: Duration) -> Option<Trouble> {
+    pub(crate) fn split(&self, now: Duration) -> Option<Disruption> {
         let sides = self.random.next_u64();
         let left: Vec<u8> = (0..NODES).filter(|node| sides >> node & 1 == 0).collect();
         self.part(&left, now)
     }
 
     /// Isolates some nodes from the rest. Clients still reach both sides.
-    pub(crate) fn part(&self, some: &[u8], now: Duration) -> Option<Trouble> {
+    pub(crate) fn part(&self, some: &[u8], now: Duration) -> Option<Disruption> {
         let rest = (0..NODES).filter(|node| !some.contains(node));
         let pairs = rest.flat_map(|other| some.iter().map(move |one| (*one, other)));
         let both = |(one, other)| [(address(one), address(other)), (address(other), address(one))];
         self.cut(pairs.flat_map(both).collect(), now)
     }
 
-    pub(crate) fn cut_one_way(&self, from: u8, to: u8, now: Duration) -> Option<Trouble> {
+    pub(crate) fn cut_one_way(&self, from: u8, to: u8, now: Duration) -> Option<Disruption> {
         self.cut(vec![(address(from), address(to))], now)
     }
 
     /// Cuts a node off from two others, and leaves all other links intact.
-    pub(crate) fn cut_off(&self, node: u8, others: [u8; 2], now: Duration) -> Option<Trouble> {
+    pub(crate) fn cut_off(&self, node: u8, others: [u8; 2], now: Duration) -> Option<Disruption> {
         let others = others.into_iter().filter(|other| *other != node);
         let both = |other| [(address(node), address(other)), (address(other), address(node))];
         self.cut(others.flat_map(both).collect(), now)
     }
 
-    fn cut(&self, ways: Vec<(IpAddr, IpAddr)>, now: Duration) -> Option<Trouble> {
+    fn cut(&self, ways: Vec<(IpAddr, IpAddr)>, now: Duration) -> Option<Disruption> {
         for (from, to) in &ways {
             self.fabric.cut(*from, *to, now);
         }
-        (!ways.is_empty()).then_some(Trouble::Cut(ways))
+        (!ways.is_empty()).then_some(Disruption::Cut(ways))
     }
 
     /// Kills a node as SIGKILL does: its connections close, and unsynced writes survive.
-    pub(crate) fn kill(&self, sim: &mut Sim<'_>, node: u8) -> Trouble {
+    pub(crate) fn kill(&self, sim: &mut Sim<'_>, node: u8) -> Disruption {
         self.record.note_at(sim.elapsed(), format_args!("kill {node}"));
         sim.crash(address(node));
-        Trouble::Down(node)
+        Disruption::Down(node)
     }
 
     /// Cuts a node's power: its peers are not notified, and unsynced writes may be lost.
-    pub(crate) fn cut_power(&self, sim: &mut Sim<'_>, node: u8) -> Trouble {
+    pub(crate) fn cut_power(&self, sim: &mut Sim<'_>, node: u8) -> Disruption {
         let now = sim.elapsed();
         self.record.note_at(now, format_args!("cut the power of {node}"));
         for other in others(node) {
@@ -117,18 +117,18 @@ impl World {
         }
         sim.crash(address(node));
         self.host(node).lose_power(&self.random);
-        Trouble::Down(node)
+        Disruption::Down(node)
     }
 
     /// Shuts a node down gracefully.
-    pub(crate) fn stop(&self, node: u8, now: Duration) -> Trouble {
+    pub(crate) fn stop(&self, node: u8, now: Duration) -> Disruption {
         self.record.note_at(now, format_args!("stop {node}"));
         self.host(node).stop();
-        Trouble::Down(node)
+        Disruption::Down(node)
     }
 
     /// Kills a node and wipes its disk. A new node starts on the host later.
-    pub(crate) fn lose_disk(&self, sim: &mut Sim<'_>, node: u8) -> Trouble {
+    pub(crate) fn lose_disk(&self, sim: &mut Sim<'_>, node: u8) -> Disruption {
         self.record.note_at(sim.elapsed(), format_args!("the disk of {node} is lost"));
         if let Some(metadata) = copies::metadata(&self.hosts) {
             let keys = copies::rows(self.host(node)).into_keys();
@@ -138,7 +138,7 @@ impl World {
         }
         sim.crash(address(node));
         self.empty(node);
-        Trouble::Down(node)
+        Disruption::Down(node)
     }
 
     /// Starts a new node on the host of one that has left.
@@ -160,45 +160,45 @@ impl World {
         u8::try_from(self.random.below(NODES.into())).expect("a node index fits in u8")
     }
 
-    pub(crate) fn slow_link(&self, sim: &mut Sim<'_>, one: u8, other: u8) -> Trouble {
+    pub(crate) fn slow_link(&self, sim: &mut Sim<'_>, one: u8, other: u8) -> Disruption {
         self.record.note_at(sim.elapsed(), format_args!("slow link {one} {other}"));
         sim.set_link_max_message_latency(address(one), address(other), SLOW_LINK);
-        Trouble::SlowLink(one, other)
+        Disruption::SlowLink(one, other)
     }
 
-    pub(crate) fn slow_disk(&self, node: u8, by: Duration, now: Duration) -> Trouble {
+    pub(crate) fn slow_disk(&self, node: u8, by: Duration, now: Duration) -> Disruption {
         self.record.note_at(now, format_args!("slow disk {node}: {by:?}"));
         self.host(node).slow_down(by);
-        Trouble::SlowDisk(node)
+        Disruption::SlowDisk(node)
     }
 
     /// Slows a node's disk, so that the following crash most likely interrupts a commit.
-    pub(crate) fn let_die(&self, node: u8, now: Duration) -> Trouble {
+    pub(crate) fn let_die(&self, node: u8, now: Duration) -> Disruption {
         self.slow_disk(node, SLOW_DISK, now);
-        Trouble::Dying(node)
+        Disruption::Dying(node)
     }
 
     /// Duplicates and reorders messages between two nodes.
-    pub(crate) fn meddle(&self, one: u8, other: u8, now: Duration) -> Trouble {
+    pub(crate) fn meddle(&self, one: u8, other: u8, now: Duration) -> Disruption {
         self.record.note_at(now, format_args!("meddle {one} {other}"));
         self.fabric.meddle(address(one), address(other), true);
-        Trouble::Meddled(one, other)
+        Disruption::Meddled(one, other)
     }
 
     /// Sets the wall clock of a node an hour ahead or back.
-    pub(crate) fn jump_clock(&self, node: u8, now: Duration) -> Trouble {
+    pub(crate) fn jump_clock(&self, node: u8, now: Duration) -> Disruption {
         let by_us = if self.random.below(2) == 0 { JUMP_US } else { -JUMP_US };
         self.record.note_at(now, format_args!("clock of {node} jumps by {by_us}"));
         self.host(node).jump(by_us);
-        Trouble::ClockAhead(node, by_us)
+        Disruption::ClockAhead(node, by_us)
     }
 
     /// Fills a node's disk, either up to the reserve or completely.
-    pub(crate) fn fill_disk(&self, node: u8, now: Duration) -> Trouble {
+    pub(crate) fn fill_disk(&self, node: u8, now: Duration) -> Disruption {
         let room = if self.random.below(3) == 0 { Room::None } else { Room::ReserveOnly };
         self.record.note_at(now, format_args!("full disk {node}: {room:?}"));
         self.host(node).set_room(room);
-        Trouble::FullDisk(node)
+        Disruption::FullDisk(node)
     }
 
     /// Silently drops a row from a node's disk. Returns whether an eligible row existed.
@@ -240,7 +240,7 @@ impl World {
     }
 
     /// Kills a node and truncates its WAL to the snapshot `earlier`, losing synced writes.
-    pub(crate) fn cut_log(&self, sim: &mut Sim<'_>, node: u8, earlier: &MemoryDisk) -> Trouble {
+    pub(crate) fn cut_log(&self, sim: &mut Sim<'_>, node: u8, earlier: &MemoryDisk) -> Disruption {
         self.record.note_at(sim.elapsed(), format_args!("cut the log of {node}"));
         sim.crash(address(node));
         let metadata = copies::metadata(&self.hosts);
@@ -251,29 +251,29 @@ impl World {
             }
         }
         self.host(node).disk().lose_since(earlier);
-        Trouble::Down(node)
+        Disruption::Down(node)
     }
 
-    pub(crate) fn mend(&self, sim: &mut Sim<'_>, trouble: Trouble) {
+    pub(crate) fn heal(&self, sim: &mut Sim<'_>, trouble: Disruption) {
         let now = sim.elapsed();
         match trouble {
-            Trouble::Cut(ways) => {
+            Disruption::Cut(ways) => {
                 for (from, to) in &ways {
-                    self.fabric.mend(*from, *to, now);
+                    self.fabric.heal(*from, *to, now);
                 }
             }
-            Trouble::Down(node) => self.start(sim, node),
-            Trouble::SlowLink(one, other) => {
+            Disruption::Down(node) => self.start(sim, node),
+            Disruption::SlowLink(one, other) => {
                 sim.set_link_max_message_latency(address(one), address(other), LATENCY_MAX);
             }
-            Trouble::SlowDisk(node) | Trouble::Dying(node) => {
+            Disruption::SlowDisk(node) | Disruption::Dying(node) => {
                 self.host(node).slow_down(Duration::ZERO);
             }
-            Trouble::Meddled(one, other) => {
+            Disruption::Meddled(one, other) => {
                 self.fabric.meddle(address(one), address(other), false);
             }
-            Trouble::ClockAhead(node, by_us) => self.host(node).jump(-by_us),
-            Trouble::FullDisk(node) => self.host(node).set_room(Room::Ample),
+            Disruption::ClockAhead(node, by_us) => self.host(node).jump(-by_us),
+            Disruption::FullDisk(node) => self.host(node).set_room(Room::Ample),
         }
     }
 
@@ -287,8 +287,8 @@ impl World {
         for other in others(node) {
             // Reset the peers' connections to the previous process.
             self.fabric.break_between(address(node), other);
-            self.fabric.mend(address(node), other, now);
-            self.fabric.mend(other, address(node), now);
+            self.fabric.heal(address(node), other, now);
+            self.fabric.heal(other, address(node), now);
         }
         // A node cannot start on a completely full disk, so its supervisor waits for space.
         self.host(node).set_room(Room::Ample);

@@ -12,8 +12,8 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use futures::future::try_join_all;
 use server::clock::Random;
 use tests::cql::blob_literal;
-use tests::promise::refusals::{self, Asked};
-use tests::promise::{Fate, echoes, siblings};
+use tests::promise::refusals::{self, RequestKind};
+use tests::promise::{WriteOutcome, echoes, siblings};
 use tests::{Consistency, Refusal, Reply, Rows};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -24,7 +24,7 @@ use crate::form::{Form, insert};
 use crate::host::{self, NODES};
 use crate::ledger::{Ledger, RowId, Stage};
 use crate::plan::Plan;
-use crate::record::Record;
+use crate::record::Tracer;
 use crate::scenarios::Testbed;
 use crate::tables::{KEYSPACE, Table};
 
@@ -55,7 +55,7 @@ pub(crate) struct Writer {
     me: u8,
     ledger: Rc<Ledger>,
     network: HostNetwork,
-    record: Record,
+    record: Tracer,
     random: Random,
     connected: Option<Client>,
     /// The only coordinator that this client uses, if it is pinned.
@@ -78,7 +78,7 @@ impl Writer {
         seed: u64,
         ledger: Rc<Ledger>,
         fabric: &Fabric,
-        record: Record,
+        record: Tracer,
     ) -> Self {
         Self {
             me,
@@ -370,10 +370,10 @@ impl Writer {
     /// Creates a table.
     async fn define(&mut self) -> Result<()> {
         let name = format!("made_{}", self.name().replace('-', "_"));
-        self.ledger.definitions.borrow_mut().insert(name.clone(), Fate::Open);
+        self.ledger.definitions.borrow_mut().insert(name.clone(), WriteOutcome::Open);
         let statement = format!("CREATE TABLE {KEYSPACE}.{name} (k int PRIMARY KEY)");
         let fate = match self.ask(&statement, Consistency::Quorum).await? {
-            Reply::SchemaChange => Fate::Acknowledged,
+            Reply::SchemaChange => WriteOutcome::Acknowledged,
             reply => refusals::fate(&reply),
         };
         self.ledger.definitions.borrow_mut().insert(name, fate);
@@ -411,12 +411,12 @@ impl Writer {
     }
 
     /// Executes a write and returns its outcome as the client sees it.
-    async fn write(&mut self, row: RowId, statement: &str) -> Fate {
+    async fn write(&mut self, row: RowId, statement: &str) -> WriteOutcome {
         let level = row.0.write_level(&self.random);
-        let Ok(reply) = self.ask(statement, level).await else { return Fate::Open };
-        self.look_at_refusal(row, Asked::Write, level, &reply);
+        let Ok(reply) = self.ask(statement, level).await else { return WriteOutcome::Open };
+        self.look_at_refusal(row, RequestKind::Write, level, &reply);
         let fate = refusals::fate(&reply);
-        let acknowledged = u32::from(fate == Fate::Acknowledged);
+        let acknowledged = u32::from(fate == WriteOutcome::Acknowledged);
         self.ledger.acknowledged.set(self.ledger.acknowledged.get() + acknowledged);
         fate
     }
@@ -428,14 +428,14 @@ impl Writer {
     async fn read_by(&mut self, row: RowId, statement: &str) -> Result<Rows> {
         let level = row.0.read_level(&self.random);
         let reply = self.ask(statement, level).await?;
-        self.look_at_refusal(row, Asked::Read, level, &reply);
+        self.look_at_refusal(row, RequestKind::Read, level, &reply);
         match reply {
             Reply::Rows(rows) => Ok(rows),
             reply => bail!("{statement}: {reply:?}"),
         }
     }
 
-    fn look_at_refusal(&self, row: RowId, asked: Asked, level: Consistency, reply: &Reply) {
+    fn look_at_refusal(&self, row: RowId, asked: RequestKind, level: Consistency, reply: &Reply) {
         if let Reply::Refused(refusal) = reply
             && let Some(objection) = self.objection(asked, level, refusal)
         {
@@ -444,7 +444,12 @@ impl Writer {
     }
 
     /// Returns a reason if the error is invalid for every replication factor of this run.
-    fn objection(&self, asked: Asked, level: Consistency, refusal: &Refusal) -> Option<String> {
+    fn objection(
+        &self,
+        asked: RequestKind,
+        level: Consistency,
+        refusal: &Refusal,
+    ) -> Option<String> {
         // A node may learn of a new table slightly later than others.
         if refusal.message.starts_with("unconfigured table") {
             return None;

@@ -19,7 +19,7 @@ use anyhow::{Context as _, Result};
 use driver::resolve::{self, CausalSet};
 use driver::{CausalSession, DeserializeRow, SerializeRow, Session, TableError, Versions, scylla};
 use starling_tests::doors::BehindProxies;
-use starling_tests::{Chance, Consistency};
+use starling_tests::{Consistency, TestRng};
 use tokio::io::AsyncReadExt as _;
 
 /// Pause between two actions.
@@ -36,7 +36,7 @@ struct Cart {
 async fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let name = arguments.next().context("a name")?;
-    let chance = Chance::of(arguments.next().context("a seed")?.parse()?);
+    let chance = TestRng::of(arguments.next().context("a seed")?.parse()?);
     let mut builder =
         Session::builder().request_limit(REQUEST_LIMIT).address_translator(Arc::new(BehindProxies));
     for host in arguments {
@@ -57,7 +57,7 @@ async fn wait_for_end(is_over: &AtomicBool) {
 
 struct Shopper {
     name: String,
-    chance: Chance,
+    chance: TestRng,
     session: CausalSession,
     added: usize,
     /// The items that this session has removed.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use uuid::Uuid;
 
-use crate::{Chance, Client, Consistency, PowerDisk, Tear, admin, log, wait};
+use crate::{Client, Consistency, PowerDisk, Tear, TestRng, admin, log, wait};
 
 /// Shutdown timeout. SIGTERM stops a node within 10 s; a busy machine gets three times that.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
@@ -40,7 +40,7 @@ impl Node {
     }
 
     /// Puts the data directory on a dedicated disk whose power can be cut.
-    pub(super) fn take_disk(&mut self, chance: Chance) -> Result<()> {
+    pub(super) fn take_disk(&mut self, chance: TestRng) -> Result<()> {
         self.disk = Some(PowerDisk::mount(&self.data_dir(), chance)?);
         Ok(())
     }

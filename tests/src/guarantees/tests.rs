@@ -3,9 +3,9 @@ use super::*;
 
 /// A builder for short histories.
 #[derive(Default)]
-struct Told(RowHistory);
+struct HistoryBuilder(RowHistory);
 
-impl Told {
+impl HistoryBuilder {
     fn writes(mut self, session: usize, name: &str, over: &[&str]) -> Self {
         self.0.begin_write(session, name, &owned(over));
         self.0.acknowledge(session, name);
@@ -39,7 +39,7 @@ fn one(guarantee: Guarantee, session: usize, missing: &str) -> Vec<(Guarantee, u
 
 #[test]
 fn a_session_that_sees_all_before_it_is_content() {
-    let told = Told::default()
+    let told = HistoryBuilder::default()
         .writes(1, "a", &[])
         .reads(1, &["a"])
         .writes(2, "b", &[])
@@ -52,27 +52,29 @@ fn a_session_that_sees_all_before_it_is_content() {
 
 #[test]
 fn a_read_without_the_sessions_own_write_is_found() {
-    let told = Told::default().writes(1, "a", &[]).reads(1, &[]);
+    let told = HistoryBuilder::default().writes(1, "a", &[]).reads(1, &[]);
     assert_eq!(told.broken(), one(ReadYourWrites, 1, "a"));
     // The guarantee does not apply to other sessions.
-    assert_eq!(Told::default().writes(1, "a", &[]).reads(2, &[]).broken(), []);
+    assert_eq!(HistoryBuilder::default().writes(1, "a", &[]).reads(2, &[]).broken(), []);
 }
 
 #[test]
 fn a_value_that_was_replaced_by_one_that_lives_is_held() {
-    let told = Told::default().writes(1, "a", &[]).writes(2, "b", &["a"]).writes(3, "c", &["b"]);
+    let told =
+        HistoryBuilder::default().writes(1, "a", &[]).writes(2, "b", &["a"]).writes(3, "c", &["b"]);
     assert_eq!(told.reads(1, &["c"]).broken(), []);
 }
 
 #[test]
 fn a_read_that_goes_back_is_found() {
-    let told = Told::default().writes(1, "a", &[]).writes(2, "b", &["a"]).reads(3, &["b"]);
+    let told =
+        HistoryBuilder::default().writes(1, "a", &[]).writes(2, "b", &["a"]).reads(3, &["b"]);
     assert_eq!(told.reads(3, &["a"]).broken(), one(MonotonicReads, 3, "b"));
 }
 
 #[test]
 fn a_read_is_owed_what_was_known_when_it_began() {
-    let mut told = Told::default().writes(1, "a", &[]);
+    let mut told = HistoryBuilder::default().writes(1, "a", &[]);
     let begun = told.0.begin_read(1);
     told = told.writes(1, "b", &["a"]);
     told.0.end_read(begun, &owned(&["a"]));
@@ -82,39 +84,39 @@ fn a_read_is_owed_what_was_known_when_it_began() {
 #[test]
 fn a_second_write_that_is_seen_without_the_first_is_found() {
     // The session wrote over a state that lacked its own first write.
-    let told = Told::default().writes(1, "a", &[]).writes(1, "b", &[]);
+    let told = HistoryBuilder::default().writes(1, "a", &[]).writes(1, "b", &[]);
     assert_eq!(told.reads(2, &["b"]).broken(), one(MonotonicWrites, 1, "a"));
 }
 
 #[test]
 fn a_write_that_is_seen_without_what_its_session_had_read_is_found() {
-    let told = Told::default().writes(1, "a", &[]).reads(2, &["a"]).writes(2, "b", &[]);
+    let told = HistoryBuilder::default().writes(1, "a", &[]).reads(2, &["a"]).writes(2, "b", &[]);
     assert_eq!(told.reads(3, &["b"]).broken(), one(WritesFollowReads, 2, "a"));
 }
 
 #[test]
 fn an_unknown_write_is_owed_to_nobody_but_brings_what_it_follows() {
-    let told = Told::default().writes(1, "a", &[]).tries(1, "u", &["a"]);
+    let told = HistoryBuilder::default().writes(1, "a", &[]).tries(1, "u", &["a"]);
     assert_eq!(told.reads(1, &["a"]).broken(), []);
-    let told = Told::default().writes(1, "a", &[]).tries(1, "u", &[]);
+    let told = HistoryBuilder::default().writes(1, "a", &[]).tries(1, "u", &[]);
     assert_eq!(told.reads(2, &["u"]).broken(), one(MonotonicWrites, 1, "a"));
 }
 
 #[test]
 #[should_panic(expected = "nobody wrote x")]
 fn a_value_that_nobody_wrote_ends_the_check() {
-    let _ = Told::default().reads(1, &["x"]);
+    let _ = HistoryBuilder::default().reads(1, &["x"]);
 }
 
 #[test]
 #[should_panic(expected = "written before")]
 fn a_value_is_written_once() {
-    let _ = Told::default().writes(1, "a", &[]).writes(2, "a", &[]);
+    let _ = HistoryBuilder::default().writes(1, "a", &[]).writes(2, "a", &[]);
 }
 
 #[test]
 fn many_values_are_told_apart() {
-    let mut told = Told::default();
+    let mut told = HistoryBuilder::default();
     let names: Vec<_> = (0..200).map(|at| format!("{at}")).collect();
     for name in &names {
         told = told.writes(1, name, &[]);

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::Chance;
+use crate::TestRng;
 
 /// The unit of caching.
 const PAGE: usize = 4096;
@@ -109,7 +109,7 @@ impl Content {
 
     /// Simulates a power cut after some dirty pages were written: a prefix or a random subset, the
     /// last page possibly in part. The file grows to cover the written pages.
-    pub(super) fn tear(&mut self, chance: &mut Chance) {
+    pub(super) fn tear(&mut self, chance: &mut TestRng) {
         let dirty: Vec<_> = std::mem::take(&mut self.dirty).into_iter().collect();
         let written: Vec<_> = if chance.below(2) == 0 {
             let count = chance.below(dirty.len() + 1);
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_file_is_read_as_it_was_written() {
-        let mut chance = Chance::of(1);
+        let mut chance = TestRng::of(1);
         let (mut content, mut plain) = (Content::default(), Vec::<u8>::new());
         for step in 0..2_000_u32 {
             let at = chance.below(5 * PAGE);
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_cut_leaves_exactly_what_was_synced() {
-        let mut chance = Chance::of(2);
+        let mut chance = TestRng::of(2);
         let (mut content, mut synced) = (Content::default(), Vec::new());
         for step in 0..500_u32 {
             match chance.below(6) {
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_torn_file_holds_old_or_new_sectors_and_what_was_synced_stays() {
-        let mut chance = Chance::of(3);
+        let mut chance = TestRng::of(3);
         let mut kinds = BTreeSet::new();
         for _ in 0..500 {
             let mut content = Content::default();

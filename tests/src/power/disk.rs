@@ -20,7 +20,7 @@ use std::ffi::{OsStr, OsString};
 use rustix::io::Errno;
 
 use super::content::Content;
-use crate::Chance;
+use crate::TestRng;
 
 /// The inode number of the root directory.
 pub(super) const ROOT: u64 = 1;
@@ -175,7 +175,7 @@ impl Disk {
     }
 
     /// Simulates a power cut. The surviving state becomes the visible state.
-    pub(super) fn cut_power(&mut self, tear: Tear, chance: &mut Chance) {
+    pub(super) fn cut_power(&mut self, tear: Tear, chance: &mut TestRng) {
         for node in self.nodes.values_mut() {
             match (node, tear) {
                 (Node::File(content), Tear::Clean) => content.lose(),

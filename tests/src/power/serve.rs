@@ -16,7 +16,7 @@ use fuser::{
 use super::Tear;
 use super::content::Content;
 use super::disk::{Directory, Disk, Node};
-use crate::Chance;
+use crate::TestRng;
 
 /// The kernel's cache lifetime. It can be long because only FUSE requests change the disk.
 const FOR_EVER: Duration = Duration::from_hours(24);
@@ -30,7 +30,7 @@ const KEEPS_SIZE: i32 = 1;
 
 /// A disk, and whether it has power.
 #[derive(Debug, Default)]
-pub(super) struct Powered {
+pub(super) struct PoweredDisk {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -53,9 +53,9 @@ enum Power {
     Refusing,
 }
 
-impl Powered {
+impl PoweredDisk {
     /// Cuts the power. All later requests block.
-    pub(super) fn cut(&self, tear: Tear, chance: &mut Chance) {
+    pub(super) fn cut(&self, tear: Tear, chance: &mut TestRng) {
         let mut state = self.lock();
         state.power = Power::Off;
         state.disk.cut_power(tear, chance);
@@ -116,7 +116,7 @@ type Reply<T> = Result<T, Errno>;
 
 /// The FUSE request handler.
 #[derive(Debug)]
-pub(super) struct Server(pub(super) Arc<Powered>);
+pub(super) struct Server(pub(super) Arc<PoweredDisk>);
 
 impl Server {
     fn attributes(disk: &Disk, number: u64) -> Result<FileAttr, rustix::io::Errno> {

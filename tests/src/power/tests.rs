@@ -9,7 +9,7 @@ use crate::place;
 /// Returns a temporary directory and a disk mounted in it.
 fn disk() -> (tempfile::TempDir, PowerDisk) {
     let directory = place::scratch("power").unwrap();
-    let disk = PowerDisk::mount(&directory.path().join("disk"), Chance::of(1)).unwrap();
+    let disk = PowerDisk::mount(&directory.path().join("disk"), TestRng::of(1)).unwrap();
     (directory, disk)
 }
 

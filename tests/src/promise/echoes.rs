@@ -10,11 +10,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Fate, Wrong};
+use super::{Violation, WriteOutcome};
 
 /// The writes of one siblings row, by value. These writes are never replaced.
 #[derive(Debug, Default, Clone)]
-pub struct EchoRow(BTreeMap<String, Vec<Fate>>);
+pub struct EchoRow(BTreeMap<String, Vec<WriteOutcome>>);
 
 /// The minimum number of occurrences of each value.
 pub type Owed = BTreeMap<String, usize>;
@@ -23,32 +23,38 @@ impl EchoRow {
     /// Records the start of a write. Returns its number for [`EchoRow::end`].
     pub fn begin(&mut self, content: &str) -> usize {
         let fates = self.0.entry(content.to_owned()).or_default();
-        fates.push(Fate::Open);
+        fates.push(WriteOutcome::Open);
         fates.len() - 1
     }
 
     /// Records the outcome of a write.
-    pub fn end(&mut self, content: &str, number: usize, fate: Fate) {
+    pub fn end(&mut self, content: &str, number: usize, fate: WriteOutcome) {
         self.0.get_mut(content).expect("begin was called for this write")[number] = fate;
     }
 
     /// Returns the writes that a read starting now must reflect.
     pub fn owed(&self) -> Owed {
-        let acknowledged = |fates: &[Fate]| count(fates, |fate| fate == Fate::Acknowledged);
+        let acknowledged =
+            |fates: &[WriteOutcome]| count(fates, |fate| fate == WriteOutcome::Acknowledged);
         self.0.iter().map(|(content, fates)| (content.clone(), acknowledged(fates))).collect()
     }
 
     /// Returns the violations in a read result.
-    pub fn check(&self, owed: &Owed, found: &[String]) -> Vec<Wrong> {
-        self.examine(owed, found, Wrong::Stale)
+    pub fn check(&self, owed: &Owed, found: &[String]) -> Vec<Violation> {
+        self.examine(owed, found, Violation::Stale)
     }
 
     /// Returns the violations in the final state after healing.
-    pub fn check_settled(&self, found: &[String]) -> Vec<Wrong> {
-        self.examine(&self.owed(), found, Wrong::Lost)
+    pub fn check_settled(&self, found: &[String]) -> Vec<Violation> {
+        self.examine(&self.owed(), found, Violation::Lost)
     }
 
-    fn examine(&self, owed: &Owed, found: &[String], missing: fn(String) -> Wrong) -> Vec<Wrong> {
+    fn examine(
+        &self,
+        owed: &Owed,
+        found: &[String],
+        missing: fn(String) -> Violation,
+    ) -> Vec<Violation> {
         let times = |content: &str| found.iter().filter(|it| *it == content).count();
         let mut wrong = Vec::new();
         for (content, least) in owed {
@@ -57,10 +63,11 @@ impl EchoRow {
             }
         }
         for content in found.iter().collect::<std::collections::BTreeSet<_>>() {
-            let most = self.0.get(content).map_or(0, |it| count(it, |it| it != Fate::Refused));
+            let most =
+                self.0.get(content).map_or(0, |it| count(it, |it| it != WriteOutcome::Refused));
             match times(content) {
-                _ if most == 0 => wrong.push(Wrong::Phantom(content.clone())),
-                times if times > most => wrong.push(Wrong::Twin(content.clone())),
+                _ if most == 0 => wrong.push(Violation::Phantom(content.clone())),
+                times if times > most => wrong.push(Violation::Twin(content.clone())),
                 _ => {}
             }
         }
@@ -68,23 +75,23 @@ impl EchoRow {
     }
 }
 
-fn count(fates: &[Fate], counts: impl Fn(Fate) -> bool) -> usize {
+fn count(fates: &[WriteOutcome], counts: impl Fn(WriteOutcome) -> bool) -> usize {
     fates.iter().filter(|fate| counts(**fate)).count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Fate::{Acknowledged, Open, Refused};
+    use WriteOutcome::{Acknowledged, Open, Refused};
 
-    fn wrong(writes: &[Fate], found: &[&str]) -> Vec<String> {
+    fn wrong(writes: &[WriteOutcome], found: &[&str]) -> Vec<String> {
         let mut row = EchoRow::default();
         for fate in writes {
             let number = row.begin("x");
             row.end("x", number, *fate);
         }
         let found: Vec<_> = found.iter().map(|content| (*content).to_owned()).collect();
-        row.check_settled(&found).iter().map(Wrong::to_string).collect()
+        row.check_settled(&found).iter().map(Violation::to_string).collect()
     }
 
     #[test]

@@ -11,12 +11,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{Fate, Wrong};
+use super::{Violation, WriteOutcome};
 
 /// The writes of one row, by timestamp. A value of `None` is a DELETE.
 #[derive(Debug, Default, Clone)]
 pub struct LatestRow {
-    writes: BTreeMap<i64, (Option<String>, Fate)>,
+    writes: BTreeMap<i64, (Option<String>, WriteOutcome)>,
     /// The newest timestamp that a monotonic read returned. No later read may return an older one.
     shown: Option<i64>,
 }
@@ -25,30 +25,31 @@ impl LatestRow {
     /// Records the start of a write. Returns `false` if another write has this timestamp.
     pub fn begin(&mut self, time: i64, value: Option<String>) -> bool {
         let is_new = !self.writes.contains_key(&time);
-        self.writes.entry(time).or_insert((value, Fate::Open));
+        self.writes.entry(time).or_insert((value, WriteOutcome::Open));
         is_new
     }
 
     /// Records the outcome of a write.
-    pub fn end(&mut self, time: i64, fate: Fate) {
+    pub fn end(&mut self, time: i64, fate: WriteOutcome) {
         self.writes.get_mut(&time).expect("begin was called for this write").1 = fate;
     }
 
     /// Returns the timestamp of the write that a read starting now must reflect.
     pub fn owed(&self) -> Option<i64> {
-        let acknowledged = |(_, fate): &(Option<String>, Fate)| *fate == Fate::Acknowledged;
+        let acknowledged =
+            |(_, fate): &(Option<String>, WriteOutcome)| *fate == WriteOutcome::Acknowledged;
         let latest = self.writes.iter().rfind(|(_, write)| acknowledged(write));
         latest.map(|(time, _)| *time).max(self.shown)
     }
 
     /// Returns the violation in a read result, if any.
-    pub fn check(&self, owed: Option<i64>, found: Option<&str>) -> Option<Wrong> {
-        self.examine(owed, found, Wrong::Stale)
+    pub fn check(&self, owed: Option<i64>, found: Option<&str>) -> Option<Violation> {
+        self.examine(owed, found, Violation::Stale)
     }
 
     /// Returns the violation in the final state after healing, if any.
-    pub fn check_settled(&self, found: Option<&str>) -> Option<Wrong> {
-        self.examine(self.owed(), found, Wrong::Lost)
+    pub fn check_settled(&self, found: Option<&str>) -> Option<Violation> {
+        self.examine(self.owed(), found, Violation::Lost)
     }
 
     /// Requires all later reads to reflect this result. An empty result with no acknowledged write
@@ -64,18 +65,18 @@ impl LatestRow {
         &self,
         owed: Option<i64>,
         found: Option<&str>,
-        missing: fn(String) -> Wrong,
-    ) -> Option<Wrong> {
+        missing: fn(String) -> Violation,
+    ) -> Option<Violation> {
         if (owed.is_none() && found.is_none()) || self.explanation(owed, found).is_some() {
             return None;
         }
-        let was_written = |(value, fate): &(Option<String>, Fate)| {
-            value.as_deref() == found && *fate != Fate::Refused
+        let was_written = |(value, fate): &(Option<String>, WriteOutcome)| {
+            value.as_deref() == found && *fate != WriteOutcome::Refused
         };
         let told = format!("{:?} at {owed:?}, for {found:?}", owed.map(|time| self.value(time)));
         Some(match found {
             Some(found) if !self.writes.values().any(was_written) => {
-                Wrong::Phantom(found.to_owned())
+                Violation::Phantom(found.to_owned())
             }
             _ => missing(told),
         })
@@ -83,8 +84,8 @@ impl LatestRow {
 
     /// Returns the oldest write at or after `owed` that would produce `found`.
     fn explanation(&self, owed: Option<i64>, found: Option<&str>) -> Option<i64> {
-        let explains = |(_, (value, fate)): &(&i64, &(Option<String>, Fate))| {
-            value.as_deref() == found && *fate != Fate::Refused
+        let explains = |(_, (value, fate)): &(&i64, &(Option<String>, WriteOutcome))| {
+            value.as_deref() == found && *fate != WriteOutcome::Refused
         };
         let since = self.writes.range(owed.unwrap_or(i64::MIN)..);
         since.into_iter().find(explains).map(|(time, _)| *time)
@@ -98,9 +99,9 @@ impl LatestRow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Fate::{Acknowledged, Open, Refused};
+    use WriteOutcome::{Acknowledged, Open, Refused};
 
-    fn row(writes: &[(i64, Option<&str>, Fate)]) -> LatestRow {
+    fn row(writes: &[(i64, Option<&str>, WriteOutcome)]) -> LatestRow {
         let mut row = LatestRow::default();
         for (time, value, fate) in writes {
             assert!(row.begin(*time, value.map(str::to_owned)));
@@ -109,7 +110,7 @@ mod tests {
         row
     }
 
-    fn is_right(writes: &[(i64, Option<&str>, Fate)], found: Option<&str>) -> bool {
+    fn is_right(writes: &[(i64, Option<&str>, WriteOutcome)], found: Option<&str>) -> bool {
         row(writes).check_settled(found).is_none()
     }
 
@@ -140,10 +141,10 @@ mod tests {
     #[test]
     fn a_missing_write_is_told_from_one_that_nobody_wrote() {
         let row = row(&[(1, Some("a"), Acknowledged), (2, Some("b"), Acknowledged)]);
-        assert!(matches!(row.check_settled(Some("a")), Some(Wrong::Lost(_))));
-        assert!(matches!(row.check(row.owed(), Some("a")), Some(Wrong::Stale(_))));
+        assert!(matches!(row.check_settled(Some("a")), Some(Violation::Lost(_))));
+        assert!(matches!(row.check(row.owed(), Some("a")), Some(Violation::Stale(_))));
         assert_eq!(row.check(None, Some("a")), None);
-        assert!(matches!(row.check(None, Some("x")), Some(Wrong::Phantom(_))));
+        assert!(matches!(row.check(None, Some("x")), Some(Violation::Phantom(_))));
     }
 
     #[test]

@@ -11,7 +11,7 @@
 
 use types::Consistency;
 
-use super::Fate;
+use super::WriteOutcome;
 use crate::cql::{Refusal, Reply};
 
 const UNAVAILABLE: i32 = 0x1000;
@@ -23,7 +23,7 @@ const INVALID: i32 = 0x2200;
 
 /// The kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Asked {
+pub enum RequestKind {
     /// A read.
     Read,
     /// A write.
@@ -31,19 +31,19 @@ pub enum Asked {
 }
 
 /// Returns the outcome of a write that received `reply`.
-pub fn fate(reply: &Reply) -> Fate {
+pub fn fate(reply: &Reply) -> WriteOutcome {
     match reply {
         Reply::Refused(refusal) => match refusal.code {
-            UNAVAILABLE | OVERLOADED | BOOTSTRAPPING | INVALID => Fate::Refused,
-            _ => Fate::Open,
+            UNAVAILABLE | OVERLOADED | BOOTSTRAPPING | INVALID => WriteOutcome::Refused,
+            _ => WriteOutcome::Open,
         },
-        _ => Fate::Acknowledged,
+        _ => WriteOutcome::Acknowledged,
     }
 }
 
 /// Returns why the error is invalid for this replication factor, or `None` if it is allowed.
 pub fn objection(
-    asked: Asked,
+    asked: RequestKind,
     level: Consistency,
     replicas: i32,
     refusal: &Refusal,
@@ -55,12 +55,14 @@ pub fn objection(
     };
     let is_allowed = match (asked, refusal.code) {
         // A logged batch that was not logged: the counts refer to the batch log nodes or to a read.
-        (Asked::Write, WRITE_TIMEOUT) if refusal.message.contains("nothing was written") => true,
-        (_, OVERLOADED | BOOTSTRAPPING) => true,
-        (_, UNAVAILABLE) | (Asked::Read, READ_TIMEOUT) | (Asked::Write, WRITE_TIMEOUT) => {
-            refusal.counts.is_some_and(fits)
+        (RequestKind::Write, WRITE_TIMEOUT) if refusal.message.contains("nothing was written") => {
+            true
         }
-        (Asked::Write, INVALID) => refusal.message.contains("expired context"),
+        (_, OVERLOADED | BOOTSTRAPPING) => true,
+        (_, UNAVAILABLE)
+        | (RequestKind::Read, READ_TIMEOUT)
+        | (RequestKind::Write, WRITE_TIMEOUT) => refusal.counts.is_some_and(fits),
+        (RequestKind::Write, INVALID) => refusal.message.contains("expired context"),
         _ => false,
     };
     (!is_allowed).then(|| format!("{asked:?} at {level} refused with {refusal:?}"))
@@ -85,25 +87,25 @@ mod tests {
         Refusal { code, message: message.to_owned(), counts }
     }
 
-    fn is_allowed(asked: Asked, code: i32, counts: Option<(i32, i32)>) -> bool {
+    fn is_allowed(asked: RequestKind, code: i32, counts: Option<(i32, i32)>) -> bool {
         objection(asked, Consistency::Quorum, 3, &refusal(code, "", counts)).is_none()
     }
 
     #[test]
     fn numbers_must_fit_the_level() {
-        assert!(is_allowed(Asked::Write, UNAVAILABLE, Some((2, 1))));
-        assert!(!is_allowed(Asked::Write, UNAVAILABLE, Some((2, 2))), "enough were alive");
-        assert!(!is_allowed(Asked::Write, UNAVAILABLE, Some((1, 0))), "the level needs two");
-        assert!(!is_allowed(Asked::Write, UNAVAILABLE, None));
-        assert!(is_allowed(Asked::Read, READ_TIMEOUT, Some((1, 2))));
-        assert!(!is_allowed(Asked::Read, READ_TIMEOUT, Some((2, 2))), "enough had answered");
+        assert!(is_allowed(RequestKind::Write, UNAVAILABLE, Some((2, 1))));
+        assert!(!is_allowed(RequestKind::Write, UNAVAILABLE, Some((2, 2))), "enough were alive");
+        assert!(!is_allowed(RequestKind::Write, UNAVAILABLE, Some((1, 0))), "the level needs two");
+        assert!(!is_allowed(RequestKind::Write, UNAVAILABLE, None));
+        assert!(is_allowed(RequestKind::Read, READ_TIMEOUT, Some((1, 2))));
+        assert!(!is_allowed(RequestKind::Read, READ_TIMEOUT, Some((2, 2))), "enough had answered");
     }
 
     #[test]
     fn what_a_level_needs_follows_from_the_replicas() {
         let asked = |level, counts| {
             let refusal = refusal(UNAVAILABLE, "", Some(counts));
-            objection(Asked::Write, level, 1, &refusal).is_none()
+            objection(RequestKind::Write, level, 1, &refusal).is_none()
         };
         assert!(asked(Consistency::Quorum, (1, 0)) && !asked(Consistency::Quorum, (2, 1)));
         assert!(asked(Consistency::All, (1, 0)) && asked(Consistency::Two, (2, 1)));
@@ -111,28 +113,30 @@ mod tests {
 
     #[test]
     fn a_read_never_ends_as_a_write_does_and_nobody_sees_an_inner_error() {
-        assert!(!is_allowed(Asked::Read, WRITE_TIMEOUT, Some((1, 2))));
-        assert!(!is_allowed(Asked::Write, READ_TIMEOUT, Some((1, 2))));
-        assert!(!is_allowed(Asked::Write, 0x0000, None));
-        assert!(is_allowed(Asked::Write, OVERLOADED, None));
+        assert!(!is_allowed(RequestKind::Read, WRITE_TIMEOUT, Some((1, 2))));
+        assert!(!is_allowed(RequestKind::Write, READ_TIMEOUT, Some((1, 2))));
+        assert!(!is_allowed(RequestKind::Write, 0x0000, None));
+        assert!(is_allowed(RequestKind::Write, OVERLOADED, None));
     }
 
     #[test]
     fn only_a_context_that_is_too_old_is_invalid() {
         let level = Consistency::One;
         let old = refusal(INVALID, "expired context: read the row again", None);
-        assert_eq!(objection(Asked::Write, level, 3, &old), None);
-        assert!(objection(Asked::Read, level, 3, &old).is_some());
-        assert!(objection(Asked::Write, level, 3, &refusal(INVALID, "syntax", None)).is_some());
+        assert_eq!(objection(RequestKind::Write, level, 3, &old), None);
+        assert!(objection(RequestKind::Read, level, 3, &old).is_some());
+        assert!(
+            objection(RequestKind::Write, level, 3, &refusal(INVALID, "syntax", None)).is_some()
+        );
     }
 
     #[test]
     fn a_refusal_says_whether_the_write_may_live_on() {
         let of = |code| fate(&Reply::Refused(refusal(code, "", None)));
         for code in [UNAVAILABLE, OVERLOADED, BOOTSTRAPPING, INVALID] {
-            assert_eq!(of(code), Fate::Refused);
+            assert_eq!(of(code), WriteOutcome::Refused);
         }
-        assert_eq!((of(WRITE_TIMEOUT), of(0x0000)), (Fate::Open, Fate::Open));
-        assert_eq!(fate(&Reply::Void), Fate::Acknowledged);
+        assert_eq!((of(WRITE_TIMEOUT), of(0x0000)), (WriteOutcome::Open, WriteOutcome::Open));
+        assert_eq!(fate(&Reply::Void), WriteOutcome::Acknowledged);
     }
 }

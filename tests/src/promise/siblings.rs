@@ -18,7 +18,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Fate, Wrong};
+use super::{Violation, WriteOutcome};
 
 /// The writes of one row of a siblings table, by name.
 #[derive(Debug, Default, Clone)]
@@ -34,7 +34,7 @@ pub struct SiblingRow {
 struct Write {
     covers: BTreeSet<String>,
     is_removal: bool,
-    fate: Fate,
+    fate: WriteOutcome,
 }
 
 /// The writes that a read must reflect, captured when it starts. The default is empty.
@@ -47,19 +47,19 @@ pub struct Owed {
 impl SiblingRow {
     /// Records the start of a write whose context covers the writes `covers`.
     pub fn begin(&mut self, name: &str, covers: BTreeSet<String>, is_removal: bool) {
-        let write = Write { covers, is_removal, fate: Fate::Open };
+        let write = Write { covers, is_removal, fate: WriteOutcome::Open };
         let before = self.writes.insert(name.to_owned(), write);
         assert!(before.is_none(), "{name} is written once");
     }
 
     /// Records the outcome of a write.
-    pub fn end(&mut self, name: &str, fate: Fate) {
+    pub fn end(&mut self, name: &str, fate: WriteOutcome) {
         self.writes.get_mut(name).expect("begin was called for this write").fate = fate;
     }
 
     /// Returns the writes that a read starting now must reflect.
     pub fn owed(&self) -> Owed {
-        let acknowledged = |write: &&Write| write.fate == Fate::Acknowledged;
+        let acknowledged = |write: &&Write| write.fate == WriteOutcome::Acknowledged;
         let acknowledged = self.writes.iter().filter(|(_, write)| acknowledged(write));
         let mut promised: BTreeSet<_> = acknowledged.map(|(name, _)| name.clone()).collect();
         promised.extend(self.shown.iter().cloned());
@@ -67,13 +67,13 @@ impl SiblingRow {
     }
 
     /// Returns the violations in a read result.
-    pub fn check(&self, owed: &Owed, found: &[String]) -> Vec<Wrong> {
-        self.examine(owed, found, Wrong::Stale)
+    pub fn check(&self, owed: &Owed, found: &[String]) -> Vec<Violation> {
+        self.examine(owed, found, Violation::Stale)
     }
 
     /// Returns the violations in the final state after healing.
-    pub fn check_settled(&self, found: &[String]) -> Vec<Wrong> {
-        self.examine(&self.owed(), found, Wrong::Lost)
+    pub fn check_settled(&self, found: &[String]) -> Vec<Violation> {
+        self.examine(&self.owed(), found, Violation::Lost)
     }
 
     /// Requires all later reads to reflect this result.
@@ -83,18 +83,23 @@ impl SiblingRow {
         self.shown.extend(found.iter().filter(|name| self.writes.contains_key(*name)).cloned());
     }
 
-    fn examine(&self, owed: &Owed, found: &[String], missing: fn(String) -> Wrong) -> Vec<Wrong> {
+    fn examine(
+        &self,
+        owed: &Owed,
+        found: &[String],
+        missing: fn(String) -> Violation,
+    ) -> Vec<Violation> {
         let once: BTreeSet<&str> = found.iter().map(String::as_str).collect();
         let mut wrong = self.strangers(found);
         let flickering = once.iter().filter(|name| owed.gone.contains(**name));
-        wrong.extend(flickering.map(|name| Wrong::Flickering((*name).to_owned())));
+        wrong.extend(flickering.map(|name| Violation::Flickering((*name).to_owned())));
         let mut covered = BTreeSet::new();
         let promised = owed.promised.iter().map(String::as_str);
         for name in promised.chain(once.iter().copied()).collect::<BTreeSet<_>>() {
             let past = self.past(name);
             wrong.extend(
                 past.intersection(&once)
-                    .map(|old| Wrong::Risen { old: (*old).to_owned(), by: name.to_owned() }),
+                    .map(|old| Violation::Risen { old: (*old).to_owned(), by: name.to_owned() }),
             );
             if once.contains(name) {
                 covered.extend(past);
@@ -110,15 +115,15 @@ impl SiblingRow {
     }
 
     /// Reports returned values that were never written or appear more than once.
-    fn strangers(&self, found: &[String]) -> Vec<Wrong> {
+    fn strangers(&self, found: &[String]) -> Vec<Violation> {
         let (mut wrong, mut once) = (Vec::new(), BTreeSet::new());
         for name in found {
             let write = self.writes.get(name).filter(|write| !write.is_removal);
-            if write.is_none_or(|write| write.fate == Fate::Refused) {
-                wrong.push(Wrong::Phantom(name.clone()));
+            if write.is_none_or(|write| write.fate == WriteOutcome::Refused) {
+                wrong.push(Violation::Phantom(name.clone()));
             }
             if !once.insert(name) {
-                wrong.push(Wrong::Twin(name.clone()));
+                wrong.push(Violation::Twin(name.clone()));
             }
         }
         wrong
@@ -127,7 +132,7 @@ impl SiblingRow {
     /// Returns the writes covered by any DELETE that may have been applied, which requires that
     /// nothing it covers is in `found`.
     fn removed<'a>(&'a self, found: &BTreeSet<&str>) -> BTreeSet<&'a str> {
-        let may_be = |write: &&Write| write.is_removal && write.fate != Fate::Refused;
+        let may_be = |write: &&Write| write.is_removal && write.fate != WriteOutcome::Refused;
         let removals = self.writes.iter().filter(|(_, write)| may_be(write));
         let pasts = removals.map(|(name, _)| self.past(name));
         pasts.filter(|past| past.is_disjoint(found)).flatten().collect()
@@ -150,9 +155,9 @@ impl SiblingRow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Fate::{Acknowledged, Open, Refused};
+    use WriteOutcome::{Acknowledged, Open, Refused};
 
-    type Case<'a> = (&'a str, &'a [&'a str], Fate);
+    type Case<'a> = (&'a str, &'a [&'a str], WriteOutcome);
 
     /// Builds a row from writes and what each covers. Names of DELETEs start with `-`.
     fn row(writes: &[Case<'_>]) -> SiblingRow {
@@ -171,7 +176,7 @@ mod tests {
 
     fn wrong(writes: &[Case<'_>], found: &[&str]) -> Vec<String> {
         let wrong = row(writes).check_settled(&names(found));
-        wrong.iter().map(Wrong::to_string).collect()
+        wrong.iter().map(Violation::to_string).collect()
     }
 
     const A: Case<'_> = ("a", &[], Acknowledged);
@@ -245,9 +250,12 @@ mod tests {
         let mut row = row(&[A, OPEN]);
         let owed = row.owed();
         row.remember(&owed, &names(&["open"]));
-        assert_eq!(row.check(&row.owed(), &[]), ["a", "open"].map(|it| Wrong::Stale(it.into())));
+        assert_eq!(
+            row.check(&row.owed(), &[]),
+            ["a", "open"].map(|it| Violation::Stale(it.into()))
+        );
         let wrong = row.check(&row.owed(), &names(&["a"]));
-        assert!(wrong.contains(&Wrong::Flickering("a".to_owned())), "{wrong:?}");
+        assert!(wrong.contains(&Violation::Flickering("a".to_owned())), "{wrong:?}");
         assert!(row.check(&row.owed(), &names(&["open"])).is_empty());
     }
 }

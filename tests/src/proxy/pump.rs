@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::State;
 use super::condition::{Condition, Role};
-use crate::{Chance, wait};
+use crate::{TestRng, wait};
 
 /// Maximum bytes in flight on a link without a bandwidth limit.
 const ON_THE_WAY_MAX: usize = 1 << 20;
@@ -25,7 +25,7 @@ const READ_MAX: usize = 64 << 10;
 
 /// How a connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ended {
+pub(super) enum ConnectionEnd {
     /// One end has closed it.
     Closed,
     /// Both ends are reset.
@@ -53,7 +53,7 @@ pub(super) struct Pump {
     /// The corruption rate, and the number of bytes until the next flip at that rate.
     next_flip: Option<(u32, u64)>,
     flips: Arc<AtomicU64>,
-    chance: Chance,
+    chance: TestRng,
 }
 
 impl Pump {
@@ -70,22 +70,26 @@ impl Pump {
             has_ended: false,
             next_flip: None,
             flips,
-            chance: Chance::of(wait::wall_us().cast_unsigned()),
+            chance: TestRng::of(wait::wall_us().cast_unsigned()),
         }
     }
 
     /// Runs until one end closes, or the connection is to be reset.
-    pub(super) async fn run(mut self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> Ended {
+    pub(super) async fn run(
+        mut self,
+        mut from: ReadHalf<'_>,
+        mut to: WriteHalf<'_>,
+    ) -> ConnectionEnd {
         let mut read = vec![0; READ_MAX];
         loop {
             let State { condition, resets } = self.link.borrow_and_update().clone();
             let loses = condition.loses(self.role);
             let is_reset = self.role == Role::Request && resets != self.resets;
             if is_reset || (self.has_lost && !loses) {
-                return Ended::Reset;
+                return ConnectionEnd::Reset;
             }
             if self.has_ended && self.on_the_way.is_empty() && !loses {
-                return Ended::Closed;
+                return ConnectionEnd::Closed;
             }
             let next = self.on_the_way.front();
             let passes = next.is_some() && !condition.is_stalled();
@@ -99,12 +103,12 @@ impl Pump {
                 biased;
                 changed = self.link.changed() => {
                     if changed.is_err() {
-                        return Ended::Reset;
+                        return ConnectionEnd::Reset;
                     }
                 }
                 written = to.write(bytes), if passes && is_due => match written {
                     Ok(count) if count > 0 => self.on_written(count),
-                    _ => return Ended::Reset,
+                    _ => return ConnectionEnd::Reset,
                 },
                 () = sleep_until(due), if passes && !is_due => {}
                 count = from.read(&mut read), if reads => match count {
@@ -112,7 +116,7 @@ impl Pump {
                     Ok(0) => { self.has_ended = true; self.has_lost = loses; }
                     Ok(_) if loses => self.has_lost = true,
                     Ok(count) => self.on_read(&read[..count], &condition),
-                    Err(_) => return Ended::Reset,
+                    Err(_) => return ConnectionEnd::Reset,
                 },
             }
         }

@@ -21,8 +21,10 @@ struct Pair {
 impl Pair {
     fn start() -> Self {
         let network: &'static Network = Box::leak(Box::new(Network::take().unwrap()));
-        let door =
-            |index| Door { front: network.address(index), node: network.address(100 + index) };
+        let door = |index| ProxyAddresses {
+            front: network.address(index),
+            node: network.address(100 + index),
+        };
         echo(door(1).node);
         let links = Links::start(vec![door(0), door(1)]).unwrap();
         Self { links, network }
@@ -220,7 +222,10 @@ fn strangers_are_let_through() {
 #[test]
 fn a_partition_cuts_what_is_not_in_one_group() {
     let network = Network::take().unwrap();
-    let door = |index| Door { front: network.address(index), node: network.address(100 + index) };
+    let door = |index| ProxyAddresses {
+        front: network.address(index),
+        node: network.address(100 + index),
+    };
     let links = Links::start((0..4).map(door).collect()).unwrap();
     links.part(&[&[0, 1], &[2]]);
     let is_cut =

@@ -15,7 +15,7 @@ use anyhow::{Result, bail, ensure};
 use driver::resolve::{self, CausalSet};
 use driver::{DeserializeRow, SerializeRow, Session, Versions, scylla};
 use starling_tests::doors::BehindProxies;
-use starling_tests::{Chance, Cluster, Consistency, log, wait};
+use starling_tests::{Cluster, Consistency, TestRng, log, wait};
 use tokio::runtime::Runtime;
 
 use ledger::Ledger;
@@ -41,7 +41,7 @@ struct Cart {
 #[test]
 fn no_item_is_lost_and_none_comes_back_while_nodes_are_killed_and_cut_off() -> Result<()> {
     let time = wait::duration_of("CART_S", TIME)?;
-    let mut chance = Chance::asked_for("CART_SEED", "the cart")?;
+    let mut chance = TestRng::asked_for("CART_SEED", "the cart")?;
     let builder = Cluster::builder("cart").nodes(NODES).behind_proxies().listed(log::PEER_LOSS);
     let mut cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use starling_tests::{Chance, Cluster, log, wait};
+use starling_tests::{Cluster, TestRng, log, wait};
 
 use faults::Nemesis;
 use load::Load;
@@ -31,7 +31,7 @@ const NODES: usize = 5;
 #[test]
 fn nothing_acknowledged_is_lost_and_all_replicas_are_equal_after_chaos() -> Result<()> {
     let time = wait::duration_of("CHAOS_S", TIME)?;
-    let mut chance = Chance::asked_for("CHAOS_SEED", "the chaos")?;
+    let mut chance = TestRng::asked_for("CHAOS_SEED", "the chaos")?;
     let builder = Cluster::builder("chaos").nodes(NODES).behind_proxies().listed(log::PEER_LOSS);
     let mut cluster = builder.start()?;
     cluster.define(load::DEFINITIONS)?;

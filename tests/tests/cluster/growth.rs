@@ -12,7 +12,7 @@ mod kills;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use starling_tests::{Chance, Client, Cluster, Consistency, Node, Reply, admin, log, wait};
+use starling_tests::{Client, Cluster, Consistency, Node, Reply, TestRng, admin, log, wait};
 
 use super::chaos::load::{DEFINITIONS, Load};
 use super::chaos::settle;
@@ -46,7 +46,7 @@ fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize) ->
 }
 
 /// Kills a node and restarts it, with random delays.
-fn bounce(cluster: &mut Cluster, node: usize, chance: &mut Chance) -> Result<()> {
+fn bounce(cluster: &mut Cluster, node: usize, chance: &mut TestRng) -> Result<()> {
     std::thread::sleep(Duration::from_millis(chance.below(1_500) as u64));
     cluster.node(node).kill()?;
     std::thread::sleep(Duration::from_millis(chance.below(1_000) as u64));
@@ -63,7 +63,7 @@ fn leave(cluster: &mut Cluster, node: usize) -> Result<()> {
 #[test]
 fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> {
     let rounds = wait::count_of("GROWTH_ROUNDS", 1)?;
-    let mut chance = Chance::asked_for("GROWTH_SEED", "the growth")?;
+    let mut chance = TestRng::asked_for("GROWTH_SEED", "the growth")?;
     let builder = Cluster::builder("growth").nodes(5).listed(log::PEER_LOSS);
     let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=1s").build()?;
     (0..3).try_for_each(|node| cluster.node(node).start())?;
@@ -142,7 +142,7 @@ fn a_node_that_comes_and_goes_leaves_on_sigterm_or_says_why_it_cannot() -> Resul
     let comes_and_goes = "node.leave_on_stop=2min";
     let mut cluster = builder.set_on(2, comes_and_goes).set_on(3, comes_and_goes).start()?;
     cluster.define(DEFINITIONS)?;
-    let mut chance = Chance::asked_for("GROWTH_SEED", "coming and going")?;
+    let mut chance = TestRng::asked_for("GROWTH_SEED", "coming and going")?;
     let load = Load::new(cluster.addresses()[..3].to_vec(), &mut chance);
     let wrong = load.run_while(|| {
         wait_settled(&cluster, 4)?;
@@ -201,7 +201,7 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
     ])?;
     wait_settled(&cluster, 4)?;
     cluster.node(3).kill()?;
-    let mut chance = Chance::asked_for("GROWTH_SEED", "leaving first")?;
+    let mut chance = TestRng::asked_for("GROWTH_SEED", "leaving first")?;
     let load = Load::new(cluster.addresses()[..2].to_vec(), &mut chance);
     let wrong = load.run_while(|| {
         let mut client = cluster.nodes()[2].client()?;
@@ -258,7 +258,7 @@ fn a_live_node_that_is_removed_as_lost_ends_and_comes_back_only_as_a_new_one() -
         "CREATE TABLE app.apart (k int PRIMARY KEY, v int) WITH sloppy_quorum = false",
     ])?;
     wait_settled(&cluster, 4)?;
-    let mut chance = Chance::asked_for("GROWTH_SEED", "the false loss")?;
+    let mut chance = TestRng::asked_for("GROWTH_SEED", "the false loss")?;
     let load = Load::new(cluster.addresses()[..3].to_vec(), &mut chance);
     let host = admin::status(cluster.nodes()[3].address())?.host.to_string();
     let wrong = load.run_while(|| {
@@ -303,7 +303,7 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
     let builder = Cluster::builder("lost-node").nodes(3).listed(log::PEER_LOSS);
     let mut cluster = builder.set("moves.settle=1s").start()?;
     cluster.define(DEFINITIONS)?;
-    let mut chance = Chance::asked_for("GROWTH_SEED", "the loss")?;
+    let mut chance = TestRng::asked_for("GROWTH_SEED", "the loss")?;
     let load = Load::new(cluster.addresses()[..2].to_vec(), &mut chance);
     let old = admin::status(cluster.nodes()[2].address())?.host.to_string();
     let wrong = load.run_while(|| {

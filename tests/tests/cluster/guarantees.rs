@@ -17,8 +17,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use driver::Session;
 use starling_tests::doors::BehindProxies;
-use starling_tests::guarantees::{Broken, Guarantee};
-use starling_tests::{Chance, Cluster, Consistency, log, wait};
+use starling_tests::guarantees::{Guarantee, GuaranteeViolation};
+use starling_tests::{Cluster, Consistency, TestRng, log, wait};
 use tokio::runtime::Runtime;
 
 use sessions::{Mode, Sessions};
@@ -37,7 +37,7 @@ const DEFINITIONS: &[&str] = &[
 
 #[test]
 fn a_causal_session_never_sees_the_past_at_one_and_a_plain_one_does() -> Result<()> {
-    let mut chance = Chance::asked_for("GUARANTEES_SEED", "the sessions")?;
+    let mut chance = TestRng::asked_for("GUARANTEES_SEED", "the sessions")?;
     let builder =
         Cluster::builder("guarantees").nodes(NODES).behind_proxies().listed(log::PEER_LOSS);
     let cluster = builder.start()?;
@@ -68,7 +68,11 @@ async fn connect(cluster: &Cluster) -> Result<Arc<Session>> {
 }
 
 /// Runs the sessions while nodes are isolated, and returns the violations.
-fn run(runtime: &Runtime, cluster: &Cluster, sessions: &Sessions) -> Result<Vec<Broken>> {
+fn run(
+    runtime: &Runtime,
+    cluster: &Cluster,
+    sessions: &Sessions,
+) -> Result<Vec<GuaranteeViolation>> {
     let time = wait::duration_of("GUARANTEES_S", TIME)?;
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -97,7 +101,7 @@ fn disturb(cluster: &Cluster, time: Duration) {
     }
 }
 
-fn count(broken: &[Broken]) -> BTreeMap<Guarantee, usize> {
+fn count(broken: &[GuaranteeViolation]) -> BTreeMap<Guarantee, usize> {
     let mut counts = BTreeMap::new();
     for it in broken {
         *counts.entry(it.guarantee).or_default() += 1;

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use ring::Token;
 use starling_tests::cluster::settle;
 use starling_tests::cql::Ask;
-use starling_tests::{Chance, Client, Cluster, Consistency, Rows, admin, log};
+use starling_tests::{Client, Cluster, Consistency, Rows, TestRng, admin, log};
 
 const PARTITIONS: usize = 12;
 const ROWS: usize = 12;
@@ -77,7 +77,7 @@ impl Table {
         Ok(())
     }
 
-    fn change(&mut self, client: &mut Client, chance: &mut Chance) -> Result<()> {
+    fn change(&mut self, client: &mut Client, chance: &mut TestRng) -> Result<()> {
         let (p, c) = (number(chance, PARTITIONS), number(chance, ROWS));
         match chance.below(20) {
             0 => self.delete_partition(client, p),
@@ -95,7 +95,7 @@ impl Table {
     }
 
     /// Runs queries of every kind and compares the results with the model.
-    fn verify(&self, client: &mut Client, chance: &mut Chance) -> Result<()> {
+    fn verify(&self, client: &mut Client, chance: &mut TestRng) -> Result<()> {
         let all = self.scanned();
         let select = format!("SELECT p, c, v FROM {}", self.name);
         compare(client, &select, None, &all)?;
@@ -116,7 +116,7 @@ impl Table {
     fn verify_tokens(
         &self,
         client: &mut Client,
-        chance: &mut Chance,
+        chance: &mut TestRng,
         all: &[Row],
         page: Option<usize>,
     ) -> Result<()> {
@@ -134,7 +134,7 @@ impl Table {
     fn verify_partition(
         &self,
         client: &mut Client,
-        chance: &mut Chance,
+        chance: &mut TestRng,
         all: &[Row],
         page: Option<usize>,
     ) -> Result<()> {
@@ -161,7 +161,7 @@ fn token(p: i32) -> i64 {
     Token::of_key(&p.to_be_bytes()).value()
 }
 
-fn number(chance: &mut Chance, bound: usize) -> i32 {
+fn number(chance: &mut TestRng, bound: usize) -> i32 {
     i32::try_from(chance.below(bound)).expect("the bound is small")
 }
 
@@ -203,7 +203,7 @@ fn wait_alive(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn scans_with_a_stale_and_a_dead_replica_are_what_the_model_says() -> Result<()> {
-    let mut chance = Chance::new("the scans");
+    let mut chance = TestRng::new("the scans");
     let mut cluster = Cluster::builder("scans").listed(log::PEER_LOSS).start()?;
     let mut tables = [Table::new("app.versions", true), Table::new("app.cells", false)];
     cluster.define(&[

@@ -19,7 +19,7 @@ use starling_tests::{Client, Cluster, Reply};
 use self::script::{Answer, Kind, Step, read, with_answers};
 
 /// Executes a statement after substituting the script's variables.
-fn carry_out(
+fn execute(
     client: &mut Client,
     step: &Step,
     names: &mut BTreeMap<String, String>,
@@ -87,7 +87,7 @@ fn scripts_answer_what_they_say() -> Result<()> {
         client.run(&format!("USE {name}"))?;
         let mut names = BTreeMap::new();
         for step in read(&script_in(&script)?)? {
-            let reply = carry_out(&mut client, &step, &mut names)?;
+            let reply = execute(&mut client, &step, &mut names)?;
             if let Err(error) = step.answer.check(&reply) {
                 wrong.push(format!("{name}:{}: {}\n  {error:#}", step.line, step.statement));
             }
@@ -108,7 +108,7 @@ fn replies(cluster: &Cluster, script: &Path, steps: &[Step], kind: Kind) -> Resu
     ))?;
     client.run(&format!("USE \"{name}\""))?;
     let mut names = BTreeMap::new();
-    let replies = steps.iter().map(|step| carry_out(&mut client, step, &mut names)).collect();
+    let replies = steps.iter().map(|step| execute(&mut client, step, &mut names)).collect();
     client.run(&format!("DROP KEYSPACE \"{name}\""))?;
     replies
 }

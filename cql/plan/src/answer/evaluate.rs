@@ -14,7 +14,7 @@ use types::tuple::{fields, with_fields};
 use crate::error::PlanError;
 use crate::functions::{Calls, cast};
 use crate::key::token_of;
-use crate::project::{Ends, Inner, Of, Projection, Shown, is_collection};
+use crate::project::{Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection};
 use crate::writers::Writers;
 
 const US_PER_SECOND: i64 = 1_000_000;
@@ -58,7 +58,7 @@ pub(super) enum View<'a> {
 }
 
 /// A result row, with the values that it shares with its siblings.
-pub(super) struct Line<'a> {
+pub(super) struct ResultRow<'a> {
     pub(super) execution: &'a Execution,
     pub(super) cells: &'a RowCells,
     pub(super) version: View<'a>,
@@ -92,11 +92,11 @@ impl<'a> View<'a> {
     }
 }
 
-impl Line<'_> {
+impl ResultRow<'_> {
     /// Appends the cell of a selection.
     pub(super) fn write(
         &self,
-        shown: &Shown,
+        shown: &ResolvedSelector,
         out: &mut impl wire::CellWriter,
     ) -> Result<(), PlanError> {
         out.cell(self.cell(&shown.of)?.as_deref());
@@ -104,73 +104,75 @@ impl Line<'_> {
     }
 
     /// Returns the value of a selection, or `None` for null.
-    pub(super) fn value(&self, shown: &Shown) -> Result<Option<Vec<u8>>, PlanError> {
+    pub(super) fn value(&self, shown: &ResolvedSelector) -> Result<Option<Vec<u8>>, PlanError> {
         Ok(self.cell(&shown.of)?.map(Cow::into_owned))
     }
 
     /// Evaluates `of` for this row. Returns `None` for null.
-    pub(super) fn cell(&self, of: &Of) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
+    pub(super) fn cell(&self, of: &ValueSource) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
         let known = |bytes: &'_ Vec<u8>| Cow::Owned(bytes.clone());
         Ok(match of {
-            Of::Partition(at) => self.cells.partition.get(*at).map(known),
-            Of::Clustering(at) => self.cells.clustering.get(*at).map(known),
-            Of::Regular(id) => self.column(*id),
-            Of::Context => self.cells.context.as_ref().map(known),
-            Of::SiblingCount => Some(Cow::Owned(self.cells.siblings.to_be_bytes().to_vec())),
-            Of::Token => Some(Cow::Owned(self.cells.token.to_be_bytes().to_vec())),
-            Of::WriteTime(id) => {
+            ValueSource::Partition(at) => self.cells.partition.get(*at).map(known),
+            ValueSource::Clustering(at) => self.cells.clustering.get(*at).map(known),
+            ValueSource::Regular(id) => self.column(*id),
+            ValueSource::Context => self.cells.context.as_ref().map(known),
+            ValueSource::SiblingCount => {
+                Some(Cow::Owned(self.cells.siblings.to_be_bytes().to_vec()))
+            }
+            ValueSource::Token => Some(Cow::Owned(self.cells.token.to_be_bytes().to_vec())),
+            ValueSource::WriteTime(id) => {
                 self.write_time(*id).map(|time| Cow::Owned(time.to_be_bytes().to_vec()))
             }
-            Of::VersionTime => {
+            ValueSource::VersionTime => {
                 self.of_version(|version| Cow::Owned(version.write_time.to_be_bytes().to_vec()))
             }
-            Of::WriteNode => self.of_version(|version| {
+            ValueSource::WriteNode => self.of_version(|version| {
                 let name = self.execution.writers.name(version.dot.actor.store);
                 Cow::Owned(name.into_owned().into_bytes())
             }),
-            Of::Ttl(id) => {
+            ValueSource::Ttl(id) => {
                 let left = self.expiry(*id).and_then(|expiry| self.seconds_left(expiry));
                 left.map(|left| Cow::Owned(left.to_be_bytes().to_vec()))
             }
-            Of::ElementTime(id, key) => {
+            ValueSource::ElementTime(id, key) => {
                 let time = self.element_of(*id, *key)?.map(|(time, _)| time);
                 time.map(|time| Cow::Owned(time.to_be_bytes().to_vec()))
             }
-            Of::ElementTtl(id, key) => {
+            ValueSource::ElementTtl(id, key) => {
                 let expiry = self.element_of(*id, *key)?.map(|(_, expiry)| expiry);
                 let left = expiry.and_then(|expiry| self.seconds_left(expiry));
                 left.map(|left| Cow::Owned(left.to_be_bytes().to_vec()))
             }
-            Of::ElementTimes(id, ends) => self.of_elements(*id, *ends, |cell| {
+            ValueSource::ElementTimes(id, ends) => self.of_elements(*id, *ends, |cell| {
                 Some(cell.stamp.timestamp.to_be_bytes().to_vec())
             })?,
-            Of::ElementTtls(id, ends) => self.of_elements(*id, *ends, |cell| {
+            ValueSource::ElementTtls(id, ends) => self.of_elements(*id, *ends, |cell| {
                 self.seconds_left(cell.expiry).map(|left| left.to_be_bytes().to_vec())
             })?,
-            Of::OtherToken(key) => {
+            ValueSource::OtherToken(key) => {
                 let values = key.iter().map(|shown| self.value(shown));
                 let Some(values) = values.collect::<Result<Option<Vec<_>>, _>>()? else {
                     return Ok(None);
                 };
                 Some(Cow::Owned(token_of(&values)?.value().to_be_bytes().to_vec()))
             }
-            Of::Term(at) => self.term(*at).map(Cow::Borrowed),
-            Of::Call(function, arguments) => {
+            ValueSource::Term(at) => self.term(*at).map(Cow::Borrowed),
+            ValueSource::Call(function, arguments) => {
                 let values = arguments.iter().map(|shown| self.value(shown));
                 let values = values.collect::<Result<Vec<_>, _>>()?;
                 function.call(&values, &self.execution.calls)?.map(Cow::Owned)
             }
-            Of::Cast(shown, to) => match self.cell(&shown.of)? {
+            ValueSource::Cast(shown, to) => match self.cell(&shown.of)? {
                 Some(value) if !shown.kind.is_empty_value(&value) => {
                     Some(Cow::Owned(cast(&shown.kind, to, &value)?))
                 }
                 _ => None,
             },
-            Of::Field(shown, place) => {
+            ValueSource::Field(shown, place) => {
                 let Some(value) = self.cell(&shown.of)? else { return Ok(None) };
                 field(&shown.kind, &value, *place)?.map(|of| Cow::Owned(of.to_vec()))
             }
-            Of::Element(shown, key) => {
+            ValueSource::Element(shown, key) => {
                 let Some(key) = self.term(*key) else { return Ok(None) };
                 if let Some(found) = self.own_element(shown, key) {
                     return Ok(found.map(Cow::Borrowed));
@@ -178,7 +180,7 @@ impl Line<'_> {
                 let Some(collection) = self.cell(&shown.of)? else { return Ok(None) };
                 element(&shown.kind, &collection, key)?.map(Cow::Owned)
             }
-            Of::Part(at) => self.cells.parts.get(*at).and_then(Option::as_ref).map(known),
+            ValueSource::Part(at) => self.cells.parts.get(*at).and_then(Option::as_ref).map(known),
         })
     }
 
@@ -281,8 +283,8 @@ impl Line<'_> {
     /// Looks up an element of a map or set that is stored as one cell per element, without
     /// assembling the collection. Returns `None` for any other kind of value.
     #[expect(clippy::option_option, reason = "the inner None is a missing element")]
-    fn own_element(&self, shown: &Shown, key: &[u8]) -> Option<Option<&[u8]>> {
-        let Of::Regular(id) = shown.of else { return None };
+    fn own_element(&self, shown: &ResolvedSelector, key: &[u8]) -> Option<Option<&[u8]>> {
+        let ValueSource::Regular(id) = shown.of else { return None };
         let View::Cells(row) = self.view_of(id) else { return None };
         let found = row.element(id, key, self.execution.now_us);
         match shown.kind {

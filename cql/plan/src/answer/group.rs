@@ -16,8 +16,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use schema::{RowCopy, RowKey};
 
-use super::evaluate::{Execution, Line, View};
-use super::{ResultFormat, RunningItem, Totals, row_key};
+use super::evaluate::{Execution, ResultRow, View};
+use super::{AggregateRow, ResultFormat, RunningItem, row_key};
 use crate::error::PlanError;
 use crate::project::{Item, Projection};
 
@@ -26,7 +26,7 @@ use crate::project::{Item, Projection};
 pub(crate) struct Group {
     /// The values of the GROUP BY expressions.
     by: Vec<Option<Vec<u8>>>,
-    totals: Totals,
+    totals: AggregateRow,
 }
 
 const VERSION: u8 = 1;
@@ -50,10 +50,10 @@ impl ResultFormat {
         let cells = self.key_cells(&key)?;
         let execution = self.by.as_deref().unwrap_or(&self.execution);
         let (version, statics) = (View::Nothing, View::Nothing);
-        let line = Line { execution, cells: &cells, version, statics };
+        let line = ResultRow { execution, cells: &cells, version, statics };
         let shown = execution.projection.items.iter().filter_map(|item| match item {
             Item::Each(shown) => Some(shown),
-            Item::Total(..) | Item::Made(..) => None,
+            Item::Aggregate(..) | Item::Made(..) => None,
         });
         let by = shown.map(|shown| line.value(shown)).collect::<Result<_, _>>()?;
         Ok(Group { by, totals: self.totals() })
@@ -115,7 +115,7 @@ impl RunningItem {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::First(value) => put_value(value.as_deref(), out),
-            Self::Total(running) => {
+            Self::Aggregate(running) => {
                 let (count, value) = running.state();
                 out.extend_from_slice(&count.to_be_bytes());
                 put_value(value.as_deref(), out);
@@ -128,7 +128,7 @@ impl RunningItem {
     fn resume(&mut self, rest: &mut &[u8]) -> Option<()> {
         match self {
             Self::First(value) => *value = take_value(rest)?,
-            Self::Total(running) => {
+            Self::Aggregate(running) => {
                 let (count, behind) = rest.split_first_chunk()?;
                 *rest = behind;
                 let value = take_value(rest)?;

@@ -13,9 +13,9 @@ use repair::version::VersionVector;
 use schema::{RowCopy, RowKey};
 
 use super::ResultFormat;
-use super::evaluate::{Line, RowCells, View};
+use super::evaluate::{ResultRow, RowCells, View};
 use crate::error::PlanError;
-use crate::project::{Of, Projection};
+use crate::project::{Projection, ValueSource};
 use crate::seal::pair;
 
 impl Projection {
@@ -25,16 +25,16 @@ impl Projection {
     }
 
     /// Whether `of` reads a static column.
-    pub(crate) fn is_of_static(&self, of: &Of) -> bool {
+    pub(crate) fn is_of_static(&self, of: &ValueSource) -> bool {
         match of {
-            Of::Regular(id)
-            | Of::WriteTime(id)
-            | Of::Ttl(id)
-            | Of::ElementTimes(id, _)
-            | Of::ElementTtls(id, _)
-            | Of::ElementTime(id, _)
-            | Of::ElementTtl(id, _) => self.statics.contains(id),
-            Of::Field(shown, _) => self.is_of_static(&shown.of),
+            ValueSource::Regular(id)
+            | ValueSource::WriteTime(id)
+            | ValueSource::Ttl(id)
+            | ValueSource::ElementTimes(id, _)
+            | ValueSource::ElementTtls(id, _)
+            | ValueSource::ElementTime(id, _)
+            | ValueSource::ElementTtl(id, _) => self.statics.contains(id),
+            ValueSource::Field(shown, _) => self.is_of_static(&shown.of),
             _ => false,
         }
     }
@@ -125,9 +125,9 @@ impl ResultFormat {
     }
 
     /// Builds the result row for one version.
-    pub(super) fn line<'a>(&'a self, cells: &'a RowCells, version: View<'a>) -> Line<'a> {
+    pub(super) fn line<'a>(&'a self, cells: &'a RowCells, version: View<'a>) -> ResultRow<'a> {
         let statics = if cells.is_static { version } else { self.newest_static() };
-        Line { execution: &self.execution, cells, version, statics }
+        ResultRow { execution: &self.execution, cells, version, statics }
     }
 
     /// Returns the version of the static row that is shown with regular rows.

@@ -8,7 +8,7 @@ use types::CqlType;
 
 use super::{Expression, Markers, Slot};
 use crate::error::PlanError;
-use crate::functions::{Function, Given, beside, is_castable, kind_of};
+use crate::functions::{ArgumentInfo, Function, beside, is_castable, kind_of};
 
 impl Markers {
     /// Plans a term and infers its type.
@@ -102,9 +102,9 @@ impl Markers {
         }
         let given =
             terms.iter().zip(&built).map(|(term, built)| match (built, &term.bare().kind) {
-                (Some(built), _) => Given::Typed(&built.kind),
-                (None, TermKind::Literal(literal)) => Given::Constant(literal),
-                (None, _) => Given::Marker,
+                (Some(built), _) => ArgumentInfo::Typed(&built.kind),
+                (None, TermKind::Literal(literal)) => ArgumentInfo::Constant(literal),
+                (None, _) => ArgumentInfo::Marker,
             });
         let given: Vec<_> = given.collect();
         let function = Function::choose(name, &given, wanted)?.ok_or_else(unknown)?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use schema::{Alteration, MetadataChange};
 use sql::{AlterTable, Alteration as Asked, ColumnDefinition};
 
-use super::kind::Kinds;
+use super::kind::TypeResolver;
 use super::options::Options;
 use super::table::{at_most_columns_max, declared_column};
 use super::{new_column_name, own_keyspace, static_columns, updated};
@@ -38,7 +38,7 @@ pub(super) fn alter(
 fn alteration(
     asked: &Asked,
     before: &BTreeMap<String, String>,
-    kinds: Kinds<'_>,
+    kinds: TypeResolver<'_>,
 ) -> Result<Alteration, PlanError> {
     Ok(match asked {
         Asked::Add { columns, if_not_exists } => {

@@ -17,14 +17,14 @@ const TYPES_TO_COME: &[&str] = &["counter", "empty"];
 
 /// The UDTs that a definition may use.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Kinds<'a> {
+pub(super) struct TypeResolver<'a> {
     /// The keyspace of the definition and of these types.
     pub(super) keyspace: &'a str,
     /// The types by name, or `None` if the keyspace does not exist.
     pub(super) types: Option<&'a BTreeMap<String, UserType>>,
 }
 
-impl Kinds<'_> {
+impl TypeResolver<'_> {
     /// Resolves a column type and makes every implicit `frozen` explicit.
     pub(super) fn column_type(&self, kind: &TypeName) -> Result<CqlType, PlanError> {
         let resolved = match kind {
@@ -143,7 +143,7 @@ mod tests {
             kinds: vec![CqlType::Text],
         };
         let types = BTreeMap::from([("address".to_owned(), address)]);
-        let kinds = Kinds { keyspace: "app", types: Some(&types) };
+        let kinds = TypeResolver { keyspace: "app", types: Some(&types) };
         kinds.column_type(&kind).map(|kind| kind.to_string()).map_err(|error| error.to_string())
     }
 

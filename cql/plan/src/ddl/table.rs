@@ -6,7 +6,7 @@ use schema::{COLUMNS_MAX, ColumnKind, Conflict, MetadataChange, TableSpec};
 use sql::{ColumnDefinition, CreateTable, DropTable, Name, PrimaryKey, Qualified};
 use types::{CqlType, Order};
 
-use super::kind::{Kinds, check_key};
+use super::kind::{TypeResolver, check_key};
 use super::options::Options;
 use super::{created, dropped, new_column_name, new_table_name, own_keyspace, static_columns};
 use crate::catalog::PrepareContext;
@@ -64,7 +64,7 @@ pub(super) fn truncate(
 fn columns(
     create: &CreateTable,
     table: &str,
-    kinds: Kinds<'_>,
+    kinds: TypeResolver<'_>,
 ) -> Result<Vec<(String, ColumnKind, CqlType)>, PlanError> {
     let declared = declared(create, table, kinds)?;
     if !create.excess_keys.is_empty() {
@@ -92,7 +92,7 @@ fn columns(
 fn declared(
     create: &CreateTable,
     table: &str,
-    kinds: Kinds<'_>,
+    kinds: TypeResolver<'_>,
 ) -> Result<Vec<(String, CqlType)>, PlanError> {
     at_most_columns_max(create.columns.len())?;
     let mut declared: Vec<(String, CqlType)> = Vec::with_capacity(create.columns.len());
@@ -111,7 +111,7 @@ fn declared(
 /// Validates the name and type of a new column.
 pub(super) fn declared_column(
     column: &ColumnDefinition,
-    kinds: Kinds<'_>,
+    kinds: TypeResolver<'_>,
 ) -> Result<(String, CqlType), PlanError> {
     let name = new_column_name(&column.name)?;
     Ok((name, kinds.column_type(&column.kind)?))

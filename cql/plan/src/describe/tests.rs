@@ -5,10 +5,14 @@ use proptest::sample::select;
 use schema::{Keyspace, Table, TableId};
 use sql::{Literal, Name};
 
-use crate::fixture::{Fixture, Shown, shown};
+use crate::fixture::{DecodedResult, Fixture, shown};
 use crate::{Plan, PlanError, prepare};
 
-fn ask_in(fixture: &Fixture, keyspace: Option<&str>, text: &str) -> Result<Shown, PlanError> {
+fn ask_in(
+    fixture: &Fixture,
+    keyspace: Option<&str>,
+    text: &str,
+) -> Result<DecodedResult, PlanError> {
     let statement = sql::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     let prepared = prepare(&statement, keyspace, &fixture.snapshot)?;
     match prepared.bind(&wire::Values::default(), &fixture.request())? {

@@ -3,7 +3,7 @@
 //! Constants and markers are untyped and take the type of the parameter. So `to_date('2020-01-01')`
 //! and `to_date(at)` resolve to the same function.
 
-use sql::{FunctionId, Gives, Literal, Parameter};
+use sql::{FunctionId, Literal, Parameter, ReturnType};
 use types::CqlType;
 
 use super::Function;
@@ -11,7 +11,7 @@ use crate::error::PlanError;
 
 /// What is known about an argument before overload resolution.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Given<'a> {
+pub(crate) enum ArgumentInfo<'a> {
     /// An expression of this type.
     Typed(&'a CqlType),
     /// An untyped constant.
@@ -28,7 +28,7 @@ impl Function {
     /// argument needs a type hint.
     pub(crate) fn choose(
         name: &str,
-        given: &[Given<'_>],
+        given: &[ArgumentInfo<'_>],
         wanted: Option<&CqlType>,
     ) -> Result<Option<Self>, PlanError> {
         let Some(known) = sql::Function::find(name) else { return of_blob(name, given) };
@@ -42,8 +42,9 @@ impl Function {
             let gives = gives.ok_or_else(|| PlanError::Untyped { term: format!("{name}()") })?;
             return Ok(Some(Self::Named { id: known.id, takes, gives }));
         }
-        let is_open =
-            |given: &Given<'_>| matches!(given, Given::Marker | Given::Constant(Literal::Null));
+        let is_open = |given: &ArgumentInfo<'_>| {
+            matches!(given, ArgumentInfo::Marker | ArgumentInfo::Constant(Literal::Null))
+        };
         let has_place = known.forms.iter().any(|form| form.takes.len() >= given.len());
         if has_place && given.iter().any(is_open) {
             return Err(PlanError::Untyped { term: format!("an argument of {name}()") });
@@ -53,47 +54,51 @@ impl Function {
 }
 
 /// Returns the type of each argument, or `None` if one does not match its parameter.
-fn kinds(takes: &[Parameter], given: &[Given<'_>]) -> Option<Vec<CqlType>> {
+fn kinds(takes: &[Parameter], given: &[ArgumentInfo<'_>]) -> Option<Vec<CqlType>> {
     let vector = given.iter().find_map(|given| match given {
-        Given::Typed(kind) if matches!(kind.thawed(), CqlType::Vector(..)) => Some(*kind),
+        ArgumentInfo::Typed(kind) if matches!(kind.thawed(), CqlType::Vector(..)) => Some(*kind),
         _ => None,
     });
     let mut kinds: Vec<CqlType> = Vec::with_capacity(given.len());
     for (parameter, given) in takes.iter().zip(given) {
         kinds.push(match (parameter, given) {
             // Both vectors of a similarity function have the same type.
-            (Parameter::Vector, Given::Marker) => vector?.clone(),
+            (Parameter::Vector, ArgumentInfo::Marker) => vector?.clone(),
             _ => kind(parameter, *given, kinds.first())?,
         });
     }
     Some(kinds)
 }
 
-fn kind(parameter: &Parameter, given: Given<'_>, first: Option<&CqlType>) -> Option<CqlType> {
+fn kind(
+    parameter: &Parameter,
+    given: ArgumentInfo<'_>,
+    first: Option<&CqlType>,
+) -> Option<CqlType> {
     match (parameter, given) {
-        (Parameter::Of(kind), Given::Typed(given)) => {
-            is_as_good(given, kind).then(|| given.clone())
+        (Parameter::Of(kind), ArgumentInfo::Typed(given)) => {
+            is_assignable(given, kind).then(|| given.clone())
         }
-        (Parameter::Of(kind), Given::Constant(literal)) => {
+        (Parameter::Of(kind), ArgumentInfo::Constant(literal)) => {
             literal.value(kind).is_ok().then(|| kind.clone())
         }
-        (Parameter::Of(kind), Given::Marker) => Some(kind.clone()),
-        (Parameter::Same, Given::Typed(given)) => {
+        (Parameter::Of(kind), ArgumentInfo::Marker) => Some(kind.clone()),
+        (Parameter::Same, ArgumentInfo::Typed(given)) => {
             first.filter(|first| first.thawed() == given.thawed()).cloned()
         }
         // A constant is checked against the type later, when it is encoded.
         (Parameter::Same, _) => first.cloned(),
-        (Parameter::Text, Given::Marker) => Some(CqlType::Text),
-        (_, Given::Marker) => None,
-        (parameter, Given::Constant(literal)) => {
+        (Parameter::Text, ArgumentInfo::Marker) => Some(CqlType::Text),
+        (_, ArgumentInfo::Marker) => None,
+        (parameter, ArgumentInfo::Constant(literal)) => {
             kind_of(literal).ok().filter(|kind| fits(parameter, kind))
         }
-        (parameter, Given::Typed(kind)) => fits(parameter, kind).then(|| kind.clone()),
+        (parameter, ArgumentInfo::Typed(kind)) => fits(parameter, kind).then(|| kind.clone()),
     }
 }
 
 /// Whether a value of type `given` can be used as `wanted` without conversion.
-pub(crate) fn is_as_good(given: &CqlType, wanted: &CqlType) -> bool {
+pub(crate) fn is_assignable(given: &CqlType, wanted: &CqlType) -> bool {
     given.thawed() == wanted.thawed()
         || matches!(
             (given, wanted),
@@ -115,20 +120,22 @@ fn fits(parameter: &Parameter, kind: &CqlType) -> bool {
     }
 }
 
-fn gives(gives: &Gives, first: Option<&CqlType>, wanted: Option<&CqlType>) -> Option<CqlType> {
+fn gives(gives: &ReturnType, first: Option<&CqlType>, wanted: Option<&CqlType>) -> Option<CqlType> {
     match (gives, first.map(CqlType::thawed)) {
-        (Gives::Is(kind), _) => Some(kind.clone()),
-        (Gives::Wanted, _) => wanted.cloned(),
-        (Gives::Same, _) => first.cloned(),
-        (Gives::Element, Some(CqlType::List(of) | CqlType::Set(of))) => Some(CqlType::clone(of)),
-        (Gives::Keys, Some(CqlType::Map(key, _))) => Some(CqlType::Set(key.clone())),
-        (Gives::Values, Some(CqlType::Map(_, value))) => Some(CqlType::List(value.clone())),
+        (ReturnType::Is(kind), _) => Some(kind.clone()),
+        (ReturnType::Wanted, _) => wanted.cloned(),
+        (ReturnType::Same, _) => first.cloned(),
+        (ReturnType::Element, Some(CqlType::List(of) | CqlType::Set(of))) => {
+            Some(CqlType::clone(of))
+        }
+        (ReturnType::Keys, Some(CqlType::Map(key, _))) => Some(CqlType::Set(key.clone())),
+        (ReturnType::Values, Some(CqlType::Map(_, value))) => Some(CqlType::List(value.clone())),
         _ => None,
     }
 }
 
 /// Resolves `<type>asblob` and `blobas<type>`, with or without underscores.
-fn of_blob(name: &str, given: &[Given<'_>]) -> Result<Option<Function>, PlanError> {
+fn of_blob(name: &str, given: &[ArgumentInfo<'_>]) -> Result<Option<Function>, PlanError> {
     let scalar = |name: &str| {
         let kind = name.parse::<CqlType>().ok().filter(|_| !name.contains('<'));
         kind.filter(|kind| *kind != CqlType::Blob)

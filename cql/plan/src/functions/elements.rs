@@ -8,7 +8,7 @@ use types::collection::{elements, normalise};
 use types::key::encode_comparable;
 
 use crate::error::PlanError;
-use crate::total::Total;
+use crate::total::Aggregate;
 
 /// A function of one collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) enum OfElements {
     /// `map_values()`, a list.
     Values,
     /// `collection_count()` and the other collection aggregates.
-    Total(Total),
+    Aggregate(Aggregate),
 }
 
 impl OfElements {
@@ -26,11 +26,11 @@ impl OfElements {
         Some(match id {
             FunctionId::MapKeys => Self::Keys,
             FunctionId::MapValues => Self::Values,
-            FunctionId::CollectionAvg => Self::Total(Total::Avg),
-            FunctionId::CollectionCount => Self::Total(Total::Count),
-            FunctionId::CollectionMax => Self::Total(Total::Max),
-            FunctionId::CollectionMin => Self::Total(Total::Min),
-            FunctionId::CollectionSum => Self::Total(Total::Sum),
+            FunctionId::CollectionAvg => Self::Aggregate(Aggregate::Avg),
+            FunctionId::CollectionCount => Self::Aggregate(Aggregate::Count),
+            FunctionId::CollectionMax => Self::Aggregate(Aggregate::Max),
+            FunctionId::CollectionMin => Self::Aggregate(Aggregate::Min),
+            FunctionId::CollectionSum => Self::Aggregate(Aggregate::Sum),
             _ => return None,
         })
     }
@@ -53,12 +53,14 @@ impl OfElements {
         match (self, kind.thawed()) {
             (Self::Keys, _) => Ok(Some(joined(0))),
             (Self::Values, _) => Ok(Some(joined(1))),
-            (Self::Total(total), CqlType::Set(of) | CqlType::List(of)) if total != Total::Count => {
+            (Self::Aggregate(total), CqlType::Set(of) | CqlType::List(of))
+                if total != Aggregate::Count =>
+            {
                 let mut running = total.begin(CqlType::clone(of));
                 parts.iter().try_for_each(|part| running.add(Some(part)))?;
                 running.finish()
             }
-            (Self::Total(_), _) => {
+            (Self::Aggregate(_), _) => {
                 Ok(Some(i32::try_from(count).unwrap_or(i32::MAX).to_be_bytes().to_vec()))
             }
         }

@@ -19,9 +19,9 @@ use super::{Choice, Limit};
 use crate::bind::{BoundValues, Expression, Markers};
 use crate::column;
 use crate::error::{FilterError, PlanError};
-use crate::filter::{Filter, Passes, RowTest, comparable};
+use crate::filter::{Filter, Predicate, RowTest, comparable};
 use crate::key::KeyPlan;
-use crate::project::{Of, Projection, Shown};
+use crate::project::{Projection, ResolvedSelector, ValueSource};
 
 /// The relations that are not key restrictions, before values are bound.
 #[derive(Debug, Clone, Default)]
@@ -32,12 +32,12 @@ pub(crate) struct FilterPlan {
 /// A predicate on one column, or on several columns compared as a tuple.
 #[derive(Debug, Clone)]
 struct TestPlan {
-    of: Vec<Shown>,
-    wanted: Wanted,
+    of: Vec<ResolvedSelector>,
+    wanted: PredicatePlan,
 }
 
 #[derive(Debug, Clone)]
-enum Wanted {
+enum PredicatePlan {
     /// One of these values.
     Choice(Choice),
     /// A lower bound.
@@ -54,17 +54,17 @@ enum Wanted {
 
 /// A relation and the columns that it restricts. A `token()` relation has no columns. A UDT field
 /// is treated as a separate column.
-struct Restricted<'r> {
+struct ResolvedRelation<'r> {
     relation: &'r Relation,
     columns: Vec<Column>,
     /// The selectors that read those columns from a row.
-    of: Vec<Shown>,
-    way: Way,
+    of: Vec<ResolvedSelector>,
+    way: RelationKind,
 }
 
 /// The kind of a relation, which determines the other relations allowed on the same column.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Way {
+enum RelationKind {
     /// `=` or IN, which excludes all other relations.
     Choice,
     /// A lower bound, which can be combined with one upper bound.
@@ -87,14 +87,15 @@ impl KeyPlan {
         select: &Select,
         markers: &mut Markers,
     ) -> Result<(Self, FilterPlan), PlanError> {
-        let restricted = select.relations.iter().map(|relation| Restricted::new(table, relation));
+        let restricted =
+            select.relations.iter().map(|relation| ResolvedRelation::new(table, relation));
         let restricted = restricted.collect::<Result<Vec<_>, _>>()?;
         let names_key = if select.allow_filtering {
             check_contradictions(&restricted)?;
             keys_among(table, &restricted)
         } else {
             // `of_relations` rejects invalid restrictions on key columns.
-            restricted.iter().map(Restricted::is_of_key).collect()
+            restricted.iter().map(ResolvedRelation::is_of_key).collect()
         };
         let part = |wanted: bool| {
             let all = restricted.iter().zip(&names_key);
@@ -110,7 +111,7 @@ impl KeyPlan {
     }
 }
 
-impl<'r> Restricted<'r> {
+impl<'r> ResolvedRelation<'r> {
     fn new(table: &Table, relation: &'r Relation) -> Result<Self, PlanError> {
         let columns = match &relation.subject {
             Subject::Column(name) => vec![column::named(table, name)?.clone()],
@@ -120,11 +121,16 @@ impl<'r> Restricted<'r> {
             Subject::Field { column, field } => {
                 let (column, shown) = field_of(column::named(table, column)?, field)?;
                 let columns = vec![column];
-                return Ok(Self { relation, way: Way::of(relation)?, columns, of: vec![shown] });
+                return Ok(Self {
+                    relation,
+                    way: RelationKind::of(relation)?,
+                    columns,
+                    of: vec![shown],
+                });
             }
         };
-        let of = columns.iter().filter_map(Shown::of_column).collect();
-        Ok(Self { relation, way: Way::of(relation)?, columns, of })
+        let of = columns.iter().filter_map(ResolvedSelector::of_column).collect();
+        Ok(Self { relation, way: RelationKind::of(relation)?, columns, of })
     }
 
     /// Whether the relation compares only primary key columns.
@@ -132,7 +138,7 @@ impl<'r> Restricted<'r> {
         let is_key = |column: &Column| {
             matches!(column.kind, ColumnKind::Partition(_) | ColumnKind::Clustering(..))
         };
-        self.way != Way::Part && self.columns.iter().all(is_key)
+        self.way != RelationKind::Part && self.columns.iter().all(is_key)
     }
 
     /// Returns the first column's position in the clustering key, if it is a clustering column.
@@ -144,7 +150,7 @@ impl<'r> Restricted<'r> {
     }
 }
 
-impl Way {
+impl RelationKind {
     /// Classifies a relation.
     fn of(relation: &Relation) -> Result<Self, PlanError> {
         let text = || relation.to_string();
@@ -164,16 +170,16 @@ impl Way {
 }
 
 /// Rejects conflicting relations on the same column.
-fn check_contradictions(restricted: &[Restricted<'_>]) -> Result<(), PlanError> {
-    let mut ways: BTreeMap<&str, BTreeSet<Way>> = BTreeMap::new();
-    for Restricted { columns, way, .. } in restricted {
+fn check_contradictions(restricted: &[ResolvedRelation<'_>]) -> Result<(), PlanError> {
+    let mut ways: BTreeMap<&str, BTreeSet<RelationKind>> = BTreeMap::new();
+    for ResolvedRelation { columns, way, .. } in restricted {
         for column in columns {
             let others = ways.entry(&column.name).or_default();
             let goes = match way {
-                Way::Choice => others.is_empty(),
-                Way::Lower => others.iter().all(|other| *other == Way::Upper),
-                Way::Upper => others.iter().all(|other| *other == Way::Lower),
-                Way::Part => others.iter().all(|other| *other == Way::Part),
+                RelationKind::Choice => others.is_empty(),
+                RelationKind::Lower => others.iter().all(|other| *other == RelationKind::Upper),
+                RelationKind::Upper => others.iter().all(|other| *other == RelationKind::Lower),
+                RelationKind::Part => others.iter().all(|other| *other == RelationKind::Part),
             };
             if !goes {
                 return Err(PlanError::RestrictedTwice { column: column.name.clone() });
@@ -187,10 +193,10 @@ fn check_contradictions(restricted: &[Restricted<'_>]) -> Result<(), PlanError> 
 /// Marks the relations that can serve as key restrictions. `token()` relations always can. If `=`
 /// and IN cover the full partition key, so can these, a clustering prefix of `=` and IN, and one
 /// slice.
-fn keys_among(table: &Table, restricted: &[Restricted<'_>]) -> Vec<bool> {
-    let chooses_partition = |it: &Restricted<'_>| {
+fn keys_among(table: &Table, restricted: &[ResolvedRelation<'_>]) -> Vec<bool> {
+    let chooses_partition = |it: &ResolvedRelation<'_>| {
         let is_partition = |column: &Column| matches!(column.kind, ColumnKind::Partition(_));
-        it.way == Way::Choice && it.columns.first().is_some_and(is_partition)
+        it.way == RelationKind::Choice && it.columns.first().is_some_and(is_partition)
     };
     let chosen = restricted.iter().filter(|it| chooses_partition(it)).count();
     let is_whole = chosen == table.partition_key().count();
@@ -210,10 +216,10 @@ fn keys_among(table: &Table, restricted: &[Restricted<'_>]) -> Vec<bool> {
     let mut next = 0;
     let mut has_slice = false;
     for (first, number) in clustering {
-        let Restricted { way, columns, .. } = &restricted[number];
+        let ResolvedRelation { way, columns, .. } = &restricted[number];
         match way {
-            Way::Choice if first == next && !has_slice => next += columns.len(),
-            Way::Lower | Way::Upper if first == next => has_slice = true,
+            RelationKind::Choice if first == next && !has_slice => next += columns.len(),
+            RelationKind::Lower | RelationKind::Upper if first == next => has_slice = true,
             _ => continue,
         }
         names_key[number] = true;
@@ -224,7 +230,7 @@ fn keys_among(table: &Table, restricted: &[Restricted<'_>]) -> Vec<bool> {
 impl FilterPlan {
     fn new<'a, 'r: 'a>(
         table: &Table,
-        restricted: impl Iterator<Item = &'a Restricted<'r>>,
+        restricted: impl Iterator<Item = &'a ResolvedRelation<'r>>,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
         let mut tests = Vec::new();
@@ -245,7 +251,7 @@ impl FilterPlan {
     /// Whether the filter gives the same result for all rows of a CQL partition.
     pub(crate) fn is_of_partitions(&self, shown: &Projection) -> bool {
         let mut tested = self.tests.iter().flat_map(|test| &test.of);
-        tested.all(|it| matches!(it.of, Of::Partition(_)) || shown.is_of_static(&it.of))
+        tested.all(|it| matches!(it.of, ValueSource::Partition(_)) || shown.is_of_static(&it.of))
     }
 
     /// Whether the filter reads static columns.
@@ -265,10 +271,10 @@ impl FilterPlan {
 impl TestPlan {
     fn new(
         table: &Table,
-        restricted: &Restricted<'_>,
+        restricted: &ResolvedRelation<'_>,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
-        let Restricted { relation, columns, of, .. } = restricted;
+        let ResolvedRelation { relation, columns, of, .. } = restricted;
         let wanted = match (&columns[..], &relation.subject, &relation.test) {
             ([column], Subject::Element { key, .. }, test) => {
                 let (of_key, of_value) = entry_of(column)?;
@@ -277,26 +283,30 @@ impl TestPlan {
                 };
                 let key = markers.expression(key, &format!("key({})", column.name), of_key)?;
                 let name = format!("value({})", column.name);
-                Wanted::Entry(key, markers.expression(value, &name, of_value)?)
+                PredicatePlan::Entry(key, markers.expression(value, &name, of_value)?)
             }
             ([column], _, Test::Contains(term)) => {
                 let name = format!("value({})", column.name);
-                Wanted::Element(markers.expression(term, &name, element_of(column)?)?)
+                PredicatePlan::Element(markers.expression(term, &name, element_of(column)?)?)
             }
             ([column], _, Test::ContainsKey(term)) => {
                 let CqlType::Map(key, _) = column.ty.thawed() else {
                     return Err(FilterError::NoKeys { column: column.name.clone() }.into());
                 };
-                Wanted::Key(markers.expression(term, &format!("key({})", column.name), key)?)
+                PredicatePlan::Key(markers.expression(
+                    term,
+                    &format!("key({})", column.name),
+                    key,
+                )?)
             }
             (columns, _, test) => {
                 columns.iter().try_for_each(|column| check_comparison(column, test))?;
                 match Reader::new(table, true, markers).kind(columns, relation)? {
                     Kind::Choice(allowed) => {
-                        Wanted::Choice(Choice { width: columns.len(), allowed })
+                        PredicatePlan::Choice(Choice { width: columns.len(), allowed })
                     }
-                    Kind::Lower(limit) => Wanted::Lower(limit),
-                    Kind::Upper(limit) => Wanted::Upper(limit),
+                    Kind::Lower(limit) => PredicatePlan::Lower(limit),
+                    Kind::Upper(limit) => PredicatePlan::Upper(limit),
                 }
             }
         };
@@ -310,16 +320,20 @@ impl TestPlan {
             Ok::<_, PlanError>(out)
         };
         let passes = match &self.wanted {
-            Wanted::Choice(choice) => {
+            PredicatePlan::Choice(choice) => {
                 let each = choice.bind(values)?;
-                Passes::Among(each.iter().map(|it| self.joined(it)).collect::<Result<_, _>>()?)
+                Predicate::Among(each.iter().map(|it| self.joined(it)).collect::<Result<_, _>>()?)
             }
-            Wanted::Lower(limit) => Passes::Above(self.bound(limit, values)?, limit.is_inclusive),
-            Wanted::Upper(limit) => Passes::Below(self.bound(limit, values)?, limit.is_inclusive),
-            Wanted::Element(value) => Passes::Element(part(value.kind(), value)?),
-            Wanted::Key(key) => Passes::Key(part(key.kind(), key)?),
-            Wanted::Entry(key, value) => {
-                Passes::Entry(part(key.kind(), key)?, part(value.kind(), value)?)
+            PredicatePlan::Lower(limit) => {
+                Predicate::Above(self.bound(limit, values)?, limit.is_inclusive)
+            }
+            PredicatePlan::Upper(limit) => {
+                Predicate::Below(self.bound(limit, values)?, limit.is_inclusive)
+            }
+            PredicatePlan::Element(value) => Predicate::Element(part(value.kind(), value)?),
+            PredicatePlan::Key(key) => Predicate::Key(part(key.kind(), key)?),
+            PredicatePlan::Entry(key, value) => {
+                Predicate::Entry(part(key.kind(), key)?, part(value.kind(), value)?)
             }
         };
         Ok(RowTest { of: self.of.clone(), passes })
@@ -361,19 +375,19 @@ fn check_comparison(column: &Column, test: &Test) -> Result<(), PlanError> {
 }
 
 /// Represents a UDT field as a regular column.
-fn field_of(column: &Column, field: &Name) -> Result<(Column, Shown), PlanError> {
+fn field_of(column: &Column, field: &Name) -> Result<(Column, ResolvedSelector), PlanError> {
     let place = match column.ty.thawed() {
         CqlType::User(user) => user.place_of(&field.text).map(|at| (at, user.kinds[at].clone())),
         _ => None,
     };
-    let (Some((place, ty)), Some(shown)) = (place, Shown::of_column(column)) else {
+    let (Some((place, ty)), Some(shown)) = (place, ResolvedSelector::of_column(column)) else {
         let (name, kind, field) = (column.name.clone(), column.ty.clone(), field.text.clone());
         return Err(PlanError::NoField { name, kind, field });
     };
     let name = format!("{}.{}", column.name, field.text);
-    let of = Of::Field(Box::new(shown), place);
+    let of = ValueSource::Field(Box::new(shown), place);
     let own = Column { name, kind: ColumnKind::Regular, ty: ty.clone(), id: column.id };
-    Ok((own, Shown { kind: ty, of }))
+    Ok((own, ResolvedSelector { kind: ty, of }))
 }
 
 /// Returns the key and value types of a map column that supports entry predicates.

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use schema::RowCopy;
 
-use super::{Found, PAGE_BYTES_MAX, PageOp, State};
+use super::{PAGE_BYTES_MAX, PageOp, RowOutcome, State};
 use crate::answer::Group;
 use crate::error::PlanError;
 
@@ -34,28 +34,32 @@ impl Groups {
 
 impl PageOp {
     /// Adds the next stored row to its group.
-    pub(super) fn take_grouped(&mut self, key: &Bytes, row: &RowCopy) -> Result<Found, PlanError> {
+    pub(super) fn take_grouped(
+        &mut self,
+        key: &Bytes,
+        row: &RowCopy,
+    ) -> Result<RowOutcome, PlanError> {
         if self.answer.count(key, row)? == 0 {
             self.pause_behind(key);
             let is_living = self.answer.living(row) > 0;
-            return Ok(if is_living { Found::Passed } else { Found::Deleted });
+            return Ok(if is_living { RowOutcome::Passed } else { RowOutcome::Deleted });
         }
         let own = self.answer.group_of(key)?;
         let open = self.groups.as_ref().and_then(|groups| groups.open.as_ref());
         if !open.is_some_and(|open| open.is_same(&own)) && !self.begin_group(key, own)? {
-            return Ok(Found::Passed);
+            return Ok(RowOutcome::Passed);
         }
         self.pause_behind(key);
-        let Some(groups) = &mut self.groups else { return Ok(Found::Passed) };
+        let Some(groups) = &mut self.groups else { return Ok(RowOutcome::Passed) };
         let most = if groups.is_distinct { 1 } else { usize::MAX };
         if let Some(limit) = self.of_partition.as_mut().filter(|_| groups.is_distinct) {
             limit.has_refused = true;
         }
         let Some(open) = groups.open.as_mut().filter(|open| most > 1 || open.is_empty()) else {
-            return Ok(Found::Passed);
+            return Ok(RowOutcome::Passed);
         };
         self.answer.add_to(open, key, row, most)?;
-        Ok(Found::Shown)
+        Ok(RowOutcome::Shown)
     }
 
     /// Opens the next group. Returns whether it belongs to this page.

@@ -27,7 +27,7 @@ use crate::using;
 
 /// The position where a page ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct PagePosition {
     /// The index of the range to resume, in read order.
     pub(super) row_range: usize,
     /// The key tail of the last row read from that range, or `None` at the start of the range.
@@ -37,10 +37,10 @@ pub(super) struct Place {
 }
 
 /// A decoded paging state.
-pub(super) struct Resumed {
+pub(super) struct PagingState {
     /// The number of result rows that LIMIT still allows, or `None` without LIMIT.
     pub(super) left: Option<usize>,
-    pub(super) place: Place,
+    pub(super) place: PagePosition,
     /// The encoded group that was open when the page ended.
     pub(super) group: Option<Bytes>,
 }
@@ -79,7 +79,7 @@ impl PagingSeal {
 
     /// Seals the paging state for `place`. `group` is the encoded open group, or empty if there is
     /// none.
-    pub(super) fn seal(&self, place: &Place, left: Option<usize>, group: &[u8]) -> Bytes {
+    pub(super) fn seal(&self, place: &PagePosition, left: Option<usize>, group: &[u8]) -> Bytes {
         let number = |number: usize| u32::try_from(number).unwrap_or(u32::MAX).to_be_bytes();
         let mut content = number(left.unwrap_or(0)).to_vec();
         if self.has_partition_limit {
@@ -105,13 +105,13 @@ impl PagingSeal {
         &self,
         sealed: &[u8],
         request: &BindContext<'_>,
-    ) -> Result<Resumed, PlanError> {
+    ) -> Result<PagingState, PlanError> {
         let refused = |source| PlanError::BadPagingState { source };
         let opened = using::opener(request).open(Purpose::Paging, &self.subject, sealed);
         self.read(opened.map_err(refused)?).ok_or_else(|| refused(SealError::Forged))
     }
 
-    fn read(&self, mut content: &[u8]) -> Option<Resumed> {
+    fn read(&self, mut content: &[u8]) -> Option<PagingState> {
         let mut number = || {
             let (number, rest) = content.split_first_chunk::<4>()?;
             content = rest;
@@ -128,8 +128,8 @@ impl PagingSeal {
         if row_range > self.row_ranges {
             return None;
         }
-        let place = Place { row_range, behind, taken };
-        Some(Resumed { left: (left > 0).then_some(left), place, group })
+        let place = PagePosition { row_range, behind, taken };
+        Some(PagingState { left: (left > 0).then_some(left), place, group })
     }
 }
 

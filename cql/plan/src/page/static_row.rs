@@ -14,7 +14,7 @@ use bytes::Bytes;
 use ring::Token;
 use schema::{Order, PartitionPrefix, RowCopy, RowKey};
 
-use super::{Found, PageOp, Round, State, row_key};
+use super::{PageOp, Round, RowOutcome, State, row_key};
 use crate::error::PlanError;
 use crate::key::RowRange;
 
@@ -154,14 +154,18 @@ impl PageOp {
     }
 
     /// Processes a static row.
-    pub(super) fn take_static(&mut self, key: &Bytes, row: &RowCopy) -> Result<Found, PlanError> {
+    pub(super) fn take_static(
+        &mut self,
+        key: &Bytes,
+        row: &RowCopy,
+    ) -> Result<RowOutcome, PlanError> {
         // Static rows remain after a table's static columns are dropped.
         if self.statics.read == StaticRead::Ignore {
-            return Ok(Found::Deleted);
+            return Ok(RowOutcome::Deleted);
         }
         let partition = row_key(key.clone())?.partition();
         if !self.has_entered(partition.as_bytes())? {
-            return Ok(Found::Shown);
+            return Ok(RowOutcome::Shown);
         }
         self.answer.set_static_row(Some(row.clone()));
         let living = self.answer.living_static(row);
@@ -172,9 +176,9 @@ impl PageOp {
             self.show_waiting()?;
         }
         Ok(match (living, self.statics.is_distinct()) {
-            (0, _) => Found::Deleted,
-            (_, true) => Found::Shown,
-            (_, false) => Found::Passed,
+            (0, _) => RowOutcome::Deleted,
+            (_, true) => RowOutcome::Shown,
+            (_, false) => RowOutcome::Passed,
         })
     }
 

@@ -8,17 +8,17 @@
 use sql::{Literal, Name, Selector, Term, TermKind, TypeName};
 use types::CqlType;
 
-use super::{Item, Named, Of, Resolver, Shown};
+use super::{Item, Named, ResolvedSelector, Resolver, ValueSource};
 use crate::bind::{constant_kind, operands};
 use crate::error::PlanError;
-use crate::functions::{Function, Given, beside, is_as_good, is_castable};
-use crate::total::Total;
+use crate::functions::{ArgumentInfo, Function, beside, is_assignable, is_castable};
+use crate::total::Aggregate;
 
 /// A resolved selector and its name.
-type Called = (Shown, String);
+type NamedSelector = (ResolvedSelector, String);
 
 /// A common type, the selectors of that type, and their names.
-type Alike = (CqlType, Vec<Shown>, Vec<String>);
+type Alike = (CqlType, Vec<ResolvedSelector>, Vec<String>);
 
 impl Resolver<'_, '_> {
     /// Resolves a nested selector. An aggregate is replaced by a reference to a part.
@@ -26,18 +26,18 @@ impl Resolver<'_, '_> {
         &mut self,
         selector: &Selector,
         preferred: Option<&CqlType>,
-    ) -> Result<Called, PlanError> {
+    ) -> Result<NamedSelector, PlanError> {
         let Named { item, name } = self.item(selector, preferred)?;
         Ok((self.part(item), name))
     }
 
-    fn part(&mut self, item: Item) -> Shown {
+    fn part(&mut self, item: Item) -> ResolvedSelector {
         match item {
             Item::Each(shown) => shown,
             item => {
                 let kind = item.kind();
                 self.parts.push(item);
-                Shown { kind, of: Of::Part(self.parts.len() - 1) }
+                ResolvedSelector { kind, of: ValueSource::Part(self.parts.len() - 1) }
             }
         }
     }
@@ -89,7 +89,7 @@ impl Resolver<'_, '_> {
                 (None, Selector::Term(term)) => {
                     let kind = found.takes()[place].clone();
                     let at = self.bound(term, "[selection]", &kind)?;
-                    (Shown { kind, of: Of::Term(at) }, name_of(term))
+                    (ResolvedSelector { kind, of: ValueSource::Term(at) }, name_of(term))
                 }
                 (None, _) => self.each(argument, None)?,
             };
@@ -97,14 +97,14 @@ impl Resolver<'_, '_> {
             names.push(name);
         }
         let name = format!("system.{function}({})", names.join(", "));
-        let Some(total) = Total::find(function) else {
+        let Some(total) = Aggregate::find(function) else {
             return Ok(Some(Named { item: Item::Each(called(found, values)), name }));
         };
         if self.parts.len() > aggregates {
             let takes = "no other aggregate".to_owned();
             return Err(PlanError::Arguments { function: function.to_owned(), takes });
         }
-        Ok(Some(Named { item: Item::Total(total, values.pop()), name }))
+        Ok(Some(Named { item: Item::Aggregate(total, values.pop()), name }))
     }
 
     pub(super) fn cast(&mut self, selector: &Selector, to: &TypeName) -> Result<Named, PlanError> {
@@ -117,7 +117,7 @@ impl Resolver<'_, '_> {
         }
         let is_same = shown.kind == *kind;
         let name = if is_same { name } else { format!("cast({name} as {kind})") };
-        Ok(Named::each(kind.clone(), Of::Cast(Box::new(shown), kind.clone()), name))
+        Ok(Named::each(kind.clone(), ValueSource::Cast(Box::new(shown), kind.clone()), name))
     }
 
     /// `a.field`.
@@ -134,7 +134,7 @@ impl Resolver<'_, '_> {
             return Err(PlanError::NoField { name, kind, field });
         };
         let name = format!("{name}.{}", field.text);
-        Ok(Named::each(kind, Of::Field(Box::new(shown), place), name))
+        Ok(Named::each(kind, ValueSource::Field(Box::new(shown), place), name))
     }
 
     /// `m[k]`, `s[v]`, `l[i]`.
@@ -143,7 +143,7 @@ impl Resolver<'_, '_> {
         let (by, gives) = elements_of(&shown.kind, &name)?;
         let text = format!("{name}[{key}]");
         let key = self.bound(key, &marked(&shown.kind, &name), &by)?;
-        Ok(Named::each(gives, Of::Element(Box::new(shown), key), text))
+        Ok(Named::each(gives, ValueSource::Element(Box::new(shown), key), text))
     }
 
     /// `m[a..b]`, `s[a..]`, `l[..b]`.
@@ -161,8 +161,8 @@ impl Resolver<'_, '_> {
         let function = Function::Slice { kind: shown.kind.clone(), has_from: from.is_some() };
         let mut arguments = vec![shown];
         for end in from.into_iter().chain(to) {
-            let of = Of::Term(self.bound(end, &marked, &by)?);
-            arguments.push(Shown { kind: by.clone(), of });
+            let of = ValueSource::Term(self.bound(end, &marked, &by)?);
+            arguments.push(ResolvedSelector { kind: by.clone(), of });
         }
         Ok(Named { item: Item::Each(called(function, arguments)), name: text })
     }
@@ -179,7 +179,7 @@ impl Resolver<'_, '_> {
             (_, None) => return Err(PlanError::Untyped { term: term.to_string() }),
         };
         let at = self.bound(term, "[selection]", &kind)?;
-        Ok(Named::each(kind, Of::Term(at), name_of(term)))
+        Ok(Named::each(kind, ValueSource::Term(at), name_of(term)))
     }
 
     /// Resolves a selector that is composed of other selectors.
@@ -257,10 +257,10 @@ impl Resolver<'_, '_> {
         if let Selector::Term(term) = selector {
             let at = self.bound(term, "[selection]", wanted)?;
             let name = format!("({kind}){}", name_of(term));
-            return Ok(Named::each(wanted.clone(), Of::Term(at), name));
+            return Ok(Named::each(wanted.clone(), ValueSource::Term(at), name));
         }
         let (shown, name) = self.each(selector, Some(wanted))?;
-        if !is_as_good(&shown.kind, wanted) {
+        if !is_assignable(&shown.kind, wanted) {
             let (gives, wanted) = (shown.kind, wanted.clone());
             return Err(PlanError::OtherType { term: name, gives, wanted });
         }
@@ -273,7 +273,7 @@ impl Resolver<'_, '_> {
         &mut self,
         (left, right): (&Selector, &Selector),
         preferred: Option<&CqlType>,
-    ) -> Result<[Called; 2], PlanError> {
+    ) -> Result<[NamedSelector; 2], PlanError> {
         let is_marker =
             |of: &Selector| matches!(bare(of), Selector::Term(term) if term.marker().is_some());
         if preferred.is_none() && is_marker(left) {
@@ -287,7 +287,7 @@ impl Resolver<'_, '_> {
         Ok([left, right])
     }
 
-    fn tuple(&mut self, of: &[Selector], wanted: &[CqlType]) -> Result<Called, PlanError> {
+    fn tuple(&mut self, of: &[Selector], wanted: &[CqlType]) -> Result<NamedSelector, PlanError> {
         let mut each = Vec::with_capacity(of.len());
         let mut names = Vec::with_capacity(of.len());
         for (place, of) in of.iter().enumerate() {
@@ -303,7 +303,7 @@ impl Resolver<'_, '_> {
         &mut self,
         pairs: &[(Selector, Selector)],
         wanted: Option<&CqlType>,
-    ) -> Result<Called, PlanError> {
+    ) -> Result<NamedSelector, PlanError> {
         let (key, of) = match wanted {
             Some(CqlType::Map(key, of)) => (Some(CqlType::clone(key)), Some(CqlType::clone(of))),
             _ => (None, None),
@@ -327,7 +327,7 @@ impl Resolver<'_, '_> {
         for of in of {
             let (shown, name) = self.each(of, wanted.as_ref())?;
             let kind = wanted.get_or_insert_with(|| shown.kind.clone());
-            if !is_as_good(&shown.kind, kind) {
+            if !is_assignable(&shown.kind, kind) {
                 let (gives, wanted) = (shown.kind, kind.clone());
                 return Err(PlanError::OtherType { term: name, gives, wanted });
             }
@@ -351,13 +351,13 @@ impl Resolver<'_, '_> {
 }
 
 /// Describes an argument for overload resolution.
-fn given<'a>((argument, built): (&'a Selector, &'a Option<Called>)) -> Given<'a> {
+fn given<'a>((argument, built): (&'a Selector, &'a Option<NamedSelector>)) -> ArgumentInfo<'a> {
     match (built, bare(argument)) {
-        (Some((shown, _)), _) => Given::Typed(&shown.kind),
+        (Some((shown, _)), _) => ArgumentInfo::Typed(&shown.kind),
         (None, Selector::Term(Term { kind: TermKind::Literal(literal), .. })) => {
-            Given::Constant(literal)
+            ArgumentInfo::Constant(literal)
         }
-        (None, _) => Given::Marker,
+        (None, _) => ArgumentInfo::Marker,
     }
 }
 
@@ -370,19 +370,25 @@ fn marked(kind: &CqlType, name: &str) -> String {
 }
 
 /// Builds the selector for a function call.
-fn called(function: Function, arguments: Vec<Shown>) -> Shown {
-    Shown { kind: function.gives(), of: Of::Call(function, arguments) }
+fn called(function: Function, arguments: Vec<ResolvedSelector>) -> ResolvedSelector {
+    ResolvedSelector { kind: function.gives(), of: ValueSource::Call(function, arguments) }
 }
 
 /// Moves per-row values into `parts`, because no row is available when the aggregates are finished.
-fn lift(shown: &mut Shown, parts: &mut Vec<Item>) {
+fn lift(shown: &mut ResolvedSelector, parts: &mut Vec<Item>) {
     match &mut shown.of {
-        Of::Call(_, of) | Of::OtherToken(of) => of.iter_mut().for_each(|of| lift(of, parts)),
-        Of::Cast(of, _) | Of::Element(of, _) | Of::Field(of, _) => lift(of, parts),
-        Of::Part(_) | Of::Term(_) => {}
+        ValueSource::Call(_, of) | ValueSource::OtherToken(of) => {
+            for of in of {
+                lift(of, parts);
+            }
+        }
+        ValueSource::Cast(of, _) | ValueSource::Element(of, _) | ValueSource::Field(of, _) => {
+            lift(of, parts);
+        }
+        ValueSource::Part(_) | ValueSource::Term(_) => {}
         _ => {
-            let of = std::mem::replace(&mut shown.of, Of::Part(parts.len()));
-            parts.push(Item::Each(Shown { kind: shown.kind.clone(), of }));
+            let of = std::mem::replace(&mut shown.of, ValueSource::Part(parts.len()));
+            parts.push(Item::Each(ResolvedSelector { kind: shown.kind.clone(), of }));
         }
     }
 }

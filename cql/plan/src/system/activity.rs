@@ -60,7 +60,7 @@ pub(super) const TABLES: &[SystemTable] = &[
 
 /// Statistics for the requests with one operation, consistency level and outcome.
 #[derive(Debug, Clone, PartialEq)]
-pub struct RequestsShown {
+pub struct RequestStats {
     /// The kind of request.
     pub operation: &'static str,
     /// The consistency level.
@@ -106,8 +106,8 @@ pub struct TableSize {
 }
 
 /// A row for each combination of operation, consistency level and outcome that has occurred.
-pub fn requests(shown: &[RequestsShown]) -> Vec<Record> {
-    let record = |shown: &RequestsShown| {
+pub fn requests(shown: &[RequestStats]) -> Vec<Record> {
+    let record = |shown: &RequestStats| {
         let mut record = vec![
             ("operation", text(shown.operation)),
             ("level", text(shown.level.to_string())),

@@ -18,7 +18,7 @@ use crate::rows::LocalRows;
 pub(super) struct BoundSelect {
     pub(super) table: &'static SystemTable,
     pub(super) columns: wire::Columns,
-    pub(super) shown: BoundShown,
+    pub(super) shown: BoundProjection,
     /// The allowed values of each restricted column.
     pub(super) filters: Vec<(usize, BTreeSet<Vec<u8>>)>,
     /// The grouping columns. Empty if rows are not grouped.
@@ -63,14 +63,14 @@ impl BoundSelect {
         limit: usize,
     ) -> Result<Vec<Vec<Option<Bytes>>>, PlanError> {
         Ok(match &self.shown {
-            BoundShown::Columns(shown) => {
+            BoundProjection::Columns(shown) => {
                 rows.take(limit).map(|cells| pick(&cells, shown)).collect()
             }
-            BoundShown::Count => {
+            BoundProjection::Count => {
                 let count = i64::try_from(rows.count()).unwrap_or(i64::MAX);
                 vec![vec![Some(Bytes::copy_from_slice(&count.to_be_bytes()))]]
             }
-            BoundShown::Computed(table, answer) => computed::rows(answer, table, rows, limit)?,
+            BoundProjection::Computed(table, answer) => computed::rows(answer, table, rows, limit)?,
         })
     }
 
@@ -78,9 +78,9 @@ impl BoundSelect {
     pub(super) fn is_total(&self) -> bool {
         match &self.shown {
             _ if !self.group_by.is_empty() => true,
-            BoundShown::Columns(_) => false,
-            BoundShown::Count => true,
-            BoundShown::Computed(_, answer) => answer.is_total(),
+            BoundProjection::Columns(_) => false,
+            BoundProjection::Count => true,
+            BoundProjection::Computed(_, answer) => answer.is_total(),
         }
     }
 
@@ -105,7 +105,7 @@ impl BoundSelect {
 
 /// The bound projection.
 #[derive(Debug, Clone)]
-pub(super) enum BoundShown {
+pub(super) enum BoundProjection {
     /// These columns of the table.
     Columns(Vec<usize>),
     /// The row count.

@@ -72,7 +72,7 @@ pub(super) fn rows(
     rows: impl Iterator<Item = Cells>,
     limit: usize,
 ) -> Result<Vec<Vec<Option<Bytes>>>, PlanError> {
-    let mut shown = Shown::default();
+    let mut shown = CellBuffer::default();
     let mut totals = answer.is_total().then(|| answer.totals());
     for cells in rows.take(if totals.is_some() { usize::MAX } else { limit }) {
         let (key, row) = as_row(table, &cells)?;
@@ -116,9 +116,9 @@ fn as_row(table: &Table, cells: &Cells) -> Result<(RowKey, RowCopy), PlanError> 
 
 /// The cells of all result rows, in row-major order.
 #[derive(Default)]
-struct Shown(Vec<Option<Bytes>>);
+struct CellBuffer(Vec<Option<Bytes>>);
 
-impl wire::CellWriter for Shown {
+impl wire::CellWriter for CellBuffer {
     fn cell(&mut self, value: Option<&[u8]>) {
         self.0.push(value.map(Bytes::copy_from_slice));
     }

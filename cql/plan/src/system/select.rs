@@ -12,7 +12,7 @@ use sql::{
 };
 use types::CqlType;
 
-use super::bound::{BoundSelect, BoundShown};
+use super::bound::{BoundProjection, BoundSelect};
 use super::conflicts::ConflictsOp;
 use super::node::NodeQuery;
 use super::table::{NodeTable, Part, Rows, SystemColumn, SystemTable, View};
@@ -32,7 +32,7 @@ use crate::seal::SealError;
 pub(crate) struct SystemSelect {
     table: &'static SystemTable,
     columns: wire::Columns,
-    shown: Shown,
+    shown: SystemProjection,
     filters: Vec<Filter>,
     group_by: Vec<usize>,
     limit: Option<Expression>,
@@ -40,7 +40,7 @@ pub(crate) struct SystemSelect {
 
 /// The projection.
 #[derive(Debug, Clone)]
-enum Shown {
+enum SystemProjection {
     /// These columns of the table.
     Columns(Vec<usize>),
     /// The row count.
@@ -124,11 +124,11 @@ impl SystemSelect {
         let bind = |filter: &Filter| Ok((filter.column, filter.allowed.bind(values)?));
         let filters = self.filters.iter().map(bind).collect::<Result<Vec<_>, PlanError>>()?;
         let shown = match &self.shown {
-            Shown::Columns(columns) => BoundShown::Columns(columns.clone()),
-            Shown::Count => BoundShown::Count,
-            Shown::Computed(shown) => {
+            SystemProjection::Columns(columns) => BoundProjection::Columns(columns.clone()),
+            SystemProjection::Count => BoundProjection::Count,
+            SystemProjection::Computed(shown) => {
                 let answer = ResultFormat::new(shown, shown.bind(values)?, request);
-                BoundShown::Computed(Arc::clone(&shown.table), Box::new(answer))
+                BoundProjection::Computed(Arc::clone(&shown.table), Box::new(answer))
             }
         };
         let (table, columns, group_by) = (self.table, self.columns.clone(), self.group_by.clone());
@@ -221,11 +221,11 @@ fn shown(
     table: &'static SystemTable,
     select: &Select,
     markers: &mut Markers,
-) -> Result<(Shown, wire::Columns), PlanError> {
-    let mut computed = || -> Result<(Shown, wire::Columns), PlanError> {
+) -> Result<(SystemProjection, wire::Columns), PlanError> {
+    let mut computed = || -> Result<(SystemProjection, wire::Columns), PlanError> {
         let shown = Projection::of(select, &computed::as_stored(table), markers)?;
         let columns = shown.columns.clone();
-        Ok((Shown::Computed(Arc::new(shown)), columns))
+        Ok((SystemProjection::Computed(Arc::new(shown)), columns))
     };
     if select.is_json {
         return computed();
@@ -253,7 +253,7 @@ fn shown(
             }
             Selector::CountRows if select.selections.len() == 1 => {
                 let named = [(name_of(selection, "count"), CqlType::Bigint)];
-                return Ok((Shown::Count, result_columns(table, &named)));
+                return Ok((SystemProjection::Count, result_columns(table, &named)));
             }
             _ => return computed(),
         }
@@ -261,7 +261,7 @@ fn shown(
             return Err(PlanError::TooManySelections { max: COLUMNS_MAX });
         }
     }
-    Ok((Shown::Columns(shown), result_columns(table, &named)))
+    Ok((SystemProjection::Columns(shown), result_columns(table, &named)))
 }
 
 /// Expands `*`: key columns first, then the others by name.

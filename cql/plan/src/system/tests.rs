@@ -10,17 +10,16 @@ use uuid::Uuid;
 
 use super::table::{NodeTable, Part, Rows, View};
 use super::{TABLES, tables, traces, views};
-use crate::fixture::{Fixture, Sent, Shown, shown, specs, values};
+use crate::fixture::{DecodedResult, Fixture, Sent, shown, specs, values};
 use crate::{
-    BindContext, ExchangesShown, HintsShown, Plan, PlanError, Record, RequestsShown, TypeNames,
-    records,
+    BindContext, HintStats, Plan, PlanError, Record, RepairStats, RequestStats, TypeNames, records,
 };
 
-fn ask(fixture: &Fixture, text: &str) -> Result<Shown, PlanError> {
+fn ask(fixture: &Fixture, text: &str) -> Result<DecodedResult, PlanError> {
     ask_with(fixture, text, &[])
 }
 
-fn ask_with(fixture: &Fixture, text: &str, sent: &[Sent<'_>]) -> Result<Shown, PlanError> {
+fn ask_with(fixture: &Fixture, text: &str, sent: &[Sent<'_>]) -> Result<DecodedResult, PlanError> {
     match fixture.plan_with(text, sent)? {
         // Simulates a node without traces or other runtime state.
         Plan::Node(query) => {
@@ -468,8 +467,8 @@ fn the_ring_shows_every_partition_and_the_nodes_every_member() {
     assert_eq!(owned, 8, "the only node of a data center owns all of it");
 }
 
-fn hints() -> HintsShown {
-    HintsShown {
+fn hints() -> HintStats {
+    HintStats {
         host: HostId(Uuid::from_u128(3)),
         address: Some(([127, 0, 0, 3], 7000).into()),
         is_up: false,
@@ -480,8 +479,8 @@ fn hints() -> HintsShown {
     }
 }
 
-fn exchanges() -> ExchangesShown {
-    ExchangesShown {
+fn exchanges() -> RepairStats {
+    RepairStats {
         keyspace: "app".to_owned(),
         table: "t".to_owned(),
         host: Uuid::from_u128(3),
@@ -498,7 +497,7 @@ fn exchanges() -> ExchangesShown {
 fn what_the_node_tells_of_itself_has_the_columns_of_its_table() {
     let Fixture { snapshot, .. } = Fixture::new();
     let (alive, kept) = (BTreeSet::new(), [kept(1, &[(0, "x")])]);
-    let failed = ExchangesShown { failure: Some("silent".to_owned()), ..exchanges() };
+    let failed = RepairStats { failure: Some("silent".to_owned()), ..exchanges() };
     let told = [
         (NodeTable::TraceSessions, traces::sessions(&kept)),
         (NodeTable::TraceEvents, traces::events(&kept)),
@@ -538,7 +537,7 @@ fn hints_and_exchanges_are_shown_by_host() {
 
 #[test]
 fn requests_are_shown_by_what_they_were_and_how_they_ended() {
-    let requests = [RequestsShown {
+    let requests = [RequestStats {
         operation: "write",
         level: types::Consistency::Quorum,
         outcome: "timeout",

@@ -109,7 +109,7 @@ pub(super) const TABLES: &[SystemTable] = &[
 
 /// The hints that this node stores for one target node.
 #[derive(Debug, Clone, PartialEq)]
-pub struct HintsShown {
+pub struct HintStats {
     /// The target node.
     pub host: HostId,
     /// Its internode address, or `None` if it is no longer a member.
@@ -128,7 +128,7 @@ pub struct HintsShown {
 
 /// The anti-entropy status of one table with one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExchangesShown {
+pub struct RepairStats {
     /// The keyspace.
     pub keyspace: String,
     /// The table.
@@ -212,8 +212,8 @@ pub fn nodes(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Vec<Record> {
 }
 
 /// A row for each node with pending hints.
-pub fn hints(hints: &[HintsShown]) -> Vec<Record> {
-    let record = |hints: &HintsShown| {
+pub fn hints(hints: &[HintStats]) -> Vec<Record> {
+    let record = |hints: &HintStats| {
         let mut record = vec![
             ("host_id", Value::Uuid(hints.host.0)),
             ("delivered", many(hints.delivered)),
@@ -229,8 +229,8 @@ pub fn hints(hints: &[HintsShown]) -> Vec<Record> {
 }
 
 /// A row for each table and peer.
-pub fn repair(exchanges: &[ExchangesShown]) -> Vec<Record> {
-    let record = |shown: &ExchangesShown| {
+pub fn repair(exchanges: &[RepairStats]) -> Vec<Record> {
+    let record = |shown: &RepairStats| {
         let mut record = vec![
             ("keyspace_name", text(&shown.keyspace)),
             ("table_name", text(&shown.table)),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::cells::{Ranges, Row};
 use repair::version::Change;
-use schema::{CopyChange, RowChange, RowKey};
+use schema::{ReplicaMutation, RowChange, RowKey};
 use types::Consistency;
 
 use crate::fixture::{Fixture, NOW_US, Sent, changes_of, specs, values};
@@ -41,8 +41,10 @@ fn statements_of_one_partition_are_one_write_in_their_order() {
         .changes
         .iter()
         .map(|it| match &it.change {
-            CopyChange::Versioned { write, .. } => (it.reads_first, write.change == Change::Remove),
-            other @ CopyChange::Cells { .. } => panic!("{other:?}"),
+            ReplicaMutation::Versioned { write, .. } => {
+                (it.reads_first, write.change == Change::Remove)
+            }
+            other @ ReplicaMutation::Cells { .. } => panic!("{other:?}"),
         })
         .collect();
     assert_eq!(steps, [(true, true), (false, false)]);
@@ -65,7 +67,7 @@ fn keyspaces_of_one_key_are_two_partitions() {
 fn cells(plan: Result<Plan, PlanError>) -> Row {
     let writes = changes_of(plan).writes;
     match &writes[0].changes[..] {
-        [RowChange { change: CopyChange::Cells { operand, .. }, .. }] => {
+        [RowChange { change: ReplicaMutation::Cells { operand, .. }, .. }] => {
             Row::decode(operand).unwrap()
         }
         other => panic!("{other:?}"),
@@ -217,7 +219,7 @@ fn left(statements: &[&str]) -> Vec<String> {
     let (mut rows, mut ranges) = (BTreeMap::<Bytes, Row>::new(), Ranges::default());
     for text in [before, &batch(statements)] {
         for change in changes_of(fixture.plan(text)).writes.into_iter().flat_map(|it| it.changes) {
-            let CopyChange::Cells { key, operand } = change.change else { panic!("{text}") };
+            let ReplicaMutation::Cells { key, operand } = change.change else { panic!("{text}") };
             match Ranges::decode(&operand) {
                 Ok(removed) => ranges.merge(&removed),
                 Err(_) => rows.entry(key).or_default().merge(&Row::decode(&operand).unwrap()),

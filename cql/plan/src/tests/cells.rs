@@ -6,7 +6,7 @@ use repair::version::Expiry;
 use schema::RowCopy;
 
 use crate::Plan;
-use crate::fixture::{Fixture, NOW_US, Shown, shown};
+use crate::fixture::{DecodedResult, Fixture, NOW_US, shown};
 
 const NEVER: Expiry = Expiry::Never;
 
@@ -28,7 +28,7 @@ impl Bags {
         self.fixture.snapshot.table("app", "sacks").unwrap().column(column).unwrap().id.0
     }
 
-    fn show(&self, selections: &str, row: &Row) -> Shown {
+    fn show(&self, selections: &str, row: &Row) -> DecodedResult {
         let text = format!("SELECT {selections} FROM sacks WHERE k = 1");
         let Ok(Plan::ReadRow(plan)) = self.fixture.plan(&text) else { panic!("{text}") };
         let row = RowCopy::Cells(row.clone());

@@ -2,7 +2,7 @@
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::{Change, ColumnChange, Expiry};
-use schema::{CopyChange, RowChange};
+use schema::{ReplicaMutation, RowChange};
 
 use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write};
 
@@ -55,7 +55,7 @@ fn cells_have_it_too_and_tombstones_do_not() {
     let cells = |text: &str| {
         let writes = changes_of(fixture.plan(text)).writes;
         match writes[0].changes.as_slice() {
-            [RowChange { change: CopyChange::Cells { operand, .. }, .. }] => {
+            [RowChange { change: ReplicaMutation::Cells { operand, .. }, .. }] => {
                 Row::decode(operand).unwrap()
             }
             other => panic!("{other:?}"),

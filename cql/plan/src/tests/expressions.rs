@@ -3,7 +3,7 @@
 use repair::version::{Expiry, Siblings};
 use schema::RowCopy;
 
-use crate::fixture::{Fixture, Sent, Shown, row, shown, specs, version};
+use crate::fixture::{DecodedResult, Fixture, Sent, row, shown, specs, version};
 use crate::{Plan, PlanError};
 
 /// Two versions: `w` is 7 and `v` is 'new', then 5 and 'old'.
@@ -17,7 +17,7 @@ fn stored(fixture: &Fixture) -> Siblings {
     row(2, vec![of(1, b"old", 5), of(2, b"new", 7)])
 }
 
-fn try_show(selected: &str, sent: &[Sent<'_>]) -> Result<Shown, PlanError> {
+fn try_show(selected: &str, sent: &[Sent<'_>]) -> Result<DecodedResult, PlanError> {
     let fixture = Fixture::new();
     let text = format!("SELECT {selected} FROM t WHERE k = 3 - 2");
     let Plan::ReadRow(plan) = fixture.plan_with(&text, sent)? else { panic!("{text}") };
@@ -29,7 +29,7 @@ fn try_show(selected: &str, sent: &[Sent<'_>]) -> Result<Shown, PlanError> {
     refusal.map(|()| result)
 }
 
-fn show(selected: &str) -> Shown {
+fn show(selected: &str) -> DecodedResult {
     try_show(selected, &[]).unwrap_or_else(|error| panic!("{selected}: {error}"))
 }
 

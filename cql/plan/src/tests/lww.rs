@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use repair::cells::{ListEnd, Ranges, Row, WriteStamp, list_path};
 use repair::version::Expiry;
-use schema::{CopyChange, RowChange, RowCopy};
+use schema::{ReplicaMutation, RowChange, RowCopy};
 
 use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write};
 use crate::{BindContext, ChangesRead, Plan, PlanError};
@@ -25,7 +25,7 @@ fn operand(plan: Result<Plan, PlanError>) -> (Bytes, Bytes) {
     let writes = changes_of(plan).writes;
     assert_eq!(writes.len(), 1);
     match writes[0].changes.as_slice() {
-        [RowChange { change: CopyChange::Cells { key, operand }, .. }] => {
+        [RowChange { change: ReplicaMutation::Cells { key, operand }, .. }] => {
             (key.clone(), operand.clone())
         }
         other => panic!("{other:?}"),
@@ -237,7 +237,8 @@ fn list_after(text: &str, before: &[&'static str]) -> Result<Vec<Bytes>, PlanErr
     changes.on_row(&RowCopy::Cells(before.clone()))?;
     assert!(changes.next_read().is_none());
     let [write] = &changes.finish().writes[..] else { panic!("{text}") };
-    let [RowChange { change: CopyChange::Cells { operand, .. }, .. }] = &write.changes[..] else {
+    let [RowChange { change: ReplicaMutation::Cells { operand, .. }, .. }] = &write.changes[..]
+    else {
         panic!("{text}")
     };
     let mut row = Row::decode(operand).unwrap();

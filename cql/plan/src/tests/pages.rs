@@ -225,7 +225,7 @@ fn a_page_whose_time_is_over_is_what_it_has_unless_that_is_nothing() {
     let mut page = begin(10);
     assert!(!page.on_late(), "nothing was found yet");
     round(&mut page, 2);
-    assert!(page.on_late() && page.next_round().is_none() && !page.earns_time());
+    assert!(page.on_late() && page.next_round().is_none() && !page.extends_deadline());
     let page = page.finish();
     assert_eq!(texts(&page), ["4.0"]);
     let (rest, _) = stored.page("SELECT v FROM lines WHERE p = 1", 10, page.paging_state(), 100);
@@ -233,11 +233,11 @@ fn a_page_whose_time_is_over_is_what_it_has_unless_that_is_nothing() {
     let mut whole = begin(0);
     round(&mut whole, 1);
     assert!(
-        whole.earns_time() && !whole.on_late(),
+        whole.extends_deadline() && !whole.on_late(),
         "an unpaged read cannot return a partial result"
     );
     round(&mut whole, 2);
-    assert!(!whole.earns_time(), "it found nothing more");
+    assert!(!whole.extends_deadline(), "it found nothing more");
 }
 
 #[test]

@@ -5,7 +5,9 @@ use repair::version::{Expiry, Siblings, Version, VersionVector};
 use schema::{RowCopy, RowKey};
 use types::{Consistency, CqlType};
 
-use crate::fixture::{Fixture, NOW_US, Sent, Shown, dot, one_write, row, shown, specs, version};
+use crate::fixture::{
+    DecodedResult, Fixture, NOW_US, Sent, dot, one_write, row, shown, specs, version,
+};
 use crate::{DamagedKey, Plan, PlanError, ReadRowPlan};
 
 fn read(fixture: &Fixture, text: &str) -> ReadRowPlan {
@@ -16,7 +18,7 @@ fn read(fixture: &Fixture, text: &str) -> ReadRowPlan {
 }
 
 /// Returns the result that a client sees for a stored row.
-fn show(fixture: &Fixture, text: &str, stored: &Siblings) -> Shown {
+fn show(fixture: &Fixture, text: &str, stored: &Siblings) -> DecodedResult {
     let plan = read(fixture, text);
     let stored = RowCopy::Siblings(stored.clone());
     shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, &stored).unwrap())

@@ -4,11 +4,11 @@ mod walks;
 
 use repair::cells::Row;
 use repair::version::{Change, ColumnChange, Expiry, VersionVector};
-use schema::{CopyChange, RowCopy, RowKey};
+use schema::{ReplicaMutation, RowCopy, RowKey};
 use wire::ErrorCode;
 
 use crate::fixture::{
-    Fixture, NOW_US, Sent, Shown, changes_of, dot, one_write, row, shown, version,
+    DecodedResult, Fixture, NOW_US, Sent, changes_of, dot, one_write, row, shown, version,
 };
 use crate::{Plan, PlanError, StaticError};
 
@@ -26,14 +26,14 @@ fn id(fixture: &Fixture, column: &str) -> u32 {
 }
 
 /// Returns the keys and changes of a statement, which must be one write to one CQL partition.
-fn written(fixture: &Fixture, text: &str) -> Vec<(RowKey, CopyChange)> {
+fn written(fixture: &Fixture, text: &str) -> Vec<(RowKey, ReplicaMutation)> {
     let mut writes = changes_of(fixture.plan(text)).writes;
     assert_eq!(writes.len(), 1, "{text}");
     let changes = writes.remove(0).changes.into_iter();
     changes.map(|it| (RowKey::read(it.change.key().clone()).unwrap(), it.change)).collect()
 }
 
-fn are_static(changes: &[(RowKey, CopyChange)]) -> Vec<bool> {
+fn are_static(changes: &[(RowKey, ReplicaMutation)]) -> Vec<bool> {
     changes.iter().map(|(key, _)| key.is_static()).collect()
 }
 
@@ -73,7 +73,7 @@ fn only_a_delete_of_the_whole_partition_takes_the_static_row() {
                  INSERT INTO shared (p, c) VALUES (1, 2); APPLY BATCH";
     let changes = written(&fixture, batch);
     let kept = changes.iter().find(|(key, _)| key.is_static());
-    let Some((_, CopyChange::Cells { operand, .. })) = kept else { panic!("{changes:?}") };
+    let Some((_, ReplicaMutation::Cells { operand, .. })) = kept else { panic!("{changes:?}") };
     assert!(Row::decode(operand).unwrap().cell(id(&fixture, "s"), NOW_US).is_some());
 }
 
@@ -82,7 +82,7 @@ fn an_insert_of_static_columns_makes_no_row_and_leaves_the_others_alone() {
     let text = "INSERT INTO shared (p, s) VALUES (1, 'y')";
     let lww = fixture().make_lww("shared");
     let changes = written(&lww, text);
-    let [(_, CopyChange::Cells { operand, .. })] = &changes[..] else { panic!("{changes:?}") };
+    let [(_, ReplicaMutation::Cells { operand, .. })] = &changes[..] else { panic!("{changes:?}") };
     let mut row = Row::decode(operand).unwrap();
     assert!(row.is_living(NOW_US));
     row.merge(&{
@@ -155,7 +155,7 @@ fn refusals_are_cassandras() {
 }
 
 /// Returns the result that a client sees for a row and its static row.
-fn show(fixture: &Fixture, text: &str, stored: &RowCopy, beside: &RowCopy) -> Shown {
+fn show(fixture: &Fixture, text: &str, stored: &RowCopy, beside: &RowCopy) -> DecodedResult {
     let Ok(Plan::ReadRow(mut plan)) = fixture.plan(text) else { panic!("{text}") };
     if let Some(key) = plan.answer.static_row_of(&plan.key) {
         assert!(key.is_static() && key.partition() == plan.key.partition());
@@ -198,8 +198,8 @@ fn the_context_of_a_row_covers_static_columns_only_where_all_of_them_were_shown(
         let insert = "INSERT INTO shared (p, c, v, s) VALUES (1, 2, 'x', 'y') USING CONTEXT ?";
         let writes = changes_of(fixture.plan_with(insert, &sent)).writes;
         let contexts = writes[0].changes.iter().map(|it| match &it.change {
-            CopyChange::Versioned { write, .. } => write.context.clone(),
-            CopyChange::Cells { .. } => panic!("cells"),
+            ReplicaMutation::Versioned { write, .. } => write.context.clone(),
+            ReplicaMutation::Cells { .. } => panic!("cells"),
         });
         let [own, beside] = <[VersionVector; 2]>::try_from(contexts.collect::<Vec<_>>()).unwrap();
         assert_eq!(own, VersionVector::from_iter([dot(3)]));

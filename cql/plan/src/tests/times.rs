@@ -2,7 +2,7 @@
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::Expiry;
-use schema::{CopyChange, RowCopy};
+use schema::{ReplicaMutation, RowCopy};
 
 use crate::fixture::{Fixture, NOW_US, changes_of, one_write, row, shown, version};
 use crate::{BindContext, Plan};
@@ -20,7 +20,7 @@ fn a_time_to_live_begins_when_the_client_says() {
         "UPDATE t USING TTL 10 SET v = 'x' WHERE k = 1",
     ] {
         let writes = changes_of(fixture.plan_of(text, &[], &request)).writes;
-        let CopyChange::Cells { operand, .. } = &writes[0].changes[0].change else { panic!() };
+        let ReplicaMutation::Cells { operand, .. } = &writes[0].changes[0].change else { panic!() };
         let cell_id = fixture.snapshot.table("app", "t").unwrap().column("v").unwrap().id.0;
         let row = Row::decode(operand).unwrap();
         let cell = row.cell(cell_id, 0).unwrap();
@@ -61,7 +61,7 @@ fn a_clients_timestamp_is_compared_with_the_wall_clock() {
     let client = Some(NOW_US + 1);
     let request = BindContext { now_us: 0, client_timestamp_us: client, ..fixture.request() };
     let writes = changes_of(fixture.plan_of("INSERT INTO t (k) VALUES (1)", &[], &request)).writes;
-    let CopyChange::Cells { operand, .. } = &writes[0].changes[0].change else { panic!() };
+    let ReplicaMutation::Cells { operand, .. } = &writes[0].changes[0].change else { panic!() };
     let mut wanted = Row::default();
     let operation = fixture.request().operation;
     wanted.mark(WriteStamp { timestamp: NOW_US + 1, operation }, Expiry::Never);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use repair::version::{Change, ColumnChange, Expiry, SiblingLimits, VersionVector};
-use schema::{CopyChange, RowChange, RowCopy, RowKey};
+use schema::{ReplicaMutation, RowChange, RowCopy, RowKey};
 use types::{Consistency, CqlType};
 
 use crate::fixture::{
@@ -252,9 +252,9 @@ fn a_delete_of_a_range_removes_each_row_with_what_was_read_of_it() {
     let writes = op.finish().writes;
     let [partition] = writes.as_slice() else { panic!("{writes:?}") };
     let removals = partition.changes.iter().map(|change| match change {
-        RowChange { reads_first: false, change: CopyChange::Versioned { key, write }, .. } => {
-            (key.clone(), write.clone())
-        }
+        RowChange {
+            reads_first: false, change: ReplicaMutation::Versioned { key, write }, ..
+        } => (key.clone(), write.clone()),
         other => panic!("{other:?}"),
     });
     let removals: Vec<_> = removals.collect();

@@ -3,7 +3,7 @@
 use schema::{Column, Table};
 use types::CqlType;
 
-use crate::assign::{Edit, Edited};
+use crate::assign::{ColumnEdits, Edit};
 use crate::error::PlanError;
 use crate::guard::{Guardrails, Warnings};
 
@@ -16,7 +16,7 @@ pub(super) struct ValueGuard<'a> {
 
 impl ValueGuard<'_> {
     /// Checks the edits of one column.
-    pub(super) fn check(&mut self, edited: &Edited<'_>) -> Result<(), PlanError> {
+    pub(super) fn check(&mut self, edited: &ColumnEdits<'_>) -> Result<(), PlanError> {
         for edit in &edited.edits {
             match edit {
                 Edit::Set(value) | Edit::Add(value) | Edit::Extend(_, value) => {

@@ -145,7 +145,7 @@ pub enum ChangeError {
     },
     /// No member would be left to own ring partitions.
     #[error("this is the last node that stores data: add another node first")]
-    NobodyLeft,
+    NoOwnersLeft,
     /// Fewer nodes would remain than a keyspace's replication factor.
     #[error(
         "keyspace {keyspace} has replication factor {copies} in {datacenter}, which would have \

@@ -7,7 +7,9 @@ use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy};
 
 use crate::testing::{after, create_rich_table, create_type, founded, golden, keyspace, member};
-use crate::{ChangeError, ClusterMetadata, Declined, Leaving, Member, MetadataChange, Snapshot};
+use crate::{
+    ChangeDeclined, ChangeError, ClusterMetadata, Leaving, Member, MetadataChange, Snapshot,
+};
 
 /// A cluster of `nodes` members with three acceptors and a keyspace with replication factor 3.
 fn cluster(nodes: u8) -> ClusterMetadata {
@@ -19,20 +21,20 @@ fn cluster(nodes: u8) -> ClusterMetadata {
 }
 
 fn stand(number: u8, leaving: Option<Leaving>) -> MetadataChange {
-    MetadataChange::Stand { host: member(number).host, leaving }
+    MetadataChange::SetLeaving { host: member(number).host, leaving }
 }
 
 fn try_change(value: &ClusterMetadata, change: &MetadataChange) -> ClusterMetadata {
     match change.apply(value, ChangeId(u128::from(value.epoch))) {
         Ok(next) => next,
-        Err(Declined::Nothing) => value.clone(),
-        Err(Declined::Refused(error)) => panic!("{error}"),
+        Err(ChangeDeclined::Nothing) => value.clone(),
+        Err(ChangeDeclined::Refused(error)) => panic!("{error}"),
     }
 }
 
 fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> ChangeError {
     match change.apply(value, ChangeId(1)) {
-        Err(Declined::Refused(error)) => error,
+        Err(ChangeDeclined::Refused(error)) => error,
         other => panic!("{other:?}"),
     }
 }
@@ -115,7 +117,7 @@ fn what_was_withdrawn_begins_again_and_former_words_are_void() {
 #[test]
 fn a_node_that_goes_is_a_member_until_it_has_nothing_left() {
     let left = MetadataChange::Left { host: member(4).host };
-    let value = after(cluster(4), &[stand(4, Some(Leaving::HandsOver))]);
+    let value = after(cluster(4), &[stand(4, Some(Leaving::Decommissioning))]);
     let done = carried_out(value);
     assert!(done.member(member(4).host).is_some());
     let gone = after(done, &[left]);
@@ -127,12 +129,13 @@ fn a_node_that_goes_is_a_member_until_it_has_nothing_left() {
 fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majority() {
     let left = MetadataChange::Left { host: member(4).host };
     assert_eq!(try_change(&cluster(4), &left), cluster(4), "the node is not leaving");
-    let going = after(cluster(4), &[stand(4, Some(Leaving::HandsOver))]);
+    let going = after(cluster(4), &[stand(4, Some(Leaving::Decommissioning))]);
     let gone = after(going.clone(), std::slice::from_ref(&left));
     assert!(gone.is_lost(member(4).host) && gone.places == going.places);
-    for late in
-        [stand(4, Some(Leaving::HandsOver)), MetadataChange::GiveWay { host: member(4).host }]
-    {
+    for late in [
+        stand(4, Some(Leaving::Decommissioning)),
+        MetadataChange::LeaveWithoutRebalance { host: member(4).host },
+    ] {
         assert_eq!(try_change(&gone, &late), gone);
     }
     let done = carried_out(gone);
@@ -141,7 +144,7 @@ fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majorit
     let mut two = cluster(4);
     two.schema.keyspaces.get_mut("app").unwrap().strategy =
         Strategy::Simple { replication_factor: 2 };
-    let two = after(two, &[stand(4, Some(Leaving::HandsOver))]);
+    let two = after(two, &[stand(4, Some(Leaving::Decommissioning))]);
     assert_eq!(try_change(&two, &left), two);
 }
 
@@ -150,7 +153,8 @@ fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majorit
 fn who_gives_way_is_the_only_one_that_loses_anything_until_it_is_gone() {
     for nodes in 4..=7 {
         let leaver = member(nodes).host;
-        let going = after(cluster(nodes), &[MetadataChange::GiveWay { host: leaver }]);
+        let going =
+            after(cluster(nodes), &[MetadataChange::LeaveWithoutRebalance { host: leaver }]);
         let snapshot = Snapshot::new(going.clone()).unwrap();
         let placement = &snapshot.keyspaces["app"].placement;
         for partition in snapshot.ring.partitions().iter() {
@@ -164,14 +168,14 @@ fn who_gives_way_is_the_only_one_that_loses_anything_until_it_is_gone() {
         assert!(most - least <= 3, "{nodes} nodes: {held:?}");
     }
     let host = member(3).host;
-    let too_few = refusal(&cluster(3), &MetadataChange::GiveWay { host });
+    let too_few = refusal(&cluster(3), &MetadataChange::LeaveWithoutRebalance { host });
     assert!(matches!(too_few, ChangeError::TooFewNodes { copies: 3, nodes: 2, .. }), "{too_few}");
 }
 
 #[test]
 fn a_leave_that_is_taken_back_moves_nothing() {
     let before = cluster(4);
-    let going = after(before.clone(), &[stand(4, Some(Leaving::HandsOver))]);
+    let going = after(before.clone(), &[stand(4, Some(Leaving::Decommissioning))]);
     let stays = after(going, &[stand(4, None)]);
     assert!(stays.is_settled());
     assert_eq!(copies(&stays), copies(&before));
@@ -191,7 +195,7 @@ fn a_lost_node_gives_its_part_to_one_that_takes_its_place() {
 #[test]
 fn nobody_goes_whose_copies_or_vote_nobody_could_take() {
     let lost = |accepts_loss| Some(Leaving::Lost { accepts_loss });
-    let too_few = refusal(&cluster(3), &stand(3, Some(Leaving::HandsOver)));
+    let too_few = refusal(&cluster(3), &stand(3, Some(Leaving::Decommissioning)));
     assert!(matches!(too_few, ChangeError::TooFewNodes { copies: 3, nodes: 2, .. }), "{too_few}");
     let one_copy = |value: &ClusterMetadata| {
         let mut value = value.clone();
@@ -199,7 +203,7 @@ fn nobody_goes_whose_copies_or_vote_nobody_could_take() {
         keyspace.strategy = Strategy::Simple { replication_factor: 1 };
         value
     };
-    let voters = refusal(&one_copy(&cluster(3)), &stand(3, Some(Leaving::HandsOver)));
+    let voters = refusal(&one_copy(&cluster(3)), &stand(3, Some(Leaving::Decommissioning)));
     assert_eq!(voters, ChangeError::TooFewVoters { voters: 3, nodes: 2 });
     let copies = refusal(&one_copy(&cluster(4)), &stand(4, lost(false)));
     assert!(matches!(copies, ChangeError::CopiesLost { .. }), "{copies}");
@@ -250,7 +254,7 @@ fn each_data_center_has_owners_of_its_own() {
 fn the_stored_form_of_moves_keeps_its_bytes() {
     let value = after(cluster(3), &[MetadataChange::Join(member(4))]);
     let ready = MetadataChange::Ready { store: member(4).store, partitions: vec![0, 1] };
-    let weigh = MetadataChange::Weigh { host: member(4).host, weight: 50 };
+    let weigh = MetadataChange::SetWeight { host: member(4).host, weight: 50 };
     let going = stand(4, Some(Leaving::Lost { accepts_loss: true }));
     let value = after(value, &[ready, weigh, going, create_type(), create_rich_table()]);
     let golden = golden(include_str!("../../golden/metadata-4.hex"));
@@ -280,7 +284,7 @@ fn plans_that_contradict_themselves_are_refused() {
 enum Step {
     Join(u8),
     Go(u8, bool),
-    GiveWay(u8),
+    LeaveWithoutRebalance(u8),
     Stay(u8),
     Left(u8),
     Replicate(u8),
@@ -296,7 +300,7 @@ fn steps() -> impl Generator<Value = Step> {
     prop_oneof![
         1 => node().prop_map(Step::Join),
         1 => (node(), any::<bool>()).prop_map(|(node, is_lost)| Step::Go(node, is_lost)),
-        1 => node().prop_map(Step::GiveWay),
+        1 => node().prop_map(Step::LeaveWithoutRebalance),
         1 => node().prop_map(Step::Stay),
         1 => node().prop_map(Step::Left),
         1 => (1..4_u8).prop_map(Step::Replicate),
@@ -315,8 +319,10 @@ fn change(value: &ClusterMetadata, step: &Step) -> MetadataChange {
     match *step {
         Step::Join(number) => MetadataChange::Join(member(number)),
         Step::Go(number, true) => stand(number, Some(Leaving::Lost { accepts_loss: true })),
-        Step::Go(number, false) => stand(number, Some(Leaving::HandsOver)),
-        Step::GiveWay(number) => MetadataChange::GiveWay { host: member(number).host },
+        Step::Go(number, false) => stand(number, Some(Leaving::Decommissioning)),
+        Step::LeaveWithoutRebalance(number) => {
+            MetadataChange::LeaveWithoutRebalance { host: member(number).host }
+        }
         Step::Stay(number) => stand(number, None),
         Step::Left(number) => MetadataChange::Left { host: member(number).host },
         Step::Replicate(replication_factor) => MetadataChange::AlterKeyspace {

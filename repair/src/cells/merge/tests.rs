@@ -46,7 +46,10 @@ fn values_kept_unread_are_all_there() {
     let row = one(at(1, 1), "x").encode();
     let value = poison([&row[..], b"?"]);
     let kept = [row.into(), Bytes::from_static(b"?")];
-    assert_eq!(salvage(&value), Salvaged { unreadable: kept.into(), ..Salvaged::default() });
+    assert_eq!(
+        salvage(&value),
+        SalvagedValue { unreadable: kept.into(), ..SalvagedValue::default() }
+    );
 }
 
 #[test]

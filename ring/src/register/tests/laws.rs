@@ -1,11 +1,11 @@
 //! The register's invariants, checked by an observer that sees every result returned to a client.
 
-use super::super::goal::EPOCHS_LEFT_OUT;
+use super::super::goal::EPOCHS_SKIPPED;
 use super::super::{ProposeError, RegisterValue};
 use super::value::{Rejected, Task, Value};
 
 /// The description of an invariant violation.
-pub(super) type Broken = String;
+pub(super) type Violation = String;
 
 /// Every value that is known to be chosen, oldest first.
 #[derive(Clone, Hash, Debug, Default)]
@@ -22,13 +22,13 @@ impl Chosen {
 
     /// Records a chosen value. Checks that each version has one value, that each value extends all
     /// earlier ones, and that no change is applied twice.
-    pub(super) fn note(&mut self, value: &Value) -> Result<(), Broken> {
+    pub(super) fn note(&mut self, value: &Value) -> Result<(), Violation> {
         for (index, change) in value.changes.iter().enumerate() {
             if value.changes[..index].contains(change) {
                 return Err(format!("{change} was applied twice: {value:?}"));
             }
         }
-        if value.changes.len() as u64 != value.epoch % EPOCHS_LEFT_OUT {
+        if value.changes.len() as u64 != value.epoch % EPOCHS_SKIPPED {
             return Err(format!("an epoch without a change: {value:?}"));
         }
         for other in &self.0 {
@@ -49,7 +49,7 @@ impl Chosen {
     }
 
     /// Checks that a result contains the change and everything chosen before the request started.
-    pub(super) fn check_answer(task: &Task, floor: u64, value: &Value) -> Result<(), Broken> {
+    pub(super) fn check_answer(task: &Task, floor: u64, value: &Value) -> Result<(), Violation> {
         if task.change().is_some_and(|change| !value.remembers(change)) {
             return Err(format!("{task:?} was acknowledged by {value:?}"));
         }
@@ -60,7 +60,7 @@ impl Chosen {
     }
 
     /// Checks that a rejection is based on a chosen value.
-    pub(super) fn check_rejection(&self, reject: &Rejected) -> Result<(), Broken> {
+    pub(super) fn check_rejection(&self, reject: &Rejected) -> Result<(), Violation> {
         match reject {
             Rejected::Contains(change) if !self.0.iter().any(|value| value.remembers(*change)) => {
                 Err(format!("refused because of {change}, which was never chosen"))
@@ -71,7 +71,7 @@ impl Chosen {
 }
 
 /// Rejects the errors that only a bug in the register can cause.
-pub(super) fn check_failure(error: &ProposeError) -> Result<(), Broken> {
+pub(super) fn check_failure(error: &ProposeError) -> Result<(), Violation> {
     match error {
         ProposeError::StateLost | ProposeError::BadChange { .. } => Err(error.to_string()),
         _ => Ok(()),

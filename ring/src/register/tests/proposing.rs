@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::super::{
-    Acceptor, AcceptorState, Acceptors, BadChange, Ballot, Generation, Pace, ProposeError,
-    Proposer, Refusal, RegisterAnswer, RegisterRequest, RegisterValue, Step, Terms, Verdict, Vote,
+    Acceptor, AcceptorState, Acceptors, BadChange, Ballot, Generation, ProposalParams,
+    ProposeError, Proposer, Refusal, RegisterAnswer, RegisterRequest, RegisterValue, RetrySchedule,
+    Step, Verdict, Vote,
 };
 use super::value::{Rejected, Task, Value, first, id, seeds, store, stores, terms};
 
@@ -28,7 +29,7 @@ fn scene(attempts_max: u32) -> Scene {
         forming: Vec::new(),
     };
     let acceptor = |name| Acceptor::new(store(name), seeds(3), state.clone(), None);
-    let terms = Terms { counter: 5, ..terms(100, 1, attempts_max) };
+    let terms = ProposalParams { counter: 5, ..terms(100, 1, attempts_max) };
     let (proposer, steps) = Proposer::change(held(), id(10), terms);
     Scene { acceptors: (1..=3).map(acceptor).collect(), proposer, steps }
 }
@@ -130,7 +131,7 @@ fn a_lost_ballot_rests_and_bids_higher() {
     let Some(Step::Wake { after, ticket }) = scene.steps.last().cloned() else {
         panic!("no backoff: {:?}", scene.steps);
     };
-    assert!(after < Pace::default().rest_min);
+    assert!(after < RetrySchedule::default().rest_min);
     scene.after(|proposer| proposer.on_wake(ticket));
     assert_eq!(scene.proposer.ballot().counter, 41);
     assert_eq!(scene.proposer.counter(), 41);
@@ -139,7 +140,7 @@ fn a_lost_ballot_rests_and_bids_higher() {
 #[test]
 fn rests_are_uneven_and_bounded() {
     let rest = |seed| {
-        let terms = Terms { seed, ..terms(100, seed, 30) };
+        let terms = ProposalParams { seed, ..terms(100, seed, 30) };
         let (mut proposer, _) = Proposer::change(held(), id(10), terms);
         let mut rests = Vec::new();
         while let Some(rest) = outbid(&mut proposer) {
@@ -150,7 +151,7 @@ fn rests_are_uneven_and_bounded() {
     let (one, other) = (rest(1), rest(2));
     assert_eq!((one.len(), other.len()), (30, 30));
     assert_ne!(one, other);
-    assert!(one.iter().all(|rest| *rest <= Pace::default().rest_max));
+    assert!(one.iter().all(|rest| *rest <= RetrySchedule::default().rest_max));
     assert!(one.iter().any(|rest| *rest > Duration::from_millis(100)), "later backoffs are longer");
 }
 
@@ -246,7 +247,7 @@ fn a_change_that_breaks_its_contract_is_not_sent() {
 fn acceptors_that_lost_a_chosen_value_are_not_believed() {
     let mut scene = scene(1);
     let newer = Task::Add(id(9)).apply(Some(&held()), None).unwrap();
-    let terms = Terms { counter: 5, ..terms(100, 1, 1) };
+    let terms = ProposalParams { counter: 5, ..terms(100, 1, 1) };
     (scene.proposer, scene.steps) = Proposer::change(newer, id(10), terms);
     for to in [1, 2] {
         let answer = scene.answer_of(to);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::super::flaw::{Flaw, plant};
 use super::super::{ChangeId, RegisterValue};
-use super::laws::Broken;
+use super::laws::Violation;
 use super::value::{Task, Value, first, id, stores};
 use super::world::{Action, Breakage, Faults, Hearing, World};
 use crate::StoreId;
@@ -28,7 +28,7 @@ impl Run {
     }
 
     /// Random steps, with faults.
-    fn disturb(&mut self) -> Result<(), Broken> {
+    fn disturb(&mut self) -> Result<(), Violation> {
         for _ in 0..STEPS {
             let action = match self.random.below(100) {
                 0..55 => self.fresh(),
@@ -49,7 +49,7 @@ impl Run {
     }
 
     /// Delivers every request and gossips every chosen value until all clients are idle.
-    fn settle(&mut self) -> Result<(), Broken> {
+    fn settle(&mut self) -> Result<(), Violation> {
         for _ in 0..10_000 {
             if self.world.clients.iter().all(|client| client.is_idle()) {
                 return Ok(());
@@ -69,7 +69,7 @@ impl Run {
     }
 
     /// The first client does `task` and must succeed.
-    fn must_do(&mut self, task: &Task) -> Result<Value, Broken> {
+    fn must_do(&mut self, task: &Task) -> Result<Value, Violation> {
         for _ in 0..20 {
             self.world.clients[0].change(|client| client.give(task.clone()));
             self.settle()?;
@@ -82,7 +82,7 @@ impl Run {
     }
 
     /// Replaces each lost acceptor with a store that now runs on one of the seeds.
-    fn replace_the_lost(&mut self) -> Result<(), Broken> {
+    fn replace_the_lost(&mut self) -> Result<(), Violation> {
         loop {
             let value = self.must_do(&Task::Read)?;
             let voters = value.acceptors().now();
@@ -185,7 +185,7 @@ impl Run {
         self.world.stores.keys().nth(nth).map(|store| Action::Spread(*store))
     }
 
-    fn spread_all(&mut self) -> Result<(), Broken> {
+    fn spread_all(&mut self) -> Result<(), Violation> {
         let Some(newest) = self.world.chosen.newest().cloned() else { return Ok(()) };
         let names: Vec<_> = self.world.stores.keys().copied().collect();
         for store in names {
@@ -233,12 +233,12 @@ fn blank() -> World {
 }
 
 /// Runs `story` with many seeds. Returns the first invariant violation, with its seed.
-fn run_seeds(seeds: u64, story: impl Fn(u64) -> Result<(), Broken>) -> Result<(), Broken> {
+fn run_seeds(seeds: u64, story: impl Fn(u64) -> Result<(), Violation>) -> Result<(), Violation> {
     (1..=seeds).try_for_each(|seed| story(seed).map_err(|law| format!("SEED={seed}: {law}")))
 }
 
 /// Changes, replacements, reads and crashes on a formed register, then one more change.
-fn change_at_random(world: World, seed: u64) -> Result<(), Broken> {
+fn change_at_random(world: World, seed: u64) -> Result<(), Violation> {
     let mut run = Run::new(world, seed);
     run.disturb()?;
     run.settle()?;
@@ -248,7 +248,7 @@ fn change_at_random(world: World, seed: u64) -> Result<(), Broken> {
 
 /// Runs formation while up to `wipes` seeds lose their disks. The register must then form, and the
 /// lost stores must be replaced. After one more wipe, replacement must work again.
-fn form_at_random(wipes: u32, seed: u64) -> Result<(), Broken> {
+fn form_at_random(wipes: u32, seed: u64) -> Result<(), Violation> {
     let faults = Faults { wipes, crashes: 20, ..Faults::default() };
     let mut run = Run::new(blank().faults(faults), seed);
     run.disturb()?;

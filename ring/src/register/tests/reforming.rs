@@ -1,6 +1,6 @@
 //! Reform: a majority is permanently lost, and the operator forces a new generation.
 
-use super::super::goal::EPOCHS_LEFT_OUT;
+use super::super::goal::EPOCHS_SKIPPED;
 use super::super::{
     Acceptor, AcceptorState, ProposeError, Proposer, Refusal, RegisterValue, Step, Verdict, Vote,
 };
@@ -42,7 +42,7 @@ fn a_reform_needs_every_new_acceptor() {
     story.arrives_at(&[5]).arrives_at(&[4]);
     let reformed = story.chosen().expect("a new generation").clone();
     assert_eq!(reformed.acceptors().now(), &stores(&[3, 4, 5]));
-    assert_eq!((reformed.version().generation.number, reformed.epoch()), (1, 2 + EPOCHS_LEFT_OUT));
+    assert_eq!((reformed.version().generation.number, reformed.epoch()), (1, 2 + EPOCHS_SKIPPED));
 }
 
 #[test]

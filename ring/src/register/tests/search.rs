@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::super::flaw::{Flaw, is_planted};
 use super::super::{Refusal, RegisterAnswer, RegisterRequest, Verdict};
-use super::laws::Broken;
+use super::laws::Violation;
 use super::shared::hash_of;
 use super::value::Value;
 use super::world::{Action, Hearing, World};
@@ -18,7 +18,7 @@ use super::world::{Action, Hearing, World};
 /// An invariant violation and the trace that leads to it.
 #[derive(Debug)]
 pub(super) struct Counterexample {
-    pub(super) law: Broken,
+    pub(super) law: Violation,
     pub(super) trace: Vec<Action>,
 }
 

@@ -4,7 +4,9 @@ use std::ops::Deref;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::super::{Acceptors, ChangeId, Pace, RegisterValue, SeedList, Stores, Terms};
+use super::super::{
+    Acceptors, ChangeId, ProposalParams, RegisterValue, RetrySchedule, SeedList, Stores,
+};
 use crate::StoreId;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -130,8 +132,8 @@ pub(super) fn first(change: ChangeId, stores: &Stores) -> Value {
     Value::new(1, Acceptors::formed(stores.clone()), vec![change])
 }
 
-pub(super) fn terms(proposer: u128, seed: u64, attempts_max: u32) -> Terms {
+pub(super) fn terms(proposer: u128, seed: u64, attempts_max: u32) -> ProposalParams {
     let round = Duration::from_millis(100);
-    let pace = Pace { round, attempts_max, ..Pace::default() };
-    Terms { proposer: StoreId(proposer), seed, counter: 0, pace }
+    let pace = RetrySchedule { round, attempts_max, ..RetrySchedule::default() };
+    ProposalParams { proposer: StoreId(proposer), seed, counter: 0, pace }
 }

@@ -9,7 +9,7 @@ use super::super::{
     Acceptor, AcceptorState, Ballot, Generation, ProposeError, Proposer, RegisterAnswer,
     RegisterRequest, RegisterValue, Step, Stores, Vote,
 };
-use super::laws::{Broken, Chosen, check_failure};
+use super::laws::{Chosen, Violation, check_failure};
 use super::shared::Shared;
 use super::value::{Task, Value, seeds, terms};
 use crate::StoreId;
@@ -162,7 +162,7 @@ impl World {
     }
 
     /// Executes one action.
-    pub(super) fn act(&mut self, action: Action) -> Result<(), Broken> {
+    pub(super) fn act(&mut self, action: Action) -> Result<(), Violation> {
         match action {
             Action::Start(client) => self.start(client),
             Action::Wake(client) => {
@@ -212,12 +212,12 @@ impl World {
     }
 
     /// A chosen value reaches a client by gossip.
-    pub(super) fn gossip(&mut self, number: usize, value: &Value) -> Result<(), Broken> {
+    pub(super) fn gossip(&mut self, number: usize, value: &Value) -> Result<(), Violation> {
         self.clients[number].change(|client| client.learn(value));
         self.step(number, |proposer| proposer.learn(value.clone()))
     }
 
-    fn start(&mut self, number: usize) -> Result<(), Broken> {
+    fn start(&mut self, number: usize) -> Result<(), Violation> {
         let seats = Stores::new(self.seats.iter().copied());
         let list = seeds(self.seats.len());
         let floor = self.chosen.newest_epoch();
@@ -249,7 +249,7 @@ impl World {
         self.carry_out(number, begun.unwrap_or_default())
     }
 
-    fn deliver(&mut self, sent: u64, hearing: Hearing) -> Result<(), Broken> {
+    fn deliver(&mut self, sent: u64, hearing: Hearing) -> Result<(), Violation> {
         let message = self.sent[&sent].clone();
         let (to, request) = &*message;
         let is_synced = match request {
@@ -275,7 +275,7 @@ impl World {
         }
     }
 
-    fn hear(&mut self, answer: &RegisterAnswer<Value>) -> Result<(), Broken> {
+    fn hear(&mut self, answer: &RegisterAnswer<Value>) -> Result<(), Violation> {
         let awaits = |client: &Shared<Client>| client.ballot() == Some(answer.ballot);
         match self.clients.iter().position(awaits) {
             Some(client) => self.step(client, |proposer| proposer.on_answer(answer.clone())),
@@ -298,13 +298,13 @@ impl World {
         &mut self,
         number: usize,
         event: impl FnOnce(&mut Proposer<Value>) -> Vec<Step<Value>>,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let steps = self.clients[number].change(|client| client.proposer.as_mut().map(event));
         self.carry_out(number, steps.unwrap_or_default())
     }
 
     /// Executes the steps as the server's runtime would, but without real time.
-    fn carry_out(&mut self, number: usize, steps: Vec<Step<Value>>) -> Result<(), Broken> {
+    fn carry_out(&mut self, number: usize, steps: Vec<Step<Value>>) -> Result<(), Violation> {
         for step in steps {
             match step {
                 Step::Send { to, request } => {
@@ -340,7 +340,7 @@ impl World {
         Ok(())
     }
 
-    fn note_chosen(&mut self, number: usize, value: &Value) -> Result<(), Broken> {
+    fn note_chosen(&mut self, number: usize, value: &Value) -> Result<(), Violation> {
         self.chosen.change(|chosen| chosen.note(value))?;
         self.clients[number].change(|client| client.learn(value));
         Ok(())

@@ -1,7 +1,7 @@
 //! The planted bugs of the coordinator that need code of their own. See [`crate::faults`].
 
 use ring::Tally;
-use schema::{CopyChange, PartitionWrite};
+use schema::{PartitionWrite, ReplicaMutation};
 
 use super::Coordinator;
 use super::replica_plan::ReplicaPlan;
@@ -28,7 +28,7 @@ impl Coordinator {
     pub(super) fn inject_into_write(&self, write: &mut PartitionWrite) {
         if self.faults.on(Fault::CoverStatic) && write.changes.len() >= 2 {
             for change in &mut write.changes {
-                if let CopyChange::Versioned { key, .. } = &change.change {
+                if let ReplicaMutation::Versioned { key, .. } = &change.change {
                     change.reads_first |= key.is_static();
                 }
             }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use repair::version::{Change, SiblingLimits, Siblings, VersionVector, Write};
 use ring::Tally;
-use schema::{CopyChange, PartitionWrite, RowChange, RowKey, Table};
+use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use types::Consistency;
@@ -152,14 +152,14 @@ pub(super) fn forwarded_body(write: &PartitionWrite) -> Bytes {
     let mut rows = RowList::default();
     for change in &write.changes {
         let forwarded = match &change.change {
-            CopyChange::Versioned { write, .. } => Forwarded::Versioned {
+            ReplicaMutation::Versioned { write, .. } => Forwarded::Versioned {
                 context: write.context.clone(),
                 change: write.change.clone(),
                 now: write.now,
                 write_time: write.write_time,
                 reads_first: change.reads_first,
             },
-            CopyChange::Cells { operand, .. } => Forwarded::Cells { operand: operand.clone() },
+            ReplicaMutation::Cells { operand, .. } => Forwarded::Cells { operand: operand.clone() },
         };
         let forwarded = postcard::to_stdvec(&forwarded).expect("a write in memory can be written");
         rows.push(change.change.key(), &forwarded);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use repair::version::VersionVector;
 use ring::HostId;
-use schema::{CopyChange, PartitionWrite, RowChange, RowKey, RowRead, Table};
+use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::Instant;
 use types::Consistency;
 
@@ -53,7 +53,7 @@ impl WriteInFlight {
         let Some(changes) = changes.filter(|_| coordinator.clock.now() < self.deadline) else {
             return self.event(WriteOp::on_deadline);
         };
-        if !coordinator.admits(&self.plan, changes.iter().map(CopyChange::size)) {
+        if !coordinator.admits(&self.plan, changes.iter().map(ReplicaMutation::size)) {
             return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
         }
         let missed = coordinator.hinted_beside(&self.plan, missed);
@@ -103,7 +103,7 @@ impl Coordinator {
             if let RowChange {
                 table,
                 reads_first: true,
-                change: CopyChange::Versioned { key, write },
+                change: ReplicaMutation::Versioned { key, write },
             } = change
             {
                 let found = self.read_row_by(&row_read(table, key, level, None), deadline).await;
@@ -130,7 +130,7 @@ impl Coordinator {
     ) -> Result<bool, WriteFailure> {
         let reads =
             write.changes.iter().map(async |RowChange { table, change, .. }| match change {
-                CopyChange::Versioned { key, write }
+                ReplicaMutation::Versioned { key, write }
                     if write.context != VersionVector::default() =>
                 {
                     let context = Some(write.context.clone());

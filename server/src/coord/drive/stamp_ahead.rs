@@ -17,7 +17,7 @@ use repair::logged::LoggedWrite;
 use repair::version::{
     Change, Dot, Minter, Siblings, StampError, VersionVector, Write, stamp_after,
 };
-use schema::{CopyChange, PartitionWrite, RowChange, RowKey, RowRead, Table};
+use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::Instant;
 use types::Consistency;
 
@@ -59,8 +59,8 @@ impl Coordinator {
             let mut rows = Vec::new();
             for RowChange { table, reads_first, change } in changes {
                 match change {
-                    CopyChange::Cells { key, operand } => rows.push((key, operand)),
-                    CopyChange::Versioned { key, write } => {
+                    ReplicaMutation::Cells { key, operand } => rows.push((key, operand)),
+                    ReplicaMutation::Versioned { key, write } => {
                         let plan = key.as_bytes().clone();
                         let row = changed.entry(plan.clone()).or_insert_with(|| {
                             rows.push((plan, Bytes::new()));

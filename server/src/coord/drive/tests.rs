@@ -11,9 +11,9 @@ use repair::version::{Actor, Columns, Dot, Expiry, SiblingLimits, Siblings, Vers
 use ring::register::{Acceptors, ChangeId, Stores};
 use ring::{StoreId, Strategy, Token};
 use schema::{
-    ClusterMetadata, ColumnKind, Conflict, CopyChange, Founding, Keyspace, Member, MetadataChange,
-    PartitionWrite, RowChange, RowCopy, RowKey, RowRead, Secret, Secrets, Snapshot,
-    SpeculativeRetry, Table, TableEpoch, TableSpec,
+    ClusterMetadata, ColumnKind, Conflict, InitialMetadata, Keyspace, Member, MetadataChange,
+    PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, RowRead, Secret, Secrets,
+    Snapshot, SpeculativeRetry, Table, TableEpoch, TableSpec,
 };
 use tokio::sync::Notify;
 use types::{Consistency, CqlType};
@@ -202,7 +202,7 @@ fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
         rack: "rack".to_owned(),
     };
     let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
-    let founding = Founding {
+    let founding = InitialMetadata {
         cluster_id: Uuid::from_u128(99),
         name: "flock".to_owned(),
         partitions: 8,
@@ -384,7 +384,7 @@ async fn so_it_does_where_the_history_that_it_lacks_cannot_be_merged_without_an_
         peer.row.set(row.encode().into()).unwrap();
     }
     let mut update = restarted.write();
-    if let CopyChange::Versioned { write, .. } = &mut update.changes[0].change {
+    if let ReplicaMutation::Versioned { write, .. } = &mut update.changes[0].change {
         write.context = lost;
         write.change = repair::version::Change::Update([].into());
     }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::Token;
-use schema::{CopyChange, PartitionWrite, RowChange, Table};
+use schema::{PartitionWrite, ReplicaMutation, RowChange, Table};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use types::Consistency;
@@ -213,8 +213,8 @@ impl WriteRequest {
             return Some(stamped.rows.clone());
         }
         let cells = |change: &RowChange| match &change.change {
-            CopyChange::Cells { key, operand } => Some((key.clone(), operand.clone())),
-            CopyChange::Versioned { .. } => None,
+            ReplicaMutation::Cells { key, operand } => Some((key.clone(), operand.clone())),
+            ReplicaMutation::Versioned { .. } => None,
         };
         self.write.changes.iter().map(cells).collect()
     }

@@ -7,8 +7,8 @@ use ring::StoreId;
 use ring::Strategy as Replication;
 use ring::register::{Acceptors, ChangeId, Stores};
 use schema::{
-    ClusterMetadata, ColumnKind, Conflict, Founding, Keyspace, Member, MetadataChange, Secret,
-    Secrets, SpeculativeRetry, TableSpec,
+    ClusterMetadata, ColumnKind, Conflict, InitialMetadata, Keyspace, Member, MetadataChange,
+    Secret, Secrets, SpeculativeRetry, TableSpec,
 };
 use types::CqlType;
 use uuid::Uuid;
@@ -40,7 +40,7 @@ fn member(number: u8) -> Member {
 
 /// A cluster of node 1.
 pub(in crate::front) fn founded() -> ClusterMetadata {
-    let founding = Founding {
+    let founding = InitialMetadata {
         cluster_id: Uuid::from_u128(7),
         name: "flock".to_owned(),
         partitions: 8,

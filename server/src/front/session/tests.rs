@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use plan::{ExchangesShown, HintsShown, LocalNode, TableSize};
+use plan::{HintStats, LocalNode, RepairStats, TableSize};
 use ring::register::{ChangeId, SeedList};
 use ring::{HostId, StoreId};
 use schema::{ClusterMetadata, Snapshot};
@@ -48,11 +48,11 @@ struct NoViews;
 
 #[async_trait]
 impl NodeViews for NoViews {
-    async fn hints(&self) -> Result<Vec<HintsShown>, ViewFailure> {
+    async fn hints(&self) -> Result<Vec<HintStats>, ViewFailure> {
         Ok(Vec::new())
     }
 
-    fn exchanges(&self) -> Vec<ExchangesShown> {
+    fn exchanges(&self) -> Vec<RepairStats> {
         Vec::new()
     }
 

@@ -77,7 +77,7 @@ impl Replica {
     /// All replicas hold these rows.
     async fn confirm(&self, rows: &[(Bytes, Digest)], since: i64) {
         let note = |(key, digest): &(Bytes, Digest)| {
-            (key.clone(), Some(Confirmed { digest: *digest, since }))
+            (key.clone(), Some(PurgeConfirmation { digest: *digest, since }))
         };
         self.note_confirmed(rows.iter().map(note).collect()).await.unwrap();
     }

@@ -182,11 +182,11 @@ fn others_may_hear_of_a_write_before_its_fsync_and_no_epoch_of_one_that_fails_is
     };
     assert_eq!(run(&mut committer, Op::Mint(1)), [("made", 0), ("durable", 1)]);
     assert_eq!(run(&mut committer, Op::Mint(1 + EARLY_MAX)), [("durable", 1)]);
-    assert!(committer.identity.counts_on_from() <= 1);
+    assert!(committer.identity.first_safe_epoch() <= 1);
     disk.set_room(Room::None);
     assert_eq!(run(&mut committer, Op::DeleteIf(K, 0)), [("made", 0), ("durable", 0)]);
     assert_eq!(run(&mut committer, Op::Forget(K)), [("made", 0), ("refused", 0)]);
-    assert!(committer.identity.counts_on_from() > 2 + EARLY_MAX);
+    assert!(committer.identity.first_safe_epoch() > 2 + EARLY_MAX);
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(super) struct Left {
     /// The first epoch that could be dealt out since its last start.
     pub(super) since: u64,
     /// The first epoch in which it may count on.
-    pub(super) counts_on_from: u64,
+    pub(super) first_safe_epoch: u64,
 }
 
 /// Notes in `batch` how `store` is left from then on.
@@ -40,7 +40,7 @@ pub(super) fn note(batch: &mut Batch, store: StoreId, left: Left) {
 ///
 /// A record that cannot be read counts as a crash, after which no epoch of before is good.
 pub(super) fn read(engine: &dyn Engine, store: StoreId) -> Result<Left, EngineError> {
-    let in_order = Left { in_use: false, since: 0, counts_on_from: 0 };
+    let in_order = Left { in_use: false, since: 0, first_safe_epoch: 0 };
     let Some(record) = engine.get(Family::Local, KEY.as_bytes())? else { return Ok(in_order) };
     let Some((noted, left)) = decode(&record) else {
         tracing::error!("the record of the last shutdown cannot be read: assuming a crash");
@@ -55,7 +55,7 @@ fn encode(store: StoreId, left: Left) -> Bytes {
     record.put_u128(store.0);
     record.put_u8(left.in_use.into());
     record.put_u64(left.since);
-    record.put_u64(left.counts_on_from);
+    record.put_u64(left.first_safe_epoch);
     record.into()
 }
 
@@ -63,15 +63,15 @@ fn decode(record: &[u8]) -> Option<(StoreId, Left)> {
     let (&[VERSION], rest) = record.split_first_chunk()? else { return None };
     let (store, rest) = rest.split_first_chunk()?;
     let (&[in_use], rest) = rest.split_first_chunk()?;
-    let (since, counts_on_from) = rest.split_first_chunk()?;
+    let (since, first_safe_epoch) = rest.split_first_chunk()?;
     let since = u64::from_be_bytes(*since);
-    let counts_on_from = u64::from_be_bytes(counts_on_from.try_into().ok()?);
+    let first_safe_epoch = u64::from_be_bytes(first_safe_epoch.try_into().ok()?);
     let in_use = match in_use {
         0 => false,
         1 => true,
         _ => return None,
     };
-    Some((StoreId(u128::from_be_bytes(*store)), Left { in_use, since, counts_on_from }))
+    Some((StoreId(u128::from_be_bytes(*store)), Left { in_use, since, first_safe_epoch }))
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
     use crate::store::memory::MemoryDisk;
 
     const STORE: StoreId = StoreId(0x0102);
-    const LEFT: Left = Left { in_use: true, since: 5, counts_on_from: 0x0304 };
+    const LEFT: Left = Left { in_use: true, since: 5, first_safe_epoch: 0x0304 };
 
     #[test]
     fn record_has_its_bytes_for_ever() {
@@ -99,7 +99,7 @@ mod tests {
             batch.put(Family::Local, KEY, record);
             engine.commit(&batch, Durability::Synced).unwrap();
         };
-        let in_order = Left { in_use: false, since: 0, counts_on_from: 0 };
+        let in_order = Left { in_use: false, since: 0, first_safe_epoch: 0 };
         assert_eq!(read(&engine, STORE), Ok(in_order));
         let good = encode(STORE, LEFT);
         keep(good.clone());

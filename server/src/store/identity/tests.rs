@@ -175,13 +175,17 @@ fn rows_count_on_after_an_orderly_stop_and_not_after_a_crash() {
     lab.commit(&mut identity).unwrap();
     identity.stop(&lab.engine).unwrap();
     let identity = lab.boot().unwrap();
-    assert!(identity.counts_on_from() <= first);
+    assert!(identity.first_safe_epoch() <= first);
     let mut identity = lab.confirmed();
-    let crashed = identity.counts_on_from();
+    let crashed = identity.first_safe_epoch();
     assert!(first < crashed && crashed <= identity.next_epoch().unwrap());
     lab.commit(&mut identity).unwrap();
     identity.stop(&lab.engine).unwrap();
-    assert_eq!(lab.boot().unwrap().counts_on_from(), crashed, "older rows were not stamped since");
+    assert_eq!(
+        lab.boot().unwrap().first_safe_epoch(),
+        crashed,
+        "older rows were not stamped since"
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
-use repair::exchange::{ExchangeReply, Question};
+use repair::exchange::{ExchangeReply, ExchangeRequest};
 use repair::merkle::Digest;
 use ring::HostId;
 use schema::{EpochState, TableEpoch, TableId};
@@ -45,12 +45,13 @@ impl AntiEntropy {
         }
         let is_fenced = self.fence.is_up();
         let question = postcard::from_bytes(question).map_err(|_| Refusal::Damaged)?;
-        let is_greeting = matches!(&question, Question::Roots { roots, .. } if roots.is_empty());
+        let is_greeting =
+            matches!(&question, ExchangeRequest::Roots { roots, .. } if roots.is_empty());
         if is_fenced && !asked.is_fenced && !is_greeting {
             return Err(Refusal::Fenced);
         }
         let asked_about: Vec<u16> = match &question {
-            Question::Roots { roots, .. } => {
+            ExchangeRequest::Roots { roots, .. } => {
                 roots.iter().map(|(partition, _)| *partition).collect()
             }
             _ => Vec::new(),
@@ -61,10 +62,14 @@ impl AntiEntropy {
         Ok((is_fenced || !are_readable, reply))
     }
 
-    async fn reply(&self, asked: Asked, question: Question) -> Result<ExchangeReply, Refusal> {
+    async fn reply(
+        &self,
+        asked: Asked,
+        question: ExchangeRequest,
+    ) -> Result<ExchangeReply, Refusal> {
         let table_epoch = asked.table_epoch;
         Ok(match question {
-            Question::Roots { age_max_ms, roots } => {
+            ExchangeRequest::Roots { age_max_ms, roots } => {
                 let age_max = Duration::from_millis(age_max_ms);
                 if age_max_ms < u64::MAX
                     && let Some(since) = self.clock.now().checked_sub(age_max)
@@ -73,14 +78,14 @@ impl AntiEntropy {
                 }
                 ExchangeReply::Leaves(self.differing(asked, age_max, &roots).await?)
             }
-            Question::Buckets(buckets) => {
+            ExchangeRequest::Buckets(buckets) => {
                 let tokens = self.tokens(asked, buckets.iter().map(|bucket| bucket.partition))?;
                 let is_move = tokens.keys().any(|partition| self.is_moving(asked, *partition));
                 let age_max = if is_move { IN_A_HURRY } else { Duration::MAX };
                 let digests = self.bucket_digests(table_epoch, &tokens, &buckets, age_max).await;
                 ExchangeReply::Digests(digests.ok_or(Refusal::Damaged)?)
             }
-            Question::Page(bucket_range) => {
+            ExchangeRequest::Page(bucket_range) => {
                 let partitions = bucket_range.buckets.iter().map(|bucket| bucket.partition);
                 let tokens = self.tokens(asked, partitions)?;
                 let ranges = ranges(table_epoch, &tokens, &bucket_range).ok_or(Refusal::Damaged)?;
@@ -88,7 +93,7 @@ impl AntiEntropy {
                 let digests = page.rows.into_iter().map(|(_, digest)| digest).collect();
                 ExchangeReply::Page { digests, until: page.until }
             }
-            Question::Pull { bucket_range, wanted, keys_only } => {
+            ExchangeRequest::Pull { bucket_range, wanted, keys_only } => {
                 let partitions = bucket_range.buckets.iter().map(|bucket| bucket.partition);
                 let tokens = self.tokens(asked, partitions)?;
                 let ranges = ranges(table_epoch, &tokens, &bucket_range).ok_or(Refusal::Damaged)?;

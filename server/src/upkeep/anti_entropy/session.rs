@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use repair::bucket::{Bucket, buckets_of};
-use repair::exchange::{BucketRange, ExchangeOp, ExchangeReply, Found, Mode, Question, Step};
+use repair::exchange::{
+    BucketRange, ExchangeOp, ExchangeReply, ExchangeRequest, ExchangeStats, Mode, Step,
+};
 use repair::merkle::Digest;
 use repair::pieces::pieces;
 use ring::{HostId, Token};
@@ -30,7 +32,7 @@ const PUSH_BYTES_MAX: usize = 512 << 10;
 /// What an exchange came to.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SessionOutcome {
-    pub(super) found: Found,
+    pub(super) found: ExchangeStats,
     /// Rows of this copy that were compared.
     pub(super) rows: u64,
     /// Bytes of questions and of rows that were sent.
@@ -187,7 +189,7 @@ impl AntiEntropy {
     /// Whether the peer is behind its fence, or has rows that it cannot read.
     pub(super) async fn is_fenced(&self, share: &SharedRanges) -> Option<bool> {
         let mut run_session = self.words(share.table_epoch, share.peer)?;
-        let nothing = Question::Roots { age_max_ms: u64::MAX, roots: Vec::new() };
+        let nothing = ExchangeRequest::Roots { age_max_ms: u64::MAX, roots: Vec::new() };
         run_session.ask(&nothing).await.ok().map(|(_, is_fenced)| is_fenced)
     }
 
@@ -259,7 +261,10 @@ impl RepairSession<'_> {
         }
     }
 
-    async fn ask(&mut self, question: &Question) -> Result<(ExchangeReply, bool), TalkFailure> {
+    async fn ask(
+        &mut self,
+        question: &ExchangeRequest,
+    ) -> Result<(ExchangeReply, bool), TalkFailure> {
         let body = postcard::to_stdvec(question).expect("a question in memory can be written");
         let request = PeerRequest::Exchange {
             table: self.table_epoch.table,

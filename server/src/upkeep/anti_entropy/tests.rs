@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use repair::cells::{Expiry, Row, WriteStamp};
-use repair::exchange::Question;
+use repair::exchange::ExchangeRequest;
 use repair::merkle::Digest;
 use repair::version::{Change as RowChange, Columns, SiblingLimits, VersionVector, Write};
 use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy, Token};
 use schema::testing::{founded, keyspace, member};
 use schema::{
-    ClusterMetadata, Conflict, CopyChange, KeyRange, MetadataChange, Order, RowKey, Snapshot,
+    ClusterMetadata, Conflict, KeyRange, MetadataChange, Order, ReplicaMutation, RowKey, Snapshot,
     TableEpoch,
 };
 
@@ -66,7 +66,7 @@ struct Door {
 
 impl Door {
     async fn answer(&self, asked: Asked, question: &[u8]) -> Result<(PeerAnswer, Body), Refusal> {
-        if let Ok(Question::Roots { roots, .. }) = postcard::from_bytes(question)
+        if let Ok(ExchangeRequest::Roots { roots, .. }) = postcard::from_bytes(question)
             && roots.len() > self.in_time_max.load(Ordering::Relaxed)
         {
             tokio::time::sleep(2 * ANSWER_WAIT).await;
@@ -285,7 +285,7 @@ impl Node {
         let change = RowChange::Insert { columns: Columns::default(), marker: Expiry::Never };
         let (context, limits) = (VersionVector::default(), SiblingLimits::default());
         let write = Write { context, change, now: 0, write_time, limits };
-        let stamp = CopyChange::Versioned { key: key(number), write };
+        let stamp = ReplicaMutation::Versioned { key: key(number), write };
         self.all.replica.write(vec![stamp], &Missed::new()).await.unwrap();
     }
 
@@ -349,7 +349,7 @@ async fn two_replicas_hold_the_same_after_an_exchange_and_have_nothing_to_say_th
     assert_eq!(nodes[0].rows().len(), 303);
     assert_eq!(nodes[0].all.roots().await, nodes[1].all.roots().await);
     let again = nodes[1].run_session(&nodes[0], Mode::Repair).await;
-    assert_eq!((again.failure, again.found), (None, repair::exchange::Found::default()));
+    assert_eq!((again.failure, again.found), (None, repair::exchange::ExchangeStats::default()));
     assert!(again.sent + again.received < 1_000, "{} {}", again.sent, again.received);
 }
 
@@ -500,7 +500,7 @@ async fn what_is_hurried_waits_until_its_host_is_alive() {
 async fn only_the_living_table_is_told_of_and_not_late() {
     let nodes = cluster(2, Conflict::Lww).await;
     let all = &nodes[0].all;
-    let question = Question::Roots { age_max_ms: 0, roots: vec![(0, Digest::ZERO)] };
+    let question = ExchangeRequest::Roots { age_max_ms: 0, roots: vec![(0, Digest::ZERO)] };
     let question = postcard::to_stdvec(&question).unwrap();
     let made_us = all.clock.wall_us();
     let asked = Asked { from: nodes[1].host, table_epoch: TABLE_EPOCH, is_fenced: false, made_us };

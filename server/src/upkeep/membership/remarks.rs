@@ -176,7 +176,7 @@ mod tests {
     fn a_configured_seed_that_has_gone_is_named_and_a_new_node_in_its_place_needs_no_vote() {
         let gone = [
             MetadataChange::ReplaceAcceptor { old: member(1).store, new: member(4).store },
-            MetadataChange::Stand {
+            MetadataChange::SetLeaving {
                 host: host(1),
                 leaving: Some(Leaving::Lost { accepts_loss: false }),
             },

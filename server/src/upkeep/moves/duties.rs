@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::faults::{Fault, Faults};
 use ring::{HostId, PartitionId, Placement, StoreId};
-use schema::{Member, Place, Snapshot};
+use schema::{Member, PartitionState, Snapshot};
 
 /// Of whom something of a keyspace is copied.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -234,7 +234,7 @@ impl<'a> View<'a> {
     /// Whether all that this node still holds, or its vote, could go to others if somebody were not dead.
     pub(super) fn waits_for_dead(self, is_dead: impl Fn(HostId) -> bool) -> bool {
         let value = &self.snapshot.value;
-        let is_stuck = |partition: PartitionId, place: &Place| {
+        let is_stuck = |partition: PartitionId, place: &PartitionState| {
             place.joint.is_none()
                 && place.held != value.goal()
                 && self
@@ -281,7 +281,7 @@ impl<'a> View<'a> {
             })
     }
 
-    fn partitions(self) -> impl Iterator<Item = (PartitionId, &'a Place)> {
+    fn partitions(self) -> impl Iterator<Item = (PartitionId, &'a PartitionState)> {
         self.snapshot.ring.partitions().iter().zip(&self.snapshot.value.places)
     }
 

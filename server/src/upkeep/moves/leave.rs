@@ -44,9 +44,9 @@ pub fn to_leave(snapshot: &Snapshot, alive: &BTreeSet<HostId>, host: HostId) -> 
     let value = &snapshot.value;
     let mut members = value.members.iter().map(|member| member.host);
     if members.any(|member| !alive.contains(&member) && !value.is_lost(member)) {
-        MetadataChange::GiveWay { host }
+        MetadataChange::LeaveWithoutRebalance { host }
     } else {
-        MetadataChange::Stand { host, leaving: Some(Leaving::HandsOver) }
+        MetadataChange::SetLeaving { host, leaving: Some(Leaving::Decommissioning) }
     }
 }
 
@@ -54,7 +54,7 @@ impl Moves {
     /// Says that nothing is left here which others lack, if that is so.
     pub(super) async fn leave(&self, snapshot: &Snapshot) {
         let (me, now) = (self.cluster.me(), self.clock.now());
-        if snapshot.value.leaving.get(&me) != Some(&Leaving::HandsOver) {
+        if snapshot.value.leaving.get(&me) != Some(&Leaving::Decommissioning) {
             return;
         }
         let alive = self.cluster.alive();
@@ -89,7 +89,7 @@ impl Moves {
         while self.clock.now() < until {
             let now = self.cluster.snapshot();
             match now.as_ref().map(|now| (now.member(me), now.value.leaving.get(&me))) {
-                Some((Some(_), Some(Leaving::HandsOver))) => sleep(LOOK_EVERY).await,
+                Some((Some(_), Some(Leaving::Decommissioning))) => sleep(LOOK_EVERY).await,
                 Some((Some(_), None)) => return false,
                 _ => return true,
             }

@@ -1,15 +1,15 @@
 use std::fs;
 
 use super::*;
-use crate::copy::form::Way;
+use crate::copy::form::Direction;
 use crate::copy::options::Options;
 use crate::copy::table::example;
 
 fn layout() -> Layout {
-    Layout::new(&Options::new(Way::From, None, vec![]).unwrap(), example::table().columns)
+    Layout::new(&Options::new(Direction::From, None, vec![]).unwrap(), example::table().columns)
 }
 
-async fn all(input: &mut Input) -> Vec<(String, Spot)> {
+async fn all(input: &mut Input) -> Vec<(String, FilePosition)> {
     let mut records = Vec::new();
     while let Some(record) = input.next(&layout()).await.unwrap() {
         records.push((String::from_utf8(record.text).unwrap(), record.end));
@@ -27,7 +27,7 @@ async fn records_know_where_they_end_and_can_be_gone_back_to() {
     let header = input.header(&layout()).await.unwrap();
     assert_eq!(header.text, b"a,b\n");
     let records = all(&mut input).await;
-    let spot = |rows, bytes, lines| Spot { rows, bytes, lines };
+    let spot = |rows, bytes, lines| FilePosition { rows, bytes, lines };
     assert_eq!(
         records,
         [("1,\"x\ny\"\r\n".to_owned(), spot(1, 14, 4)), ("2,z".to_owned(), spot(2, 17, 4))]

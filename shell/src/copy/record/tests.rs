@@ -1,12 +1,12 @@
 use std::path::Path;
 
 use super::*;
-use crate::copy::form::Way;
+use crate::copy::form::Direction;
 use crate::copy::table::example;
 
 fn options(given: &[(&str, &str)]) -> Options {
     let given = given.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    Options::new(Way::From, Some(Path::new("f")), given.collect()).unwrap()
+    Options::new(Direction::From, Some(Path::new("f")), given.collect()).unwrap()
 }
 
 fn layout(given: &[(&str, &str)]) -> Layout {

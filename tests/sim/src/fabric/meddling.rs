@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tests::meddler::Meddler;
+use tests::meddler::FrameShuffler;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
@@ -21,7 +21,7 @@ const READ_BYTES: usize = 8 << 10;
 /// A reader that yields whole frames, some of them duplicated or out of order.
 pub(super) struct MeddlingReader {
     inner: TracedReader,
-    meddler: Meddler,
+    meddler: FrameShuffler,
     /// Bytes that are released but not yet read.
     ready: Vec<u8>,
     /// Timer that releases the held frames if no other frame arrives.
@@ -30,7 +30,7 @@ pub(super) struct MeddlingReader {
 
 impl MeddlingReader {
     pub(super) fn new(inner: TracedReader) -> Self {
-        let (meddler, ready) = (Meddler::default(), Vec::new());
+        let (meddler, ready) = (FrameShuffler::default(), Vec::new());
         Self { inner, meddler, ready, release_at: None }
     }
 

@@ -55,7 +55,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         let metadata = testbed.metadata()?;
         let host =
             metadata.value.members.iter().find(|it| it.internode.ip() == address(node))?.host;
-        testbed.agree(has, MetadataChange::Weigh { host, weight: 0 }).await?;
+        testbed.agree(has, MetadataChange::SetWeight { host, weight: 0 }).await?;
     }
     testbed.agree(has, copies_of_all(3)).await?;
     testbed.until_held(partition, &[has, come[0], come[1]]).await?;

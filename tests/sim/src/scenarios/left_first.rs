@@ -68,7 +68,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for client in &mut *clients {
         client.speak_to(living[0]);
     }
-    let hands_over = Some(&Leaving::HandsOver);
+    let hands_over = Some(&Leaving::Decommissioning);
     for _ in 0..STEPS_TO_GO {
         if testbed.until(|now| now.value.leaving.get(&leaving) != hands_over).await.is_some() {
             return Some(());

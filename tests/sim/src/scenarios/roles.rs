@@ -35,7 +35,7 @@ impl Roles {
         let (metadata, first) = (testbed.metadata()?, testbed.random.below(NODES.into()));
         let mut leavers = metadata.value.members.iter().cycle().skip(first).take(NODES.into());
         leavers.find_map(|member| {
-            let change = MetadataChange::Weigh { host: member.host, weight: 0 };
+            let change = MetadataChange::SetWeight { host: member.host, weight: 0 };
             let after = testbed.after(&[&change])?;
             let fitting = after.ring.partitions().iter().filter_map(|it| Self::of(&after, it));
             let fitting: Vec<Self> =

@@ -72,8 +72,8 @@ fn find(testbed: &Testbed) -> Option<(Roles, [MetadataChange; 2])> {
     let mut members = metadata.value.members.iter().cycle().skip(first);
     let one = members.next()?.host;
     let others = members.take(usize::from(NODES) - 1);
-    let changes =
-        others.map(|other| [one, other.host].map(|host| MetadataChange::Weigh { host, weight: 0 }));
+    let changes = others
+        .map(|other| [one, other.host].map(|host| MetadataChange::SetWeight { host, weight: 0 }));
     let mut changes: Vec<_> = changes.collect();
     changes.rotate_left(testbed.random.below(usize::from(NODES) - 1));
     changes.into_iter().find_map(|changes| {

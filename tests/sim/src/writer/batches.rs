@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use tests::cql::blob_literal;
-use tests::promise::Fate;
+use tests::promise::WriteOutcome;
 use tests::{Consistency, Reply};
 
 use super::{AHEAD_MAX, Writer, elapsed, insert};
@@ -92,8 +92,12 @@ impl Writer {
         }
         for (name, fate) in self.ledger.batches.borrow().iter() {
             match (fate, left.contains(name)) {
-                (Fate::Acknowledged, false) => self.ledger.is_wrong(format!("lost batch {name}")),
-                (Fate::Refused, true) => self.ledger.is_wrong(format!("phantom batch {name}")),
+                (WriteOutcome::Acknowledged, false) => {
+                    self.ledger.is_wrong(format!("lost batch {name}"));
+                }
+                (WriteOutcome::Refused, true) => {
+                    self.ledger.is_wrong(format!("phantom batch {name}"));
+                }
                 _ => {}
             }
         }

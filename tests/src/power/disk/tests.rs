@@ -21,7 +21,7 @@ fn read(disk: &mut Disk, file: &str) -> Option<Vec<u8>> {
 }
 
 fn cut(disk: &mut Disk) {
-    disk.cut_power(Tear::Clean, &mut Chance::of(0));
+    disk.cut_power(Tear::Clean, &mut TestRng::of(0));
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_file_that_is_written_aside_and_renamed_is_old_or_new_and_never_gone() {
         let new = write(&mut disk, "CURRENT.new", b"new");
         disk.sync(new).unwrap();
         disk.rename(ROOT, name("CURRENT.new"), name("CURRENT")).unwrap();
-        disk.cut_power(Tear::Torn, &mut Chance::of(seed));
+        disk.cut_power(Tear::Torn, &mut TestRng::of(seed));
         seen.insert(read(&mut disk, "CURRENT").unwrap());
     }
     assert_eq!(seen, BTreeSet::from([b"old".to_vec(), b"new".to_vec()]));
@@ -100,7 +100,7 @@ fn names_reach_the_disk_in_the_order_in_which_they_were_made() {
         for file in ["a", "b", "c"] {
             write(&mut disk, file, b"");
         }
-        disk.cut_power(Tear::Torn, &mut Chance::of(seed));
+        disk.cut_power(Tear::Torn, &mut TestRng::of(seed));
         let left: Vec<_> = disk.names(ROOT).unwrap().keys().cloned().collect();
         assert_eq!(left, ["a", "b", "c"][..left.len()]);
         counts.insert(left.len());

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::{Chance, wait};
+use starling_tests::{TestRng, wait};
 
 /// Exit timeout. A shopper finishes its current update, which may take eight attempts of one server
 /// timeout each.
@@ -23,7 +23,7 @@ struct Shopper {
 
 impl Shoppers {
     /// Starts `count` shoppers.
-    pub(crate) fn start(count: usize, nodes: &[IpAddr], chance: &mut Chance) -> Result<Self> {
+    pub(crate) fn start(count: usize, nodes: &[IpAddr], chance: &mut TestRng) -> Result<Self> {
         let shopper = |number: usize| Shopper::start(number, nodes, chance.below(usize::MAX));
         (0..count).map(shopper).collect::<Result<_>>().map(Self)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use starling_tests::proxy::Condition;
-use starling_tests::{Chance, Cluster, wait};
+use starling_tests::{Cluster, TestRng, wait};
 
 use super::NODES;
 
@@ -15,7 +15,7 @@ const AWAY: Duration = Duration::from_secs(4);
 const CALM: Duration = Duration::from_millis(1_500);
 
 /// Injects faults for `time`, and leaves the cluster healthy.
-pub(crate) fn rage(cluster: &mut Cluster, chance: &mut Chance, time: Duration) -> Result<()> {
+pub(crate) fn rage(cluster: &mut Cluster, chance: &mut TestRng, time: Duration) -> Result<()> {
     let begun_at = wait::now();
     let mut kind = chance.below(3);
     while begun_at.elapsed() < time {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use starling_tests::proxy::Condition;
-use starling_tests::{Chance, Cluster};
+use starling_tests::{Cluster, TestRng};
 
 use super::NODES;
 
@@ -31,7 +31,7 @@ enum Fault {
 
 /// Injects random faults, one at a time.
 pub(crate) struct Nemesis {
-    chance: Chance,
+    chance: TestRng,
     /// The kinds of fault not yet used in this round.
     kinds: Vec<usize>,
     fault: Option<Fault>,
@@ -40,7 +40,7 @@ pub(crate) struct Nemesis {
 const KINDS: usize = 11;
 
 impl Nemesis {
-    pub(crate) fn new(chance: Chance) -> Self {
+    pub(crate) fn new(chance: TestRng) -> Self {
         Self { chance, kinds: Vec::new(), fault: None }
     }
 

@@ -12,8 +12,8 @@ use starling_tests::cql::blob_literal;
 use starling_tests::promise::latest::LatestRow;
 use starling_tests::promise::refusals::fate;
 use starling_tests::promise::siblings::SiblingRow;
-use starling_tests::promise::{Fate, Wrong};
-use starling_tests::{Chance, Client, Reply, Rows, wait};
+use starling_tests::promise::{Violation, WriteOutcome};
+use starling_tests::{Client, Reply, Rows, TestRng, wait};
 
 /// The keyspace and the tables.
 pub(crate) const DEFINITIONS: &[&str] = &[
@@ -45,7 +45,7 @@ pub(crate) struct Load {
     pub(crate) siblings: [SiblingTable; 2],
     pub(crate) latest: Vec<Mutex<LatestRow>>,
     next_time: AtomicI64,
-    chances: Vec<Chance>,
+    chances: Vec<TestRng>,
     tally: Mutex<Tally>,
 }
 
@@ -59,7 +59,7 @@ struct Tally {
 }
 
 impl Load {
-    pub(crate) fn new(nodes: Vec<IpAddr>, chance: &mut Chance) -> Self {
+    pub(crate) fn new(nodes: Vec<IpAddr>, chance: &mut TestRng) -> Self {
         let table = |name, is_strict| SiblingTable {
             name,
             is_strict,
@@ -111,16 +111,16 @@ impl Load {
         )
     }
 
-    fn count(&self, fate: Fate) {
+    fn count(&self, fate: WriteOutcome) {
         let mut tally = lock(&self.tally);
         match fate {
-            Fate::Acknowledged => {
+            WriteOutcome::Acknowledged => {
                 tally.acknowledged += 1;
                 tally.longest_gap = tally.longest_gap.max(tally.last_success.elapsed());
                 tally.last_success = wait::now();
             }
-            Fate::Open => tally.open += 1,
-            Fate::Refused => tally.refused += 1,
+            WriteOutcome::Open => tally.open += 1,
+            WriteOutcome::Refused => tally.refused += 1,
         }
     }
 }
@@ -129,7 +129,7 @@ impl Load {
 struct Writer<'a> {
     load: &'a Load,
     number: usize,
-    chance: Chance,
+    chance: TestRng,
     written: usize,
     node: usize,
     client: Option<Client>,
@@ -182,7 +182,7 @@ impl<'a> Writer<'a> {
         lock(row).begin(&name, seen, is_removal);
         let fate = self.write(&statement);
         lock(row).end(&name, fate);
-        (fate == Fate::Acknowledged).then_some(())
+        (fate == WriteOutcome::Acknowledged).then_some(())
     }
 
     fn read_siblings(
@@ -227,25 +227,25 @@ impl<'a> Writer<'a> {
             "INSERT INTO app.latest (k, v) VALUES ({key}, '{value}') USING TIMESTAMP {time}"
         ));
         lock(row).end(time, fate);
-        (fate == Fate::Acknowledged).then_some(())
+        (fate == WriteOutcome::Acknowledged).then_some(())
     }
 
-    fn note(&mut self, table: &str, key: usize, wrong: impl IntoIterator<Item = Wrong>) {
+    fn note(&mut self, table: &str, key: usize, wrong: impl IntoIterator<Item = Violation>) {
         self.wrong.extend(wrong.into_iter().map(|wrong| format!("app.{table} {key}: {wrong}")));
     }
 
-    fn write(&mut self, statement: &str) -> Fate {
+    fn write(&mut self, statement: &str) -> WriteOutcome {
         let reply = self.client.as_mut().map(|client| client.query(statement));
         let fate = match &reply {
-            None => Fate::Refused,
+            None => WriteOutcome::Refused,
             Some(Ok(reply)) => fate(reply),
             Some(Err(_)) => {
                 self.client = None;
-                Fate::Open
+                WriteOutcome::Open
             }
         };
         self.load.count(fate);
-        if fate != Fate::Acknowledged {
+        if fate != WriteOutcome::Acknowledged {
             // Try another coordinator.
             self.client = None;
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use starling_tests::cells::{Act, CellHistory, Found, Row, Write};
-use starling_tests::{Chance, Client, Reply, Rows, wait};
+use starling_tests::{Client, Reply, Rows, TestRng, wait};
 
 use super::writers::read_back;
 
@@ -36,14 +36,14 @@ const ACTS: [Act; 10] = [
 pub(crate) struct CellWriter {
     writer: usize,
     begun_us: i64,
-    chance: Chance,
+    chance: TestRng,
 }
 
 impl CellWriter {
     pub(crate) fn new(writer: usize) -> Self {
         // Writers started in the same second share a base, so that their timestamps collide.
         let begun_us = wait::wall_us() / 1_000_000 * 1_000_000;
-        Self { writer, begun_us, chance: Chance::of(writer as u64) }
+        Self { writer, begun_us, chance: TestRng::of(writer as u64) }
     }
 
     /// Executes the `n`-th statement and records its outcome.

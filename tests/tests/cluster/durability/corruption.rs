@@ -10,9 +10,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use starling_tests::damage::{self, Done, KINDS, Kind};
+use starling_tests::damage::{self, AppliedDamage, KINDS, Kind};
 use starling_tests::ledger::Ledger;
-use starling_tests::{Chance, Client, Cluster, Consistency, Node, Reply, Tear, admin, log, wait};
+use starling_tests::{Client, Cluster, Consistency, Node, Reply, Tear, TestRng, admin, log, wait};
 
 use super::writers::read_back_at;
 
@@ -46,7 +46,7 @@ const DAMAGE: &[&str] =
 #[test]
 fn a_damaged_file_is_noticed_or_harmless_and_mended_from_peers_without_help() -> Result<()> {
     let count = wait::count_of("CORRUPTIONS", CORRUPTIONS)?;
-    let mut chance = Chance::new("what is damaged");
+    let mut chance = TestRng::new("what is damaged");
     let mut ledger = Ledger::open("corruptions")?;
     while ledger.done() < count {
         let more = CORRUPTIONS_A_CLUSTER.min(count - ledger.done());
@@ -61,7 +61,7 @@ fn a_damaged_file_is_noticed_or_harmless_and_mended_from_peers_without_help() ->
 /// With one replica, every row outside of the corrupt block must survive all power cuts.
 #[test]
 fn a_salvage_that_power_cuts_interrupt_is_gone_on_with_and_loses_one_block() -> Result<()> {
-    let mut chance = Chance::new("the moments of the cuts");
+    let mut chance = TestRng::new("the moments of the cuts");
     let listed = [log::PEER_LOSS, DAMAGE].concat();
     let builder = Cluster::builder("salvage-cuts").nodes(NODES).set("store.memtable_bytes=1MiB");
     let mut cluster = builder.listed(&listed).on_power_disks().start()?;
@@ -99,7 +99,7 @@ struct Found {
     harmless: usize,
 }
 
-fn one_cluster(count: usize, chance: &mut Chance) -> Result<Found> {
+fn one_cluster(count: usize, chance: &mut TestRng) -> Result<Found> {
     let listed = [log::PEER_LOSS, DAMAGE].concat();
     let builder = Cluster::builder("corruption").nodes(NODES).set("repair.interval=1s");
     let mut cluster = builder.set("store.memtable_bytes=1MiB").listed(&listed).start()?;
@@ -142,8 +142,8 @@ fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
 fn damage_and_start(
     cluster: &mut Cluster,
     victim: usize,
-    chance: &mut Chance,
-) -> Result<Option<Done>> {
+    chance: &mut TestRng,
+) -> Result<Option<AppliedDamage>> {
     let kind = *chance.of_these(&KINDS);
     let victim = cluster.node(victim);
     let data = victim.data_dir();

@@ -1,7 +1,7 @@
 //! SIGKILL under the load of sixty-four writers.
 
 use anyhow::Result;
-use starling_tests::{Chance, Cluster, log};
+use starling_tests::{Cluster, TestRng, log};
 
 use super::writers::{define, verify, write_while};
 
@@ -48,7 +48,7 @@ fn nodes_of_three_killed_20_times_in_turn_keep_every_acknowledged_write() -> Res
 
 #[test]
 fn random_nodes_killed_20_times_under_a_mixed_load_lose_nothing() -> Result<()> {
-    let mut chance = Chance::new("the nodes that are killed");
+    let mut chance = TestRng::new("the nodes that are killed");
     let mut cluster = Cluster::builder("kill-random").listed(log::PEER_LOSS).start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {

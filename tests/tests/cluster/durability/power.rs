@@ -5,7 +5,7 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::ledger::Ledger;
-use starling_tests::{Chance, Cluster, Tear, log, wait};
+use starling_tests::{Cluster, Tear, TestRng, log, wait};
 
 use super::writers::{Writers, define, verify, write_while, wrong};
 
@@ -24,7 +24,7 @@ const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
 #[test]
 fn a_node_of_its_own_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> {
     in_clusters("power-cuts-of-one", wait::count_of("POWER_CUTS", CUTS_OF_ONE)?, |cuts| {
-        let mut chance = Chance::new("the moments of the cuts");
+        let mut chance = TestRng::new("the moments of the cuts");
         let builder = Cluster::builder("power-one").nodes(1).seeds(0);
         let mut cluster = builder.on_power_disks().start()?;
         define(&cluster, 1)?;
@@ -45,7 +45,7 @@ fn a_node_of_its_own_keeps_every_acknowledged_write_over_power_cuts() -> Result<
 #[test]
 fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
     in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS_OF_THREE)?, |cuts| {
-        let mut chance = Chance::new("the moments and the victims of the cuts");
+        let mut chance = TestRng::new("the moments and the victims of the cuts");
         let builder = Cluster::builder("power-three").listed(log::PEER_LOSS);
         let mut cluster = builder.on_power_disks().start()?;
         define(&cluster, 3)?;
@@ -69,7 +69,7 @@ fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
 /// Shows that the two tests above can detect a durability bug.
 #[test]
 fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Result<()> {
-    let mut chance = Chance::new("the moments of the cuts");
+    let mut chance = TestRng::new("the moments of the cuts");
     let builder = Cluster::builder("power-bug").nodes(1).seeds(0).set(PLANTED_BUG);
     let mut cluster = builder.on_power_disks().listed(&["testing.planted"]).start()?;
     define(&cluster, 1)?;
@@ -99,11 +99,11 @@ fn in_clusters(name: &str, cuts: usize, mut run: impl FnMut(usize) -> Result<usi
     Ok(())
 }
 
-fn wait_some(writers: &Writers<'_>, chance: &mut Chance) -> Result<()> {
+fn wait_some(writers: &Writers<'_>, chance: &mut TestRng) -> Result<()> {
     writers.wait_acknowledged(1 + chance.below(WRITES_MAX))
 }
 
-fn tear(chance: &mut Chance) -> Tear {
+fn tear(chance: &mut TestRng) -> Tear {
     *chance.of_these(&[Tear::Clean, Tear::Torn])
 }
 

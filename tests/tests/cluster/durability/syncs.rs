@@ -16,7 +16,7 @@ const WRITES: usize = 25;
 const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
 
 /// The result of a traced run.
-struct Judgement {
+struct SyncReport {
     writes: usize,
     syncs: usize,
     /// Writes that were acknowledged before a sync covered them.
@@ -39,7 +39,7 @@ fn an_acknowledgement_before_the_sync_is_caught() -> Result<()> {
     Ok(())
 }
 
-fn traced_run(builder: starling_tests::cluster::Builder) -> Result<Judgement> {
+fn traced_run(builder: starling_tests::cluster::Builder) -> Result<SyncReport> {
     let directory = place::scratch("trace")?;
     let output = directory.path().join("calls");
     let output = output.to_str().context("the path is not UTF-8")?;
@@ -102,9 +102,9 @@ fn mark(writer: usize, n: usize) -> String {
     format!("mark_{writer:02}_{n:03}_")
 }
 
-fn judge(text: &str, ports: &[u16]) -> Result<Judgement> {
+fn judge(text: &str, ports: &[u16]) -> Result<SyncReport> {
     let calls = trace::calls(text);
-    let mut judgement = Judgement { writes: 0, syncs: trace::sync_count(&calls), unsynced: 0 };
+    let mut judgement = SyncReport { writes: 0, syncs: trace::sync_count(&calls), unsynced: 0 };
     for (writer, port) in ports.iter().enumerate() {
         let exchanges = trace::exchanges(&calls, *port);
         for mark in (0..WRITES).map(|n| mark(writer, n)) {

@@ -9,8 +9,8 @@ use driver::{
     CausalSession, DeserializeRow, RowRef, SerializeRow, Session, TableError, Versions, scylla,
 };
 use futures::future::join_all;
-use starling_tests::guarantees::{Broken, RowHistory};
-use starling_tests::{Chance, wait};
+use starling_tests::guarantees::{GuaranteeViolation, RowHistory};
+use starling_tests::{TestRng, wait};
 
 const SESSIONS: usize = 6;
 const ROWS: i32 = 3;
@@ -34,14 +34,14 @@ struct Version {
 pub(crate) struct Sessions {
     mode: Mode,
     session: Arc<Session>,
-    chances: Vec<Chance>,
+    chances: Vec<TestRng>,
     rows: BTreeMap<i32, Mutex<RowHistory>>,
     failed: AtomicUsize,
     slowest_ms: AtomicUsize,
 }
 
 impl Sessions {
-    pub(crate) fn new(session: &Arc<Session>, mode: Mode, chance: &mut Chance) -> Self {
+    pub(crate) fn new(session: &Arc<Session>, mode: Mode, chance: &mut TestRng) -> Self {
         Self {
             mode,
             session: Arc::clone(session),
@@ -115,7 +115,7 @@ impl Sessions {
     }
 
     /// Returns all violations.
-    pub(crate) fn check(&self) -> Vec<Broken> {
+    pub(crate) fn check(&self) -> Vec<GuaranteeViolation> {
         self.rows.keys().flat_map(|key| self.history(*key).check()).collect()
     }
 

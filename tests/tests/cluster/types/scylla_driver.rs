@@ -30,7 +30,7 @@ type Triple = (Option<i32>, Option<String>, Option<f64>);
 type Deep = (Option<i8>, Option<(Option<String>, Option<Vec<u8>>)>, Option<Vec<i32>>);
 
 /// A driver session, and a test client that sees the raw bytes.
-struct Trip {
+struct RoundTrip {
     session: Session,
     client: Client,
     /// The CREATE TABLE suffix.
@@ -39,10 +39,10 @@ struct Trip {
 }
 
 /// A driver value that does not borrow from a response.
-trait Driven: SerializeValue + for<'f, 'm> DeserializeValue<'f, 'm> {}
-impl<T: SerializeValue + for<'f, 'm> DeserializeValue<'f, 'm>> Driven for T {}
+trait DriverValue: SerializeValue + for<'f, 'm> DeserializeValue<'f, 'm> {}
+impl<T: SerializeValue + for<'f, 'm> DeserializeValue<'f, 'm>> DriverValue for T {}
 
-impl Trip {
+impl RoundTrip {
     async fn begin(cluster: &Cluster, options: &'static str) -> Result<Self> {
         let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
         let session = SessionBuilder::new().known_node(contact).build().await?;
@@ -53,11 +53,11 @@ impl Trip {
     }
 
     /// Round-trips null and `values` through a column of type `kind`.
-    async fn of<T: Driven>(&mut self, kind: &str, values: &[T]) -> Result<()> {
+    async fn of<T: DriverValue>(&mut self, kind: &str, values: &[T]) -> Result<()> {
         self.run(kind, values).await.with_context(|| kind.to_owned())
     }
 
-    async fn run<T: Driven>(&mut self, kind: &str, values: &[T]) -> Result<()> {
+    async fn run<T: DriverValue>(&mut self, kind: &str, values: &[T]) -> Result<()> {
         let table = format!("rust.t{}", self.tables);
         self.tables += 1;
         let create = format!("CREATE TABLE {table} (k int PRIMARY KEY, v {kind}){}", self.options);
@@ -135,7 +135,7 @@ async fn the_scylla_driver_reads_back_every_scalar_as_it_encodes_it() -> Result<
 
 async fn scalars_come_back(options: &'static str) -> Result<()> {
     let cluster = Cluster::builder("types_scalars").nodes(1).seeds(0).start()?;
-    let mut trip = Trip::begin(&cluster, options).await?;
+    let mut trip = RoundTrip::begin(&cluster, options).await?;
     let uuids = [0, u128::MAX, 0x550e_8400_e29b_41d4_a716_4466_5544_0000].map(Uuid::from_u128);
     let timeuuids = [0x1000_8080_8080_8080_8080, 0x1fff_8080_8080_8080_8080_u128]
         .map(|id| CqlTimeuuid::from_u128(id | 0xFFFF_FFFF_FFFF_0000 << 64));
@@ -203,7 +203,7 @@ async fn the_scylla_driver_reads_back_every_collection_as_it_encodes_it() -> Res
 
 async fn nested_come_back(options: &'static str) -> Result<()> {
     let cluster = Cluster::builder("types_nested").nodes(1).seeds(0).start()?;
-    let mut trip = Trip::begin(&cluster, options).await?;
+    let mut trip = RoundTrip::begin(&cluster, options).await?;
     let set = |texts: &[&str]| texts.iter().map(|it| (*it).to_owned()).collect::<BTreeSet<_>>();
 
     let lists = [vec![], vec![1], vec![3, 1, 2, 1], (0..MANY).collect()];

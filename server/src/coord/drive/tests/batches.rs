@@ -58,7 +58,7 @@ async fn two_batches_at_the_same_time_leave_two_siblings_and_one_that_has_read_t
     let row = restarted.row();
     assert_eq!((row.versions().len(), row.vector().len()), (2, 2));
     let mut resolved = restarted.write();
-    if let CopyChange::Versioned { write, .. } = &mut resolved.changes[0].change {
+    if let ReplicaMutation::Versioned { write, .. } = &mut resolved.changes[0].change {
         write.context = row.vector().clone();
     }
     let deadline = restarted.coordinator.clock.now() + WAIT;

@@ -15,7 +15,7 @@ impl Restarted {
     fn removal(&self, row: &[u8]) -> RowChange {
         let mut removal = self.insert(row);
         removal.reads_first = true;
-        if let CopyChange::Versioned { write, .. } = &mut removal.change {
+        if let ReplicaMutation::Versioned { write, .. } = &mut removal.change {
             write.change = repair::version::Change::Remove;
         }
         removal

@@ -29,7 +29,7 @@ fn leaver(replication_factor: u8, alive: &[u8], has_moved: bool) -> (bool, bool)
     let keyspace = keyspace("app", Strategy::Simple { replication_factor });
     let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
     let Member { host: me, store, .. } = member(4);
-    let leaves = MetadataChange::Stand { host: me, leaving: Some(Leaving::HandsOver) };
+    let leaves = MetadataChange::SetLeaving { host: me, leaving: Some(Leaving::Decommissioning) };
     let changes: Vec<_> = joins.chain([create, leaves]).collect();
     let value = after(founded(1), &changes);
     let value = if has_moved { moved(value, alive) } else { value };

@@ -15,38 +15,38 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{Law, Rule};
+use super::{Constraints, Rule};
 
-/// Adjusts `start` until it satisfies `law`. Returns `None` if the search fails, for example
+/// Adjusts `start` until it satisfies `constraints`. Returns `None` if the search fails, for example
 /// because it needs more than `moves_left` evictions.
 ///
 /// `current` holds the owners before the change.
-pub(super) fn mend(
-    law: &Law,
+pub(super) fn local_search(
+    constraints: &Constraints,
     current: &[Option<usize>],
     start: Vec<Option<usize>>,
     moves_left: usize,
 ) -> Option<Vec<usize>> {
-    let mut mending = Mending::new(law, current, start, moves_left);
-    mending.give_up_unlawful(|mending, owner| mending.surplus(owner) > 0);
-    mending.give_up_unlawful(|_, _| true);
+    let mut search = LocalSearch::new(constraints, current, start, moves_left);
+    search.release_violations(|search, owner| search.surplus(owner) > 0);
+    search.release_violations(|_, _| true);
     loop {
         // The loop terminates: each iteration evicts a partition or reduces the remaining work.
-        if let Some(partition) = mending.free.pop_front() {
-            mending.settle(partition)?;
-        } else if let Some(owner) = mending.fullest() {
-            if !mending.pass_on(owner) {
-                mending.push_out(owner)?;
+        if let Some(partition) = search.free.pop_front() {
+            search.settle(partition)?;
+        } else if let Some(owner) = search.fullest() {
+            if !search.pass_on(owner) {
+                search.push_out(owner)?;
             }
         } else {
-            return mending.finish();
+            return search.finish();
         }
     }
 }
 
 /// The search state: some partitions are free, and some nodes are above or below their quota.
-struct Mending<'a> {
-    law: &'a Law,
+struct LocalSearch<'a> {
+    constraints: &'a Constraints,
     current: &'a [Option<usize>],
     owners: Vec<Option<usize>>,
     /// The partitions without an owner, in the order in which they were released.
@@ -54,22 +54,22 @@ struct Mending<'a> {
     /// The partitions of each node.
     holdings: Vec<BTreeSet<usize>>,
     /// How often each partition was evicted.
-    driven_out: Vec<usize>,
+    evictions: Vec<usize>,
     moves_left: usize,
 }
 
-/// The cost of assigning a partition to a node: the criteria of [`Mending::badness`] in order, then
+/// The cost of assigning a partition to a node: the criteria of [`LocalSearch::badness`] in order, then
 /// the partition as a tie-breaker.
 type Badness = (u8, usize, Reverse<usize>, usize);
 
-impl<'a> Mending<'a> {
+impl<'a> LocalSearch<'a> {
     fn new(
-        law: &'a Law,
+        constraints: &'a Constraints,
         current: &'a [Option<usize>],
         owners: Vec<Option<usize>>,
         moves_left: usize,
     ) -> Self {
-        let mut holdings = vec![BTreeSet::new(); law.quotas.len()];
+        let mut holdings = vec![BTreeSet::new(); constraints.quotas.len()];
         let mut free = VecDeque::new();
         for (partition, owner) in owners.iter().enumerate() {
             match owner {
@@ -77,23 +77,23 @@ impl<'a> Mending<'a> {
                 None => free.push_back(partition),
             }
         }
-        let driven_out = vec![0; owners.len()];
-        Self { law, current, owners, free, holdings, driven_out, moves_left }
+        let evictions = vec![0; owners.len()];
+        Self { constraints, current, owners, free, holdings, evictions, moves_left }
     }
 
     /// Returns the claim if it is valid. The transfers of a chain were only checked one at a time.
     fn finish(self) -> Option<Vec<usize>> {
         let owners: Vec<usize> = self.owners.iter().copied().collect::<Option<_>>()?;
         let is_lawful = (0..owners.len())
-            .all(|partition| self.in_the_way(partition, owners[partition]).next().is_none());
+            .all(|partition| self.conflicts(partition, owners[partition]).next().is_none());
         is_lawful.then_some(owners)
     }
 
     /// Releases the partitions that violate a rule, if `may_lose` holds for their owner.
-    fn give_up_unlawful(&mut self, may_lose: impl Fn(&Self, usize) -> bool) {
+    fn release_violations(&mut self, may_lose: impl Fn(&Self, usize) -> bool) {
         for partition in 0..self.owners.len() {
             if let Some(owner) = self.owners[partition]
-                && self.in_the_way(partition, owner).next().is_some()
+                && self.conflicts(partition, owner).next().is_some()
                 && may_lose(self, owner)
             {
                 self.release(partition);
@@ -109,7 +109,7 @@ impl<'a> Mending<'a> {
             let surplus = self.surplus(node);
             (self.harm(partition, node), surplus >= 0, badness, surplus)
         })?;
-        self.drive_in(partition, node)
+        self.assign_evicting(partition, node)
     }
 
     /// Moves one surplus partition from `owner` along a shortest chain to a node below its quota.
@@ -149,7 +149,7 @@ impl<'a> Mending<'a> {
         let mut gifts = BTreeMap::new();
         for &partition in &self.holdings[giver] {
             for taker in (0..self.holdings.len()).filter(|&taker| taker != giver) {
-                if self.in_the_way(partition, taker).next().is_none() {
+                if self.conflicts(partition, taker).next().is_none() {
                     let badness = self.badness(partition, taker);
                     let best = gifts.entry(taker).or_insert(badness);
                     *best = badness.min(*best);
@@ -167,29 +167,29 @@ impl<'a> Mending<'a> {
             .map(|(partition, taker)| {
                 let is_at_rest = self.current[partition] == Some(owner);
                 let harm = self.harm(partition, taker);
-                let harm = (harm, usize::from(is_at_rest) + self.driven_out[partition]);
+                let harm = (harm, usize::from(is_at_rest) + self.evictions[partition]);
                 (harm, partition, taker)
             })
             .min()?;
-        self.drive_in(partition, taker)
+        self.assign_evicting(partition, taker)
     }
 
     /// Assigns `partition` to `node` and evicts the conflicting partitions. Returns `None` if that
     /// exceeds the eviction budget.
-    fn drive_in(&mut self, partition: usize, node: usize) -> Option<()> {
-        let in_the_way: BTreeSet<usize> = self.in_the_way(partition, node).collect();
-        self.moves_left = self.moves_left.checked_sub(in_the_way.len())?;
-        for other in in_the_way {
+    fn assign_evicting(&mut self, partition: usize, node: usize) -> Option<()> {
+        let conflicts: BTreeSet<usize> = self.conflicts(partition, node).collect();
+        self.moves_left = self.moves_left.checked_sub(conflicts.len())?;
+        for other in conflicts {
             self.release(other);
-            self.driven_out[other] += 1;
+            self.evictions[other] += 1;
         }
         self.give(partition, node);
         Some(())
     }
 
     /// Returns the partitions that would conflict with `partition` if `node` owned it.
-    fn in_the_way(&self, partition: usize, node: usize) -> impl Iterator<Item = usize> {
-        self.law.rules.iter().flat_map(move |rule| {
+    fn conflicts(&self, partition: usize, node: usize) -> impl Iterator<Item = usize> {
+        self.constraints.rules.iter().flat_map(move |rule| {
             rule.neighbours(partition, self.owners.len()).filter(move |&neighbour| {
                 self.owners[neighbour].is_some_and(|other| rule.kinds[other] == rule.kinds[node])
             })
@@ -198,7 +198,7 @@ impl<'a> Mending<'a> {
 
     /// The cost of the evictions that are needed to assign `partition` to `node`.
     fn harm(&self, partition: usize, node: usize) -> usize {
-        self.in_the_way(partition, node).map(|other| 1 + self.driven_out[other]).sum()
+        self.conflicts(partition, node).map(|other| 1 + self.evictions[other]).sum()
     }
 
     /// Ranks an assignment by three criteria, the most important first: whether it moves a
@@ -213,11 +213,11 @@ impl<'a> Mending<'a> {
         } else {
             1
         };
-        let row = Rule { kinds: Vec::new(), spread: self.law.spread, is_closed: true };
+        let row = Rule { kinds: Vec::new(), spread: self.constraints.spread, is_closed: true };
         let equal_racks = row
             .neighbours(partition, self.owners.len())
             .filter_map(|neighbour| self.owners[neighbour])
-            .filter(|&other| self.law.racks[other] == self.law.racks[node])
+            .filter(|&other| self.constraints.racks[other] == self.constraints.racks[node])
             .count();
         let gap = self.gap(partition, node).min(self.holdings.len());
         (moves, equal_racks, Reverse(gap), partition)
@@ -257,7 +257,7 @@ impl<'a> Mending<'a> {
 
     /// How many partitions `node` has above its quota; negative if it has fewer.
     fn surplus(&self, node: usize) -> isize {
-        self.holdings[node].len().cast_signed() - self.law.quotas[node].cast_signed()
+        self.holdings[node].len().cast_signed() - self.constraints.quotas[node].cast_signed()
     }
 }
 
