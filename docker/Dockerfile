@@ -10,7 +10,7 @@ FROM ${BUILD_IMAGE} AS manifests
 COPY . /all
 RUN cd /all && mkdir /manifests \
     && find . -name Cargo.toml -not -path './target/*' -exec cp --parents {} /manifests ';' \
-    && cp --parents Cargo.lock .cargo/config.toml docker/without-sources /manifests
+    && cp --parents Cargo.lock .cargo/* docker/without-sources /manifests
 
 FROM ${BUILD_IMAGE} AS build
 RUN apt-get update \
