@@ -18,6 +18,7 @@ const OURS: &[(&str, &[&str])] = &[
     ("shell", &["driver", "sql", "types"]),
     ("starling", &["schema", "server", "shell"]),
     ("tests", &["driver", "repair", "ring", "sql", "types", "wire"]),
+    ("tests/driver-api", &["driver"]),
     ("tests/sim", &["ring", "schema", "server", "tests", "types"]),
 ];
 

@@ -26,6 +26,7 @@ const CRATES: &[&str] = &[
     "shell",
     "starling",
     "tests",
+    "tests/driver-api",
     "tests/sim",
 ];
 
