@@ -33,6 +33,7 @@ mod shell;
 mod siblings;
 mod sql;
 mod tables;
+mod timeouts;
 mod typed_rows;
 mod types;
 mod upgrade;
