@@ -29,12 +29,6 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Whether Chromium is installed.
-    pub fn is_installed() -> bool {
-        let version = Command::new("chromium").arg("--version").output();
-        version.is_ok_and(|answer| answer.status.success())
-    }
-
     /// Opens a page on a screen of this size.
     pub fn open(url: &str, width: u32, height: u32) -> Result<Self> {
         Self::start(url, width, height, &[])

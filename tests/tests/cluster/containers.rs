@@ -31,23 +31,17 @@ const DEFINITIONS: &[&str] = &[
     "CREATE TABLE app.t (k bigint PRIMARY KEY, v text)",
 ];
 
-/// Whether Docker is available. If not, prints a notice, or fails if these tests were requested
-/// explicitly.
-fn has_engine() -> Result<bool> {
-    let is_there = compose::is_there();
-    if !is_there {
-        let none = "no container engine answers on this machine";
-        ensure!(wait::count_of(STARTS, 0)? == 0, none);
-        eprintln!("not tested: {none}");
-    }
-    Ok(is_there)
+fn require_engine() -> Result<()> {
+    ensure!(
+        compose::is_there(),
+        "no container engine responds; `make test` skips these tests then"
+    );
+    Ok(())
 }
 
 #[test]
 fn five_nodes_are_there_in_half_a_minute_and_form_one_ring() -> Result<()> {
-    if !has_engine()? {
-        return Ok(());
-    }
+    require_engine()?;
     let (compose, mut times) = (Compose::new("up")?, Vec::new());
     for _ in 0..wait::count_of(STARTS, 1)? {
         let begun = wait::now();
@@ -71,9 +65,7 @@ fn five_nodes_are_there_in_half_a_minute_and_form_one_ring() -> Result<()> {
 
 #[test]
 fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Result<()> {
-    if !has_engine()? {
-        return Ok(());
-    }
+    require_engine()?;
     let compose = Compose::new("image")?;
     let bytes = Compose::image_bytes()?;
     ensure!(bytes < IMAGE_BYTES_MAX, "the image has {bytes} bytes");
@@ -99,9 +91,7 @@ fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Resul
 
 #[test]
 fn nothing_acknowledged_is_lost_whatever_happens_to_the_containers() -> Result<()> {
-    if !has_engine()? {
-        return Ok(());
-    }
+    require_engine()?;
     let mut compose = Compose::new("faults")?;
     compose.up()?;
     let mut client = Client::connect(compose.address("north1")?)?;
@@ -170,9 +160,7 @@ fn nothing_acknowledged_is_lost_whatever_happens_to_the_containers() -> Result<(
 
 #[test]
 fn five_nodes_become_seven_and_five_again_by_scale_alone() -> Result<()> {
-    if !has_engine()? {
-        return Ok(());
-    }
+    require_engine()?;
     let compose = Compose::new("scale")?;
     compose.up()?;
     let mut client = Client::connect(compose.address("north1")?)?;
@@ -233,9 +221,7 @@ fn find_all(compose: &Compose, load: &Load) -> Result<()> {
 
 #[test]
 fn every_panel_of_the_dashboard_has_data_after_a_load() -> Result<()> {
-    if !has_engine()? {
-        return Ok(());
-    }
+    require_engine()?;
     let script = place::repository().join("docker/test/prometheus");
     let made = Command::new(&script).arg(compose::PROMETHEUS).output()?;
     ensure!(made.status.success(), "{}: {made:?}", script.display());

@@ -21,10 +21,6 @@ fn starling(node: IpAddr, command: &[&str]) -> Result<Output> {
 
 #[test]
 fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
-    if !Browser::is_installed() {
-        eprintln!("not tested: chromium is not installed");
-        return Ok(());
-    }
     let mut cluster = Cluster::builder("page").nodes(3).start()?;
     cluster.define(DEFINITIONS)?;
     let mut client = cluster.node(0).client()?;
@@ -63,10 +59,6 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
 
 #[test]
 fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
-    if !Browser::is_installed() {
-        eprintln!("not tested: chromium is not installed");
-        return Ok(());
-    }
     // The new node begins to copy only after the test.
     let builder = Cluster::builder("page-moves").nodes(4).set_on(3, "moves.settle=10min");
     let mut cluster = builder.set("cluster.nodes_min=3").build()?;
@@ -92,10 +84,6 @@ fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
 
 #[test]
 fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<()> {
-    if !Browser::is_installed() {
-        eprintln!("not tested: chromium is not installed");
-        return Ok(());
-    }
     let builder = Cluster::builder("rebound").nodes(1).seeds(0);
     let mut cluster = builder.set("admin.hosts=console.example").start()?;
     let node = cluster.node(0).address();

@@ -1,14 +1,17 @@
-//! An upgrade of a cluster, one node after the other, without a pause for its clients.
+//! Upgrades from earlier releases: rolling upgrades under load, and their data and backups.
 //!
-//! The released program is too large for the repository: where it does not lie beside the checkout, this
-//! says so and tests nothing.
+//! The released programs and their data are too large for the repository. `RELEASES` names their
+//! directory. Without it these tests fail, so `make test` skips them and says so.
+
+mod stored;
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::READY_LIMIT;
 use starling_tests::{Cluster, admin, log, place, wait};
 use tempfile::TempDir;
@@ -17,30 +20,57 @@ use crate::chaos::settle;
 use crate::growth::application::{Application, DEFINITIONS, Refused};
 use crate::growth::wait_settled;
 
-/// The first release, beside the checkout.
-const RELEASED: &str = "../shared/released/starling-72afc4c.zst";
-
-/// What a change of the members is told while a released node answers.
+/// The error for a membership change while a node of the first release is live.
 const UPGRADE_FIRST: &str = "needs a newer release on all nodes: upgrade";
 
 const READ_TIMEOUT: &str = "1 of 2 replicas answered in time";
 
-/// The released program and the folder that it is in, if there is one.
-fn released() -> Result<Option<(PathBuf, TempDir)>> {
-    let packed = place::repository().join(RELEASED);
-    if !packed.exists() {
-        eprintln!("not tested: there is no {}", packed.display());
-        return Ok(None);
-    }
+/// The releases, by commit.
+const FIRST: &str = "72afc4c";
+const SECOND: &str = "372c66b";
+
+/// The path of a file in the directory of the releases.
+fn release_file(name: &str) -> Result<PathBuf> {
+    let directory =
+        std::env::var_os("RELEASES").context("RELEASES is not set; see CONTRIBUTING.md")?;
+    let path = place::repository().join(directory).join(name);
+    ensure!(path.exists(), "{} is missing", path.display());
+    Ok(path)
+}
+
+/// Unpacks a released program. Returns it with the directory that holds it.
+fn released(release: &str) -> Result<(PathBuf, TempDir)> {
     let directory = place::scratch("upgrade")?;
-    let released = directory.path().join("starling");
-    unpack(packed, &released)?;
-    Ok(Some((released, directory)))
+    let program = directory.path().join("starling");
+    let packed = release_file(&format!("starling-{release}.zst"))?;
+    let status = Command::new("zstd").arg("-dq").arg(packed).arg("-o").arg(&program).status()?;
+    ensure!(status.success(), "zstd: {status}");
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
+    Ok((program, directory))
 }
 
 #[test]
-fn a_released_cluster_is_upgraded_under_load_and_then_grows_and_shrinks() -> Result<()> {
-    let Some((released, _directory)) = released()? else { return Ok(()) };
+fn a_cluster_of_the_first_release_is_upgraded_under_load() -> Result<()> {
+    upgrade_under_load_then_grow_and_shrink(FIRST)
+}
+
+#[test]
+fn a_cluster_of_the_second_release_is_upgraded_under_load() -> Result<()> {
+    upgrade_under_load_then_grow_and_shrink(SECOND)
+}
+
+#[test]
+fn nodes_of_the_first_release_serve_together_with_new_ones() -> Result<()> {
+    serve_together(FIRST)
+}
+
+#[test]
+fn nodes_of_the_second_release_serve_together_with_new_ones() -> Result<()> {
+    serve_together(SECOND)
+}
+
+fn upgrade_under_load_then_grow_and_shrink(release: &str) -> Result<()> {
+    let (released, _directory) = released(release)?;
     let builder = Cluster::builder("upgrade-grows").nodes(5).program(&released);
     let builder = builder.listed(log::PEER_LOSS).listed(&[UPGRADE_FIRST]);
     let mut cluster = builder.set("cluster.nodes_min=4").build()?;
@@ -52,17 +82,17 @@ fn a_released_cluster_is_upgraded_under_load_and_then_grows_and_shrinks() -> Res
     let errors = application.run_while(|| {
         for node in (0..4).rev() {
             cluster.node(node).stop()?;
-            if node == 2 {
-                // With a node down a leave is another kind of change, which the released ones do not know either.
-                refuse_leave(&cluster)?;
+            if release == FIRST && node == 2 {
+                // With a node down, a leave is another kind of change. The first release lacks it too.
+                refuse_leave(&cluster, node)?;
             }
             cluster.node(node).replace_program(place::binary()?);
             upgraded_us.insert(cluster.node(node).address(), wait::wall_us());
             cluster.node(node).start()?;
             cluster.wait_ready()?;
             wait_all_up(&cluster)?;
-            if node > 0 {
-                refuse_leave(&cluster)?;
+            if release == FIRST && node > 0 {
+                refuse_leave(&cluster, node)?;
             }
         }
         cluster.node(4).replace_program(place::binary()?);
@@ -73,10 +103,12 @@ fn a_released_cluster_is_upgraded_under_load_and_then_grows_and_shrinks() -> Res
         wait_settled(&cluster, 4)
     })?;
     eprintln!("{errors:?}");
-    // As a coordinator the released program gives a read up when the replica stops that it is repairing.
+    // A coordinator of the first release times a read out if the replica that it repairs stops.
     let is_of_released = |it: &Refused| {
         let upgraded_us = it.by.and_then(|node| upgraded_us.get(&node));
-        upgraded_us.is_some_and(|at_us| it.at_us < *at_us) && it.text.contains(READ_TIMEOUT)
+        release == FIRST
+            && upgraded_us.is_some_and(|at_us| it.at_us < *at_us)
+            && it.text.contains(READ_TIMEOUT)
     };
     ensure!(errors.refused.len() <= 1 && errors.refused.iter().all(is_of_released), "{errors:#?}");
     application.check()?;
@@ -84,10 +116,15 @@ fn a_released_cluster_is_upgraded_under_load_and_then_grows_and_shrinks() -> Res
     cluster.finish()
 }
 
-/// The node that was upgraded first cannot leave yet, and is told why.
-fn refuse_leave(cluster: &Cluster) -> Result<()> {
-    let told = cluster.command(3, &["leave"]).map_err(|error| format!("{error:#}"));
-    ensure!(told.as_ref().is_err_and(|why| why.contains(UPGRADE_FIRST)), "{told:?}");
+/// Checks that the last node cannot leave, and that the error names the first `outdated` nodes.
+fn refuse_leave(cluster: &Cluster, outdated: usize) -> Result<()> {
+    let refusal = cluster.command(3, &["leave"]).err().context("the node was allowed to leave")?;
+    let refusal = format!("{refusal:#}");
+    let (_, named) = refusal.split_once(UPGRADE_FIRST).with_context(|| refusal.clone())?;
+    for (index, node) in cluster.nodes().iter().enumerate() {
+        let is_named = named.contains(&format!("{}:{}", node.address(), place::INTERNODE_PORT));
+        ensure!(is_named == (index < outdated), "{refusal}");
+    }
     Ok(())
 }
 
@@ -101,9 +138,8 @@ fn wait_all_up(cluster: &Cluster) -> Result<()> {
     })
 }
 
-#[test]
-fn released_nodes_and_new_ones_serve_together() -> Result<()> {
-    let Some((released, _directory)) = released()? else { return Ok(()) };
+fn serve_together(release: &str) -> Result<()> {
+    let (released, _directory) = released(release)?;
     let mut cluster = Cluster::builder("upgrade").program(&released).start()?;
     cluster.define(&[
         "CREATE KEYSPACE app WITH replication = \
@@ -120,12 +156,12 @@ fn released_nodes_and_new_ones_serve_together() -> Result<()> {
         cluster.node(upgraded).wait_ready(READY_LIMIT)?;
         write_and_read(&cluster, &mut rows)?;
     }
-    // A change of the schema needs an agreement of the new ones.
+    // A schema change needs a quorum of the upgraded nodes.
     cluster.define(&["ALTER TABLE app.kept ADD w int"])?;
     cluster.finish()
 }
 
-/// Writes a row by way of each running node, and reads all rows by way of each.
+/// Writes a row through each running node, and reads all rows through each.
 fn write_and_read(cluster: &Cluster, rows: &mut usize) -> Result<()> {
     let running = || cluster.nodes().iter().filter(|node| node.is_running());
     for node in running() {
@@ -139,21 +175,8 @@ fn write_and_read(cluster: &Cluster, rows: &mut usize) -> Result<()> {
         let mut client = node.client()?;
         for table in ["kept", "last"] {
             let found = client.rows(&format!("SELECT k FROM app.{table}"))?.cells.len();
-            ensure!(
-                found == *rows,
-                "{found} of {rows} rows in {table} by way of {}",
-                node.address()
-            );
+            ensure!(found == *rows, "{found} of {rows} rows in {table} through {}", node.address());
         }
     }
-    Ok(())
-}
-
-fn unpack(packed: PathBuf, program: &PathBuf) -> Result<()> {
-    use std::os::unix::fs::PermissionsExt as _;
-    let file = File::create(program)?;
-    let done = Command::new("zstd").arg("-dc").arg(packed).stdout(file.try_clone()?).status()?;
-    ensure!(done.success(), "zstd: {done}");
-    file.set_permissions(std::fs::Permissions::from_mode(0o755))?;
     Ok(())
 }

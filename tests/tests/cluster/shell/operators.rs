@@ -59,10 +59,7 @@ impl Drop for Running {
 
 #[test]
 fn a_node_and_its_tools_speak_over_ipv6() -> Result<()> {
-    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
-        eprintln!("not tested: this machine has no IPv6");
-        return Ok(());
-    }
+    TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).context("this machine has no IPv6")?;
     let (_lock, directory) = (place::lock("ipv6")?, place::scratch("ipv6")?);
     let mut node = Command::new(place::binary()?);
     node.args(["serve", "--listen", "::1", "--data-dir"]).arg(directory.path());

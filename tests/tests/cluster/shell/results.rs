@@ -13,15 +13,15 @@ use super::{SHOP, rows, starling, succeed};
 fn a_command_ends_with_the_code_of_its_outcome() -> Result<()> {
     let cluster = Cluster::builder("codes").nodes(1).seeds(0).start()?;
     let host = cluster.addresses()[0].to_string();
-    let nobody = cluster.addresses()[0].to_string().replace(".1", ".200");
+    let unused = format!("{}.200", host.trim_end_matches(".1"));
     let code = |arguments: &[&str]| Ok::<_, anyhow::Error>(starling(arguments)?.status.code());
     let select = "SELECT key FROM system.local";
     assert_eq!(code(&["shell", &host, "-e", select])?, Some(0));
     assert_eq!(code(&["shell", &host, "-e", "SELECT nosuch FROM system.local"])?, Some(1));
     assert_eq!(code(&["shell", &host, "--nosuch"])?, Some(2));
-    assert_eq!(code(&["shell", &nobody, "-e", select])?, Some(3));
+    assert_eq!(code(&["shell", &unused, "-e", select])?, Some(3));
     assert_eq!(code(&["status", "--host", &host])?, Some(0));
-    assert_eq!(code(&["status", "--host", &nobody])?, Some(3));
+    assert_eq!(code(&["status", "--host", &unused])?, Some(3));
     cluster.finish()
 }
 
