@@ -33,6 +33,10 @@ const SECONDS: u32 = 4;
 const KEYS: u32 = 30_000;
 const IN_FLIGHT: u32 = 256;
 
+const WORKLOADS: [&str; 3] = ["write", "read", "siblings"];
+/// The names under which the same workloads are recorded for the program in `BASELINE`.
+const BASELINE_WORKLOADS: [&str; 3] = ["baseline write", "baseline read", "baseline siblings"];
+
 /// How many rows are written with one fsync.
 const GROUP: u32 = 64;
 
@@ -72,27 +76,35 @@ fn main() -> Result<()> {
     let home = tempfile::tempdir()?;
     let mut costs = Costs::default();
     let database = Database::open(&home.path().join("raw"))?;
-    let mut nodes = playground(&starling, home.path())?;
-    let outcome = (0..ROUNDS).try_for_each(|round| {
-        eprintln!("round {} of {ROUNDS}", round + 1);
+    let baseline = env::var("BASELINE").ok();
+    let mut programs = vec![(starling.as_str(), WORKLOADS)];
+    programs.extend(baseline.as_deref().map(|program| (program, BASELINE_WORKLOADS)));
+    let mut running = None;
+    for round in 1..=ROUNDS {
+        eprintln!("round {round} of {ROUNDS}");
         costs.note("echo", echo()?);
         costs.note("put", database.write()?);
         costs.note("get", database.read()?);
-        for (name, workload) in [("write", "write"), ("read", "read"), ("siblings", "siblings")] {
-            costs.note(name, bench(&starling, "127.0.0.1", workload, &[])?);
+        for (program, names) in &programs {
+            // Two programs need the same addresses, so each is started for its turn.
+            if running.is_none() || baseline.is_some() {
+                drop(running.take());
+                running = Some(Playground::start(program, &home.path().join(names[0]))?);
+            }
+            for (name, workload) in names.iter().zip(WORKLOADS) {
+                costs.note(name, bench(&starling, "127.0.0.1", workload, &[])?);
+            }
         }
-        let Ok(cassandra) = env::var("CASSANDRA") else { return Ok(()) };
+        programs.reverse();
+        let Ok(cassandra) = env::var("CASSANDRA") else { continue };
         let pids = env::var("CASSANDRA_PIDS").unwrap_or_default();
         let pids = pids.split(',').filter(|pid| !pid.is_empty());
         let more: Vec<&str> =
             ["--plain"].into_iter().chain(pids.flat_map(|pid| ["--pid", pid])).collect();
         costs.note("cassandra write", bench(&starling, &cassandra, "write", &more)?);
         costs.note("cassandra read", bench(&starling, &cassandra, "read", &more)?);
-        anyhow::Ok(())
-    });
-    drop(nodes.stdin.take());
-    nodes.wait()?;
-    outcome?;
+    }
+    drop(running);
     show(&costs);
     Ok(())
 }
@@ -106,6 +118,9 @@ fn show(costs: &Costs) {
         ("write", "a write, three copies", Some(("put", "raw writes"))),
         ("read", "a read at QUORUM", Some(("get", "raw reads"))),
         ("siblings", "a read and a write with its context", Some(("put", "raw writes"))),
+        ("baseline write", "a write, baseline", Some(("write", "this build's"))),
+        ("baseline read", "a read, baseline", Some(("read", "this build's"))),
+        ("baseline siblings", "a read and a write, baseline", Some(("siblings", "this build's"))),
         ("cassandra write", "a write, Cassandra", Some(("write", "Starling's"))),
         ("cassandra read", "a read, Cassandra", Some(("read", "Starling's"))),
     ];
@@ -113,29 +128,39 @@ fn show(costs: &Costs) {
         let Some(cpu_us) = costs.median(name, |cost| cost.cpu_us) else { continue };
         let per_second = costs.median(name, |cost| cost.per_second).unwrap_or_default();
         let beside = beside.and_then(|(other, text)| Some((costs.ratio(name, other)?, text)));
-        let beside = beside.map_or_else(String::new, |(ratio, text)| format!("{ratio:.1} {text}"));
+        let beside = beside.map_or_else(String::new, |(ratio, text)| format!("{ratio:.2} {text}"));
         println!("| {text} | {cpu_us:.1} µs | {per_second:.0} | {beside} |");
     }
 }
 
-/// Three nodes that run until their input ends.
-fn playground(starling: &str, home: &Path) -> Result<Child> {
-    let dir = home.join("nodes");
-    let mut command = Command::new(starling);
-    command.args(["playground", "--dir"]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::null());
-    let nodes = command.stderr(Stdio::null()).spawn().context("the playground")?;
-    for _ in 0..120 {
-        let status = Command::new(starling)
-            .arg("status")
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()?;
-        if status.success() {
-            return Ok(nodes);
+/// Three nodes that run until this is dropped.
+struct Playground(Child);
+
+impl Playground {
+    fn start(starling: &str, dir: &Path) -> Result<Self> {
+        let mut command = Command::new(starling);
+        command.args(["playground", "--dir"]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::null());
+        let nodes = Self(command.stderr(Stdio::null()).spawn().context("the playground")?);
+        for _ in 0..120 {
+            let status = Command::new(starling)
+                .arg("status")
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .status()?;
+            if status.success() {
+                return Ok(nodes);
+            }
+            std::thread::sleep(Duration::from_millis(250));
         }
-        std::thread::sleep(Duration::from_millis(250));
+        bail!("the playground is not ready after 30 s")
     }
-    bail!("the playground is not ready after 30 s")
+}
+
+impl Drop for Playground {
+    fn drop(&mut self) {
+        // `wait` closes the standard input, which stops the nodes.
+        let _ = self.0.wait();
+    }
 }
 
 /// One workload of `starling bench`.
