@@ -1,34 +1,35 @@
-# What CI calls and what a person calls are the same targets.
+# CI and people call the same targets.
 #
-#   make playground   three real nodes and a shell
-#   make test         everything that must hold before a change goes in
-#   make prove        ten thousand simulated runs, every planted bug, and the five below; goes on where it was stopped
-#   SEED=7 make sim   one simulated run with its logs and its trace; SEEDS=1000: so many runs
-#   make cluster      only the tests with real processes; ONLY='test(name)' narrows them
-#   make prove-repair a million rows on each of three nodes are compared and mended
-#   make prove-network ten minutes of busy cores, and of chaos on five real nodes
-#   make prove-copy   a million rows copied out and in, with their siblings, and beside cqlsh
-#   make prove-power  500 power cuts and 100 damaged files; goes on where it was interrupted
-#   make prove-growth a million rows go from three nodes to four, while clients are timed
-#   make bench        three nodes beside raw RocksDB, a raw connection and, where one runs, Cassandra
-#   make bench-parts  what merges, plans, frames and commits take, each by itself
-#   make fuzz         every fuzz target for FUZZ_S seconds
-#   make image        the image starling:latest of this program, for docker/compose.yaml
-#   make docker-test  the containers on a real engine; CONTAINER_STARTS=10: from nothing to five nodes ten times
-#   make prove-image  the image is built from the sources, and five nodes of it start ten times
-#   make prove-kubernetes docker/k8s on a Kubernetes of its own; as root, with what docker/test/kubernetes names
-#   make package      a tarball and a Debian package, into target/package or OUT=DIRECTORY
-#   make prove-install what docs/install.md says, with cargo and on a Debian of its own; as root
-#   make deny         licences, advisories and sources of the dependencies
-#   make deps         what a Debian 12 with git, make and curl lacks; what is there is left alone
+#   make playground       three real nodes and a shell
+#   make test             everything that must pass before a change is merged
+#   make unit             unit tests with incremental builds; ONLY='test(name)' selects some
+#   make cluster          the tests with real processes; ONLY='test(name)' selects some
+#   SEED=7 make sim       one simulated run with its logs and its trace; SEEDS=1000 runs that many
+#   make prove            10 000 simulated runs, every planted bug, and the next five; resumable
+#   make prove-repair     anti-entropy on three nodes with a million rows each
+#   make prove-network    ten minutes of saturated cores, and of faults on five real nodes
+#   make prove-copy       COPY of a million rows out and in, with siblings, compared with cqlsh
+#   make prove-power      500 power cuts and 100 damaged files; resumable
+#   make prove-growth     a million rows go from three nodes to four while clients are timed
+#   make bench            three nodes, compared with raw RocksDB and a raw connection
+#   make bench-parts      microbenchmarks of merges, plans, frames and commits
+#   make fuzz             every fuzz target for FUZZ_S seconds
+#   make image            the image starling:latest, for docker/compose.yaml
+#   make docker-test      the container tests; CONTAINER_STARTS=10 starts five nodes ten times
+#   make prove-image      builds the image from the sources and starts five nodes of it ten times
+#   make prove-kubernetes runs docker/k8s on a local Kubernetes; needs root, see docker/test/kubernetes
+#   make package          a tarball and a Debian package, in target/package or OUT=DIRECTORY
+#   make prove-install    follows docs/install.md, with cargo and on a fresh Debian; needs root
+#   make deny             licences, advisories and sources of the dependencies
+#   make deps             installs what a Debian 12 with git, make and curl lacks
 #
-# Everything is built in release: one profile, so RocksDB is compiled once.
+# Everything uses the release profile, so RocksDB is compiled once.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test prove proofs sim cluster prove-repair prove-network prove-power prove-copy prove-growth prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster prove-repair prove-network prove-power prove-copy prove-growth prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -37,9 +38,14 @@ ONLY ?= all()
 SEEDS ?= 100
 LOG ?= info
 FUZZ_S ?= 60
+# The earlier releases' programs and data, for the upgrade tests; see CONTRIBUTING.md.
+export RELEASES ?= ../shared/released
+SHIPPED := $(TARGET)/shipped/starling
+# Only the simulation turns on fault injection. With the other members, most dependencies are reused.
+WITHOUT_FAULTS := --release --locked --workspace --exclude starling-sim --bin starling
 
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
-# The toolchain that Cargo.toml names, unless it is the one in use already.
+# Select the toolchain that Cargo.toml names, unless it is already in use.
 ifeq ($(findstring rustc $(RUST).,$(shell rustc --version 2>/dev/null)),)
 export RUSTUP_TOOLCHAIN := $(RUST)
 endif
@@ -48,14 +54,26 @@ export CC := ccache gcc
 export CXX := ccache g++
 endif
 
-playground: build
+playground:
+	@if [ -x $(TARGET)/release/starling ]; then \
+	    echo '==> Rebuilding what has changed, if anything.'; \
+	else \
+	    echo '==> Installing missing build tools, then compiling Starling and RocksDB.'; \
+	    echo '    This first build takes about 12 minutes on 2 cores, and less on more.'; \
+	fi
+	@$(MAKE) --no-print-directory build
+	@echo '==> Starting three nodes and a shell.'
 	$(TARGET)/release/starling playground
 
 test: deps build
 	cargo fmt --all --check
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
-	cargo nextest run --release --locked --workspace --profile ci
+	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
+	cargo nextest run --release --locked --workspace --profile ci -E "$$(tests/runnable)"
 	cargo test --release --locked --workspace --doc
+
+unit: deps
+	cargo nextest run --config .cargo/edit.toml --release --locked --workspace --lib -E '$(ONLY)'
 
 sim: deps
 ifdef SEED
@@ -65,7 +83,7 @@ else
 	SIM_SEEDS=$(SEEDS) cargo nextest run --release --locked --workspace -E 'package(starling-sim)'
 endif
 
-# Each proof is a file with its figures, kept until the program that it is about is another one.
+# Each proof is a file with its figures. It is kept until the program changes.
 PROVED := $(TARGET)/prove
 SIM := $(PROVED)/sim
 SIM_FIRST := $(shell seq 1 500 9501)
@@ -85,11 +103,11 @@ prove: deps
 
 proofs: $(SIM_PROOFS) $(NODE_PROOFS)
 
-# On real processes; the files hold what the tests have printed.
+# These proofs run real processes. Each file holds the output of its tests.
 $(NODE_PROOFS): $(PROVED)/%.txt: $(TARGET)/release/starling
 	$(MAKE) --no-print-directory prove-$* >$@ 2>&1 || { tail -n 50 $@; false; }
 
-# A copy, for each build replaces the program, and a run starts it anew for every seed.
+# Use a copy: a run starts the program once per seed, and a build could replace it meanwhile.
 $(SIM): $(TARGET)/release/sim
 	cp --preserve=timestamps $< $@
 
@@ -104,7 +122,7 @@ $(PROVED)/sim-planted.txt: $(SIM)
 	! grep 'NOT FOUND' $@
 
 cluster: deps build
-	cargo nextest run --release --locked --workspace --profile cluster -E '$(ONLY)'
+	cargo nextest run --release --locked --workspace --profile cluster -E '($(ONLY)) and '"$$(tests/runnable)"
 
 prove-repair: deps build
 	ANTI_ENTROPY_ROWS=1000000 cargo nextest run --release --locked --workspace --profile cluster \
@@ -124,7 +142,7 @@ prove-growth: deps build
 	GROWTH_ROWS=1000000 GROWTH_APART=$(or $(GROWTH_APART),/dev/shm) \
 	cargo nextest run --release --locked --workspace --profile prove -E 'test(/^growth::cost::a_fourth/)'
 
-# What was proved of another program is proved again.
+# Results that are older than the program are discarded.
 prove-power: deps build
 	@mkdir -p $(PROVED)
 	@find $(PROVED) \( -name 'power-cuts-*' -o -name corruptions \) \
@@ -134,7 +152,8 @@ prove-power: deps build
 	    -E 'test(/^durability::.*(over_power_cuts|damaged_file)/)'
 	@cd $(PROVED) && grep -H . power-cuts-* corruptions
 
-# CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3: beside that one too.
+# BASELINE=PROGRAM adds another build of Starling to the comparison.
+# CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3 adds a running Cassandra.
 bench: build
 	STARLING=$(abspath $(TARGET)/release/starling) cargo bench --profile release --locked --workspace --bench beside
 
@@ -147,11 +166,11 @@ fuzz: deps
 	    PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$RANDOM$$RANDOM} \
 	cargo nextest run --release --locked --workspace --profile fuzz
 
-package: build
-	STARLING=$(TARGET)/release/starling OUT=$(or $(OUT),$(TARGET)/package) package/build
+package: shipped
+	STARLING=$(SHIPPED) OUT=$(or $(OUT),$(TARGET)/package) package/build
 
-image: build
-	docker/image $(TARGET)/release/starling starling:latest
+image: shipped
+	docker/image $(SHIPPED) starling:latest
 
 docker-test: deps build
 	CONTAINER_STARTS=$(or $(CONTAINER_STARTS),3) cargo nextest run --release --locked --workspace --profile prove \
@@ -165,7 +184,7 @@ prove-image: deps build
 
 prove-kubernetes: image
 	$(call apt,busybox-static containernetworking-plugins iproute2 jq openssl)
-	docker/test/kubernetes starling:latest docker/test/pods $(TARGET)/release/starling
+	docker/test/kubernetes starling:latest docker/test/pods $(SHIPPED)
 
 prove-install: build-deps
 	$(call apt,debootstrap systemd-container)
@@ -179,7 +198,13 @@ deny:
 build: build-deps
 	cargo build --release --locked --workspace --bin starling
 
-# $(call apt,PACKAGES): installs those of them that are missing.
+# The program for packages and images.
+shipped: build-deps
+	cargo build $(WITHOUT_FAULTS)
+	install -D $(TARGET)/release/starling $(SHIPPED)
+	package/check-no-faults $(SHIPPED)
+
+# $(call apt,PACKAGES) installs the packages that are missing.
 SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
 define apt
 	@lacking=; for package in $(1); do \

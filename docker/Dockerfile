@@ -1,11 +1,12 @@
-# An image with one program, `starling`, and the few libraries that it needs: no shell, no compiler, no root.
+# An image with the `starling` program and the few libraries that it needs. It has no shell and no
+# compiler, and does not run as root.
 #
 #   docker build -f docker/Dockerfile -t starling .
 #
-# BUILD_IMAGE has Rust 1.95 on Debian 12. Nothing else of it is in the image.
+# BUILD_IMAGE must have Rust 1.95 on Debian 12. Only its libraries reach the final image.
 ARG BUILD_IMAGE=rust:1.95-slim-bookworm
 
-# The manifests alone, so that a changed source file does not build the dependencies again.
+# Copy only the manifests, so that a changed source file does not rebuild the dependencies.
 FROM ${BUILD_IMAGE} AS manifests
 COPY . /all
 RUN cd /all && mkdir /manifests \
@@ -22,12 +23,13 @@ RUN docker/without-sources cargo build --release --locked --bin starling
 COPY . .
 ARG COMMIT=
 RUN STARLING_COMMIT=$COMMIT cargo build --release --locked --bin starling \
+    && package/check-no-faults target/release/starling \
     && docker/root target/release/starling /image
 
-# What follows is the image itself: `make image` puts a program into it that was built elsewhere.
+# The final stage. `make image` reuses it for a program that was built outside Docker.
 FROM scratch
 COPY --from=build /image/system /
-# The data directory. A volume that is mounted there for the first time takes over its owner.
+# The data directory. A new volume that is mounted there inherits its owner.
 COPY --from=build --chown=10001:10001 /image/own /
 ENV STARLING_NODE__DATA_DIR=/data \
     STARLING_LISTEN__ADDRESS=0.0.0.0 \
@@ -36,7 +38,7 @@ ENV STARLING_NODE__DATA_DIR=/data \
 USER 10001:10001
 VOLUME /data
 WORKDIR /data
-# Clients, other nodes, operators.
+# The CQL, internode and admin ports.
 EXPOSE 9042 7000 7080
 HEALTHCHECK --interval=5s --timeout=5s --start-period=30s --retries=3 \
     CMD ["/starling", "status", "--ready"]
