@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_found_by_name_and_place() {
+    fn values_are_found_by_name_and_index() {
         assert_eq!(row().find("k"), Ok(Some(Value::Int(7))));
         assert_eq!(row().value(0), Ok(Some(Value::Int(7))));
         assert_eq!(row().find("context()"), Ok(None));

@@ -47,7 +47,7 @@ const ROWS_MAX: usize = 10_000;
 /// let notes = mine.table("app.notes").at(Consistency::One);
 /// let note = Note { text: "hello".to_owned() };
 /// notes.key((1,)).write(&note, &driver::Context::nothing()).await?;
-/// // Whichever replica answers, it knows of the note.
+/// // The read includes the note, whichever replica responds.
 /// assert!(!notes.key((1,)).read::<Note>().await?.is_empty());
 /// # Ok(())
 /// # }
@@ -129,7 +129,7 @@ impl CausalSession {
     /// # use starling_driver as driver;
     /// # async fn example(mine: driver::CausalSession) {
     /// let hex = mine.token().to_string();
-    /// // There: `CausalSession::resume(session, &hex.parse()?)`.
+    /// // In the other process: `CausalSession::resume(session, &hex.parse()?)`.
     /// # }
     /// ```
     pub fn token(&self) -> Token {

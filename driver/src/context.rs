@@ -13,9 +13,9 @@ use bytes::Bytes;
 /// ```
 /// use starling_driver::Context;
 ///
-/// // Nothing was seen: what is written over it stands beside everything that is there.
+/// // A write with the empty context becomes a sibling of all existing versions.
 /// assert!(Context::nothing().is_nothing());
-/// // It may be kept elsewhere between a read and a write, say in a form on a web page.
+/// // A context can be stored between a read and a write, for example in a web form.
 /// let kept = Context::from_bytes(vec![1, 2, 3]);
 /// assert_eq!(Context::from_bytes(kept.as_bytes().to_vec()), kept);
 /// ```
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_context_is_shown_by_its_begin() {
+    fn debug_output_truncates_a_long_context() {
         assert_eq!(format!("{:?}", Context::nothing()), "Context(0x)");
         let long = Context::from_bytes(vec![0xAB; 10]);
         assert_eq!(format!("{long:?}"), "Context(0xabababababababab… 2 more)");

@@ -29,7 +29,7 @@
 //! let versions: Versions<Photo> = photo.read().await?;
 //! println!("{} siblings", versions.len());
 //!
-//! // Reads, resolves, changes and writes; again if it raced with others.
+//! // Reads, resolves, modifies and writes the row, and retries after a concurrent write.
 //! let tags = resolve::union_of(|photo: &mut Photo| &mut photo.tags);
 //! photo.change(tags, |photo| photo.tags.insert("sea".to_owned())).await?;
 //! # Ok(())

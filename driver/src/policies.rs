@@ -99,7 +99,7 @@ impl Builder {
     /// use std::sync::Arc;
     /// use starling_driver::scylla::policies::retry::FallthroughRetryPolicy;
     ///
-    /// // Every failure is told at once.
+    /// // Return every error immediately, without a retry.
     /// let builder = starling_driver::Session::builder().retry(Arc::new(FallthroughRetryPolicy::new()));
     /// ```
     pub fn retry(mut self, policy: Arc<dyn RetryPolicy>) -> Self {
@@ -149,7 +149,7 @@ mod tests {
     use crate::Session;
 
     #[test]
-    fn a_session_has_its_own_rule_of_retries_unless_told_otherwise() {
+    fn a_session_uses_its_own_retry_policy_by_default() {
         let shown = |builder: &Builder| {
             let profile = builder.policies.of_requests(ExecutionProfile::builder()).build();
             format!("{profile:?}")

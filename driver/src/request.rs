@@ -323,7 +323,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_the_same_in_both_tongues() {
+    fn consistency_levels_convert_in_both_directions() {
         for level in Consistency::every() {
             assert_eq!(ours(theirs(level)), level);
             assert_eq!(theirs(level) as u16, level.code());

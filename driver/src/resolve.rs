@@ -29,7 +29,7 @@ pub use columns::{Columns, Union, each_key, greatest, union};
 /// use starling_driver::{Context, Versions};
 ///
 /// let longest = |newest: String, others: Vec<String>| {
-///     // Of two that are equally long one must win whoever resolves them.
+///     // Break ties by value, so that every client picks the same winner.
 ///     others.into_iter().fold(newest, |a, b| if (b.len(), &b) > (a.len(), &a) { b } else { a })
 /// };
 /// let versions = Versions::new(vec!["tea".to_owned(), "bread".to_owned()], Context::nothing());

@@ -53,13 +53,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_serve_yet_is_passed_over() {
+    fn a_node_that_is_not_ready_is_skipped() {
         assert!(is_helped_by_another_node(&server(DbError::IsBootstrapping), false));
         assert!(is_helped_by_another_node(&RequestAttemptError::UnableToAllocStreamId, false));
     }
 
     #[test]
-    fn what_may_have_been_done_is_done_again_only_if_it_is_idempotent() {
+    fn a_possibly_applied_request_is_retried_only_if_idempotent() {
         for error in [DbError::ServerError, DbError::Overloaded] {
             assert!(is_helped_by_another_node(&server(error.clone()), true));
             assert!(!is_helped_by_another_node(&server(error), false));
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_replicas_is_an_answer() {
+    fn replica_errors_are_not_retried_on_another_node() {
         let consistency = Consistency::Quorum;
         for error in [
             DbError::Unavailable { consistency, required: 2, alive: 1 },

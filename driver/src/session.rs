@@ -289,7 +289,7 @@ impl Session {
     /// ```no_run
     /// # use starling_driver as driver;
     /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// // Somebody else has just made the table.
+    /// // Another client has just created the table.
     /// session.refresh().await?;
     /// assert!(session.table_key("shop", "carts").is_some());
     /// # Ok(())
@@ -482,7 +482,7 @@ mod tests {
     use crate::ServerErrorKind;
 
     #[test]
-    fn what_a_node_said_is_told_even_if_no_other_could_be_asked() {
+    fn the_server_error_is_reported_if_no_other_node_is_available() {
         let asked = AttemptLog::default();
         let node = "127.0.0.1:9042".parse().unwrap();
         let attempt = asked.log_attempt_start(RequestId(0), None, node);

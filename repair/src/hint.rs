@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_has_its_bytes_for_ever() {
+    fn the_hint_encoding_is_stable() {
         let host = HostId(Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10));
         let hint = Hint { host, row: b"row", sequence: 0x0102 };
         let key = [&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16], &b"row"[..]].concat();
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_hint_are_refused() {
+    fn invalid_hint_bytes_are_refused() {
         assert_eq!(Hint::read(&[0; 15], &[1; 9]), Err(HintError::Key { len: 15 }));
         for (len, format) in [(0, 0), (8, 1), (10, 1), (9, 2)] {
             let value = &vec![format; len][..];

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_logged_batch_keeps_its_bytes() {
+    fn the_logged_batch_encoding_is_stable() {
         let bytes = Bytes::from(batch().encode());
         let content = [
             &[1, 1][..],
@@ -156,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn older_batches_have_lesser_names() {
+    fn older_batches_sort_first() {
         let [old, new] = [(5, u64::MAX), (6, 0)].map(|(at, drawn)| BatchId::new(at, drawn));
         assert!(old < new);
         assert_eq!([old.made_us(), new.made_us()], [5, 6]);
     }
 
     #[test]
-    fn damaged_and_newer_batches_are_told_apart() {
+    fn corrupt_batches_are_distinguished_from_newer_formats() {
         let bytes = batch().encode();
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();

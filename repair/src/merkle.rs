@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_are_the_same_for_ever() {
+    fn digests_are_stable() {
         let row = Digest::of_row(b"key", b"value");
         assert_eq!(hex(row), "209d3f6cbae8c7a65ce7a92af7087581");
         let mut bucket = BucketDigest::default();
@@ -218,12 +218,12 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_told_from_the_value_behind_it() {
+    fn the_digest_depends_on_the_key_value_boundary() {
         assert_ne!(Digest::of_row(b"ab", b"c"), Digest::of_row(b"a", b"bc"));
     }
 
     #[test]
-    fn nothing_has_a_digest_of_zeros() {
+    fn the_empty_digest_is_zero() {
         assert_eq!(BucketDigest::default().finish(), Digest::ZERO);
         assert_eq!(root(&[]), Digest::ZERO);
         for count in 1..9 {

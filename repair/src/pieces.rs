@@ -45,7 +45,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cells_in_pieces_are_the_row_again_in_any_order(
+        fn cell_pieces_merge_to_the_row_in_any_order(
             row in cell_samples::row(),
             whole_max in 0..200_usize,
             first in any::<prop::sample::Index>(),
@@ -59,7 +59,7 @@ mod tests {
         }
 
         #[test]
-        fn siblings_in_pieces_do_to_another_copy_what_the_row_does(
+        fn merging_sibling_pieces_equals_merging_the_row(
             row in version_samples::siblings(),
             other in version_samples::siblings(),
             whole_max in 0..200_usize,
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_away_comes_last() {
+    fn deletions_are_in_the_last_piece() {
         let at = |timestamp| cells::WriteStamp { timestamp, operation: 1 };
         let mut row = cells::Row::default();
         row.delete(1);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_cut_stays_whole() {
+    fn an_unsplittable_value_stays_whole() {
         let damaged = Bytes::from_static(&[0x10, 1, 2]);
         assert_eq!(pieces(&damaged, 1), [damaged]);
         let ranges = Bytes::from(cells::Ranges::default().encode());

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_was_purged_when_one_replica_has_seen_it_go_and_none_holds_it() {
+    fn a_row_counts_as_purged_if_one_replica_purged_it_and_none_holds_it() {
         use Recall::{Held, Purged, Unsure};
         for purged in [&[Purged][..], &[Unsure, Purged], &[Purged, Purged]] {
             assert!(was_purged(purged, purged.len()), "{purged:?}");
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_s_time_tells_when_a_row_was_written() {
+    fn only_server_timestamps_give_the_write_time_of_a_row() {
         let mut row = Row::default();
         row.delete(11);
         assert_eq!(written_us(&row.encode().into()), None);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmation_has_its_bytes_for_ever() {
+    fn the_confirmation_encoding_is_stable() {
         let confirmed = PurgeConfirmation { digest: Digest::from_bytes([7; 16]), since: 0x0102 };
         let golden = [&[1][..], &[7; 16], &[0, 0, 0, 0, 0, 0, 1, 2]].concat();
         assert_eq!(confirmed.encode(), golden);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_removed_when_nothing_of_it_is_to_be_seen() {
+    fn a_row_is_deleted_if_it_has_no_visible_data() {
         let stamp = WriteStamp { timestamp: 5, operation: 1 };
         let row = |change: &dyn Fn(&mut Row)| {
             let mut row = Row::default();
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_of_versions_is_removed_when_none_lives() {
+    fn a_versioned_row_is_deleted_if_no_version_is_live() {
         use std::num::NonZeroU64;
 
         use ring::StoreId;

@@ -245,7 +245,7 @@ mod tests {
     fn is_shared<T: Send + Sync>(_: &T) {}
 
     #[test]
-    fn a_ring_tells_owners_and_tokens() {
+    fn a_ring_reports_owners_and_tokens() {
         let ring = ring(4, &[2, 0, 2, 1]);
         is_shared(&ring);
         assert_eq!(ring.epoch(), 7);

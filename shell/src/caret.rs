@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_caret_stands_below_the_place() {
+    fn the_caret_is_below_the_error_position() {
         let shown = caret("SELECT * FORM t", "Syntax error: line 1:10: expected FROM").unwrap();
         assert_eq!(shown, "  SELECT * FORM t\n           ^");
         let second = caret("SELECT *\n\tFORM t", "line 2:2: expected FROM").unwrap();
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_long_line_the_part_around_the_place_is_shown() {
+    fn a_long_line_is_trimmed_around_the_error_position() {
         let text = format!("SELECT '{}' FORM t WHERE {}", "é".repeat(200), "x".repeat(200));
         let shown = caret(&text, "line 1:211: expected FROM").unwrap();
         let (line, mark) = shown.split_once('\n').unwrap();
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_without_a_place_in_the_text_have_no_caret() {
+    fn messages_without_a_position_have_no_caret() {
         for message in ["Invalid: no", "line 3:1: x", "line 1:99: x", "line 0:0: x", "line x:1"] {
             assert_eq!(caret("SELECT 1", message), None, "{message}");
         }

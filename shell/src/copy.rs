@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_goes_on_only_with_the_same_table_and_columns() {
+    fn a_copy_resumes_only_with_the_same_table_and_columns() {
         let copy = CopyCommand::parse("COPY k.t FROM 'f'").unwrap().unwrap();
         let identity = |table: &Table| {
             copy.identity(table, &Layout::new(&copy.options, table.columns.clone()))

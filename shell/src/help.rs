@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_are_told_by_all_their_names() {
+    fn functions_are_found_by_all_their_names() {
         let all = help("FUNCTIONS").unwrap();
         for function in FUNCTIONS {
             assert!(all.contains(function.name), "{}", function.name);
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_a_topic_fits_a_screen() {
+    fn each_topic_fits_a_screen() {
         for topic in COMMANDS.iter().chain(STATEMENTS).chain(OTHERS) {
             let text = help(topic.names[0]).unwrap();
             assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");

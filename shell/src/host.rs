@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_host_is_refused() {
+    fn invalid_hosts_are_refused() {
         assert_eq!("".parse::<Host>(), Err(HostError::NoName));
         assert_eq!(":9042".parse::<Host>(), Err(HostError::NoName));
         assert_eq!("a:b".parse::<Host>(), Err(HostError::Port { port: "b".to_owned() }));

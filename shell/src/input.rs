@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_with_a_backslash_may_stand_within_a_statement_but_not_within_a_text() {
+    fn a_backslash_command_may_appear_within_a_statement_but_not_within_a_string() {
         let (items, rest) =
             cut(&["SELECT *", " \\x ", "\\nope", "FROM t;", "SELECT '", "\\d", "'; --"]);
         assert_eq!(items, ["\\x", "\\nope", "SELECT *\nFROM t", "SELECT '\n\\d\n'"]);
@@ -130,13 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn a_word_of_a_statement_is_no_command() {
+    fn a_word_inside_a_statement_is_not_a_command() {
         let (items, rest) = cut(&["SELECT", "help", "FROM t"]);
         assert_eq!((items, rest.as_str()), (vec![], "SELECT\nhelp\nFROM t"));
     }
 
     #[test]
-    fn what_has_no_end_is_bounded() {
+    fn an_unterminated_statement_is_bounded() {
         let mut pending = Pending::default();
         let line = "x".repeat(sql::STATEMENT_BYTES_MAX / 2);
         assert_eq!(pending.push(&line), Ok(vec![]));

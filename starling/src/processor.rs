@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_use_and_not_there_is_named() {
+    fn a_required_but_missing_cpu_feature_is_named() {
         let used = [("sse4_2", true), ("popcnt", true), ("pclmulqdq", false)];
         let old = "processor\t: 0\nflags\t\t: fpu sse2 popcnt\n";
         assert_eq!(lacking(old, &used), Some("sse4_2".to_owned()));
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn this_processor_runs_what_was_built_for_it() {
+    fn this_processor_supports_the_build() {
         assert_eq!(refusal(), None);
     }
 }

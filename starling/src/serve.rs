@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_there_is_named() {
+    fn a_missing_file_is_named() {
         let line = Line::parse_from(["serve", "--config", "/nowhere/c.toml"]);
         let error = line.args.layers(std::iter::empty()).unwrap_err();
         assert!(format!("{error:#}").starts_with("cannot read /nowhere/c.toml: "), "{error:#}");

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_acknowledged_write_must_be_there_or_beaten() {
+    fn the_newest_acknowledged_write_must_be_present_or_superseded() {
         let history = history(&[
             write("old", Act::SetBoth, 5, true),
             write("new", Act::SetA, 7, true),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_explains_what_is_not_newer_and_must_hold_itself() {
+    fn a_delete_must_hide_older_writes_and_only_those() {
         let history = history(&[
             write("old", Act::SetA, 5, true),
             write("gone", Act::Delete, 6, true),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_removal_may_hold_or_not() {
+    fn an_unacknowledged_delete_may_or_may_not_apply() {
         let history =
             history(&[write("set", Act::SetA, 5, true), write("gone", Act::Delete, 5, false)]);
         assert!(wrong(&history, None, None).is_empty());
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn of_one_timestamp_any_statement_may_win_but_wholly() {
+    fn with_equal_timestamps_any_statement_may_win_but_atomically() {
         let history =
             history(&[write("x", Act::SetBoth, 5, true), write("y", Act::SetBoth, 5, true)]);
         assert!(wrong(&history, Some(("x", 5)), Some(("x", 5))).is_empty());
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wrote_is_a_phantom() {
+    fn an_unwritten_value_is_a_phantom() {
         let history = history(&[write("x", Act::SetA, 5, true)]);
         assert_eq!(wrong(&history, Some(("x", 5)), Some(("x", 5))).len(), 1);
         assert_eq!(wrong(&history, Some(("x", 6)), None).len(), 1);

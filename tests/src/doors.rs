@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_front_leads_to_its_node_and_a_node_to_itself() {
+    fn proxy_and_node_addresses_both_map_to_the_node() {
         let address = |text: &str| text.parse::<SocketAddr>().unwrap();
         assert_eq!(behind(address("127.77.3.2:9042")), address("127.77.3.102:9042"));
         assert_eq!(behind(address("127.77.3.102:9042")), address("127.77.3.102:9042"));

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_promises_are_clean_whether_or_not_unknown_writes_live() {
+    fn a_valid_history_is_clean_whether_or_not_unacknowledged_writes_survive() {
         assert!(history().check(["a"]).is_clean());
         assert!(history().check(["u", "a"]).is_clean());
     }
@@ -119,13 +119,13 @@ mod tests {
     }
 
     #[test]
-    fn an_element_found_twice_is_a_twin() {
+    fn an_element_found_twice_is_a_duplicate() {
         assert_eq!(history().check(["a", "a"]).twins, ["a"]);
         assert_eq!(history().check(["a", "u", "u"]).twins, ["u"]);
     }
 
     #[test]
-    fn an_element_that_nobody_wrote_is_a_phantom() {
+    fn an_unwritten_element_is_a_phantom() {
         assert_eq!(history().check(["a", "x"]).phantoms, ["x"]);
     }
 

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_goes_on_where_it_was_interrupted() {
+    fn a_long_run_resumes_where_it_was_interrupted() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("proofs/cuts");
         let mut ledger = Ledger::at(path.clone()).unwrap();

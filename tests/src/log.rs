@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn an_informal_line_that_speaks_of_errors_is_no_alarm() {
+    fn an_info_line_that_mentions_errors_is_not_reported() {
         assert!(unlisted("2026-11-20T16:10:34Z INFO node: 0 ERROR lines", &[]).is_empty());
     }
 

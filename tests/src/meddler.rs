@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_is_passed_on_when_nothing_else_comes() {
+    fn held_frames_are_forwarded_when_no_more_arrive() {
         let mut meddler = FrameShuffler::default();
         meddler.pass(&frames(&[0]), || Pass);
         assert_eq!(meddler.pass(&frames(&[1]), || Hold), [0; 0]);

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_the_terminal_are_taken_out() {
+    fn terminal_escapes_are_stripped() {
         assert_eq!(plain("\x1b[1mbold\x1b[0m\r\n\x1b[?2004hx"), "bold\nx");
     }
 }

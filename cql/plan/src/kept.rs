@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_table_names_is_shown_in_the_place_of_the_default() {
+    fn explicit_table_options_override_defaults() {
         let kept = [("gc_grace_seconds", "5"), ("cdc", "true"), ("extensions", "{'a': 0x01}")];
         let kept = kept.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let shown: BTreeMap<_, _> = shown(Some(&kept)).into_iter().collect();

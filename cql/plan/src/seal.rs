@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn sealed_bytes_are_what_they_were() {
+    fn the_sealed_format_is_stable() {
         let sealed = seal(&secret(2), Purpose::Context, b"row", 1_000_000, b"seen");
         let (head, content, mac) = ("010200000000000f4240", "7365656e", GOLDEN_MAC);
         assert_eq!(hex(&sealed), [head, content, mac].concat());
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn age_counts_both_ways() {
+    fn expired_and_future_seals_are_refused() {
         let sealed = seal(&secret(2), Purpose::Context, b"row", 10 * HOUR_US, b"");
         assert_eq!(open(&sealed, b"row", 11 * HOUR_US), Ok(vec![]));
         assert_eq!(open(&sealed, b"row", 11 * HOUR_US + 1), Err(SealError::Expired));
@@ -191,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn a_paging_state_is_no_context() {
+    fn a_paging_state_is_not_accepted_as_a_context() {
         let sealed = seal(&secret(2), Purpose::Paging, b"row", 0, b"seen");
         assert_eq!(open(&sealed, b"row", 0), Err(SealError::Forged));
     }
 
     proptest! {
         #[test]
-        fn what_was_sealed_is_opened(
+        fn sealed_values_round_trip(
             subject: Vec<u8>, content: Vec<u8>, made_us: i64, id in 1..=2_u8,
         ) {
             let sealed = seal(&secret(id), Purpose::Context, &subject, made_us, &content);
@@ -220,7 +220,7 @@ mod tests {
         }
 
         #[test]
-        fn what_was_sealed_for_another_subject_is_refused(
+        fn a_seal_for_another_subject_is_refused(
             one in prop::collection::vec(0..3_u8, 0..4),
             other in prop::collection::vec(0..3_u8, 0..4),
             content in prop::collection::vec(0..3_u8, 0..4),

@@ -21,13 +21,13 @@ use crate::fixture::Fixture;
 use crate::prepared_id;
 
 #[test]
-fn a_prepared_statement_has_its_id_for_ever() {
+fn prepared_statement_ids_are_stable() {
     let id = prepared_id(Some("app"), "SELECT v FROM t WHERE k = ?", None);
     assert_eq!(uuid::Uuid::from_bytes(id).simple().to_string(), GOLDEN_ID);
 }
 
 #[test]
-fn ids_tell_keyspaces_and_texts_apart() {
+fn ids_differ_by_keyspace_and_text() {
     let ids = [
         prepared_id(None, "ab", None),
         prepared_id(Some(""), "ab", None),
@@ -42,7 +42,7 @@ fn ids_tell_keyspaces_and_texts_apart() {
 }
 
 #[test]
-fn tables_of_other_types_have_other_statements_but_for_those_of_the_first_release() {
+fn ids_depend_on_marker_types_except_for_first_release_types() {
     let mut fixture = Fixture::new();
     let text = "INSERT INTO reborn (k, v) VALUES (?, ?)";
     let id = |fixture: &mut Fixture, kind: &str| {
@@ -58,7 +58,7 @@ fn tables_of_other_types_have_other_statements_but_for_those_of_the_first_releas
 }
 
 #[test]
-fn statements_stay_the_same_ones_when_a_type_gets_a_field() {
+fn ids_do_not_change_when_a_type_gains_a_field() {
     let mut fixture = Fixture::new();
     fixture.define("CREATE TYPE app.phone (number text)");
     fixture.define("CREATE TABLE app.people (k int PRIMARY KEY, p frozen<phone>, w int)");

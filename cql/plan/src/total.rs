@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_counts_as_cassandras_nothing() {
+    fn aggregates_of_no_values_match_cassandra() {
         for (total, wanted) in [
             (Aggregate::Count, "0"),
             (Aggregate::Min, "null"),
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_that_does_not_fit_is_refused_and_its_mean_is_not() {
+    fn sum_reports_overflow_and_avg_does_not_overflow() {
         let two = [Some(Value::Int(i32::MAX)), Some(Value::Int(i32::MAX))];
         let overflow = PlanError::Overflow { function: "sum", kind: CqlType::Int };
         assert_eq!(over(Aggregate::Sum, &CqlType::Int, &two), Err(overflow));

@@ -35,7 +35,7 @@ mod tests {
     use crate::fixture::Fixture;
 
     #[test]
-    fn a_store_of_no_member_is_named_by_its_id() {
+    fn a_non_member_store_is_named_by_its_id() {
         let writers = Writers::of(&Fixture::new().snapshot);
         assert_eq!(writers.name(StoreId(1)), "127.0.0.1:7000");
         assert_eq!(writers.name(StoreId(99)), StoreId(99).to_string());

@@ -260,7 +260,7 @@ mod tests {
     const TABLE_EPOCH: TableEpoch = TableEpoch { table: 7, epoch: 2 };
 
     #[test]
-    fn key_has_its_bytes_for_ever() {
+    fn the_key_encoding_is_stable() {
         let key = RowKey::new(TABLE_EPOCH, Token::new(-2), b"a\0b", &[0x80, 0, 0, 5]);
         let golden = [
             0, 0, 0, 7, 0, 0, 0, 2, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe, //
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_key_are_refused() {
+    fn invalid_key_bytes_are_refused() {
         assert_eq!(RowKey::read(&[1; 15][..]), Err(RowKeyError::TooShort { len: 15 }));
         assert!(matches!(RowKey::read(&[1; 30][..]), Err(RowKeyError::PartitionKey(_))));
         assert!(matches!(RowKey::read(&[0; 30][..]), Err(RowKeyError::PartitionKey(_))));

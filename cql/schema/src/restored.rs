@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_made_again_keeps_the_numbers_of_its_columns() {
+    fn a_recreated_table_keeps_its_column_ids() {
         let stored = cluster(&[add("w", CqlType::Int), drop("v")]);
         let restored = Table { name: "u".to_owned(), ..table(&stored).clone() };
         let target = cluster(&[]);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_taken_where_they_mean_the_same() {
+    fn rows_are_accepted_only_by_a_compatible_table() {
         let plain = cluster(&[]);
         let wider = cluster(&[add("w", CqlType::Int)]);
         assert_eq!(table(&wider).accepts_rows_of(table(&plain)), Ok(()));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_dropped_column_held_is_never_shown_as_another() {
+    fn data_of_a_dropped_column_never_appears_in_another_column() {
         let dropped = cluster(&[add("w", CqlType::Int), drop("w")]);
         let (plain, other) = (cluster(&[]), cluster(&[add("x", CqlType::Int)]));
         for there in [&plain, &other] {

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cassandra_does_not_say_is_refused() {
+    fn spellings_unknown_to_cassandra_are_refused() {
         for text in [
             "",
             "p",
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentile_of_many_is_its_part_of_them() {
+    fn a_percentile_scales_with_the_sample_count() {
         assert_eq!(Percentile::of(99).below(1_000), 990);
         assert_eq!(Percentile::of(0).below(1_000), 0);
         assert_eq!(Percentile::of(100).below(u64::MAX / 100_000), u64::MAX / 100_000);

@@ -56,7 +56,7 @@ fn no_keyspace_is_made_before_enough_nodes_own_partitions() {
 }
 
 #[test]
-fn what_exists_is_an_error_unless_the_statement_says_otherwise() {
+fn creating_an_existing_object_fails_without_if_not_exists() {
     let value = after(formed(), &[create_keyspace(false), create_table(false)]);
     let keyspace = ChangeError::KeyspaceExists { keyspace: "app".to_owned() };
     assert_eq!(refusal(&value, &create_keyspace(false)), keyspace);
@@ -67,7 +67,7 @@ fn what_exists_is_an_error_unless_the_statement_says_otherwise() {
 }
 
 #[test]
-fn what_is_missing_is_an_error_unless_the_statement_says_otherwise() {
+fn a_missing_object_is_an_error_without_if_exists() {
     let value = after(formed(), &[create_keyspace(false)]);
     assert!(matches!(refusal(&value, &drop_table(false)), ChangeError::NoTable { .. }));
     assert_eq!(drop_table(true).apply(&value, ChangeId(1)), Err(ChangeDeclined::Nothing));
@@ -78,7 +78,7 @@ fn what_is_missing_is_an_error_unless_the_statement_says_otherwise() {
 }
 
 #[test]
-fn a_table_that_is_made_anew_has_another_number() {
+fn a_recreated_table_gets_a_new_id() {
     let first = after(formed(), &[create_keyspace(false), create_table(false)]);
     let second = after(first.clone(), &[drop_table(false), create_table(false)]);
     let id = |value: &ClusterMetadata| value.schema.keyspaces["app"].tables["t"].id;
@@ -122,7 +122,7 @@ fn columns(table: &Table) -> Vec<(&str, u32)> {
 }
 
 #[test]
-fn added_columns_stand_by_name_and_have_numbers_of_their_own() {
+fn added_columns_are_sorted_by_name_and_get_their_own_ids() {
     let table = altered(&with_table(), add(&["z", "a", "w"], false)).unwrap();
     assert_eq!(columns(&table), [("k", 1), ("a", 4), ("v", 2), ("w", 5), ("z", 3)]);
     assert_eq!((table.next_column, table.dropped().count()), (6, 0));
@@ -145,7 +145,7 @@ fn a_name_that_is_dropped_and_added_again_has_another_number() {
 }
 
 #[test]
-fn columns_of_the_key_can_be_renamed_and_never_dropped_and_others_the_other_way_round() {
+fn only_key_columns_can_be_renamed_and_only_other_columns_dropped() {
     let value = with_table();
     let renamed = altered(&value, rename("k", "key", false)).unwrap();
     assert_eq!(columns(&renamed), [("key", 1), ("v", 2)]);
@@ -169,7 +169,7 @@ fn an_alteration_is_made_whole_or_not_at_all() {
 }
 
 #[test]
-fn what_an_alteration_does_not_find_is_an_error_unless_the_statement_says_otherwise() {
+fn altering_a_missing_object_fails_without_if_exists() {
     let value = with_table();
     for alteration in [add(&["v"], true), dropping(&["x"], true), rename("x", "y", true)] {
         let same = alter(alteration, false).apply(&value, ChangeId(1));
@@ -225,7 +225,7 @@ fn columns_are_bounded_at_one_time_and_over_all_time() {
 }
 
 #[test]
-fn truncate_ends_the_life_of_the_rows_and_keeps_all_else() {
+fn truncate_discards_the_rows_and_keeps_the_definition() {
     let value = with_table();
     let truncate = MetadataChange::Truncate { keyspace: "app".to_owned(), name: "t".to_owned() };
     let next = after(value.clone(), &[truncate.clone(), truncate.clone()]);
@@ -275,7 +275,7 @@ fn settings_of_a_keyspace_are_altered_without_a_move() {
 }
 
 #[test]
-fn a_strategy_may_name_only_data_centers_that_somebody_is_in() {
+fn a_strategy_may_name_only_data_centers_that_have_nodes() {
     let strategy = Strategy::NetworkTopology([("dc9".to_owned(), 3)].into());
     let change = MetadataChange::CreateKeyspace {
         keyspace: keyspace("app", strategy),
@@ -285,7 +285,7 @@ fn a_strategy_may_name_only_data_centers_that_somebody_is_in() {
 }
 
 #[test]
-fn a_seat_is_given_to_the_store_of_a_member_and_to_no_other() {
+fn only_the_store_of_a_member_can_become_an_acceptor() {
     let value = after(formed(), &[MetadataChange::Join(member(4))]);
     let replace =
         |old, new| MetadataChange::ReplaceAcceptor { old: StoreId(old), new: StoreId(new) };
@@ -315,7 +315,7 @@ fn a_snapshot_finds_tables_by_name_and_by_number() {
 }
 
 #[test]
-fn the_stored_form_keeps_its_bytes() {
+fn the_stored_format_is_stable() {
     let value = after(
         with_table(),
         &[alter(dropping(&["v"], false), false), alter(add(&["w"], false), false)],
@@ -327,7 +327,7 @@ fn the_stored_form_keeps_its_bytes() {
 }
 
 #[test]
-fn the_second_stored_form_is_read_still_and_nobody_stands_in() {
+fn format_2_is_still_readable_and_disables_sloppy_quorums() {
     let value = after(
         with_table(),
         &[alter(dropping(&["v"], false), false), alter(add(&["w"], false), false)],
@@ -357,7 +357,7 @@ fn strict(value: ClusterMetadata) -> ClusterMetadata {
 }
 
 #[test]
-fn stand_ins_count_where_table_keyspace_or_conflict_mode_say_so() {
+fn sloppy_quorum_follows_the_table_keyspace_or_conflict_mode() {
     let tables = [
         (None, Conflict::Siblings, None, true),
         (None, Conflict::Lww, None, false),
@@ -379,7 +379,7 @@ fn stand_ins_count_where_table_keyspace_or_conflict_mode_say_so() {
 }
 
 #[test]
-fn whether_stand_ins_count_is_altered_where_the_statement_says() {
+fn sloppy_quorum_is_altered_only_if_specified() {
     let options = |sloppy_quorum| {
         let options = TableOptions { sloppy_quorum, ..TableOptions::default() };
         alter(Alteration::Options(options), false)
@@ -390,7 +390,7 @@ fn whether_stand_ins_count_is_altered_where_the_statement_says() {
 }
 
 #[test]
-fn when_reads_ask_one_more_is_altered_where_the_statement_says() {
+fn speculative_retry_is_altered_only_if_specified() {
     let options = |speculative_retry| {
         let options = TableOptions { speculative_retry, ..TableOptions::default() };
         alter(Alteration::Options(options), false)
@@ -402,7 +402,7 @@ fn when_reads_ask_one_more_is_altered_where_the_statement_says() {
 }
 
 #[test]
-fn the_first_stored_form_is_read_still() {
+fn format_1_is_still_readable() {
     let golden = golden(include_str!("../golden/metadata-1.hex"));
     let value = ClusterMetadata::decode(&golden).unwrap();
     assert_eq!(value, strict(with_table()));
@@ -410,7 +410,7 @@ fn the_first_stored_form_is_read_still() {
 }
 
 #[test]
-fn within_something_greater_the_value_keeps_its_version() {
+fn embedded_metadata_keeps_its_format_version() {
     let value = with_table();
     let inside = postcard::to_stdvec(&(7_u8, &value)).unwrap();
     assert_eq!(postcard::from_bytes(&inside), Ok((7_u8, value)));
@@ -419,7 +419,7 @@ fn within_something_greater_the_value_keeps_its_version() {
 }
 
 #[test]
-fn bytes_that_are_no_metadata_are_refused() {
+fn invalid_metadata_bytes_are_refused() {
     let bytes = formed().encode();
     for len in 0..bytes.len() {
         assert!(ClusterMetadata::decode(&bytes[..len]).is_err(), "{len}");

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_was_planned_before_its_type_changed_gets_the_type_as_it_is() {
+    fn a_table_planned_before_a_type_change_gets_the_current_type() {
         let (keyspace, name) = ("app".to_owned(), "rich".to_owned());
         let without =
             after(with_type(), &[MetadataChange::DropTable { keyspace, name, if_exists: false }]);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_a_type_is_one_of_all_that_use_it() {
+    fn a_type_change_applies_to_everything_that_uses_the_type() {
         let fields = vec![("street".to_owned(), "road".to_owned())];
         let rename = altered(TypeAlteration::Rename { fields, if_exists: false });
         let value = after(with_type(), &[add("number"), rename]);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_say_what_stands_in_the_way() {
+    fn errors_name_the_conflicting_object() {
         let value = with_type();
         let (keyspace, name) = ("app".to_owned(), "address".to_owned());
         let drop = MetadataChange::DropType { keyspace, name, if_exists: false };

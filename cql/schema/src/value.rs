@@ -172,7 +172,7 @@ mod tests {
     use crate::testing::{after, formed, host, member};
 
     #[test]
-    fn drivers_are_not_told_of_a_lost_node_whose_address_another_one_has() {
+    fn a_lost_node_whose_address_is_reused_is_hidden_from_drivers() {
         let new = Member { cql: member(3).cql, ..member(4) };
         let mut value = after(formed(), &[MetadataChange::Join(new)]);
         value.leaving.insert(host(3), Leaving::Lost { accepts_loss: false });

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn constants_are_what_the_type_makes_of_them() {
+    fn constants_are_parsed_according_to_their_type() {
         for (kind, text, shown) in [
             ("int", "-1", "-1"),
             ("double", "1", "1.0"),
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_say_what_stands_there() {
+    fn errors_quote_the_constant() {
         for (kind, text, refusal) in [
             ("int", "'1'", "a text is not an int"),
             ("int", "1.0", "a decimal number is not an int"),

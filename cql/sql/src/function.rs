@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_function_takes_is_said_in_words() {
+    fn function_signatures_are_described_in_words() {
         for (name, takes) in [
             ("now", "nothing"),
             ("abs", "one number"),

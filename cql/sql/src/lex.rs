@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_tokenizer_would_misread_is_read_rightly() {
+    fn input_that_the_tokenizer_would_misread_is_lexed_correctly() {
         let text = |text: &str| Token::SingleQuotedString(text.to_owned());
         let number = |digits: &str| Token::Number(digits.to_owned(), false);
         assert_eq!(tokens("'it''s'"), [text("it's"), Token::EOF]);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_know_their_places() {
+    fn tokens_have_their_positions() {
         let places: Vec<_> = lex("a=\n 'é' --\n,\"B\"")
             .unwrap()
             .iter()
@@ -264,13 +264,13 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_no_token_and_counts_for_nothing() {
+    fn a_byte_order_mark_is_ignored() {
         assert_eq!(lex("\u{feff}a = 1"), lex("a = 1"));
         assert_ne!(lex("a\u{feff}"), lex("a"), "it stands in front only");
     }
 
     #[test]
-    fn texts_that_are_no_tokens_are_refused() {
+    fn invalid_tokens_are_refused() {
         for (text, error) in [
             ("a 'b", "line 1:3: expected the end of a text in single quotes, found end of text"),
             ("\n\"b", "line 2:1: expected the end of a name in double quotes, found end of text"),

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn inner_places_are_found_in_the_greater_text() {
+    fn inner_positions_map_to_the_enclosing_text() {
         let at = |line, column| Position { line, column };
         assert_eq!(at(3, 9).outward(at(1, 1)), at(3, 9));
         assert_eq!(at(3, 9).outward(at(1, 4)), at(3, 12));

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn open_pieces_say_so() {
+    fn unterminated_pieces_are_marked_open() {
         for text in ["'a''", "\"a", "$$a$", "/* a *"] {
             let open = pieces(text).last().unwrap();
             assert!(!open.is_closed && open.text == text, "{open:?}");

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_off_text_tells_what_it_stands_in() {
+    fn an_incomplete_script_reports_the_open_construct() {
         for (script, wanted) in [
             ("", None),
             (" -- a", None),

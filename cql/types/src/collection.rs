@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_keep_order_and_doubles() {
+    fn lists_keep_order_and_duplicates() {
         let kind = CqlType::List(Box::new(CqlType::Text));
         let list = set(&["b", "a", "b"]);
         assert_eq!(normalise(&kind, &list), Ok(Cow::Borrowed(&list[..])));
@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn lying_bytes_are_refused_without_allocating_what_they_claim() {
+    fn false_lengths_are_refused_without_allocating() {
         let (kind, text) = (texts(), texts());
         let refused = |bytes: &[u8]| normalise(&kind, bytes).unwrap_err();
         let mut huge = set(&["a"]);
@@ -546,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn places_that_a_list_does_not_have_are_refused() {
+    fn out_of_range_list_indexes_are_refused() {
         let change = |index| BTreeMap::from([(index, None)]);
         for index in [-1, 2, i32::MIN, i32::MAX] {
             let error = with_places(&CqlType::Int, list(&[7, 8]).as_deref(), &change(index));

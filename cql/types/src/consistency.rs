@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_and_names_lead_back_to_their_level() {
+    fn level_codes_and_names_round_trip() {
         for level in Consistency::every() {
             assert_eq!(Consistency::from_code(level.code()), Some(level));
             assert_eq!(level.name().to_lowercase().parse(), Ok(level));

@@ -377,7 +377,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn texts_of_drivers_and_people_are_read() {
+    fn type_names_from_drivers_and_users_are_parsed() {
         let text = || Box::new(CqlType::Text);
         for (written, kind) in [
             ("int", CqlType::Int),
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_a_duration_has_no_order() {
+    fn types_that_contain_a_duration_are_unordered() {
         for (kind, is_ordered) in [
             ("int", true),
             ("duration", false),

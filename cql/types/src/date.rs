@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_no_day_are_refused() {
+    fn invalid_dates_are_refused() {
         for text in [
             "",
             "-",

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_too_long_are_refused_at_every_door() {
+    fn overlong_numbers_are_refused_at_every_entry_point() {
         let text = "9".repeat(DIGITS_MAX);
         let number = parse_varint(&text).unwrap();
         assert!(varint(&number.to_signed_bytes_be()).is_ok());

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_duration_are_refused() {
+    fn invalid_duration_bytes_are_refused() {
         for bytes in [
             &[][..],
             &[0, 0],
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_no_duration_are_refused() {
+    fn invalid_duration_texts_are_refused() {
         for text in [
             "",
             "-",
@@ -324,7 +324,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn durations_come_back_from_bytes_and_texts(
+        fn durations_round_trip_through_bytes_and_text(
             months in 0..=i32::MAX, days in 0..=i32::MAX, nanos in 0..=i64::MAX,
             shift in 0..64_u32, is_negative: bool,
         ) {

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_begin_where_they_are_counted_from() {
+    fn floor_aligns_to_the_given_start() {
         for (at, by, from, wanted) in [
             ("2020-02-29 13:14:15", "1h", "1970-01-01", "2020-02-29 13:00:00"),
             ("2020-02-29 13:14:15", "1d", "1970-01-01", "2020-02-29"),
@@ -142,7 +142,7 @@ mod tests {
         }
 
         #[test]
-        fn any_instant_and_duration_come_to_an_end(ms: i64, start: i64, months: i32, nanos: i64) {
+        fn instant_arithmetic_never_panics(ms: i64, start: i64, months: i32, nanos: i64) {
             if let Some(span) = Duration::new(months, 0, nanos) {
                 let _ = (span.after(ms), span.before(ms));
                 if months >= 0 && nanos >= 0 {

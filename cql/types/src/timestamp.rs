@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_no_moment_are_refused() {
+    fn invalid_timestamps_are_refused() {
         for text in [
             "",
             "2011",
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_outside_four_digits_are_not_shown_as_dates() {
+    fn timestamps_outside_four_digit_years_are_not_shown_as_dates() {
         for ms in [i64::MIN, -62_167_219_200_001, 253_402_300_800_000, i64::MAX] {
             assert!(Shown::new(ms).is_none(), "{ms}");
         }
@@ -206,12 +206,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn shown_moments_are_read_back(ms in -62_167_219_200_000..253_402_300_800_000_i64) {
+        fn formatted_timestamps_round_trip(ms in -62_167_219_200_000..253_402_300_800_000_i64) {
             prop_assert_eq!(parse(&Shown::new(ms).unwrap().to_string()), Some(ms));
         }
 
         #[test]
-        fn no_text_is_too_strange(text in "[0-9TZ:. +-]{0,40}") {
+        fn parsing_never_panics(text in "[0-9TZ:. +-]{0,40}") {
             parse(&text);
         }
     }

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_those_that_the_type_has() {
+    fn the_element_count_must_match_the_type() {
         let texts = CqlType::Vector(Box::new(CqlType::Text), 2);
         let read = |bytes: &[u8]| {
             elements(&texts, bytes).map(|it| it.map(<[u8]>::to_vec)).collect::<Vec<_>>()

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn most_that_a_block_can_hold_is_let_through() {
+    fn the_maximum_compression_ratio_is_accepted() {
         let body = Oracle::Lz4.encode(&vec![0; MAX]).unwrap();
         assert!(body.len() < MAX / 250, "the block is near the greatest ratio");
         assert_eq!(lz4(&body).unwrap().len(), MAX);

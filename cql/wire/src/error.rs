@@ -452,7 +452,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_speak_for_themselves() {
+    fn error_kinds_have_default_messages() {
         let kind =
             ErrorKind::Unavailable { consistency: Consistency::Quorum, required: 2, alive: 1 };
         assert_eq!(ErrorReply::from(kind).message, "QUORUM needs 2 replicas, and 1 are alive");

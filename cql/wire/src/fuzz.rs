@@ -54,7 +54,7 @@ fn converse(mut codec: FrameCodec, bytes: &[u8]) {
 }
 
 #[test]
-fn any_bytes_from_a_stranger() {
+fn any_bytes_before_startup() {
     check!().with_iterations(ITERATIONS).for_each(|bytes: &[u8]| {
         converse(FrameCodec::new(BODY_BYTES_MAX), bytes);
     });

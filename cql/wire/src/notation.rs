@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn reader_tells_how_much_is_missing() {
+    fn reader_reports_the_missing_length() {
         let body = Bytes::from_static(&[0, 0, 0, 9, 1, 2]);
         let mut reader = Reader::new(&body);
         let error = RequestError::Truncated { field: "statement", missing: 7 };

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_carries_what_was_seen() {
+    async fn a_token_carries_the_remembered_contexts() {
         let memory = Memory::new(10);
         see(&memory, "a", 1).await;
         see(&memory, "b", 2).await;

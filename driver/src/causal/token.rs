@@ -201,14 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_back_from_its_bytes_and_from_its_text() {
+    fn a_token_round_trips_through_bytes_and_text() {
         assert_eq!(Token::from_bytes(token().to_bytes()), Ok(token()));
         assert_eq!(token().to_string().parse(), Ok(token()));
         assert_eq!(token().to_string().to_uppercase().parse(), Ok(token()));
     }
 
     #[test]
-    fn the_form_of_version_1_is_this() {
+    fn the_version_1_encoding_is_stable() {
         let one = Token::of(token().0.split_off(1));
         assert_eq!(
             one.to_string(),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_longer_or_of_another_version_is_no_token() {
+    fn truncated_overlong_and_unknown_version_tokens_are_refused() {
         let whole = token().to_bytes();
         for end in 0..whole.len() {
             assert_eq!(
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_that_lies_reserves_nothing() {
+    fn a_false_count_allocates_nothing() {
         let lying = [&[VERSION][..], &u32::MAX.to_be_bytes()].concat();
         assert_eq!(Token::from_bytes(lying), Err(TokenError::Malformed));
     }

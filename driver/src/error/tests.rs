@@ -12,7 +12,7 @@ fn server(error: DbError, message: &str) -> ExecuteError {
 }
 
 #[test]
-fn a_refusal_is_told_in_the_words_of_the_node() {
+fn a_server_error_keeps_the_message_of_the_node() {
     let error = server(DbError::Invalid, "unconfigured table k.t");
     assert_eq!(error.to_string(), "Invalid: unconfigured table k.t");
     assert!(!error.may_have_applied());
@@ -30,7 +30,7 @@ fn too_few_live_replicas_are_counted_and_nothing_was_written() {
 }
 
 #[test]
-fn a_write_timeout_says_that_the_write_may_live_on() {
+fn a_write_timeout_says_that_the_write_may_have_been_applied() {
     let error = server(
         DbError::WriteTimeout {
             consistency: Theirs::Quorum,
@@ -64,7 +64,7 @@ fn a_read_timeout_says_nothing_of_writes() {
 }
 
 #[test]
-fn silence_of_the_node_leaves_the_outcome_open() {
+fn a_missing_response_leaves_the_outcome_unknown() {
     let waited = Duration::from_secs(3);
     let error = ExecuteError::new(None, ExecutionError::RequestTimeout(waited));
     assert_eq!(error.to_string(), "no response within 3s");

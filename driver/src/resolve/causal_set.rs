@@ -29,8 +29,8 @@ use super::Union;
 ///
 /// let mut mine = CausalSet::from_iter(["tea", "milk"]);
 /// let mut theirs = mine.clone();
-/// mine.remove(&"tea");                  // they have not seen this …
-/// theirs.insert("bread");               // … and I have not seen that
+/// mine.remove(&"tea");                  // this removal is concurrent …
+/// theirs.insert("bread");               // … with this insertion
 /// mine.unite(theirs);
 /// assert_eq!(mine.iter().collect::<Vec<_>>(), [&"bread", &"milk"]);
 /// ```

@@ -82,7 +82,7 @@ impl<T> Resolve<T> for Columns<T> {
 /// ```
 /// use starling_driver::resolve::{self, Union};
 ///
-/// /// Days of a week, a bit each.
+/// /// Days of the week, one bit per day.
 /// struct Days(u8);
 /// impl Union for Days {
 ///     fn unite(&mut self, other: Self) {
@@ -157,7 +157,7 @@ pub fn greatest<C: Ord>(into: &mut C, from: C) {
 /// use std::collections::BTreeMap;
 /// use starling_driver::resolve;
 ///
-/// // What each of several writers has counted: none of them is ever counted down.
+/// // One counter per writer. The counters never decrease.
 /// let mut mine = BTreeMap::from([("a", 3), ("b", 1)]);
 /// let join = resolve::each_key(resolve::greatest);
 /// join(&mut mine, BTreeMap::from([("b", 2), ("c", 5)]));

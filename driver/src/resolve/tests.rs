@@ -75,7 +75,7 @@ fn a_causal_set_is_joined_in_any_order_and_any_number_of_times() {
 }
 
 #[test]
-fn what_was_removed_does_not_come_back_with_a_writer_who_has_not_seen_it() {
+fn a_concurrent_writer_does_not_restore_a_removed_element() {
     let seen = set(&[('a', true), ('b', true)]);
     let (mut one, mut other) = (seen.clone(), seen);
     assert!(one.remove(&'a') && !one.remove(&'a'));

@@ -25,7 +25,7 @@ impl Session {
     /// # use starling_driver as driver;
     /// use bytes::Bytes;
     /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// // A table that keeps the last write only.
+    /// // `app.pets` is a last-write-wins table.
     /// let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
     /// let age = |years: i32| Some(Bytes::copy_from_slice(&years.to_be_bytes()));
     /// let rows = vec![vec![Some("alice".into()), age(7)], vec![Some("bob".into()), None]];

@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_port_that_nobody_listens_on_is_unreachable() {
+    async fn a_closed_port_is_unreachable() {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let error = Session::builder().contact(free.to_string()).connect().await.unwrap_err();
         assert!(error.is_unreachable(), "{error:?}");

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_write_may_live_on_and_a_silent_read_changes_nothing() {
+    fn a_timed_out_write_may_have_applied_and_a_timed_out_read_has_no_effect() {
         let write = TableError::Write { table: "k.t".to_owned(), source: silent() };
         assert_eq!(
             write.to_string(),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_sent_is_safe_to_repeat_and_does_not_pass() {
+    fn an_unsent_request_is_retry_safe_and_not_transient() {
         let outdated = TableError::Outdated { table: "k.t".to_owned() };
         assert!(outdated.is_retry_safe() && !outdated.is_passing());
         assert_eq!(outdated.execute_error(), None);

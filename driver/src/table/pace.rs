@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn chance_is_between_nothing_and_all() {
+    fn random_jitter_is_between_0_and_1() {
         let drawn: Vec<_> = (0..1_000).map(|_| chance()).collect();
         assert!(drawn.iter().all(|it| (0.0..=1.0).contains(it)));
         assert!(drawn.iter().any(|it| *it < 0.3) && drawn.iter().any(|it| *it > 0.7));

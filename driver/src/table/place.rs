@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused() {
+    fn invalid_names_are_refused() {
         for wrong in ["", "shop.", ".carts", "a.b.c", "a b", r#""a"#, "a.b; DROP TABLE c"] {
             assert_eq!(found(wrong, Some("k")), None, "{wrong}");
         }

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_later_deletion_counts_at_every_place() {
+    fn the_later_deletion_wins_at_every_key() {
         let ranges = covered(&[("a", Some("d"), 3), ("b", Some("c"), 5), ("c", None, 1)]);
         let at = ["a", "b", "c", "d"].map(|key| ranges.at(key.as_bytes()));
         assert_eq!(at, [Some(3), Some(5), Some(3), Some(1)]);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_deletion_covers_leaves_no_trace() {
+    fn a_later_deletion_absorbs_the_ranges_it_covers() {
         let ranges = covered(&[("b", Some("c"), 3), ("d", None, 4), ("", None, 4)]);
         assert_eq!(ranges, covered(&[("", None, 4)]));
     }

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_has_its_bytes_for_ever() {
+    fn the_path_encoding_is_stable() {
         let back = path(-2, 3, 4, ListEnd::Back);
         let front = path(-2, 3, 4, ListEnd::Front);
         let golden =
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn later_statements_stand_further_out_and_their_elements_in_order() {
+    fn later_statements_sort_further_out_and_keep_their_element_order() {
         use ListEnd::{Back, Front};
         let in_order = [
             path(i64::MAX, u64::MAX, 0, Front),

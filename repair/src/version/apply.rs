@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_came_before_changes_nothing() {
+    fn a_duplicate_row_changes_nothing() {
         let local = row([dot(1, 1, 1), dot(2, 1, 1)], [version(dot(2, 1, 1), "new")]);
         let incoming = row([dot(1, 1, 1)], [version(dot(1, 1, 1), "old")]);
         for again in [&incoming, &local, &Siblings::default()] {
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn an_own_entry_that_the_copy_lacks_brings_an_entry_of_a_fresh_epoch() {
+    fn an_unknown_own_entry_starts_a_fresh_epoch() {
         let incoming = row([dot(1, 7, 3)], [version(dot(1, 7, 3), "x")]);
         let renewed = row([dot(1, 7, 3), dot(1, 101, 1)], [version(dot(1, 7, 3), "x")]);
         let older = row([dot(1, 7, 2)], [version(dot(1, 7, 2), "w")]);
@@ -82,14 +82,14 @@ mod tests {
     }
 
     #[test]
-    fn own_entries_that_the_copy_includes_bring_none() {
+    fn known_own_entries_start_no_epoch() {
         let local = row([dot(1, 7, 3)], [version(dot(1, 7, 3), "x")]);
         let incoming = row([dot(1, 7, 2)], []);
         assert_eq!(apply(Some(&local), &incoming, false, &mut minter(1)).row, local);
     }
 
     #[test]
-    fn a_mended_row_always_gets_an_entry_of_a_fresh_epoch() {
+    fn a_repaired_row_always_gets_a_fresh_epoch() {
         let readable = row([dot(1, 7, 3)], [version(dot(1, 7, 3), "x")]);
         let applied = apply(Some(&readable), &readable, true, &mut minter(1));
         assert_eq!(applied.row, row([dot(1, 7, 3), dot(1, 101, 1)], [version(dot(1, 7, 3), "x")]));

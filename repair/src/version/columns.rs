@@ -199,14 +199,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_come_back_in_order_and_the_later_of_two_counts() {
+    fn columns_are_sorted_and_the_later_duplicate_wins() {
         let made: Columns =
             [never(9, b"nine"), never(2, b"old"), never(2, b"new")].into_iter().collect();
         assert_eq!(made.iter().collect::<Vec<_>>(), [never(2, b"new"), never(9, b"nine")]);
     }
 
     #[test]
-    fn a_column_is_hidden_from_its_very_instant_on() {
+    fn a_column_is_hidden_from_its_expiry_time_on() {
         let column = VersionColumn { id: 1, value: b"x", expiry: Expiry::At(100) };
         let made: Columns = [column].into_iter().collect();
         assert_eq!(made.get(1, 99), Some(column));
@@ -241,7 +241,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn columns_are_what_their_bytes_say(columns in columns()) {
+        fn columns_match_their_encoding(columns in columns()) {
             prop_assert_eq!(Columns::decode(columns.as_bytes().clone()).unwrap(), columns.clone());
             prop_assert_eq!(columns.iter().collect::<Columns>(), columns);
         }

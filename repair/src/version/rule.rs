@@ -180,19 +180,19 @@ mod tests {
     }
 
     #[test]
-    fn a_store_counts_on_in_its_highest_epoch() {
+    fn a_store_increments_the_counter_of_its_highest_epoch() {
         assert_eq!(mint(Some(&[dot(1, 3, 9), dot(1, 7, 2)]), &[]), dot(1, 7, 3));
         assert_eq!(mint(Some(&[dot(1, 7, 2)]), &[dot(1, 7, 2), dot(2, 1, 1)]), dot(1, 7, 3));
     }
 
     #[test]
-    fn a_copy_without_own_entry_takes_a_fresh_epoch_found_or_not() {
+    fn a_missing_row_or_a_row_without_own_entry_takes_a_fresh_epoch() {
         assert_eq!(mint(None, &[]), dot(1, 101, 1));
         assert_eq!(mint(Some(&[dot(2, 5, 5)]), &[dot(2, 5, 5)]), dot(1, 101, 1));
     }
 
     #[test]
-    fn no_row_counts_on_in_an_epoch_that_a_crash_may_have_cut() {
+    fn an_epoch_that_a_crash_may_have_truncated_is_not_continued() {
         struct Crashed(Epochs);
         impl EpochSource for Crashed {
             fn next_epoch(&mut self) -> u64 {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_that_knows_more_of_the_store_than_its_copy_asks_for_a_fresh_epoch() {
+    fn a_context_ahead_of_the_local_row_forces_a_fresh_epoch() {
         assert_eq!(mint(None, &[dot(1, 7, 1)]), dot(1, 101, 1));
         assert_eq!(mint(Some(&[dot(1, 7, 2)]), &[dot(1, 7, 3)]), dot(1, 101, 1));
         assert_eq!(mint(Some(&[dot(1, 7, 2)]), &[dot(1, 8, 1)]), dot(1, 101, 1));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_at_its_end_is_an_error() {
+    fn counter_overflow_is_an_error() {
         let full = Dot { counter: std::num::NonZeroU64::MAX, ..dot(1, 7, 1) };
         let seen = VersionVector::from_iter([full]);
         let mut minter = Minter { store: store(1), epochs: Epochs(100), rule: SafeRule };

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_64_actors_are_long() {
+    fn a_vector_is_long_above_64_actors() {
         let of = |actors| (1..=actors).map(|epoch| dot(1, epoch, 1)).collect::<VersionVector>();
         assert!(!of(64).is_long());
         assert!(of(65).is_long());

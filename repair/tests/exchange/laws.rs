@@ -51,7 +51,7 @@ proptest! {
     }
 
     #[test]
-    fn who_only_fetches_gets_rows_that_are_written_meanwhile(one in rows(), other in rows()) {
+    fn a_pull_fetches_rows_that_are_written_concurrently(one in rows(), other in rows()) {
         let (mut mine, mut peer) = (Model::new(one.clone()), Model::new(other.clone()));
         peer.written = Some(99);
         talk(Mode::Pull, &mut mine, &mut peer);
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn whoever_only_pulls_has_all_of_its_peer_and_gives_nothing(one in rows(), other in rows()) {
+    fn a_pull_fetches_all_rows_of_the_peer_and_sends_none(one in rows(), other in rows()) {
         let (mut mine, mut peer) = (Model::new(one.clone()), Model::new(other.clone()));
         let (found, _) = talk(Mode::Pull, &mut mine, &mut peer);
         prop_assert_eq!(&mine.rows, &union(&one, &other));
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn what_the_peer_adds_to_a_row_that_it_gets_comes_back(one in rows(), other in rows()) {
+    fn data_that_the_peer_merges_into_a_pushed_row_is_returned(one in rows(), other in rows()) {
         let (mut mine, mut peer) = (Model::new(one), Model::new(other));
         peer.renews = Some(100);
         talk(Mode::Repair, &mut mine, &mut peer);
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn rows_that_cannot_be_read_are_mended_from_the_other_side(
+    fn unreadable_rows_are_repaired_from_the_peer(
         all in rows(), here in vec(any::<prop::sample::Index>(), 0..4),
         there in vec(any::<prop::sample::Index>(), 0..4),
     ) {
@@ -129,7 +129,7 @@ fn begun() -> ExchangeOp {
 }
 
 #[test]
-fn an_answer_that_does_not_fit_ends_the_exchange() {
+fn a_mismatched_response_ends_the_exchange() {
     let page = || ExchangeReply::Page { digests: Vec::new(), until: None };
     let other_leaves = ExchangeReply::Leaves(vec![(0, vec![Digest::ZERO])]);
     let other_partition = ExchangeReply::Leaves(vec![(9, vec![Digest::ZERO; 4])]);
@@ -141,7 +141,7 @@ fn an_answer_that_does_not_fit_ends_the_exchange() {
 }
 
 #[test]
-fn a_page_is_bounded_and_goes_on_behind_the_last_one() {
+fn a_page_is_bounded_and_resumes_after_the_previous_one() {
     let ask_page = |op: &mut ExchangeOp| {
         op.on_reply(ExchangeReply::Leaves(vec![(0, vec![Digest::ZERO; 4])])).unwrap();
         let asked = op.on_digests(&[Digest::of_row(b"k", b"v")]);

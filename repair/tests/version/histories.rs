@@ -219,7 +219,7 @@ fn act() -> impl Strategy<Value = Act> {
 
 proptest! {
     #[test]
-    fn rows_hold_exactly_what_nobody_has_replaced(acts in prop::collection::vec(act(), 0..60)) {
+    fn rows_hold_exactly_the_unreplaced_versions(acts in prop::collection::vec(act(), 0..60)) {
         let mut world = World::new();
         for act in &acts {
             world.act(act);

@@ -115,14 +115,14 @@ fn the_safe_rule_loses_nothing_where_a_row_is_lost() {
 }
 
 #[test]
-fn the_safe_rule_loses_and_raises_nothing_where_rows_are_removed() {
+fn the_safe_rule_loses_and_resurrects_nothing_when_rows_are_removed() {
     let calm = Setting { removes: true, delays: true, ..CALM };
     assert_nothing_lost(20_000, &SafeRule, calm);
     assert_nothing_lost(100_000, &SafeRule, Setting { loss: Loss::Row, keeps_ids: true, ..calm });
 }
 
 #[test]
-fn the_safe_rule_loses_and_raises_nothing_where_tombstones_are_purged() {
+fn the_safe_rule_loses_and_resurrects_nothing_when_tombstones_are_purged() {
     let lossy = Setting { loss: Loss::Row, removes: true, purges: true, keeps_ids: true, ..CALM };
     assert_nothing_lost(100_000, &SafeRule, lossy);
 }

@@ -154,7 +154,7 @@ fn apply(change: &Change, nodes: &mut Vec<Node>) {
 }
 
 #[test]
-fn small_claims_look_as_the_laws_say() {
+fn small_claims_match_the_expected_layouts() {
     assert_eq!(letters(&fresh(&cluster(3, 1), 12, 3)), "abcabcabcabc");
     // 3 does not divide 13, so the windows across the wraparound are exempt.
     assert_eq!(letters(&fresh(&cluster(3, 3), 13, 3)), "abcabcabcabca");
@@ -166,7 +166,7 @@ fn small_claims_look_as_the_laws_say() {
 }
 
 #[test]
-fn the_claim_in_the_head_is_what_it_says() {
+fn the_example_in_the_module_comment_is_correct() {
     let four = fresh(&cluster(4, 1), 20, 3);
     assert_eq!(letters(&four), "abcdabcdabcdabcdabcd");
     let five = change(&cluster(5, 1), &four, 3);
@@ -175,7 +175,7 @@ fn the_claim_in_the_head_is_what_it_says() {
 }
 
 #[test]
-fn nobody_and_doubles_are_refused() {
+fn empty_and_duplicate_node_lists_are_refused() {
     assert_eq!(claim(&[], &[None], 3), Err(ClaimError::NoNodes));
     let twice = [node(1, 1, 1), node(2, 1, 1), node(1, 2, 2)];
     assert_eq!(claim(&twice, &[None], 3), Err(ClaimError::DuplicateNode { host: twice[0].host }));
@@ -234,7 +234,7 @@ fn large_clusters_are_claimed_at_once() {
 }
 
 #[test]
-fn heavier_nodes_own_more_as_far_as_rows_stay_apart() {
+fn heavier_nodes_own_more_as_far_as_replica_spread_allows() {
     let nodes = cluster(4, 1);
     let owned = |weights: [u16; 4], spread| {
         let weight =
@@ -258,7 +258,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(192))]
 
     #[test]
-    fn claims_are_lawful_through_all_changes(
+    fn claims_keep_the_invariants_through_all_changes(
         mut nodes in prop_oneof![clusters(), even_clusters()],
         changes in changes(),
         partitions in prop_oneof![1..300_usize, select(vec![64_usize, 128, 256])],
@@ -274,7 +274,7 @@ proptest! {
     }
 
     #[test]
-    fn any_owners_are_brought_into_line(
+    fn any_initial_ownership_yields_a_valid_claim(
         nodes in prop_oneof![clusters(), even_clusters()],
         owners in vec(0..80_usize, 1..200),
         spread in 1..=4_usize,

@@ -120,7 +120,7 @@ fn two_lists() -> [Arc<ReplicaLists>; 2] {
 }
 
 #[test]
-fn where_copies_become_fewer_a_majority_of_those_who_stay_has_to_count() {
+fn lowering_the_replication_factor_needs_a_majority_of_the_remaining_replicas() {
     let ring = ring(&[(1, 1); 4], &[0, 1, 2, 0, 1, 2]);
     let lists = |factor| Arc::new(ReplicaLists::new(&ring, simple(factor)));
     let is_covered = |from, to, by: &[usize]| {
@@ -205,7 +205,7 @@ fn each_data_center_fills_its_own_share() {
 }
 
 #[test]
-fn a_placement_knows_where_its_replicas_stand() {
+fn a_placement_knows_the_data_center_of_each_replica() {
     let ring = ring(&[(1, 1), (2, 1), (1, 1)], &[0, 1, 2]);
     let placement = Placement::new(&ring, simple(2));
     let partition = ring.partitions().numbered(1).unwrap();
@@ -215,7 +215,7 @@ fn a_placement_knows_where_its_replicas_stand() {
 }
 
 #[test]
-fn the_next_live_node_of_the_data_center_stands_in() {
+fn the_stand_in_is_the_next_live_node_of_the_data_center() {
     //           0       1       2       3       4       5
     let places = [(1, 1), (1, 1), (2, 1), (1, 1), (2, 1), (1, 1)];
     let ring = ring(&places, &[0, 1, 2, 3, 4, 5]);
@@ -257,7 +257,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1024))]
 
     #[test]
-    fn replica_lists_are_cassandras(ring in rings(), strategy in strategies(), token: i64) {
+    fn replica_lists_match_cassandra(ring in rings(), strategy in strategies(), token: i64) {
         let placement = Placement::new(&ring, strategy.clone());
         for partition in ring.partitions().iter() {
             let expected = cassandra(&ring, &strategy, ring.end_of(partition));
@@ -269,7 +269,7 @@ proptest! {
     }
 
     #[test]
-    fn replicas_stand_in_as_many_racks_as_there_are(
+    fn replicas_span_as_many_racks_as_possible(
         ring in rings(), factors in btree_map(0..3_usize, 1..6_u8, 1..3),
     ) {
         let factors: Vec<_> = factors.into_iter().collect();
@@ -300,7 +300,7 @@ proptest! {
     }
 
     #[test]
-    fn stand_ins_are_live_strangers_of_the_same_data_center(
+    fn stand_ins_are_live_non_replicas_of_the_same_data_center(
         ring in rings(), replication_factor in 1..5_u8, dead in vec(0..12_usize, 0..8),
     ) {
         let placement = Placement::new(&ring, simple(replication_factor));

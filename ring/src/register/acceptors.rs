@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_remembers_whom_it_followed() {
+    fn a_replacement_remembers_the_previous_acceptors() {
         let formed = Acceptors::formed(stores(&[3, 1, 2]));
         let replaced = formed.replaced(StoreId(3), StoreId(4), 7).unwrap();
         assert_eq!(replaced.now(), &stores(&[1, 2, 4]));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn acceptors_that_no_change_makes_are_not_read() {
+    fn impossible_acceptor_sets_are_refused_when_decoded() {
         let since = Version { generation: Generation::FIRST, epoch: 4 };
         let read = |now: &[u128], before: &[u128]| {
             let before = Some(stores(before));

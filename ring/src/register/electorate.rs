@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn one_silent_store_holds_up_every() {
+    fn one_unresponsive_store_blocks_a_unanimous_quorum() {
         let every = JointQuorum::every(&stores(&[1, 2, 3]));
         assert!(!every.is_met(&set(&[1, 2])) && !every.is_lost(&set(&[])));
         assert!(every.is_met(&set(&[1, 2, 3])) && every.is_lost(&set(&[2])));

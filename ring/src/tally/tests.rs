@@ -117,7 +117,7 @@ fn each_quorum_needs_every_data_center() {
 }
 
 #[test]
-fn too_few_alive_is_told_with_cassandras_numbers() {
+fn too_few_live_replicas_are_reported_with_cassandras_numbers() {
     let check = |level, local, alive: &[usize]| unavailable(&five(level, local), alive);
     assert_eq!(check(Quorum, "a", &[0, 3, 4]), None);
     assert_eq!(check(Quorum, "a", &[0, 3]), Some((3, 2)));
@@ -140,7 +140,7 @@ fn too_few_alive_is_told_with_cassandras_numbers() {
 }
 
 #[test]
-fn no_level_is_met_by_nobody() {
+fn no_level_is_met_without_replicas() {
     for level in Consistency::every() {
         for strategy in [simple(0), per_datacenter(&[]), per_datacenter(&[("a", 0)])] {
             let tally = tally_of(level, &strategy, "a", &FIVE[..0]);

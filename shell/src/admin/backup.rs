@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_copy_is_told_with_its_node_and_folder() {
+    fn each_copy_is_listed_with_its_node_and_directory() {
         let answer =
             r#"{"parts": [{"node": "a:7000", "folder": "/b/node-h", "bytes": 12, "epoch": 3}]}"#;
         let taken: BackupResult = serde_json::from_str(answer).unwrap();

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_left_is_said_where_it_can_be() {
+    fn the_remaining_time_is_shown_if_known() {
         assert_eq!(target("up", Some(61.2), false).time_left(), "1m 2s");
         assert_eq!(target("up", None, false).time_left(), "not known yet");
         assert_eq!(target("down", Some(1.0), false).time_left(), "when it is back");

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_in_the_words_of_the_node() {
+    fn an_error_shows_the_message_of_the_node() {
         let (args, _asked) =
             node("HTTP/1.1 409 Conflict\r\ncontent-length: 20\r\n\r\n{\"error\":\"no seed\"} ");
         let error = Answer::get(&args, "/").err().unwrap();
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_answer_is_malformed() {
+    fn an_invalid_response_is_reported_as_malformed() {
         let (args, _asked) = node(OK);
         let answer = Answer::get(&args, "/").unwrap();
         let error = answer.text(&args, |_: Vec<u8>| String::new()).unwrap_err();

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_is_told_with_what_was_mended_and_what_was_not_compared() {
+    fn a_round_reports_repaired_rows_and_skipped_comparisons() {
         let expected = concat!(
             " peer | rows that differ | bytes sent | bytes received\n",
             "------+------------------+------------+----------------\n",

@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_noted_is_read_again_and_counts_for_the_same_tables_alone() {
+    fn saved_progress_round_trips_and_applies_only_to_the_same_tables() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("restored-all.json");
         let (backup, tables) = ("b".to_owned(), vec![target("a")]);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_come_back_from_their_file_and_show_what_has_changed() {
+    fn results_round_trip_through_their_file_and_show_changes() {
         let (before, after) = (report(100), report(200));
         let read: Report = serde_json::from_str(&before.json()).unwrap();
         assert_eq!(read, before);

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_entry_not_used_for_longest_makes_room() {
+    fn the_least_recently_used_entry_is_evicted() {
         let mut recent = LruMap::new(2);
         assert_eq!(recent.put("a", 1), None);
         assert_eq!(recent.put("b", 2), None);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_removed_is_gone_and_makes_room() {
+    fn a_removed_entry_frees_its_slot() {
         let mut recent = LruMap::new(1);
         recent.put("a", 1);
         assert_eq!(recent.remove(&"a"), Some(1));

@@ -128,7 +128,7 @@ fn a_plain_select_also_asks_for_names_and_contexts() {
 }
 
 #[test]
-fn a_select_whose_rows_are_no_rows_of_the_table_is_left_alone() {
+fn a_select_that_does_not_return_table_rows_is_left_alone() {
     for text in [
         "SELECT DISTINCT k FROM t",
         "SELECT count(*) FROM t",
@@ -187,14 +187,14 @@ fn a_row_without_versions_is_remembered_and_not_shown() {
 }
 
 #[test]
-fn a_row_without_versions_is_shown_to_who_asks_for_its_context() {
+fn a_row_without_versions_is_shown_if_its_context_is_selected() {
     let page = selected(&[(1, "a", b"gone", 0)]);
     let shown = reading("SELECT context() FROM t").unwrap().observe(&page, &mut Contexts::new(9));
     assert_eq!(shown, [Read { place: 0, sibling: None }]);
 }
 
 #[test]
-fn a_write_of_one_row_carries_its_context_and_asks_what_is_left() {
+fn a_single_row_write_carries_its_context_and_requests_the_resulting_row() {
     let context = Bytes::from_static(&[0xAB, 0x01]);
     for (text, sent) in [
         (
@@ -282,7 +282,7 @@ fn a_write_that_names_no_single_row_by_constants_is_left_alone() {
 }
 
 #[test]
-fn a_write_over_what_was_read_resolves() {
+fn a_write_after_a_read_resolves_the_siblings() {
     let mut contexts = Contexts::new(9);
     let insert = writing("INSERT INTO t (k, c) VALUES (1, 'a')").unwrap();
     let before = seen(b"old", 2);
@@ -293,7 +293,7 @@ fn a_write_over_what_was_read_resolves() {
 }
 
 #[test]
-fn a_write_beside_others_is_said_and_their_context_is_not_kept() {
+fn a_write_that_creates_siblings_reports_them_and_drops_the_context() {
     let mut contexts = Contexts::new(9);
     let insert = writing("INSERT INTO t (k, c) VALUES (1, 'a')").unwrap();
     contexts.remember(insert.row.clone(), seen(b"old", 1));
@@ -313,7 +313,7 @@ fn siblings_that_a_write_shows_can_be_resolved_by_the_next() {
 }
 
 #[test]
-fn a_removal_leaves_a_context_or_the_versions_that_it_did_not_know() {
+fn a_delete_keeps_its_context_or_reports_surviving_versions() {
     let mut contexts = Contexts::new(9);
     let delete = writing("DELETE FROM t WHERE k = 1 AND c = 'a'").unwrap();
     assert_eq!(delete.observe(&returned(b"gone", 0), None, &mut contexts), WriteOutcome::Plain);
@@ -324,7 +324,7 @@ fn a_removal_leaves_a_context_or_the_versions_that_it_did_not_know() {
 }
 
 #[test]
-fn what_fell_out_of_memory_is_known_to_be_forgotten() {
+fn an_evicted_context_is_reported_as_forgotten() {
     let mut contexts = Contexts::new(2);
     for (k, context) in [(1, &b"1"[..]), (2, b"2"), (3, b"3")] {
         contexts.remember(row_name(k, "a"), seen(context, 1));

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wildcards_stand_for_characters_outside_of_quotes() {
+    fn wildcards_match_characters_outside_of_quotes() {
         let is_of = |pattern, name| Pattern::new(pattern).is_of("shop", name);
         for (pattern, name) in [
             ("carts", "carts"),
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_wildcards_outside_of_quotes_are_wild() {
+    fn quoted_wildcards_are_literal() {
         for (pattern, is_wild) in
             [("carts", false), ("shop.c*", true), ("s?.carts", true), ("\"a*\"", false)]
         {

@@ -103,7 +103,7 @@ fn wrong_commands_say_what_was_expected() {
 }
 
 #[test]
-fn statements_are_no_commands() {
+fn statements_are_not_commands() {
     for text in ["", "SELECT 1", "USE k", "helpful", "DELETE FROM exit", "LIST ROLES"] {
         assert_eq!(Command::parse(text), None, "{text}");
     }

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backslash_before_a_letter_is_one() {
+    fn a_backslash_before_a_letter_is_literal() {
         assert_eq!(fields("C:\\temp,\"C:\\new\""), [plain("C:\\temp"), quoted("C:\\new")]);
     }
 
@@ -261,7 +261,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(
+        fn written_records_round_trip(
             dialect in dialects(),
             texts in prop::collection::vec(prop::option::of("[ab,;|\t\"'\\\\^\r\n.NUL-]{0,6}"), 1..5),
         ) {

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_that_are_cut_in_two_are_whole() {
+    fn characters_split_across_chunks_are_decoded() {
         let bytes = [0xff, 0xfe, b'a', 0, 0x3d, 0xd8, 0, 0xde, b'b', 0];
         for cut in 0..bytes.len() {
             let (mut reading, mut text) = (Reading::new(UTF_16LE), Vec::new());

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_kept_below_their_names_and_older_files_beside() {
+    fn failed_rows_are_written_under_a_header_and_an_older_file_is_kept() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("e");
         fs::write(&path, "older").unwrap();
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_that_is_copied_is_no_error_file() {
+    fn the_input_file_cannot_be_the_error_file() {
         let directory = tempfile::tempdir().unwrap();
         let [one, two] = ["one", "two"].map(|file| directory.path().join(file));
         assert_eq!(name(one.clone(), Some(&one)), one); // The file does not exist yet.

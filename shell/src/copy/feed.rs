@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn where_the_last_write_wins_each_row_is_a_unit_with_a_later_time() {
+    async fn in_lww_tables_each_row_is_a_unit_with_a_later_timestamp() {
         let begin = Begin { time_us: 100, ..Begin::default() };
         let all = units_by(None, TEXT, &[], begin).await;
         let times = all.iter().map(|unit| match &unit.content {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rows_are_left_out_at_both_ends_and_where_they_are_settled() {
+    async fn skiprows_maxrows_and_settled_rows_are_skipped() {
         let given = [("SKIPROWS", "1"), ("MAXROWS", "5")];
         let begin = Begin { settled: [2].into(), ..Begin::default() };
         let some = units(TEXT, &given, begin).await;
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_is_gone_on_with_at_the_end_of_a_unit() {
+    async fn a_file_is_resumed_at_the_end_of_a_unit() {
         let all = units(TEXT, &[], Begin::default()).await;
         for place in 0..all.len() {
             let begin = Begin { spot: all[place].end, ..Begin::default() };

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn other_statements_are_none() {
+    fn other_statements_are_not_copy_commands() {
         for text in ["", "COPYING", "SELECT copy FROM t"] {
             assert_eq!(CopyCommand::parse(text), None, "{text}");
         }

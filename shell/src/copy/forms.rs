@@ -88,7 +88,7 @@ async fn encodings_delimiters_and_ends_of_lines_make_no_difference() {
 }
 
 #[tokio::test]
-async fn what_spreadsheets_add_is_passed_over() {
+async fn spreadsheet_artifacts_are_ignored() {
     let plain = file(',', "\r\n");
     let header = HEADER.join(",");
     for (form, text) in [
@@ -106,7 +106,7 @@ async fn what_spreadsheets_add_is_passed_over() {
 }
 
 #[tokio::test]
-async fn lines_above_the_header_are_left_out_where_that_is_said() {
+async fn lines_above_the_header_are_skipped_on_request() {
     let plain = file(',', "\n");
     for above in ["Prices of 2020\n", "Prices,,,,\n,,,,\n", "# one\n# two\n"] {
         let text = format!("{above}{plain}");
@@ -121,7 +121,7 @@ async fn lines_above_the_header_are_left_out_where_that_is_said() {
 }
 
 #[tokio::test]
-async fn numbers_times_and_words_are_read_as_the_country_writes_them() {
+async fn numbers_times_and_words_are_read_in_local_formats() {
     let german = "id;name;price;at;active\n1;x;1.234,50;31.12.2020 23:59;Ja\n";
     let with = " AND DELIMITER = ';' AND DECIMALSEP = ',' AND THOUSANDSSEP = '.' \
                 AND DATETIMEFORMAT = '%d.%m.%Y %H:%M' AND BOOLSTYLE = 'Ja, Nein'";
@@ -130,7 +130,7 @@ async fn numbers_times_and_words_are_read_as_the_country_writes_them() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_known_is_named() {
+async fn undetectable_formats_are_reported_with_their_cause() {
     let plain = file(',', "\n");
     let latin = encoding_rs::WINDOWS_1252.encode(&plain).0.into_owned();
     for (bytes, with, cause) in [

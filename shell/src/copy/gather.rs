@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_bounded() {
+    fn pending_units_are_bounded() {
         let mut gather = Batcher::new(2);
         for node in 0..2 * BATCHES_MAX as u64 {
             assert!(!gather.is_full());

@@ -138,7 +138,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_value_comes_back((kind, value) in strategy::typed()) {
+        fn every_value_round_trips((kind, value) in strategy::typed()) {
             let text = value.to_json().to_string();
             let json: Json = serde_json::from_str(&text).unwrap();
             let again = read(&kind, &json, &Dialect::default().booleans);

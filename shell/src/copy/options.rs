@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_option_is_told_which_there_are() {
+    fn an_unknown_option_lists_the_valid_ones() {
         let error = options(Direction::To, &[("TTL", "1")]).unwrap_err().to_string();
         assert!(
             error.starts_with("COPY TO has no option TTL; valid options are FORMAT, "),
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_the_error_file_needs_what_rows_mean() {
+    fn importing_the_error_file_repeats_the_options_that_affect_parsing() {
         let again = |given: &[(&str, &str)]| options(Direction::From, given).unwrap().again;
         assert_eq!(again(&[("HEADER", "true"), ("SKIPROWS", "2"), ("ENCODING", "cp1252")]), "");
         assert_eq!(
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_values_say_which_are_right() {
+    fn invalid_values_list_the_valid_ones() {
         for (name, value, error) in [
             ("HEADER", "maybe", "HEADER must be true or false, not 'maybe'"),
             ("DELIMITER", "||", "DELIMITER must be one ASCII character, not '||'"),
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_says_by_its_name_that_it_has_json() {
+    fn the_file_name_selects_the_json_format() {
         let of =
             |file: &str| Options::new(Direction::To, Some(Path::new(file)), vec![]).unwrap().format;
         assert_eq!(of("a.jsonl"), FileFormat::Jsonl);
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn standard_output_cannot_be_gone_on_with() {
+    fn standard_output_cannot_be_resumed() {
         let resume = vec![("RESUME".to_owned(), "true".to_owned())];
         let error = Options::new(Direction::To, None, resume).unwrap_err();
         assert_eq!(error, OptionError::Together { why: "RESUME needs a file" });

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_may_pass_is_tried_so_often_and_no_more() {
+    async fn transient_errors_are_retried_up_to_the_limit() {
         let mut asked = 0;
         let outcome: Result<(), _> = attempts(3)
             .of(|| {
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_pass_is_tried_once() {
+    async fn permanent_errors_are_not_retried() {
         let mut asked = 0;
         let outcome: Result<(), _> = attempts(3)
             .of(|| {

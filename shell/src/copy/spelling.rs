@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_as_their_country_writes_them() {
+    fn numbers_are_read_in_local_formats() {
         for (decimal, thousands, text, value) in [
             (",", ".", "1.234,50", "1234.50"),
             (",", ".", "-1.234.567", "-1234567"),
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_otherwise_is_refused_with_the_option_for_it() {
+    fn another_format_is_refused_and_the_option_for_it_is_named() {
         for (kind, text, option) in [
             ("timestamp", "31.12.2020", "; DATETIMEFORMAT"),
             ("date", "12/31/2020", "; DATETIMEFORMAT"),
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn formatted_values_round_trip() {
         let spelling = spelling("%d.%m.%Y %H:%M:%S.%f %z", ",", ".");
         let booleans = Dialect::default().booleans;
         for (kind, text, shown) in [

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_is_of_one_copy_and_goes_with_its_end() {
+    fn a_state_file_belongs_to_one_copy_and_is_removed_at_its_end() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("t.csv");
         let state = StateFile::beside(&file, "TO k.t".to_owned());

@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fewer_than_a_quorum_have_is_seen_by_asking_all() {
+    fn writes_below_quorum_are_read_at_all() {
         assert_eq!(seeing(Consistency::LocalQuorum), Consistency::LocalQuorum);
         for level in [Consistency::Any, Consistency::One, Consistency::Two, Consistency::LocalOne] {
             assert_eq!(seeing(level), Consistency::All);

@@ -199,7 +199,7 @@ mod tests {
     const LIST: [&str; 3] = ["keyspace_name", "type", "name"];
 
     #[test]
-    fn lists_of_tables_stand_below_their_keyspaces() {
+    fn tables_are_listed_below_their_keyspaces() {
         let tables =
             answer(&LIST, &[&["k", "table", "a"], &["k", "table", "b"], &["m", "table", "c"]]);
         let expected = "\nKeyspace k\n----------\na  b\n\nKeyspace m\n----------\nc\n\n";
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_told_line_by_line() {
+    fn a_cluster_is_described_line_by_line() {
         let names = ["cluster", "partitioner", "snitch"];
         let told = described(&answer(&names, &[&["c", "p", "s"]]), 3, false, 80);
         assert_eq!(told, "\nCluster: c\nPartitioner: p\nSnitch: s\n\n");

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_person_is_asked_once_a_page_of_rows() {
+    fn the_user_is_prompted_once_per_page_of_rows() {
         let mut pause: Option<Box<dyn Pause>> = Some(Box::new(Answers::default()));
         let size = PageSize { rows: 4.try_into().unwrap(), asks: true };
         let mut reader = Reader::default();

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_is_told_in_the_order_of_time() {
+    fn a_trace_is_shown_in_time_order() {
         let session = row(&[
             ("client", CqlType::Inet, Value::Inet("127.0.0.9".parse().unwrap())),
             ("coordinator", CqlType::Inet, Value::Inet("127.0.0.1".parse().unwrap())),

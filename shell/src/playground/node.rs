@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_told_everything_by_its_command_line() {
+    fn a_node_is_fully_configured_by_its_command_line() {
         let arguments = plan(2).arguments(1).join(" ");
         let expected = "serve --data-dir /play/node2/data --listen 127.0.0.2 \
                         --seed 127.0.0.1:7000 --set cluster.nodes_min=2 \

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ink_is_turned_off_behind_the_text() {
+    fn colour_is_reset_after_the_text() {
         assert_eq!(Ink::Number.painted("12", true), "\u{1b}[32m12\u{1b}[0m");
         assert_eq!(Ink::Number.painted("12", false), "12");
         assert_eq!(Ink::Plain.painted("x", true), "x");
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn values_have_the_ink_of_their_type() {
+    fn values_have_the_colour_of_their_type() {
         let ink = |value| Ink::of(&Cell::Value(value));
         assert_eq!(ink(Value::Int(1)), Ink::Number);
         assert_eq!(ink(Value::Text(String::new())), Ink::Text);

@@ -65,7 +65,7 @@ fn printed(format: Format, page: &Page) -> String {
 }
 
 #[test]
-fn a_table_is_aligned_and_numbers_stand_to_the_right() {
+fn a_table_is_aligned_with_numbers_on_the_right() {
     let page = page(vec![vec![number(1), text("one")], vec![number(22), Cell::Null]]);
     let expected = concat!("  k | name\n", "----+------\n", "  1 | one\n", " 22 | null\n");
     assert_eq!(printed(Format::Table, &page), expected);
@@ -117,7 +117,7 @@ fn csv_quotes_what_would_be_misread() {
 }
 
 #[test]
-fn values_cannot_command_the_terminal() {
+fn values_cannot_inject_terminal_escapes() {
     let page = page(vec![vec![number(1), text("\u{1b}[2J\n\u{9b}")]]);
     for format in [Format::Table, Format::Vertical] {
         let printed = printed(format, &page);
@@ -129,12 +129,12 @@ fn values_cannot_command_the_terminal() {
 }
 
 #[test]
-fn lines_and_tabs_of_a_statement_stay_and_nothing_else_that_a_terminal_obeys() {
+fn a_statement_keeps_newlines_and_tabs_but_no_other_control_characters() {
     assert_eq!(harmless_lines("a (\n\tb\u{1b}[2J\r\u{9b}"), "a (\n\tb\\u{1b}[2J\\r\\u{9b}");
 }
 
 #[test]
-fn later_pages_go_on_where_the_first_ended() {
+fn later_pages_continue_the_first() {
     let (one, two) =
         (page(vec![vec![number(1), text("a")]]), page(vec![vec![number(2), text("b")]]));
     let none = page(Vec::new());
@@ -154,7 +154,7 @@ fn later_pages_go_on_where_the_first_ended() {
 }
 
 #[test]
-fn no_rows_are_a_header_for_people_and_nothing_for_json() {
+fn an_empty_result_prints_a_header_in_a_table_and_nothing_in_json() {
     let none = page(Vec::new());
     assert_eq!(
         printed(Format::Table, &none),
@@ -172,7 +172,7 @@ fn on_screen(width: usize, expand: Expand, page: &Page) -> String {
 }
 
 #[test]
-fn a_table_fits_the_screen_or_turns_into_a_column_a_line() {
+fn a_table_fits_the_screen_or_switches_to_expanded_output() {
     let page = page(vec![vec![number(1), text("one two three four five six seven")]]);
     let wide = on_screen(80, Expand::Auto, &page);
     assert_eq!(wide.lines().count(), 3, "{wide}");
@@ -218,7 +218,7 @@ fn colours_change_nothing_but_colours() {
 }
 
 #[test]
-fn siblings_tell_when_and_where_they_were_written() {
+fn siblings_show_when_and_where_they_were_written() {
     let mut page = with_siblings();
     let sibling = page.lines[0].sibling.as_mut().unwrap();
     sibling.written_us = Some(1_700_000_000_123_456);

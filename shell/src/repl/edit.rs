@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_changed_comes_back_and_what_was_not_does_not() {
+    fn only_edited_text_is_returned() {
         assert_eq!(edit_with("sed -i s/1/2/", "SELECT 1;\n").unwrap().unwrap(), "SELECT 2;\n");
         assert_eq!(edit_with("true", "SELECT 1;\n").unwrap(), None);
     }

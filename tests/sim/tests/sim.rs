@@ -52,7 +52,7 @@ fn seeds_wanted() -> Result<u64> {
 }
 
 #[test]
-fn promises_outlive_all_that_goes_wrong() -> Result<()> {
+fn guarantees_hold_under_all_faults() -> Result<()> {
     let outcome = sim(&["--seeds", &format!("1-{}", seeds_wanted()?)])?;
     ensure!(outcome.is_good, "{}", outcome.text);
     eprintln!("{}", outcome.last());

@@ -38,7 +38,7 @@ fn one(guarantee: Guarantee, session: usize, missing: &str) -> Vec<(Guarantee, u
 }
 
 #[test]
-fn a_session_that_sees_all_before_it_is_content() {
+fn a_session_that_sees_all_earlier_writes_has_no_violations() {
     let told = HistoryBuilder::default()
         .writes(1, "a", &[])
         .reads(1, &["a"])
@@ -59,21 +59,21 @@ fn a_read_without_the_sessions_own_write_is_found() {
 }
 
 #[test]
-fn a_value_that_was_replaced_by_one_that_lives_is_held() {
+fn a_value_replaced_by_a_live_one_counts_as_seen() {
     let told =
         HistoryBuilder::default().writes(1, "a", &[]).writes(2, "b", &["a"]).writes(3, "c", &["b"]);
     assert_eq!(told.reads(1, &["c"]).broken(), []);
 }
 
 #[test]
-fn a_read_that_goes_back_is_found() {
+fn a_non_monotonic_read_is_found() {
     let told =
         HistoryBuilder::default().writes(1, "a", &[]).writes(2, "b", &["a"]).reads(3, &["b"]);
     assert_eq!(told.reads(3, &["a"]).broken(), one(MonotonicReads, 3, "b"));
 }
 
 #[test]
-fn a_read_is_owed_what_was_known_when_it_began() {
+fn a_read_must_include_only_what_was_known_when_it_began() {
     let mut told = HistoryBuilder::default().writes(1, "a", &[]);
     let begun = told.0.begin_read(1);
     told = told.writes(1, "b", &["a"]);
@@ -95,7 +95,7 @@ fn a_write_that_is_seen_without_what_its_session_had_read_is_found() {
 }
 
 #[test]
-fn an_unknown_write_is_owed_to_nobody_but_brings_what_it_follows() {
+fn an_unacknowledged_write_is_optional_but_implies_its_predecessors() {
     let told = HistoryBuilder::default().writes(1, "a", &[]).tries(1, "u", &["a"]);
     assert_eq!(told.reads(1, &["a"]).broken(), []);
     let told = HistoryBuilder::default().writes(1, "a", &[]).tries(1, "u", &[]);
@@ -104,7 +104,7 @@ fn an_unknown_write_is_owed_to_nobody_but_brings_what_it_follows() {
 
 #[test]
 #[should_panic(expected = "nobody wrote x")]
-fn a_value_that_nobody_wrote_ends_the_check() {
+fn an_unwritten_value_ends_the_check() {
     let _ = HistoryBuilder::default().reads(1, &["x"]);
 }
 
@@ -115,7 +115,7 @@ fn a_value_is_written_once() {
 }
 
 #[test]
-fn many_values_are_told_apart() {
+fn many_values_are_distinguished() {
     let mut told = HistoryBuilder::default();
     let names: Vec<_> = (0..200).map(|at| format!("{at}")).collect();
     for name in &names {

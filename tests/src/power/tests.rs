@@ -81,7 +81,7 @@ fn a_directory_of_files_is_made_listed_renamed_and_removed() {
 }
 
 #[test]
-fn whoever_writes_when_the_power_goes_is_not_answered_until_it_is_dead() {
+fn a_writer_blocks_during_a_power_cut_until_it_is_killed() {
     let (_directory, mut disk) = disk();
     let place = disk.place.clone();
     let file = File::create(place.join("f")).unwrap();
@@ -110,7 +110,7 @@ fn whoever_writes_when_the_power_goes_is_not_answered_until_it_is_dead() {
 }
 
 #[test]
-fn syncs_fail_once_they_are_told_to_until_the_power_is_back() {
+fn injected_sync_failures_last_until_the_power_returns() {
     let (_directory, mut disk) = disk();
     let place = disk.place.clone();
     disk.fail_syncs_after(2);

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_was_written_is_a_twin_and_what_nobody_wrote_a_phantom() {
+    fn extra_copies_are_duplicates_and_unwritten_values_are_phantoms() {
         assert_eq!(wrong(&[Acknowledged, Refused], &["x", "x"]), ["twin x"]);
         assert_eq!(wrong(&[Refused], &["x"]), ["phantom x"]);
         assert_eq!(wrong(&[], &["y", "y"]), ["phantom y"]);

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_write_is_told_from_one_that_nobody_wrote() {
+    fn a_lost_write_is_distinguished_from_a_phantom() {
         let row = row(&[(1, Some("a"), Acknowledged), (2, Some("b"), Acknowledged)]);
         assert!(matches!(row.check_settled(Some("a")), Some(Violation::Lost(_))));
         assert!(matches!(row.check(row.owed(), Some("a")), Some(Violation::Stale(_))));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_where_nothing_was_promised_shows_no_removal() {
+    fn an_empty_read_before_any_guaranteed_write_does_not_imply_a_delete() {
         let mut row = row(&[(5, None, Open)]);
         row.remember(None, None);
         row.end(5, Refused);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_monotonic_read_has_shown_is_promised() {
+    fn a_value_seen_by_a_monotonic_read_is_guaranteed() {
         let mut row = row(&[(1, Some("a"), Acknowledged), (2, None, Open), (3, Some("c"), Open)]);
         row.remember(row.owed(), None);
         assert_eq!(row.owed(), Some(2));

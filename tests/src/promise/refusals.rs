@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_level_needs_follows_from_the_replicas() {
+    fn required_counts_follow_from_the_replicas() {
         let asked = |level, counts| {
             let refusal = refusal(UNAVAILABLE, "", Some(counts));
             objection(RequestKind::Write, level, 1, &refusal).is_none()
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_never_ends_as_a_write_does_and_nobody_sees_an_inner_error() {
+    fn errors_must_match_the_request_kind_and_never_be_internal() {
         assert!(!is_allowed(RequestKind::Read, WRITE_TIMEOUT, Some((1, 2))));
         assert!(!is_allowed(RequestKind::Write, READ_TIMEOUT, Some((1, 2))));
         assert!(!is_allowed(RequestKind::Write, 0x0000, None));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_whether_the_write_may_live_on() {
+    fn an_error_says_whether_the_write_may_have_been_applied() {
         let of = |code| fate(&Reply::Refused(refusal(code, "", None)));
         for code in [UNAVAILABLE, OVERLOADED, BOOTSTRAPPING, INVALID] {
             assert_eq!(of(code), WriteOutcome::Refused);

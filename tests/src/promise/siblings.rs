@@ -184,7 +184,7 @@ mod tests {
     const OPEN: Case<'_> = ("open", &["a"], Open);
 
     #[test]
-    fn what_is_found_or_covered_by_what_is_found_is_kept() {
+    fn writes_that_are_found_or_covered_by_a_found_write_are_not_lost() {
         assert!(wrong(&[A], &["a"]).is_empty());
         assert!(wrong(&[A, OPEN], &["a"]).is_empty());
         assert!(wrong(&[A, OPEN], &["open"]).is_empty());
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_has_not_removed_all_that_it_covers_has_not_happened() {
+    fn a_partly_effective_removal_counts_as_not_applied() {
         let both = ("-r", ["a", "c"].as_slice(), Open);
         let c = ("c", [].as_slice(), Acknowledged);
         assert!(wrong(&[A, c, both], &[]).is_empty());
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_write_that_is_nowhere_is_lost() {
+    fn a_missing_acknowledged_write_is_lost() {
         assert_eq!(wrong(&[A], &[]), ["lost a"]);
         assert_eq!(wrong(&[A, OPEN], &[]), ["lost a"], "its replacement is nowhere either");
         assert_eq!(wrong(&[A, B], &[]), ["lost a", "lost b"]);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_promised_or_a_found_write_covers_may_not_rise_again() {
+    fn writes_covered_by_a_guaranteed_or_found_write_must_not_reappear() {
         assert_eq!(wrong(&[A, B], &["a", "b"]), ["risen again a, which b covers"]);
         assert_eq!(wrong(&[A, OPEN], &["a", "open"]), ["risen again a, which open covers"]);
         let removal = ("-r", ["a"].as_slice(), Acknowledged);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_wrote_a_phantom_and_twins_are_one_too_many() {
+    fn phantoms_and_duplicates_are_reported() {
         assert_eq!(wrong(&[], &["x"]), ["phantom x"]);
         assert_eq!(wrong(&[("x", &[], Refused)], &["x"]), ["phantom x"]);
         assert_eq!(wrong(&[("-r", &[], Acknowledged)], &["-r"]), ["phantom -r"]);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_owes_only_what_was_promised_when_it_began() {
+    fn a_read_must_include_only_what_was_guaranteed_when_it_began() {
         let mut row = row(&[A, ("b", &["a"], Open)]);
         let owed = row.owed();
         row.end("b", Acknowledged);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_monotonic_read_has_shown_is_promised_and_what_was_gone_stays_gone() {
+    fn a_monotonic_read_makes_its_values_and_removals_guaranteed() {
         let mut row = row(&[A, OPEN]);
         let owed = row.owed();
         row.remember(&owed, &names(&["open"]));

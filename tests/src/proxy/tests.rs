@@ -171,7 +171,7 @@ fn a_reset_ends_the_connections_that_one_node_dialled() {
 }
 
 #[test]
-fn a_mute_node_hears_and_is_not_heard() {
+fn a_muted_node_receives_but_cannot_send() {
     let pair = Pair::start();
     let mut socket = pair.dial();
     assert_eq!(ask(&mut socket, 1), Some(2));
@@ -194,7 +194,7 @@ fn a_half_open_link_accepts_and_never_answers() {
 }
 
 #[test]
-fn corruption_flips_about_as_many_bits_as_it_is_told() {
+fn corruption_flips_about_the_configured_number_of_bits() {
     let pair = Pair::start();
     let mut socket = pair.dial();
     pair.links.set(0, 1, &Condition::corrupting(1_000));
@@ -211,7 +211,7 @@ fn corruption_flips_about_as_many_bits_as_it_is_told() {
 }
 
 #[test]
-fn strangers_are_let_through() {
+fn connections_from_non_nodes_pass_through() {
     let pair = Pair::start();
     pair.links.set_all(&Condition::cut());
     let mut socket = StdStream::connect((pair.network.address(1), INTERNODE_PORT)).unwrap();

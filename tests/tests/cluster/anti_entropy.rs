@@ -133,7 +133,7 @@ fn wait_equal(cluster: &Cluster) -> Result<()> {
 }
 
 #[test]
-fn one_round_mends_exactly_what_is_missing_and_the_next_finds_nothing() -> Result<()> {
+fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Result<()> {
     let rows = row_count();
     let builder = Cluster::builder("anti-entropy").set(NEVER).set(FORGETS);
     let cluster = builder.listed(&["testing.forgets"]).start()?;
@@ -177,7 +177,7 @@ fn one_round_mends_exactly_what_is_missing_and_the_next_finds_nothing() -> Resul
 }
 
 #[test]
-fn rows_that_vanish_come_back_by_themselves_when_the_disk_is_read_again() -> Result<()> {
+fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
     let builder = Cluster::builder("scrub").set("repair.interval=1s").set(FORGETS);
     let cluster = builder.set("repair.scrub_interval=4s").listed(&["testing.forgets"]).start()?;
     define(&cluster)?;
@@ -231,7 +231,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
 }
 
 #[test]
-fn a_node_whose_data_went_back_is_filled_behind_its_fence() -> Result<()> {
+fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> {
     let builder = Cluster::builder("went-back").seeds(1).set(NEVER);
     let mut cluster = builder.listed(&[log::PEER_LOSS, &[log::ROLLED_BACK]].concat()).start()?;
     define(&cluster)?;

@@ -273,7 +273,7 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
 
 /// Rows return to the stores that stamped them, which must not reuse the dots of those rows.
 #[test]
-fn a_table_that_comes_back_to_its_own_cluster_keeps_all_that_is_written_to_it() -> Result<()> {
+fn a_table_restored_into_its_own_cluster_keeps_all_writes() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("own");
     let name = folder.to_str().context("the path is not UTF-8")?;
@@ -317,7 +317,7 @@ fn a_table_that_comes_back_to_its_own_cluster_keeps_all_that_is_written_to_it() 
 }
 
 #[test]
-fn tables_come_back_with_their_types_into_any_keyspace() -> Result<()> {
+fn tables_are_restored_with_their_types_into_any_keyspace() -> Result<()> {
     const COPIES: &str = "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("typed");
@@ -389,7 +389,7 @@ fn fill_disk(path: &Path) -> Result<()> {
 }
 
 #[test]
-fn a_backup_on_a_full_disk_says_where_and_leaves_nothing_that_passes_for_whole() -> Result<()> {
+fn a_backup_on_a_full_disk_names_the_location_and_does_not_look_complete() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("full");
     let name = folder.to_str().context("the path is not UTF-8")?;
@@ -437,7 +437,7 @@ fn count_of(shown: &str, table: &str) -> Result<usize> {
 }
 
 #[test]
-fn a_backup_that_is_made_while_nodes_join_has_every_row_or_passes_for_none() -> Result<()> {
+fn a_backup_during_joins_has_every_row_or_does_not_look_complete() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let builder = Cluster::builder("backup-joins").nodes(5).set("cluster.nodes_min=3");
     let mut cluster = builder.set("moves.settle=1s").build()?;
@@ -483,8 +483,7 @@ fn a_backup_that_is_made_while_nodes_join_has_every_row_or_passes_for_none() -> 
 }
 
 #[test]
-fn a_restore_brings_back_what_was_purged_since_and_takes_nothing_away_that_is_newer() -> Result<()>
-{
+fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
     const TABLES: [&str; 2] = ["keeps", "latest"];
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("older");

@@ -39,7 +39,7 @@ struct Cart {
 }
 
 #[test]
-fn no_item_is_lost_and_none_comes_back_while_nodes_are_killed_and_cut_off() -> Result<()> {
+fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Result<()> {
     let time = wait::duration_of("CART_S", TIME)?;
     let mut chance = TestRng::asked_for("CART_SEED", "the cart")?;
     let builder = Cluster::builder("cart").nodes(NODES).behind_proxies().listed(log::PEER_LOSS);

@@ -342,7 +342,7 @@ impl Replicas {
 }
 
 #[test]
-fn the_python_driver_does_all_of_it_too() -> Result<()> {
+fn the_python_driver_passes_the_same_checks() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let cluster = five_nodes("python")?;
     let nodes: Vec<_> = cluster.addresses().iter().map(ToString::to_string).collect();

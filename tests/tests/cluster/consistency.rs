@@ -65,7 +65,7 @@ fn assert_unavailable(
 }
 
 #[test]
-fn with_one_of_three_dead_quorum_works_and_all_is_unavailable() -> Result<()> {
+fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
     let mut cluster = three_nodes("one-dead")?;
     cluster.node(2).kill()?;
     wait_alive(&cluster, 2)?;
@@ -87,7 +87,7 @@ fn with_one_of_three_dead_quorum_works_and_all_is_unavailable() -> Result<()> {
 }
 
 #[test]
-fn with_two_of_three_dead_quorum_is_unavailable_and_one_works() -> Result<()> {
+fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
     let mut cluster = three_nodes("two-dead")?;
     let mut client = cluster.node(0).client()?;
     write(&mut client, 1, Consistency::All)?;
@@ -103,7 +103,7 @@ fn with_two_of_three_dead_quorum_is_unavailable_and_one_works() -> Result<()> {
 
 /// Any two replicas return a write that two acknowledged, whichever node is down.
 #[test]
-fn quorum_reads_see_quorum_writes_through_every_coordinator_whoever_is_away() -> Result<()> {
+fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down() -> Result<()> {
     const ROWS: i32 = 200;
     let mut cluster = three_nodes("overlap")?;
     cluster.node(2).kill()?;

@@ -85,7 +85,7 @@ CREATE TABLE \"Net\".people (town int, name text, home address, work frozen<addr
 ";
 
 #[test]
-fn cqlsh_describes_everything_and_what_it_describes_makes_the_same_again() -> Result<()> {
+fn cqlsh_describes_everything_and_its_output_recreates_the_schema() -> Result<()> {
     let (cluster, cqlsh) = three_nodes("describe")?;
     let node = cluster.addresses()[0];
     let shown = cqlsh.run(node, "SHOW VERSION\nSHOW HOST")?;

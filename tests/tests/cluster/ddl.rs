@@ -162,7 +162,7 @@ fn assert_one_schema(cluster: &Cluster, ledgers: &[Ledger]) -> Result<()> {
 }
 
 #[test]
-fn without_a_majority_of_seeds_data_is_served_and_the_schema_stands_still() -> Result<()> {
+fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> Result<()> {
     let mut cluster = Cluster::builder("minority").listed(log::PEER_LOSS).start()?;
     cluster.define(&[KEYSPACE, "CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(1).kill()?;

@@ -52,7 +52,7 @@ fn create_keyspace(name: &str) -> String {
 
 /// A client that receives a table's event can use the table on that node at once.
 #[test]
-fn a_change_of_the_schema_is_told_on_every_node_and_only_when_it_holds_there() -> Result<()> {
+fn every_node_sends_a_schema_event_only_after_applying_the_change() -> Result<()> {
     let cluster = Cluster::builder("events-schema").start()?;
     let mut listeners = listeners(&cluster, &["SCHEMA_CHANGE"])?;
     let mut client = cluster.nodes()[0].client()?;
@@ -77,7 +77,7 @@ fn a_change_of_the_schema_is_told_on_every_node_and_only_when_it_holds_there() -
 }
 
 #[test]
-fn a_node_is_told_as_new_and_whenever_it_goes_down_or_serves_again() -> Result<()> {
+fn events_announce_when_a_node_joins_goes_down_or_comes_up() -> Result<()> {
     let builder = Cluster::builder("events-nodes").seeds(1).set("cluster.nodes_min=2");
     let mut cluster = builder.listed(log::PEER_LOSS).build()?;
     (0..2).try_for_each(|node| cluster.node(node).start())?;

@@ -135,7 +135,7 @@ fn a_node_that_leaves_answers_its_own_clients_or_closes_their_connections() -> R
 
 /// With `node.leave_on_stop`, SIGTERM decommissions a node, and it restarts as a new node.
 #[test]
-fn a_node_that_comes_and_goes_leaves_on_sigterm_or_says_why_it_cannot() -> Result<()> {
+fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> {
     const STAYS: &str = "stopping without leaving the cluster";
     let builder = Cluster::builder("comes-and-goes").nodes(4).listed(log::PEER_LOSS);
     let builder = builder.set("moves.settle=1s").listed(&[STAYS]);
@@ -246,7 +246,7 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
 /// An isolated node looks the same as a crashed one. It must acknowledge no QUORUM write while
 /// isolated, and must exit when it reconnects.
 #[test]
-fn a_live_node_that_is_removed_as_lost_ends_and_comes_back_only_as_a_new_one() -> Result<()> {
+fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<()> {
     const REMOVED: &str = "this node was removed from the cluster as lost";
     const NO_MEMBER: &str = "start with an empty one";
     let builder = Cluster::builder("falsely-lost").nodes(4).behind_proxies();

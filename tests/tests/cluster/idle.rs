@@ -73,7 +73,7 @@ fn idle_clients_do_not_keep_a_node_from_stopping() -> Result<()> {
 }
 
 #[test]
-fn a_second_process_on_a_data_directory_is_told_who_holds_it() -> Result<()> {
+fn a_second_process_on_a_data_directory_reports_the_lock_holder() -> Result<()> {
     let mut cluster = Cluster::builder("held").nodes(1).seeds(0).start()?;
     let node = cluster.node(0);
     let mut second = Command::new(place::binary()?);

@@ -41,7 +41,7 @@ async fn columns(session: &Session, all: &PreparedStatement) -> Result<(Vec<Stri
 }
 
 #[tokio::test]
-async fn the_scylla_driver_reads_the_columns_that_there_are() -> Result<()> {
+async fn the_scylla_driver_sees_the_current_columns_after_schema_changes() -> Result<()> {
     let cluster = Cluster::builder("prepared").start()?;
     let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
     let session = SessionBuilder::new().known_node(contact).build().await?;
@@ -83,7 +83,7 @@ async fn the_scylla_driver_reads_the_columns_that_there_are() -> Result<()> {
 }
 
 #[test]
-fn the_python_driver_does_so_too() -> Result<()> {
+fn the_python_driver_sees_the_current_columns_after_schema_changes() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let cluster = Cluster::builder("prepared-python").start()?;
     cluster.define(&[KEYSPACE])?;

@@ -123,7 +123,7 @@ fn fill_by_batches(client: &mut Client, table: &str, batches: i32, rows: i32) ->
 }
 
 #[test]
-fn of_a_million_rows_a_write_touches_one_and_a_search_comes_in_pages() -> Result<()> {
+fn among_a_million_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
     let cluster = one_node("million")?;
     cluster.define(&["CREATE TABLE app.cells (p int, c int, v int, PRIMARY KEY (p, c)) \
                       WITH conflict = 'lww'"])?;
@@ -188,7 +188,7 @@ fn pages_may_be_asked_of_any_node_in_turn() -> Result<()> {
 }
 
 #[test]
-fn a_paging_state_is_good_after_a_restart_and_for_nothing_but_its_statement() -> Result<()> {
+fn a_paging_state_survives_a_restart_and_is_valid_only_for_its_statement() -> Result<()> {
     let mut cluster = three_nodes("restart")?;
     let mut first = Vec::new();
     for text in STATEMENTS {

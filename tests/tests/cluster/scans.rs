@@ -202,7 +202,7 @@ fn wait_alive(cluster: &Cluster) -> Result<()> {
 }
 
 #[test]
-fn scans_with_a_stale_and_a_dead_replica_are_what_the_model_says() -> Result<()> {
+fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
     let mut chance = TestRng::new("the scans");
     let mut cluster = Cluster::builder("scans").listed(log::PEER_LOSS).start()?;
     let mut tables = [Table::new("app.versions", true), Table::new("app.cells", false)];

@@ -72,7 +72,7 @@ fn script_in(path: &Path) -> Result<String> {
 }
 
 #[test]
-fn scripts_answer_what_they_say() -> Result<()> {
+fn scripts_return_their_expected_results() -> Result<()> {
     let cluster = Cluster::builder("sql").nodes(1).seeds(0).start()?;
     let mut wrong = Vec::new();
     let mut scripts = scripts_in(&folder())?;
@@ -114,7 +114,7 @@ fn replies(cluster: &Cluster, script: &Path, steps: &[Step], kind: Kind) -> Resu
 }
 
 #[test]
-fn the_language_is_that_of_the_scripts_on_both_kinds_of_tables() -> Result<()> {
+fn language_scripts_pass_on_both_kinds_of_tables() -> Result<()> {
     let cluster = Cluster::builder("language").nodes(1).seeds(0).start()?;
     let mut wrong = Vec::new();
     let writes = std::env::var_os("SQL_ANSWERS").is_some_and(|what| what == "write");

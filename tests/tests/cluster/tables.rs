@@ -27,7 +27,7 @@ fn clients(cluster: &Cluster) -> Result<Vec<Client>> {
 }
 
 #[test]
-fn what_a_dropped_column_held_is_never_shown_again() -> Result<()> {
+fn data_of_a_dropped_column_is_never_shown_again() -> Result<()> {
     let cluster = three_nodes("dropped")?;
     let mut clients = clients(&cluster)?;
     clients[0].run("INSERT INTO app.t (k, v) VALUES (1, 'old')")?;
@@ -162,7 +162,7 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
 /// A paused node misses the change, resumes with old metadata, and gets a request at once.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "one client blocks while the others continue")]
-fn truncate_waits_for_a_node_that_sleeps() -> Result<()> {
+fn truncate_waits_for_a_paused_node() -> Result<()> {
     let mut cluster = three_nodes("truncate-sleeper")?;
     let mut sleeper = cluster.node(2).client()?;
     let mut awake = cluster.node(0).client()?;
@@ -198,7 +198,7 @@ struct Written {
 /// Clients write through all nodes during repeated truncates. Writes acknowledged before the last
 /// TRUNCATE began must be gone, and writes begun after it returned must be present.
 #[test]
-fn writes_that_race_truncates_are_gone_or_there() -> Result<()> {
+fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<()> {
     let cluster = three_nodes("truncate-race")?;
     let nodes = cluster.addresses();
     let stop = AtomicBool::new(false);

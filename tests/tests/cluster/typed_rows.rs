@@ -53,7 +53,7 @@ fn person(name: &str, tag: &str, age: i32) -> Person {
 }
 
 #[tokio::test]
-async fn siblings_are_read_as_values_and_replaced_by_who_has_seen_them() -> Result<()> {
+async fn siblings_are_read_as_values_and_replaced_by_a_write_with_their_context() -> Result<()> {
     let (cluster, session) = connected("driver-rows").await?;
     let alice = session.table("people").key(("alice",));
     let nobody = alice.read::<Person>().await?;
@@ -80,7 +80,7 @@ async fn siblings_are_read_as_values_and_replaced_by_who_has_seen_them() -> Resu
 }
 
 #[tokio::test]
-async fn what_a_type_does_not_name_stays_as_it_is() -> Result<()> {
+async fn columns_that_a_type_omits_are_unchanged() -> Result<()> {
     let (cluster, session) = connected("driver-parts").await?;
     let alice = session.table("app.people").key(("alice",));
     alice.write(&person("Alice", "a", 30), &Context::nothing()).await?;
@@ -117,7 +117,7 @@ async fn what_a_type_does_not_name_stays_as_it_is() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_is_told_before_anything_is_sent() -> Result<()> {
+async fn mismatches_are_reported_before_anything_is_sent() -> Result<()> {
     let (cluster, session) = connected("driver-misfits").await?;
     let none = session.table("nowhere").key((1,)).read::<Note>().await.unwrap_err();
     assert_eq!(none, TableError::NoTable { table: "app.nowhere".to_owned() });
@@ -174,7 +174,7 @@ async fn an_update_that_races_loses_nothing() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_causal_session_writes_over_its_newest_state_only_and_can_be_handed_on() -> Result<()> {
+async fn a_causal_session_refuses_outdated_contexts_and_can_be_transferred() -> Result<()> {
     let (cluster, session) = connected("driver-causal").await?;
     let first = CausalSession::new(Arc::clone(&session));
     let notes = first.table("days").at(Consistency::One);

@@ -28,7 +28,7 @@ fn exists(path: &str) -> bool {
 }
 
 #[test]
-fn paths_of_the_map_exist() {
+fn paths_in_the_architecture_doc_exist() {
     let map = Source::read("ARCHITECTURE.md".as_ref());
     let missing: Vec<_> = paths(&map.text).into_iter().filter(|path| !exists(path)).collect();
     assert_none(

@@ -63,7 +63,7 @@ fn parts_of_the_planner_import_one_way() {
 }
 
 #[test]
-fn a_circle_is_found_and_what_stands_beside_it_is_not() {
+fn only_the_members_of_an_import_cycle_are_reported() {
     let of = |wanted: &[&str]| wanted.iter().map(|it| (*it).to_owned()).collect();
     let ground = ("a".to_owned(), of(&[]));
     let circle = [("b".to_owned(), of(&["a", "c"])), ("c".to_owned(), of(&["b"]))];

@@ -108,7 +108,7 @@ fn imports_inside_the_server_run_one_way() {
 }
 
 #[test]
-fn only_those_who_speak_with_people_plan() {
+fn only_client_facing_modules_use_the_planner() {
     const PLANNERS: &[&str] = &["admin", "config", "front", "node"];
     let plans = |source: &Source| {
         let names =
@@ -121,7 +121,7 @@ fn only_those_who_speak_with_people_plan() {
 }
 
 #[test]
-fn every_file_of_the_server_is_in_a_room() {
+fn every_file_of_the_server_is_in_a_known_module() {
     let known = |room: &str| {
         let is_room = ROOMS.iter().any(|(name, _)| *name == room);
         is_room || BASE.contains(&room) || WIRING.contains(&room)
@@ -132,7 +132,7 @@ fn every_file_of_the_server_is_in_a_room() {
 }
 
 #[test]
-fn a_room_stands_above_all_that_it_imports() {
+fn a_module_is_listed_above_all_that_it_imports() {
     let place = |room: &str| ROOMS.iter().position(|(name, _)| *name == room);
     for (at, (room, imports)) in ROOMS.iter().enumerate() {
         for import in *imports {

@@ -31,7 +31,7 @@ fn int(bytes: &[u8; 4]) -> Sent<'_> {
 }
 
 #[test]
-fn markers_may_stand_at_any_depth_and_say_where() {
+fn nested_markers_are_named_by_their_position() {
     let kind = "map<text, frozen<tuple<int, frozen<list<int>>, text>>>";
     let text = "{?: (?, [1, ?], null), 'a': (2, [], ?)}";
     let (_, specs) = expression(text, kind).unwrap();
@@ -75,7 +75,7 @@ fn a_collection_without_elements_is_null_unless_it_is_frozen() {
 }
 
 #[test]
-fn casts_say_the_type_that_a_term_has_anyway() {
+fn a_type_hint_must_match_the_expected_type() {
     let seven = 7_i32.to_be_bytes();
     assert_eq!(worth("(int) ?", "int", &[int(&seven)]).unwrap().as_deref(), Some("7"));
     let tuple = worth("(tuple<int, text>) (1, 'a')", "tuple<int, text>", &[]).unwrap();
@@ -86,7 +86,7 @@ fn casts_say_the_type_that_a_term_has_anyway() {
 }
 
 #[test]
-fn what_comes_with_the_request_is_put_into_order() {
+fn bound_sets_are_sorted_and_validated() {
     let bytes = [&2_i32.to_be_bytes()[..], b"\0\0\0\x01\x02\0\0\0\x01\x01"].concat();
     let sent = [Sent::Bytes(&bytes)];
     let shown = worth("?", "frozen<set<tinyint>>", &sent).unwrap();

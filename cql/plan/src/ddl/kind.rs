@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_frozen_is_said() {
+    fn implicitly_frozen_types_are_shown_as_frozen() {
         for (written, meant) in [
             ("decimal", "decimal"),
             ("list<int>", "list<int>"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_column_can_hold_is_refused_by_name() {
+    fn unsupported_column_types_are_refused_by_name() {
         let deep = format!("{}int{}", "tuple<".repeat(30), ">".repeat(30));
         for (written, refusal) in [
             ("counter", "type counter is not supported yet"),

@@ -35,7 +35,7 @@ fn strategy(replication: &str) -> Strategy {
 }
 
 #[test]
-fn columns_stand_in_the_order_of_the_key_and_then_by_name() {
+fn columns_are_ordered_by_key_position_and_then_by_name() {
     let found = spec(
         "CREATE TABLE x (z text, b int, a uuid, c timestamp, d boolean, y blob, \
          PRIMARY KEY ((b, a), d, c)) WITH CLUSTERING ORDER BY (d DESC, c ASC) AND comment = 'hi'",
@@ -56,7 +56,7 @@ fn columns_stand_in_the_order_of_the_key_and_then_by_name() {
 }
 
 #[test]
-fn a_key_is_named_in_all_of_its_forms() {
+fn every_primary_key_syntax_is_accepted() {
     let kinds = |text: &str| {
         let kinds = spec(text).columns.into_iter().map(|(name, kind, _)| (name, kind));
         kinds.filter(|(_, kind)| *kind != ColumnKind::Regular).map(|(name, _)| name).collect()
@@ -96,7 +96,7 @@ fn options_of_storage_are_kept_and_change_nothing_else() {
 }
 
 #[test]
-fn more_copies_than_nodes_are_warned_of() {
+fn a_replication_factor_above_the_node_count_warns() {
     let warnings = |verb: &str, copies: u8| {
         let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {copies}}}");
         change(&Fixture::new(), &format!("{verb} WITH replication = {replication}")).warnings
@@ -355,7 +355,7 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
 ];
 
 #[test]
-fn each_refusal_has_its_code_and_a_telling_phrase() {
+fn each_error_has_its_code_and_message() {
     let fixture = Fixture::new();
     let mut wrong = Vec::new();
     for (text, code, phrase) in CASES {
@@ -393,7 +393,7 @@ fn a_table_names_its_conflict_mode_or_inherits_the_keyspace_s_or_the_server_s() 
 }
 
 #[test]
-fn a_table_has_at_most_so_many_columns() {
+fn the_column_count_of_a_table_is_limited() {
     let fixture = Fixture::new();
     let columns: Vec<_> = (0..5_000).map(|n| format!("c{n} int")).collect();
     let wide = format!("CREATE TABLE x ({}, PRIMARY KEY (c0))", columns.join(", "));

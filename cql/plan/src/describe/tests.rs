@@ -34,7 +34,7 @@ fn create_of(fixture: &Fixture, text: &str) -> String {
 }
 
 #[test]
-fn a_table_is_shown_with_all_that_means_something() {
+fn describe_table_shows_all_effective_options() {
     let fixture = Fixture::new();
     assert_eq!(
         create_of(&fixture, "DESC TABLE app.lines;"),
@@ -79,7 +79,7 @@ fn the_cluster_is_shown_with_its_ranges_where_a_keyspace_is_used() {
 }
 
 #[test]
-fn what_is_not_there_is_said_in_cassandras_words() {
+fn missing_objects_are_reported_with_cassandras_messages() {
     let fixture = Fixture::new();
     let refusal = |keyspace, text: &str| ask_in(&fixture, keyspace, text).unwrap_err().to_string();
     for (keyspace, text, wanted) in [
@@ -116,7 +116,7 @@ fn a_name_alone_is_a_keyspace_first_and_then_a_table() {
 }
 
 #[test]
-fn a_whole_schema_is_a_script_that_makes_it_again() {
+fn describe_schema_recreates_the_schema() {
     let mut fixture = Fixture::new();
     fixture.define(
         "CREATE KEYSPACE \"Net\" WITH replication = \
@@ -218,7 +218,7 @@ fn table() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn a_described_table_is_made_again_as_it_was(text in table()) {
+    fn describe_table_recreates_the_table(text in table()) {
         let mut fixture = Fixture::new();
         fixture.define(&text);
         let made = numberless(fixture.snapshot.table("app", "New").unwrap());

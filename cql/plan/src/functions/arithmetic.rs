@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn results_are_cassandras() {
+    fn results_match_cassandra() {
         for (left, operator, right, wanted) in [
             (("int", "7"), "+", ("bigint", "10"), "bigint 17"),
             (("int", "7"), "+", ("tinyint", "3"), "int 10"),
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_result_says_why() {
+    fn undefined_operations_report_the_cause() {
         for (left, operator, right, refusal) in [
             (("int", "1"), "/", ("int", "0"), "the operation 'int / int' failed: division by zero"),
             (
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn signs_change() {
+    fn negation_flips_the_sign_or_reports_overflow() {
         for (kind, number, wanted) in [
             ("int", "7", Ok("-7")),
             ("double", "0.0", Ok("-0.0")),

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn casts_are_javas() {
+    fn casts_match_java() {
         for (from, literal, to, wanted) in [
             ("bigint", "4294967303", "int", "7"),
             ("int", "300", "tinyint", "44"),
@@ -219,7 +219,7 @@ mod tests {
     const ID: &str = "b4df44b1-a838-11ee-8d52-0242ac120002";
 
     #[test]
-    fn what_no_type_could_hold_is_refused() {
+    fn unrepresentable_values_are_refused() {
         assert!(as_text("double", "Infinity", "varint").is_err());
         assert!(as_text("double", "NaN", "decimal").is_err());
         assert!(as_text("decimal", "1e2000000000", "varint").is_err());

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn collections_are_taken_apart_and_counted() {
+    fn collection_elements_are_selected_and_counted() {
         for (name, kind, text, wanted) in [
             ("map_keys", "map<int, text>", "{2: 'b', 1: 'a'}", "{1, 2}"),
             ("map_values", "map<int, text>", "{2: 'b', 1: 'a'}", "['a', 'b']"),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_have_both_ends() {
+    fn slices_include_both_bounds() {
         for (kind, text, from, to, wanted) in [
             ("set<int>", "{-1, 2, 10}", Some(2), Some(10), "{2, 10}"),
             ("set<int>", "{-1, 2, 10}", None, Some(3), "{-1, 2}"),

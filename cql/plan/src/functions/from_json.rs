@@ -333,7 +333,7 @@ mod tests {
         }
 
         #[test]
-        fn texts_come_back(text: String) {
+        fn text_round_trips(text: String) {
             let json = super::super::to_json::json(&Value::Text(text.clone()));
             prop_assert_eq!(Json::parse(&json), Ok(Json::Text(text)));
         }

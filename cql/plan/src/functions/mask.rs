@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn every_type_has_a_value_that_stands_for_all() {
+    fn every_type_has_a_default_mask() {
         for (kind, shown) in [
             ("text", "'****'"),
             ("int", "0"),

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_javas() {
+    fn text_functions_match_java() {
         for (kind, literal, wanted) in [
             ("timestamp", "1969-12-31 12:00:00+0000", "1969-12-31T12:00:00.000Z"),
             ("double", "12345678", "1.2345678E7"),

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn vectors_are_near_or_far() {
+    fn similarity_functions_compare_vectors() {
         let kind: CqlType = "list<float>".parse().unwrap();
         let vector = |numbers: &[f32]| {
             let numbers = numbers.iter().map(|number| Value::Float(*number)).collect();

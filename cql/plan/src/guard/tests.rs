@@ -26,7 +26,7 @@ fn refusal(fixture: &Fixture, text: &str) -> String {
 }
 
 #[test]
-fn a_table_has_so_many_columns() {
+fn columns_per_table_are_limited() {
     let fixture = guarded(|all| &mut all.columns);
     assert!(warnings(&fixture, "CREATE TABLE x (a int PRIMARY KEY, b int)").is_empty());
     let three = warnings(&fixture, "CREATE TABLE x (a int PRIMARY KEY, b int, c int)");
@@ -41,7 +41,7 @@ fn a_table_has_so_many_columns() {
 }
 
 #[test]
-fn a_cluster_has_so_many_tables() {
+fn tables_per_cluster_are_limited() {
     let mut fixture = guarded(|all| &mut all.tables);
     let text = "CREATE TABLE x (a int PRIMARY KEY)";
     assert_eq!(refusal(&fixture, text), "there are 6 tables; guardrails.tables_max is 4");
@@ -52,7 +52,7 @@ fn a_cluster_has_so_many_tables() {
 }
 
 #[test]
-fn a_statement_writes_so_much_into_a_collection() {
+fn collection_writes_per_statement_are_limited() {
     let modes: [fn(Fixture, &str) -> Fixture; 2] = [Fixture::make_lww, |fixture, _| fixture];
     for table_of in modes {
         let fixture = table_of(guarded(|all| &mut all.collection_items), "bags");
@@ -74,7 +74,7 @@ fn a_statement_writes_so_much_into_a_collection() {
 }
 
 #[test]
-fn values_and_keys_are_so_long() {
+fn value_and_key_sizes_are_limited() {
     let fixture = guarded(|all| &mut all.value_bytes);
     let value = |value: &str| format!("INSERT INTO t (k, v) VALUES (1, '{value}')");
     let wanted = "a value of v in app.t has 3 bytes; guardrails.value_bytes_warn is 2";
@@ -92,7 +92,7 @@ fn values_and_keys_are_so_long() {
 }
 
 #[test]
-fn an_in_relation_selects_so_many_rows() {
+fn rows_selected_by_in_are_limited() {
     let fixture = guarded(|all| &mut all.selected);
     let wanted = "the IN relations select 3 rows or ranges of rows; guardrails.in_warn is 2";
     assert_eq!(warnings(&fixture, "UPDATE t SET v = 'x' WHERE k IN (1, 2, 3)"), [wanted]);
@@ -103,7 +103,7 @@ fn an_in_relation_selects_so_many_rows() {
 }
 
 #[test]
-fn a_batch_says_each_thing_once_and_not_everything() {
+fn batch_warnings_are_deduplicated_and_capped() {
     let fixture = guarded(|all| &mut all.value_bytes);
     let insert = "INSERT INTO t (k, v) VALUES (1, 'abc');";
     let batch = |inserts: &str| format!("BEGIN UNLOGGED BATCH {inserts} APPLY BATCH");

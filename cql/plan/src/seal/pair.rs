@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_contexts_have_their_bytes_for_ever() {
+    fn the_context_pair_encoding_is_stable() {
         assert_eq!(joined(b"ab", b"c"), b"\x02\0\0\0\x02abc");
         assert_eq!(split(b"\x01ab"), (&b"\x01ab"[..], None), "a single context");
         assert_eq!(split(b"\x02\0\0\0\x09ab"), (&b"\x02\0\0\0\x09ab"[..], None), "a wrong length");
@@ -42,7 +42,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_joined_is_split(row: Vec<u8>, static_row: Vec<u8>) {
+        fn split_reverses_join(row: Vec<u8>, static_row: Vec<u8>) {
             let both = joined(&row, &static_row);
             prop_assert_eq!(split(&both), (&row[..], Some(&static_row[..])));
         }

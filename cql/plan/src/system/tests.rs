@@ -93,7 +93,7 @@ const LITERAL: &[&str] = &[
 ];
 
 #[test]
-fn what_drivers_ask_is_answered() {
+fn driver_metadata_queries_succeed() {
     let fixture = Fixture::new();
     for text in LITERAL {
         ask(&fixture, text).unwrap_or_else(|error| panic!("{text}: {error}"));
@@ -107,7 +107,7 @@ fn what_drivers_ask_is_answered() {
 }
 
 #[test]
-fn every_table_has_types_that_are_and_rows_that_fit() {
+fn every_table_has_valid_types_and_matching_rows() {
     let fixture = Fixture::new();
     for table in tables() {
         let all =
@@ -165,7 +165,7 @@ fn names_of_types_have_no_quotes_for_clients_that_cannot_read_them() {
 }
 
 #[test]
-fn a_peer_has_the_version_of_the_schema_that_it_told_last() {
+fn a_peer_shows_its_last_reported_schema_version() {
     let mut fixture = Fixture::new();
     let ours = fixture.snapshot.schema_version.to_string();
     let all = "SELECT schema_version FROM system.peers";
@@ -182,7 +182,7 @@ fn a_peer_has_the_version_of_the_schema_that_it_told_last() {
 }
 
 #[test]
-fn a_node_tells_about_itself() {
+fn the_local_table_describes_this_node() {
     let fixture = Fixture::new();
     let local = texts(
         &fixture,
@@ -241,7 +241,7 @@ fn tokens_of_all_nodes_together_are_the_ring() {
 }
 
 #[test]
-fn the_ring_tells_who_copies_a_partition() {
+fn the_ring_view_shows_where_a_partition_is_moving() {
     let fixture = Fixture::new();
     let records = views::ring(&fixture.snapshot, &BTreeSet::new());
     let cells = records.into_iter().flatten().filter(|(column, _)| *column == "moves_to");
@@ -432,7 +432,7 @@ fn a_trace_is_read_as_cassandras_drivers_read_it() {
 }
 
 #[test]
-fn a_select_of_traces_says_which_it_wants() {
+fn a_trace_query_extracts_its_session_ids() {
     let fixture = Fixture::new();
     let named = |text: &str| match fixture.plan(text) {
         Ok(Plan::Node(query)) => query.sessions(),
@@ -494,7 +494,7 @@ fn exchanges() -> RepairStats {
 }
 
 #[test]
-fn what_the_node_tells_of_itself_has_the_columns_of_its_table() {
+fn node_records_match_the_columns_of_their_tables() {
     let Fixture { snapshot, .. } = Fixture::new();
     let (alive, kept) = (BTreeSet::new(), [kept(1, &[(0, "x")])]);
     let failed = RepairStats { failure: Some("silent".to_owned()), ..exchanges() };
@@ -521,7 +521,7 @@ fn what_the_node_tells_of_itself_has_the_columns_of_its_table() {
 }
 
 #[test]
-fn hints_and_exchanges_are_shown_by_host() {
+fn hints_and_anti_entropy_are_shown_by_host() {
     let fixture = Fixture::new();
     let hints = [hints()];
     let text = "SELECT address, port, state, pending, delivered, is_stuck, seconds_left \
@@ -536,7 +536,7 @@ fn hints_and_exchanges_are_shown_by_host() {
 }
 
 #[test]
-fn requests_are_shown_by_what_they_were_and_how_they_ended() {
+fn requests_are_shown_by_kind_and_outcome() {
     let requests = [RequestStats {
         operation: "write",
         level: types::Consistency::Quorum,
@@ -553,7 +553,7 @@ fn requests_are_shown_by_what_they_were_and_how_they_ended() {
 }
 
 #[test]
-fn functions_casts_and_aliases_are_those_of_any_table() {
+fn functions_casts_and_aliases_work_on_system_tables() {
     let fixture = Fixture::new();
     let one = |text: &str| ask(&fixture, text).unwrap();
     let times = one("SELECT now(), toTimestamp(now()) AS at FROM system.local");

@@ -52,7 +52,7 @@ fn statements_of_one_partition_are_one_write_in_their_order() {
 }
 
 #[test]
-fn keyspaces_of_one_key_are_two_partitions() {
+fn the_same_key_in_two_keyspaces_is_two_partitions() {
     let mut fixture = Fixture::new();
     fixture.define(
         "CREATE KEYSPACE other WITH replication = \
@@ -75,7 +75,7 @@ fn cells(plan: Result<Plan, PlanError>) -> Row {
 }
 
 #[test]
-fn the_later_statement_of_a_batch_wins_whatever_was_drawn() {
+fn the_later_statement_of_a_batch_wins_regardless_of_random_ids() {
     let fixture = Fixture::new().make_lww("t");
     let text = batch(&[
         "UPDATE t SET v = 'z', w = 1 WHERE k = 1",
@@ -131,7 +131,7 @@ fn request(
 }
 
 #[test]
-fn functions_give_each_statement_of_a_batch_request_a_value_of_its_own() {
+fn functions_are_evaluated_per_statement_of_a_batch_request() {
     let mut fixture = Fixture::new();
     fixture.define("CREATE TABLE app.ids (p int, id uuid, PRIMARY KEY (p, id))");
     let insert = "INSERT INTO ids (p, id) VALUES (1, uuid())";
@@ -191,7 +191,7 @@ fn a_batch_is_bounded_in_statements_and_bytes() {
 }
 
 #[test]
-fn a_large_batch_over_partitions_is_warned_of() {
+fn a_large_multi_partition_batch_warns() {
     let fixture = Fixture::new();
     let of = |keys: std::ops::Range<i32>, len: usize| {
         let value = "x".repeat(len);
@@ -238,7 +238,7 @@ fn left(statements: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn what_a_batch_removes_and_writes_again_is_there_and_nothing_else() {
+fn a_batch_that_deletes_and_rewrites_leaves_only_the_new_data() {
     const ONE: &str = "INSERT INTO lines (p, c, d, v) VALUES (1, 1, 'x', 'one')";
     const TWO: &str = "INSERT INTO lines (p, c, d, v) VALUES (1, 2, 'x', 'two')";
     const ROW: &str = "DELETE FROM lines WHERE p = 1 AND c = 1 AND d = 'x'";
@@ -263,7 +263,7 @@ fn what_a_batch_removes_and_writes_again_is_there_and_nothing_else() {
 }
 
 #[test]
-fn ids_made_in_one_batch_rise() {
+fn ids_generated_in_one_batch_increase() {
     let mut fixture = Fixture::new();
     fixture.define("CREATE TABLE app.events (id timeuuid PRIMARY KEY, other timeuuid)");
     let insert = fixture.prepare("INSERT INTO events (id, other) VALUES (now(), now())");

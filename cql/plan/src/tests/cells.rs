@@ -45,7 +45,7 @@ fn bytes(number: i32) -> Bytes {
 }
 
 #[test]
-fn a_row_is_its_living_cells_each_with_its_own_time() {
+fn a_row_shows_its_live_cells_with_their_own_write_times() {
     let bags = Bags::new();
     let mut row = Row::default();
     row.set(bags.id("v"), stamp(5), NEVER, Some("x".into()));
@@ -61,7 +61,7 @@ fn a_row_is_its_living_cells_each_with_its_own_time() {
 }
 
 #[test]
-fn a_row_lives_by_its_marker_or_by_any_cell() {
+fn a_row_is_live_if_its_marker_or_any_cell_is_live() {
     let bags = Bags::new();
     let count = |row: &Row| bags.show("count(*)", row).texts();
     let mut row = Row::default();

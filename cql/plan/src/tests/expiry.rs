@@ -29,7 +29,7 @@ fn inserted(text: &str, sent: &[Sent<'_>]) -> [Expiry; 2] {
 }
 
 #[test]
-fn a_statement_overrules_the_table() {
+fn a_statement_ttl_overrides_the_table_default() {
     let text = "INSERT INTO fleeting (k, v) VALUES (1, 'x')";
     assert_eq!(inserted(text, &[]), [AFTER_A_MINUTE; 2]);
     assert_eq!(inserted(&format!("{text} USING TTL 0"), &[]), [Expiry::Never; 2]);
@@ -42,7 +42,7 @@ fn a_statement_overrules_the_table() {
 }
 
 #[test]
-fn an_update_gives_it_to_what_it_sets() {
+fn an_update_applies_the_default_ttl_to_the_columns_it_sets() {
     let update = one_write(fixture("siblings").plan("UPDATE fleeting SET v = 'x' WHERE k = 1"));
     let Change::Update(changes) = update.write.change else { panic!("an update") };
     let wanted = ColumnChange::Set { value: "x".into(), expiry: AFTER_A_MINUTE };
@@ -50,7 +50,7 @@ fn an_update_gives_it_to_what_it_sets() {
 }
 
 #[test]
-fn cells_have_it_too_and_tombstones_do_not() {
+fn the_default_ttl_applies_to_cells_but_not_tombstones() {
     let fixture = fixture("lww");
     let cells = |text: &str| {
         let writes = changes_of(fixture.plan(text)).writes;

@@ -34,7 +34,7 @@ fn show(selected: &str) -> DecodedResult {
 }
 
 #[test]
-fn columns_are_reckoned_with_and_named_as_cassandra_names_them() {
+fn column_expressions_are_evaluated_and_named_like_cassandra() {
     for (selected, names, first) in [
         ("w + 1, w * 2 - 1, -w", "w + 1, w * 2 - 1, -w", "8 | 13 | -7"),
         ("(w + k) * 2, w % 4", "(w + k) * 2, w % 4", "16 | 3"),
@@ -61,7 +61,7 @@ fn columns_are_reckoned_with_and_named_as_cassandra_names_them() {
 }
 
 #[test]
-fn aggregates_may_stand_anywhere_in_an_expression() {
+fn aggregates_may_appear_anywhere_in_an_expression() {
     for (selected, name, value) in [
         ("max(w) - min(w)", "system.max(w) - system.min(w)", "2"),
         ("abs(max(-w))", "system.abs(system.max(-w))", "5"),
@@ -75,7 +75,7 @@ fn aggregates_may_stand_anywhere_in_an_expression() {
 }
 
 #[test]
-fn rows_are_objects_of_json() {
+fn select_json_returns_rows_as_objects() {
     let result = show("JSON k, v AS \"Text\", w / 2.0, tags");
     assert_eq!(result.names(), ["[json]"]);
     let wanted = r#"{"k": 1, "\"Text\"": "new", "w / 2.0": 3.5, "tags": null}"#;
@@ -85,7 +85,7 @@ fn rows_are_objects_of_json() {
 }
 
 #[test]
-fn markers_take_the_type_of_what_stands_beside_them() {
+fn markers_take_the_type_of_the_other_operand() {
     let fixture = Fixture::new();
     let text = "SELECT ? + w, writetime(v) * ?, v + ?, (timestamp) ? + ? FROM t WHERE k = 1 + ?";
     let kinds: Vec<_> =
@@ -96,7 +96,7 @@ fn markers_take_the_type_of_what_stands_beside_them() {
 }
 
 #[test]
-fn what_a_row_makes_impossible_is_refused_when_it_is_read() {
+fn evaluation_errors_are_reported_when_the_row_is_read() {
     let refusal = try_show("w / (w - 7)", &[]).unwrap_err();
     assert_eq!(refusal.to_string(), "the operation 'int / int' failed: division by zero");
     assert_eq!(refusal.kind().code(), wire::ErrorCode::FunctionFailure);
@@ -104,7 +104,7 @@ fn what_a_row_makes_impossible_is_refused_when_it_is_read() {
 }
 
 #[test]
-fn a_text_of_json_is_a_row() {
+fn insert_json_parses_a_row() {
     let fixture = Fixture::new();
     let plan = |text: &str, sent: &[Sent<'_>]| format!("{:?}", fixture.plan_with(text, sent));
     let json = r#"{"k": "1", "V": "x", "\"w\"": 5, "w": 6}"#;

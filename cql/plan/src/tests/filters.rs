@@ -120,7 +120,7 @@ fn sample() -> Stored {
 }
 
 #[test]
-fn rows_pass_that_have_what_each_relation_asks() {
+fn rows_pass_if_they_satisfy_every_relation() {
     let stored = sample();
     for (relations, wanted) in [
         ("n = 10", &["1 | 1", "1 | 3"][..]),
@@ -196,7 +196,7 @@ fn fields_of_user_defined_types_are_tested_like_columns() {
 
 /// A filter applies to each version separately, and only the versions that pass are counted.
 #[test]
-fn each_living_version_passes_or_does_not() {
+fn each_live_version_is_filtered_separately() {
     let stored = Stored::new(&[
         ([1, 1, 1, 1], &[&[("n", "1"), ("t", "'x'")], &[("n", "2")], &[("n", "1")]]),
         ([1, 1, 1, 2], &[&[("n", "2")]]),
@@ -207,7 +207,7 @@ fn each_living_version_passes_or_does_not() {
 }
 
 #[test]
-fn refusals_have_cassandras_words() {
+fn errors_use_cassandras_messages() {
     let stored = sample();
     let needed = "this query despite the performance unpredictability, use ALLOW FILTERING";
     for (text, phrase) in [
@@ -252,7 +252,7 @@ fn refusals_have_cassandras_words() {
 
 /// Selecting `context()` does not return a row that fails the filter.
 #[test]
-fn a_row_that_does_not_pass_is_not_shown_for_its_context() {
+fn selecting_the_context_does_not_bypass_the_filter() {
     let stored = sample();
     let text = "SELECT context(), c FROM all WHERE a = 1 AND b = 1 AND c = 1 AND d = 1 AND t = 'z' \
         ALLOW FILTERING";

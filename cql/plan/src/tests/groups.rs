@@ -160,7 +160,7 @@ proptest! {
 }
 
 #[test]
-fn who_asks_for_no_pages_gets_all_groups() {
+fn an_unpaged_request_returns_all_groups() {
     let stored = Stored::new(&(0..100).map(|n| line(n / 10, n)).collect());
     let text = "SELECT p, count(*) FROM lines GROUP BY p";
     let page = page(&stored, text, 0, None, (7, true));
@@ -188,7 +188,7 @@ fn columns_that_have_one_value_may_be_left_out() {
 }
 
 #[test]
-fn refusals_have_cassandras_words() {
+fn errors_use_cassandras_messages() {
     let mut fixture = crate::fixture::Fixture::new();
     fixture.define("CREATE TABLE app.days (a int, b int, day date, n int, v int, PRIMARY KEY ((a, b), day, n))");
     let order = "following their declared order in the PRIMARY KEY";

@@ -113,7 +113,7 @@ fn the_statement_s_timestamp_wins_over_the_client_s_and_that_over_the_server_s()
 }
 
 #[test]
-fn timestamps_from_the_far_future_are_refused_from_whomever_they_come() {
+fn far_future_timestamps_are_refused_from_any_source() {
     let fixture = fixture();
     let last = NOW_US + fixture.limits.future_max_us;
     for (timestamp, is_good) in
@@ -136,7 +136,7 @@ fn timestamps_from_the_far_future_are_refused_from_whomever_they_come() {
 }
 
 #[test]
-fn versions_are_none_of_their_business() {
+fn using_context_and_returning_are_refused_on_lww_tables() {
     let fixture = fixture();
     for text in [
         "INSERT INTO t (k) VALUES (1) USING CONTEXT 0x00",
@@ -184,7 +184,7 @@ fn collections_are_overwritten_by_a_reset_and_their_elements() {
 }
 
 #[test]
-fn elements_come_and_go_one_by_one() {
+fn elements_are_added_and_removed_individually() {
     let fixture = fixture();
     let column = |name| id(&fixture, "bags", name);
     let (never, end) = (Expiry::Never, Expiry::At(NOW_US + 1_000_000));
@@ -248,7 +248,7 @@ fn list_after(text: &str, before: &[&'static str]) -> Result<Vec<Bytes>, PlanErr
 }
 
 #[test]
-fn places_and_values_of_a_list_are_looked_up_first() {
+fn list_updates_by_index_or_value_read_first() {
     let list = ["a", "b", "c", "b"];
     let after = |text| list_after(text, &list).unwrap();
     assert_eq!(after("UPDATE bags SET l[1] = 'x' WHERE k = 1"), ["a", "x", "c", "b"]);

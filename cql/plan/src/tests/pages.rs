@@ -163,7 +163,7 @@ fn a_page_is_no_longer_than_the_server_allows() {
 }
 
 #[test]
-fn who_asks_for_no_pages_gets_all_rows_or_an_error() {
+fn an_unpaged_request_returns_all_rows_or_an_error() {
     let mut stored = Stored::new(&[1; 10]);
     stored.fixture.limits.page_rows_max = 3;
     let text = "SELECT v FROM lines WHERE p = 1";
@@ -180,7 +180,7 @@ fn who_asks_for_no_pages_gets_all_rows_or_an_error() {
 }
 
 #[test]
-fn a_page_of_great_values_ends_early() {
+fn a_page_of_large_values_ends_early() {
     let mut stored = Stored::new(&[1; 4]);
     let v = stored.fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
     let great = vec![b'x'; 3 << 20];
@@ -206,7 +206,7 @@ fn the_first_row_behind_many_deleted_ones_is_found_in_few_rounds() {
 }
 
 #[test]
-fn a_page_whose_time_is_over_is_what_it_has_unless_that_is_nothing() {
+fn a_page_at_its_deadline_returns_its_rows_unless_it_is_empty() {
     let stored = Stored::new(&[1, 0, 0, 0, 1]);
     let begin = |size| {
         let page_size = NonZeroU32::new(size);
@@ -278,7 +278,7 @@ fn forged() -> PlanError {
 }
 
 #[test]
-fn a_paging_state_has_its_bytes_for_ever() {
+fn the_paging_state_encoding_is_stable() {
     let stored = Stored::new(&[1; 3]);
     let (page, _) = stored.page("SELECT v FROM lines WHERE p = 1 LIMIT 3", 2, None, 100);
     assert_eq!(hex(page.paging_state().unwrap()), GOLDEN_STATE);
@@ -306,7 +306,7 @@ fn a_key_that_cannot_be_read_is_an_error_and_not_a_panic() {
 }
 
 #[test]
-fn a_page_says_how_much_of_a_partition_and_how_many_deleted_rows_it_has_met() {
+fn a_page_warns_about_large_partitions_and_many_deleted_rows() {
     let mut stored = Stored::new(&[1, 0, 1, 0, 0, 1]);
     let page = |stored: &Stored| {
         stored.page("SELECT v FROM lines WHERE p = 1", 100, None, 2).0.warnings().to_vec()

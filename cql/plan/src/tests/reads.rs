@@ -38,7 +38,7 @@ fn two_versions(fixture: &Fixture) -> Siblings {
 }
 
 #[test]
-fn every_living_version_is_a_row_and_the_newest_comes_first() {
+fn live_versions_are_returned_as_rows_newest_first() {
     let fixture = Fixture::new();
     let stored = two_versions(&fixture);
     let all = show(&fixture, "SELECT * FROM t WHERE k = 1", &stored);
@@ -74,7 +74,7 @@ fn functions_of_columns_are_null_where_the_column_is() {
 }
 
 #[test]
-fn a_replacement_is_of_the_type_of_what_it_replaces() {
+fn masks_keep_the_type_of_the_masked_column() {
     let fixture = Fixture::new();
     let stored = two_versions(&fixture);
     let text = "SELECT mask_null(w), mask_replace(w, 9), mask_replace(writetime(v), 0), \
@@ -94,7 +94,7 @@ fn a_replacement_is_of_the_type_of_what_it_replaces() {
 }
 
 #[test]
-fn a_version_tells_when_and_by_whom_it_was_written() {
+fn a_version_shows_its_write_time_and_writer() {
     let fixture = Fixture::new();
     let text = "SELECT writetime(), writenode() FROM t WHERE k = 1";
     let result = show(&fixture, text, &two_versions(&fixture));
@@ -108,7 +108,7 @@ fn a_version_tells_when_and_by_whom_it_was_written() {
 }
 
 #[test]
-fn what_is_over_is_not_shown() {
+fn expired_data_is_not_shown() {
     let fixture = Fixture::new();
     let (v, w) = (id(&fixture, "v"), id(&fixture, "w"));
     let over = Expiry::At(NOW_US);
@@ -120,7 +120,7 @@ fn what_is_over_is_not_shown() {
 }
 
 #[test]
-fn a_row_without_versions_is_shown_to_who_asks_for_its_context() {
+fn a_row_without_versions_is_shown_if_its_context_is_selected() {
     let fixture = Fixture::new();
     for stored in [row(0, vec![]), row(5, vec![])] {
         let silent = show(&fixture, "SELECT sibling_count(), k, v FROM t WHERE k = 1", &stored);
@@ -134,7 +134,7 @@ fn a_row_without_versions_is_shown_to_who_asks_for_its_context() {
 }
 
 #[test]
-fn a_write_shows_its_row_whatever_is_left_of_it() {
+fn returning_shows_the_row_even_if_no_version_is_left() {
     let fixture = Fixture::new();
     let plan = one_write(fixture.plan("DELETE FROM t WHERE k = 1 RETURNING *, context()"));
     let answer = plan.returning.unwrap();
@@ -262,7 +262,7 @@ impl Told {
 proptest! {
     /// Compares the result for an arbitrary row with an independent model.
     #[test]
-    fn a_row_is_shown_as_its_living_versions(
+    fn a_row_is_shown_as_its_live_versions(
         told in prop::collection::vec(told(), 0..6), limit in 1..7_usize,
     ) {
         let fixture = Fixture::new();

@@ -8,7 +8,7 @@ use crate::fixture::{Fixture, Sent, one_write};
 use crate::{BindContext, PlanError};
 
 #[test]
-fn each_refusal_has_its_code_and_a_telling_phrase() {
+fn each_error_has_its_code_and_message() {
     let fixture = Fixture::new();
     let mut wrong = Vec::new();
     for (text, code, phrase) in CASES {
@@ -22,7 +22,7 @@ fn each_refusal_has_its_code_and_a_telling_phrase() {
 }
 
 #[test]
-fn a_table_without_keyspace_needs_the_sessions() {
+fn an_unqualified_table_needs_a_session_keyspace() {
     let fixture = Fixture::new();
     let statement = sql::parse("SELECT v FROM t WHERE k = 1").unwrap();
     let refusal = crate::prepare(&statement, None, &fixture.snapshot).unwrap_err();
@@ -61,7 +61,7 @@ fn levels_are_refused_as_cassandra_refuses_them() {
 }
 
 #[test]
-fn values_must_be_as_many_as_the_markers() {
+fn the_value_count_must_match_the_marker_count() {
     let fixture = Fixture::new();
     let text = "INSERT INTO t (k, v) VALUES (?, :name)";
     let one = 1_i32.to_be_bytes();
@@ -86,7 +86,7 @@ fn named_values_go_to_the_markers_of_their_names() {
 }
 
 #[test]
-fn bytes_that_are_no_value_of_the_type_are_refused() {
+fn invalid_bytes_for_a_type_are_refused() {
     let fixture = Fixture::new();
     let wrong: &[(&str, &[u8])] = &[
         ("int", &[0; 3]),
@@ -110,7 +110,7 @@ fn bytes_that_are_no_value_of_the_type_are_refused() {
 }
 
 #[test]
-fn the_empty_value_is_no_key_and_steers_no_statement() {
+fn the_empty_value_is_refused_as_a_key_limit_or_token() {
     let refusal = |text| Fixture::new().plan_with(text, &[Sent::Bytes(&[])]).unwrap_err();
     assert_eq!(refusal("INSERT INTO t (k) VALUES (?)"), PlanError::EmptyKey);
     for text in ["SELECT k FROM t LIMIT ?", "SELECT k FROM t WHERE token(k) > ?"] {
@@ -154,7 +154,7 @@ fn key_values_that_are_null_or_not_set_are_refused() {
 
 /// A statement with USING CONTEXT must not silently run without a context.
 #[test]
-fn a_context_that_is_not_set_is_refused_and_null_has_seen_nothing() {
+fn an_unset_context_is_refused_and_a_null_context_is_empty() {
     let fixture = Fixture::new();
     let text = "DELETE FROM t USING CONTEXT ? WHERE k = 1";
     let write = one_write(fixture.plan_with(text, &[Sent::Null]));
@@ -163,7 +163,7 @@ fn a_context_that_is_not_set_is_refused_and_null_has_seen_nothing() {
 }
 
 #[test]
-fn endless_lists_of_selections_are_refused() {
+fn overlong_selection_lists_are_refused() {
     let fixture = Fixture::new();
     for table in ["t", "system.local"] {
         let text = format!("SELECT {} FROM {table}", vec!["*"; 20_000].join(", "));

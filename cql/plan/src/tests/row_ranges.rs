@@ -34,7 +34,7 @@ fn order_by_walks_as_declared_or_the_other_way() {
 }
 
 #[test]
-fn a_row_read_by_its_whole_key_is_no_range() {
+fn a_read_by_full_key_is_not_a_range_read() {
     let fixture = Fixture::new();
     for text in [
         "SELECT * FROM lines WHERE p = 1 AND c = 1 AND d = 'x' ORDER BY c",
@@ -45,7 +45,7 @@ fn a_row_read_by_its_whole_key_is_no_range() {
 }
 
 #[test]
-fn tokens_count_beside_a_whole_key() {
+fn token_relations_also_apply_with_a_full_key() {
     let fixture = Fixture::new();
     // The token of 1 is -4069959284402364209.
     for (relation, is_there) in [
@@ -63,7 +63,7 @@ fn tokens_count_beside_a_whole_key() {
 }
 
 #[test]
-fn an_empty_range_is_read_without_asking_anybody() {
+fn an_empty_range_is_read_without_contacting_replicas() {
     let fixture = Fixture::new();
     let plan = row_range(&fixture, "SELECT * FROM lines WHERE p = 1 AND c > 5 AND c < 3");
     assert_eq!(plan.page.next_round(), None);
@@ -289,7 +289,7 @@ fn combinations_are_bounded() {
 }
 
 #[test]
-fn lists_may_come_with_the_request() {
+fn in_lists_can_be_bound() {
     use crate::fixture::{Sent, specs};
     let fixture = Fixture::new();
     let text = "SELECT v FROM lines WHERE p IN ? AND (c, d) IN ((?, 'x'), (2, ?))";
@@ -325,7 +325,7 @@ fn lists_may_come_with_the_request() {
 }
 
 #[test]
-fn tuples_may_come_with_the_request_as_wholes() {
+fn whole_tuples_can_be_bound() {
     use crate::fixture::Sent;
     let mut fixture = Fixture::new();
     fixture.define("CREATE TABLE app.pairs_of (p int, c int, d int, PRIMARY KEY (p, c, d))");

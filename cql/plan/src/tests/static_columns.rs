@@ -38,7 +38,7 @@ fn are_static(changes: &[(RowKey, ReplicaMutation)]) -> Vec<bool> {
 }
 
 #[test]
-fn a_statement_of_both_kinds_of_columns_is_one_write_of_two_rows() {
+fn a_write_of_static_and_regular_columns_is_one_write_of_two_rows() {
     for fixture in [fixture(), fixture().make_lww("shared")] {
         for (text, wanted) in [
             ("INSERT INTO shared (p, c, v, s) VALUES (1, 2, 'x', 'y')", &[false, true][..]),
@@ -101,7 +101,7 @@ fn an_insert_of_static_columns_makes_no_row_and_leaves_the_others_alone() {
 }
 
 #[test]
-fn what_only_takes_static_values_away_reads_first() {
+fn a_write_that_only_clears_static_columns_reads_first() {
     let fixture = fixture();
     for text in [
         "DELETE s FROM shared WHERE p = 1",
@@ -116,7 +116,7 @@ fn what_only_takes_static_values_away_reads_first() {
 }
 
 #[test]
-fn refusals_are_cassandras() {
+fn errors_match_cassandra() {
     let fixture = fixture();
     let refused = |text: &str| match fixture.plan(text) {
         Err(error) => error,
@@ -216,7 +216,7 @@ fn the_context_of_a_row_covers_static_columns_only_where_all_of_them_were_shown(
 }
 
 #[test]
-fn the_context_of_static_columns_is_had_by_select_distinct() {
+fn select_distinct_returns_the_context_of_static_columns() {
     let fixture = fixture();
     let text = "SELECT DISTINCT context(), s, sibling_count() FROM shared WHERE p = 1";
     let shown = show(&fixture, text, &statics(&fixture, &["one", "two"]), &statics(&fixture, &[]));

@@ -10,7 +10,7 @@ use crate::{BindContext, Plan};
 const SECOND_US: i64 = 1_000_000;
 
 #[test]
-fn a_time_to_live_begins_when_the_client_says() {
+fn a_ttl_starts_at_the_time_that_the_client_supplies() {
     let fixture = Fixture::new().make_lww("t");
     let now_us = NOW_US - 50 * SECOND_US;
     let request = BindContext { now_us, ..fixture.request() };
@@ -36,7 +36,7 @@ fn a_time_to_live_begins_when_the_client_says() {
 }
 
 #[test]
-fn rows_are_seen_as_they_are_by_then_and_contexts_are_made_now() {
+fn reads_use_the_client_time_and_contexts_use_the_server_time() {
     let fixture = Fixture::new();
     let id = fixture.snapshot.table("app", "t").unwrap().column("v").unwrap().id.0;
     let mut expiring = version(1, &[(id, b"x", Expiry::At(NOW_US + 10 * SECOND_US))]);

@@ -269,7 +269,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn pages_together_are_the_answer(
+    fn pages_add_up_to_the_full_result(
         model in model(), query in query(), size in small(), round_max in 1..7_usize,
     ) {
         let stored = Stored::new(&model);
@@ -290,7 +290,7 @@ proptest! {
     }
 
     #[test]
-    fn aggregates_are_of_all_rows_and_have_one_page(
+    fn aggregates_cover_all_rows_and_return_one_page(
         model in model(), which in which(), size in small(), round_max in 1..7_usize,
     ) {
         let stored = Stored::new(&model);
@@ -341,7 +341,7 @@ fn distinct_partitions_are_found_without_reading_all_of_them() {
 }
 
 #[test]
-fn a_state_names_its_values_and_outlives_a_truncate() {
+fn a_paging_state_is_tied_to_its_values_and_survives_a_truncate() {
     let line = |n: i32| Row { p: n % 4, c: n, d: "a".to_owned(), versions: 1 };
     let mut stored = Stored::new(&(0..40).map(line).collect());
     let state_of = |stored: &Stored, text: &str| {

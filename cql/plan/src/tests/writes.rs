@@ -75,7 +75,7 @@ proptest! {
     /// Arbitrary bound bytes are either valid for the column's type and written in canonical form,
     /// or rejected.
     #[test]
-    fn bytes_are_written_exactly_where_they_are_a_value(
+    fn bytes_are_written_only_if_valid_for_the_type(
         column in prop::sample::select(&["int", "bigint", "text", "blob", "boolean", "uuid", "timestamp", "tags"][..]),
         bytes in prop_oneof![
             prop::collection::vec(any::<u8>(), 0..20),
@@ -120,7 +120,7 @@ fn a_write_carries_what_the_replica_needs() {
 }
 
 #[test]
-fn nulls_empty_sets_and_values_not_set_are_no_columns_of_an_insert() {
+fn an_insert_omits_nulls_empty_sets_and_unset_values() {
     let fixture = Fixture::new();
     let plan = write(fixture.plan("INSERT INTO t (k, v, w, tags) VALUES (1, '', null, {})"));
     let (columns, _) = inserted(&plan);
@@ -164,7 +164,7 @@ fn a_ttl_ends_columns_and_row_at_an_instant() {
 }
 
 #[test]
-fn an_update_says_what_becomes_of_each_column() {
+fn an_update_records_the_change_to_each_column() {
     let fixture = Fixture::new();
     let changes = |text: &str| updated(&write(fixture.plan(text)));
     let set =
@@ -277,7 +277,7 @@ fn round(op: &mut ChangesOp) -> Option<Round> {
 }
 
 #[test]
-fn a_context_is_good_for_its_row_its_time_and_its_cluster() {
+fn a_context_is_valid_only_for_its_row_lifetime_and_cluster() {
     let fixture = Fixture::new();
     let context = sealed_context(&fixture, "SELECT context() FROM t WHERE k = 1", 3);
     let write_at = |text: &str, wall_us| {
@@ -316,7 +316,7 @@ fn sealed_context(fixture: &Fixture, select: &str, counter: u64) -> Vec<u8> {
 }
 
 #[test]
-fn the_context_of_a_row_never_seen_is_a_context() {
+fn an_unwritten_row_has_a_valid_context() {
     let fixture = Fixture::new();
     let empty = sealed_context(&fixture, "SELECT context() FROM t WHERE k = 1", 0);
     let text = "INSERT INTO t (k, v) VALUES (1, 'x') USING CONTEXT ?";
@@ -328,7 +328,7 @@ fn the_context_of_a_row_never_seen_is_a_context() {
 }
 
 #[test]
-fn a_context_has_its_bytes_for_ever() {
+fn the_context_encoding_is_stable() {
     let fixture = Fixture::new();
     let context = sealed_context(&fixture, "SELECT context() FROM t WHERE k = 1", 3);
     assert_eq!(hex(&context), GOLDEN_CONTEXT);
@@ -343,7 +343,7 @@ const GOLDEN_CONTEXT: &str = concat!(
 );
 
 #[test]
-fn markers_and_routing_are_told_to_the_client() {
+fn marker_and_routing_metadata_is_sent_to_the_client() {
     let fixture = Fixture::new();
     let text = "INSERT INTO pairs (v, b, a) VALUES (?, ?, :first) USING CONTEXT ? AND TTL ?";
     let prepared = fixture.prepare(text).unwrap();

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn key_has_its_bytes_for_ever() {
+    fn the_key_encoding_is_stable() {
         let golden = [
             0, 0, 0, 7, 0, 0, 0, 2, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe, //
             b'a', 0, 0xff, b'b', 0, 0,

@@ -66,7 +66,7 @@ fn copies(value: &ClusterMetadata) -> BTreeMap<HostId, (usize, usize)> {
 }
 
 #[test]
-fn a_node_that_comes_gets_its_share_when_it_has_copied_it() {
+fn a_joining_node_owns_its_share_after_streaming_it() {
     let before = cluster(3);
     let value = after(before.clone(), &[MetadataChange::Join(member(4))]);
     let new = member(4);
@@ -97,7 +97,7 @@ fn a_node_that_comes_gets_its_share_when_it_has_copied_it() {
 }
 
 #[test]
-fn what_was_withdrawn_begins_again_and_former_words_are_void() {
+fn a_withdrawn_move_restarts_and_ignores_earlier_reports() {
     let value = after(cluster(3), &[MetadataChange::Join(member(4))]);
     let store = member(4).store;
     let all: Vec<u16> = (0..8).collect();
@@ -115,7 +115,7 @@ fn what_was_withdrawn_begins_again_and_former_words_are_void() {
 }
 
 #[test]
-fn a_node_that_goes_is_a_member_until_it_has_nothing_left() {
+fn a_leaving_node_is_a_member_until_it_owns_nothing() {
     let left = MetadataChange::Left { host: member(4).host };
     let value = after(cluster(4), &[stand(4, Some(Leaving::Decommissioning))]);
     let done = carried_out(value);
@@ -126,7 +126,7 @@ fn a_node_that_goes_is_a_member_until_it_has_nothing_left() {
 
 /// Suppose that node 1 is down and should replace node 4. The other replicas have all the data.
 #[test]
-fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majority() {
+fn a_node_leaves_before_its_down_successor_is_ready_if_the_others_are_a_majority() {
     let left = MetadataChange::Left { host: member(4).host };
     assert_eq!(try_change(&cluster(4), &left), cluster(4), "the node is not leaving");
     let going = after(cluster(4), &[stand(4, Some(Leaving::Decommissioning))]);
@@ -150,7 +150,7 @@ fn a_node_goes_before_a_dead_one_has_taken_its_place_if_the_others_are_a_majorit
 
 /// A node that is down cannot hand off data, so a move from it would block the decommission.
 #[test]
-fn who_gives_way_is_the_only_one_that_loses_anything_until_it_is_gone() {
+fn leaving_without_rebalance_moves_data_only_from_the_leaving_node() {
     for nodes in 4..=7 {
         let leaver = member(nodes).host;
         let going =
@@ -173,7 +173,7 @@ fn who_gives_way_is_the_only_one_that_loses_anything_until_it_is_gone() {
 }
 
 #[test]
-fn a_leave_that_is_taken_back_moves_nothing() {
+fn a_cancelled_decommission_moves_nothing() {
     let before = cluster(4);
     let going = after(before.clone(), &[stand(4, Some(Leaving::Decommissioning))]);
     let stays = after(going, &[stand(4, None)]);
@@ -182,7 +182,7 @@ fn a_leave_that_is_taken_back_moves_nothing() {
 }
 
 #[test]
-fn a_lost_node_gives_its_part_to_one_that_takes_its_place() {
+fn a_lost_node_passes_its_partitions_to_its_replacement() {
     let lost = Some(Leaving::Lost { accepts_loss: false });
     let joined = after(cluster(3), &[MetadataChange::Join(member(4))]);
     let planned = after(joined, &[stand(3, lost)]);
@@ -193,7 +193,7 @@ fn a_lost_node_gives_its_part_to_one_that_takes_its_place() {
 }
 
 #[test]
-fn nobody_goes_whose_copies_or_vote_nobody_could_take() {
+fn a_node_cannot_leave_if_its_replicas_or_vote_cannot_be_replaced() {
     let lost = |accepts_loss| Some(Leaving::Lost { accepts_loss });
     let too_few = refusal(&cluster(3), &stand(3, Some(Leaving::Decommissioning)));
     assert!(matches!(too_few, ChangeError::TooFewNodes { copies: 3, nodes: 2, .. }), "{too_few}");
@@ -213,7 +213,7 @@ fn nobody_goes_whose_copies_or_vote_nobody_could_take() {
 }
 
 #[test]
-fn other_strategies_are_moves_too() {
+fn a_strategy_change_moves_partitions() {
     let alter = |replication_factor| MetadataChange::AlterKeyspace {
         name: "app".to_owned(),
         strategy: Some(Strategy::Simple { replication_factor }),
@@ -251,7 +251,7 @@ fn each_data_center_has_owners_of_its_own() {
 }
 
 #[test]
-fn the_stored_form_of_moves_keeps_its_bytes() {
+fn the_encoding_of_moves_is_stable() {
     let value = after(cluster(3), &[MetadataChange::Join(member(4))]);
     let ready = MetadataChange::Ready { store: member(4).store, partitions: vec![0, 1] };
     let weigh = MetadataChange::SetWeight { host: member(4).host, weight: 50 };
@@ -351,7 +351,7 @@ fn change(value: &ClusterMetadata, step: &Step) -> MetadataChange {
 
 proptest! {
     #[test]
-    fn whatever_happens_each_partition_is_held_and_comes_to_rest(steps in vec(steps(), 1..60)) {
+    fn partitions_always_have_replicas_and_moves_eventually_settle(steps in vec(steps(), 1..60)) {
         let mut value = cluster(4);
         for step in &steps {
             if let Ok(next) = change(&value, step).apply(&value, ChangeId(u128::from(value.epoch))) {

@@ -77,7 +77,7 @@ fn names_come_from_the_schema() {
 }
 
 #[test]
-fn types_and_levels_are_offered_where_they_stand() {
+fn types_and_levels_are_offered_where_they_are_valid() {
     assert_eq!(offered("CREATE TABLE t (k bi|"), ["bigint"]);
     assert_eq!(offered("CREATE TABLE t (k int PRIMARY KEY, s set<in|"), ["inet", "int"]);
     assert_eq!(offered("CREATE TABLE t (k int PRIMARY KEY, s map<int, bl|"), ["blob"]);
@@ -106,7 +106,7 @@ fn the_word_that_is_being_written_is_replaced() {
 }
 
 #[test]
-fn taking_the_first_offer_again_and_again_comes_to_an_end() {
+fn repeatedly_taking_the_first_completion_terminates() {
     for begin in ["", "S", "INSERT INTO carts (", "CREATE TABLE t (k ", "UPDATE carts SET "] {
         let mut text = begin.to_owned();
         let is_at_end = |_| {

@@ -206,7 +206,7 @@ const VALUES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn expressions_are_read_as_everybody_reads_them() {
+fn expressions_parse_with_the_usual_precedence() {
     for (written, printed) in SELECTED {
         let statement = parse(&format!("SELECT {written} FROM t"))
             .unwrap_or_else(|error| panic!("{written}: {error}"));
@@ -509,7 +509,7 @@ const REFUSED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn statements_of_clients_are_accepted_and_come_back() {
+fn client_statements_parse_and_round_trip() {
     for text in OF_CLIENTS {
         let statement = parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         assert!(!matches!(statement, Statement::Unsupported { .. }), "{text}");
@@ -607,7 +607,7 @@ fn uuids_are_not_subtractions_and_lists_are_not_markers() {
 }
 
 #[test]
-fn nodes_know_where_they_stand() {
+fn syntax_nodes_have_their_positions() {
     let text = "SELECT a,\n  f(b) FROM ks.\"T\" WHERE c = 'x'";
     let Ok(Statement::Select(select)) = parse(text) else { panic!("no SELECT") };
     let at = |at: crate::At| at.0.map(|position| position.to_string());
@@ -620,7 +620,7 @@ fn nodes_know_where_they_stand() {
 }
 
 #[test]
-fn types_are_known_or_kept() {
+fn unknown_type_names_are_preserved() {
     let text = "CREATE TABLE t (a Set<VarChar>, b Counter, c \"int\", d list<\"U\">)";
     let Ok(Statement::CreateTable(table)) = parse(text) else { panic!("no CREATE TABLE") };
     let kinds: Vec<_> = table.columns.into_iter().map(|column| column.kind).collect();

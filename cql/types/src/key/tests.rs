@@ -262,7 +262,7 @@ fn a_tuple_without_its_last_fields_is_one_with_nulls() {
 }
 
 #[test]
-fn a_duration_is_no_key() {
+fn a_duration_cannot_be_a_key() {
     let list = CqlType::List(Box::new(CqlType::Duration));
     let value = b"\0\0\0\x01\0\0\0\x03\0\0\0";
     let error = encode_component(&list, value, Order::Ascending, &mut Vec::new());
@@ -302,7 +302,7 @@ fn floats_sort_from_minus_infinity_to_nan() {
 
 /// These bytes are stored on disk, so they must never change.
 #[test]
-fn stored_keys_are_these() {
+fn the_key_encoding_is_stable() {
     let id = Uuid::parse_str("123e4567-e89b-12d3-a456-426614174000").unwrap();
     let random = Uuid::parse_str("550e8400-e29b-41d4-a716-446655440000").unwrap();
     let set = CqlType::Frozen(Box::new(CqlType::Set(Box::new(CqlType::Boolean))));
@@ -411,7 +411,7 @@ fn refused_values_leave_the_key_as_it_was() {
 }
 
 #[test]
-fn the_empty_value_is_read_back_from_inside_a_key_and_is_no_key_alone() {
+fn the_empty_value_round_trips_inside_a_key_but_is_not_a_key_alone() {
     let (names, kinds) = (vec!["a".to_owned(), "b".to_owned()], vec![CqlType::Uuid, CqlType::Int]);
     let user = crate::UserType { keyspace: "ks".to_owned(), name: "u".to_owned(), names, kinds };
     let (empty, seven) = (Some(Value::EMPTY), Some(Value::Int(7)));

@@ -153,7 +153,7 @@ proptest! {
     }
 
     #[test]
-    fn scalars_come_back_as_they_were((kind, value) in strategy::typed_scalar()) {
+    fn scalars_round_trip((kind, value) in strategy::typed_scalar()) {
         prop_assert_eq!(Value::decode(&kind, &value.encode(&kind).unwrap()), Ok(value));
     }
 

@@ -37,7 +37,7 @@ fn flags_other_than_ours_are_ignored() {
 
 /// Python's driver probes with 0x42 and 0x41, Node's with 0x42; older and newer clients exist.
 #[test]
-fn every_other_version_is_told_ours_on_the_first_stream() {
+fn an_unsupported_version_gets_a_protocol_error_on_stream_0() {
     for version in (0..=0x7F).filter(|version| ![1, 2, 4, 5].contains(version)) {
         let error = decode(&mut new_codec(), &[version, 0, 1, 2, 5]).unwrap_err();
         assert_eq!(error, FramingError::UnsupportedVersion { version, stream: 0x0102 });
@@ -54,7 +54,7 @@ fn every_other_version_is_told_ours_on_the_first_stream() {
 }
 
 #[test]
-fn versions_with_short_streams_are_told_too() {
+fn versions_with_one_byte_stream_ids_get_the_error_too() {
     for version in [1, 2] {
         let options = [version, 0, 9, 5, 0, 0, 0, 0];
         let error = decode(&mut new_codec(), &options).unwrap_err();
@@ -63,7 +63,7 @@ fn versions_with_short_streams_are_told_too() {
 }
 
 #[test]
-fn other_protocols_are_told_as_well() {
+fn other_protocols_get_the_error_too() {
     let error = decode(&mut new_codec(), b"GET / HTTP/1.1\r\n").unwrap_err();
     assert!(matches!(error, FramingError::UnsupportedVersion { version: b'G', .. }));
 }
@@ -105,7 +105,7 @@ fn bad_request_leaves_its_successor_alone() {
 }
 
 #[test]
-fn claimed_length_costs_nothing() {
+fn a_declared_length_allocates_nothing() {
     let mut codec = FrameCodec::new(16 << 20);
     codec.ready(None);
     let mut src = BytesMut::from(&hex("04 00 0001 07 01000000 0102030405060708090a")[..]);
@@ -139,7 +139,7 @@ fn too_long_body_is_thrown_away_as_it_comes() {
 }
 
 #[test]
-fn absurd_length_loses_the_frames() {
+fn an_absurd_length_is_a_framing_error() {
     for length in ["10000001", "7fffffff", "80000000", "ffffffff"] {
         let bytes = hex(&format!("04 00 0001 07 {length}"));
         let error = decode(&mut ready_codec(), &bytes).unwrap_err();
@@ -148,7 +148,7 @@ fn absurd_length_loses_the_frames() {
 }
 
 #[test]
-fn stranger_may_send_little() {
+fn bodies_are_limited_before_startup() {
     let startup = frame(opcode::STARTUP, 0, &vec![0; STRANGER_BODY_BYTES_MAX]);
     let frame = decode(&mut new_codec(), &startup).unwrap().unwrap();
     assert_eq!(frame.request, Err(RequestError::TrailingBytes { bytes: (64 << 10) - 2 }));

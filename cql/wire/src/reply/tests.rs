@@ -107,7 +107,7 @@ fn rows_byte_by_byte() {
 }
 
 #[test]
-fn last_but_not_least_pages_say_so_without_columns() {
+fn a_page_with_skipped_metadata_still_has_its_paging_state() {
     let columns = two_columns();
     let reply = written(|reply| {
         let head = RowsHead { columns: &columns, paging_state: Some(&[0xAB]), skip_metadata: true };
@@ -172,7 +172,7 @@ fn extras_are_limited() {
 }
 
 #[test]
-fn replies_stand_one_behind_the_other() {
+fn replies_are_appended_in_order() {
     let mut out = BytesMut::new();
     let columns = two_columns();
     ReplyWriter::new(&mut out, 1).void();
@@ -202,7 +202,7 @@ fn dropped_writer_leaves_no_trace() {
 
 #[test]
 #[should_panic(expected = "every row has a cell for every column")]
-fn half_a_row_is_a_broken_promise() {
+fn an_incomplete_row_panics() {
     let columns = two_columns();
     written(|reply| {
         let mut rows = reply.rows(&head(&columns));
@@ -212,7 +212,7 @@ fn half_a_row_is_a_broken_promise() {
 }
 
 #[test]
-fn body_tells_its_length_while_it_grows() {
+fn body_reports_its_length_while_it_grows() {
     let columns = two_columns();
     let mut out = BytesMut::new();
     let mut rows = ReplyWriter::new(&mut out, 2).rows(&head(&columns));

@@ -142,7 +142,7 @@ fn params_that_do_not_fit_are_named() {
 }
 
 #[test]
-fn statement_is_utf8_of_a_true_length() {
+fn statement_must_be_utf8_with_a_valid_length() {
     let error = RequestError::NotUtf8 { field: "statement" };
     assert_eq!(request(opcode::PREPARE, "00000002 c328"), Err(error));
     let error = RequestError::NegativeLength { field: "statement", length: -1 };
@@ -202,7 +202,7 @@ fn custom_payload_is_not_read_as_a_statement() {
 }
 
 #[test]
-fn lying_long_string_is_an_error() {
+fn a_long_string_with_a_false_length_is_an_error() {
     for length in ["00000001", "7fffffff", "80000000", "ffffffff"] {
         assert!(request(opcode::QUERY, length).is_err(), "{length}");
         assert!(request(opcode::BATCH, &format!("00 0001 00 {length}")).is_err(), "{length}");

@@ -148,7 +148,7 @@ fn frames_that_wait_together_leave_in_one_segment() {
 }
 
 #[test]
-fn damaged_bytes_are_told_on_the_first_stream() {
+fn corrupt_bytes_get_a_protocol_error_on_stream_0() {
     let mut bytes = hex(OPTIONS[0].1);
     bytes[9] ^= 1;
     let error = Connection::new(None).receive(&bytes).unwrap_err();
@@ -161,7 +161,7 @@ fn damaged_bytes_are_told_on_the_first_stream() {
 }
 
 #[test]
-fn whole_frames_are_whole() {
+fn a_self_contained_segment_must_hold_whole_frames() {
     let frame = auth_response(1, &[7; 100]);
     let writer = SegmentWriter::new(None);
     let (mut cut, mut connection) = (BytesMut::new(), Connection::new(None));
@@ -174,7 +174,7 @@ fn whole_frames_are_whole() {
 }
 
 #[test]
-fn lying_plain_length_is_an_error() {
+fn a_false_uncompressed_length_is_an_error() {
     let sent = Compression::Lz4.pack_block(&[7; 1_000]);
     for plain_bytes in [999, 1_001, PAYLOAD_BYTES_MAX] {
         let head = Head { sent_bytes: sent.len(), plain_bytes, is_whole: true };
@@ -223,7 +223,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn others_find_the_frames_that_we_wrap(
+    fn other_implementations_decode_our_segments(
         tokens in prop::collection::vec(token(), 0..12),
         compression in compression(),
     ) {
@@ -241,7 +241,7 @@ proptest! {
     }
 
     #[test]
-    fn frames_are_found_that_others_wrap(
+    fn segments_of_other_implementations_are_decoded(
         tokens in prop::collection::vec(token(), 0..12),
         compression in compression(),
         cuts in prop::collection::vec(1..100_000_usize, 1..20),
@@ -270,7 +270,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_is_found_before_a_request_is(
+    fn a_flipped_bit_is_detected_before_a_request_is_decoded(
         tokens in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..600), 1..4),
         compression in compression(),
         at: prop::sample::Index,

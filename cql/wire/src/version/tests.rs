@@ -148,7 +148,7 @@ proptest! {
 }
 
 #[test]
-fn flags_that_nobody_has_defined_are_refused() {
+fn undefined_flags_are_refused() {
     let request = |body: &str, opcode: &str| {
         let body = hex(body);
         let header = hex(&format!("05 00 0001 {opcode} 000000{:02x}", body.len()));
@@ -176,7 +176,7 @@ fn a_connection_keeps_its_version() {
 }
 
 #[test]
-fn compressed_is_a_flag_without_a_meaning() {
+fn the_compression_flag_is_ignored() {
     let options = hex("05 01 0001 05 00000000");
     let frame = codec().decode(&mut BytesMut::from(&options[..])).unwrap().unwrap();
     assert_eq!(frame.request, Ok(Request::Options));
@@ -198,7 +198,7 @@ fn prepared_statements_name_their_columns() {
 }
 
 #[test]
-fn rows_tell_of_columns_that_the_client_does_not_know() {
+fn rows_include_metadata_if_the_client_has_stale_columns() {
     let (old, new) = (columns(&["a"]), columns(&["a", "b"]));
     let rows = |known: &Columns, skip_metadata| {
         let reply = written(|reply| {
@@ -223,7 +223,7 @@ fn rows_tell_of_columns_that_the_client_does_not_know() {
 }
 
 #[test]
-fn columns_are_known_by_names_types_and_table() {
+fn the_metadata_id_depends_on_names_types_and_table() {
     let of = |table, name, ty: &CqlType| {
         *Columns::new(&[ColumnSpec { keyspace: "k", table, name, ty }]).id()
     };
@@ -265,7 +265,7 @@ fn failures_name_their_replicas_byte_by_byte() {
 }
 
 #[test]
-fn timeouts_of_conditional_writes_count_what_stood_in_the_way() {
+fn cas_write_timeouts_include_the_contention_count() {
     let kind = |write_type| ErrorKind::WriteTimeout {
         consistency: Consistency::One,
         received: 0,

@@ -78,7 +78,7 @@ fn poisoned_values_are_written_as_they_were_in_format_1() {
 }
 
 #[test]
-fn the_first_byte_tells_what_a_value_is() {
+fn the_first_byte_identifies_the_value_kind() {
     let poisoned = merge_encoded(Some(b"?"), []);
     let values = [
         (Siblings::default().encode(), Kind::Siblings),
@@ -100,7 +100,7 @@ fn the_first_byte_tells_what_a_value_is() {
 }
 
 #[test]
-fn any_flipped_bit_is_damage() {
+fn any_flipped_bit_is_detected() {
     for bytes in [every_shape().encode(), every_step().encode()] {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
@@ -118,7 +118,7 @@ fn any_flipped_bit_is_damage() {
 }
 
 #[test]
-fn every_shorter_value_is_refused_or_another_one() {
+fn a_truncated_value_is_refused_or_decodes_differently() {
     let bytes = every_shape().encode();
     for len in 0..bytes.len() - 4 {
         Row::decode(&bytes[..len].to_vec().into()).unwrap_err();
@@ -145,7 +145,7 @@ fn a_row_shares_the_bytes_that_it_was_read_from() {
 }
 
 #[test]
-fn claimed_counts_are_refused_before_they_cost_anything() {
+fn false_counts_are_refused_before_allocating() {
     let huge = |head: &[u8]| {
         let mut bytes = head.to_vec();
         put_number(&mut bytes, u64::MAX);
@@ -161,7 +161,7 @@ fn claimed_counts_are_refused_before_they_cost_anything() {
 }
 
 #[test]
-fn other_spellings_of_a_row_are_refused() {
+fn non_canonical_row_encodings_are_refused() {
     let stamp = |timestamp: i64, operation: u64| {
         [timestamp.to_be_bytes(), operation.to_be_bytes()].concat()
     };
@@ -205,7 +205,7 @@ fn other_spellings_of_a_row_are_refused() {
 }
 
 #[test]
-fn other_spellings_of_ranges_are_refused() {
+fn non_canonical_range_encodings_are_refused() {
     let refused = |content: &[u8]| Ranges::decode(&sealed(&[&[RANGES], content].concat()));
     let step = |start: u8, timestamp: i64| [&[1, start, 1][..], &timestamp.to_be_bytes()].concat();
     refused(&[step(1, 5), step(2, 4)].concat()).unwrap();
@@ -217,12 +217,12 @@ fn other_spellings_of_ranges_are_refused() {
 
 proptest! {
     #[test]
-    fn rows_come_back_from_their_bytes(row in row()) {
+    fn rows_round_trip(row in row()) {
         prop_assert_eq!(Row::decode(&row.encode().into()), Ok(row));
     }
 
     #[test]
-    fn ranges_come_back_from_their_bytes(ranges in ranges()) {
+    fn ranges_round_trip(ranges in ranges()) {
         prop_assert_eq!(Ranges::decode(&ranges.encode().into()), Ok(ranges));
     }
 
@@ -244,7 +244,7 @@ proptest! {
 }
 
 #[test]
-fn fuzz_whatever_is_read_is_written_back_alike() {
+fn fuzz_decoded_values_encode_to_the_same_bytes() {
     bolero::check!().for_each(|input: &[u8]| {
         let row = sealed(&[&[ROW], input].concat());
         for bytes in [Bytes::copy_from_slice(input), sealed(input), row] {

@@ -27,7 +27,7 @@ fn readable_values_are_merged_as_rows_are() {
 }
 
 #[test]
-fn what_cannot_be_read_poisons_and_everything_is_kept() {
+fn unreadable_input_poisons_the_value_and_is_preserved() {
     let (first, second) = (one(at(1, 1), "old"), one(at(2, 1), "new"));
     let spoilt = damaged(one(at(3, 1), "lost").encode());
     let operands = [first.encode(), spoilt.clone(), second.encode()];
@@ -42,7 +42,7 @@ fn what_cannot_be_read_poisons_and_everything_is_kept() {
 }
 
 #[test]
-fn values_kept_unread_are_all_there() {
+fn all_unreadable_values_are_preserved() {
     let row = one(at(1, 1), "x").encode();
     let value = poison([&row[..], b"?"]);
     let kept = [row.into(), Bytes::from_static(b"?")];
@@ -82,7 +82,7 @@ fn values_of_two_kinds_under_one_key_poison_it() {
 }
 
 #[test]
-fn a_value_poisoned_a_thousand_times_over_is_read_without_depth() {
+fn deeply_nested_poisoned_values_are_read_without_recursion() {
     let mut nested = Row::default().encode();
     for _ in 0..1000 {
         let mut outer = vec![POISONED, HOLDS_ROW];
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn merging_rows_and_merging_their_bytes_are_one(a in row(), b in row()) {
+    fn merging_rows_equals_merging_their_bytes(a in row(), b in row()) {
         let bytes = merge_encoded(Some(&a.encode()), [&b.encode()[..]]);
         let mut merged = a;
         merged.merge(&b);

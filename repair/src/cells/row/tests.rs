@@ -86,7 +86,7 @@ fn an_overwritten_collection_keeps_what_the_same_statement_put_into_it() {
 }
 
 #[test]
-fn a_row_lives_by_its_marker_or_by_any_cell() {
+fn a_row_is_live_if_its_marker_or_any_cell_is_live() {
     let mut row = Row::default();
     assert!(!row.is_living(0) && row.is_unwritten());
     row.set(1, at(5, 1), NEVER, None);
@@ -98,7 +98,7 @@ fn a_row_lives_by_its_marker_or_by_any_cell() {
 }
 
 #[test]
-fn a_row_without_marker_or_value_takes_away_only() {
+fn a_row_without_marker_or_value_only_deletes() {
     let mut row = Row::default();
     row.delete(3);
     row.set(1, at(5, 1), NEVER, None);

@@ -64,14 +64,14 @@ fn unwritten_rows_and_tombstones_are_written_as_they_were_in_format_1() {
 }
 
 #[test]
-fn vectors_are_written_as_they_always_were() {
+fn the_vector_encoding_is_stable() {
     let bytes = golden(include_str!("../../../golden/vector.hex"));
     assert_eq!(hex(&every_shape().vector().encode()), hex(&bytes));
     assert_eq!(VersionVector::decode(&bytes), Ok(every_shape().vector().clone()));
 }
 
 #[test]
-fn any_flipped_bit_is_damage() {
+fn any_flipped_bit_is_detected() {
     let bytes = every_shape().encode();
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
@@ -109,7 +109,7 @@ fn a_row_shares_the_bytes_that_it_was_read_from() {
 }
 
 #[test]
-fn claimed_counts_are_refused_before_they_cost_anything() {
+fn false_counts_are_refused_before_allocating() {
     let mut huge = Vec::new();
     put_number(&mut huge, u64::MAX);
     assert_eq!(VersionVector::decode(&huge), Err(DecodeError::Truncated));
@@ -119,7 +119,7 @@ fn claimed_counts_are_refused_before_they_cost_anything() {
 }
 
 #[test]
-fn other_spellings_of_a_vector_are_refused() {
+fn non_canonical_vector_encodings_are_refused() {
     let entry = |store: u128, rest: &[u8]| [&store.to_be_bytes(), rest].concat();
     let vector = |entries: &[Vec<u8>]| {
         let count = u8::try_from(entries.len()).unwrap();
@@ -139,12 +139,12 @@ fn other_spellings_of_a_vector_are_refused() {
 
 proptest! {
     #[test]
-    fn rows_come_back_from_their_bytes(row in siblings()) {
+    fn rows_round_trip(row in siblings()) {
         prop_assert_eq!(Siblings::decode(&row.encode().into()), Ok(row));
     }
 
     #[test]
-    fn vectors_come_back_from_their_bytes(vector in vector()) {
+    fn vectors_round_trip(vector in vector()) {
         prop_assert_eq!(VersionVector::decode(&vector.encode()), Ok(vector));
     }
 
@@ -166,7 +166,7 @@ proptest! {
 }
 
 #[test]
-fn fuzz_whatever_is_read_is_written_back_alike() {
+fn fuzz_decoded_values_encode_to_the_same_bytes() {
     bolero::check!().for_each(|input: &[u8]| {
         if let Ok(vector) = VersionVector::decode(input) {
             assert_eq!(vector.encode(), input);

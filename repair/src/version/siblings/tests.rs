@@ -19,7 +19,7 @@ fn a_version_that_the_other_has_not_seen_survives() {
 }
 
 #[test]
-fn a_version_that_the_other_has_replaced_goes() {
+fn a_version_that_the_other_has_replaced_is_dropped() {
     let old = row([dot(1, 1, 1)], [version(dot(1, 1, 1), "old")]);
     let new = row([dot(1, 1, 1), dot(2, 1, 1)], [version(dot(2, 1, 1), "new")]);
     assert_eq!(merged(&old, &new), new);
@@ -64,7 +64,7 @@ fn of_two_contents_of_one_dot_both_stay_until_the_dot_is_replaced() {
 }
 
 #[test]
-fn the_later_removal_counts() {
+fn the_later_removal_time_wins() {
     let at = |time| Siblings::from_parts([dot(1, 1, 1)].into_iter().collect(), vec![], time);
     let (early, late) = (at(5).unwrap(), at(9).unwrap());
     assert_eq!(merged(&early, &late), late);
@@ -73,7 +73,7 @@ fn the_later_removal_counts() {
 }
 
 #[test]
-fn the_living_come_newest_first_and_by_dot_among_equals() {
+fn live_versions_are_sorted_newest_first_and_then_by_dot() {
     let at = |dot, write_time| Version { write_time, ..version(dot, "x") };
     let versions = [at(dot(1, 1, 1), 5), at(dot(2, 1, 1), 9), at(dot(3, 1, 1), 5)];
     let row = row([dot(1, 1, 1), dot(2, 1, 1), dot(3, 1, 1)], versions);
@@ -82,7 +82,7 @@ fn the_living_come_newest_first_and_by_dot_among_equals() {
 }
 
 #[test]
-fn a_version_lives_while_its_marker_or_a_column_does() {
+fn a_version_is_live_while_its_marker_or_a_column_is_live() {
     let columns =
         |expiry| [VersionColumn { expiry, ..never(1, b"x") }].into_iter().collect::<Columns>();
     let living = |marker, columns| {
@@ -99,7 +99,7 @@ fn a_version_lives_while_its_marker_or_a_column_does() {
 }
 
 #[test]
-fn expired_versions_are_hidden_from_the_living_only() {
+fn expired_versions_are_hidden_but_still_stored() {
     let expired = Version { marker: Some(Expiry::At(10)), ..version(dot(1, 1, 1), "x") };
     let expired = Version { columns: Columns::default(), ..expired };
     let row = row([dot(1, 1, 1)], [expired]);
@@ -108,7 +108,7 @@ fn expired_versions_are_hidden_from_the_living_only() {
 }
 
 #[test]
-fn parts_that_make_no_row_are_refused() {
+fn inconsistent_parts_are_refused() {
     let parts = |vector: &[Dot], versions: &[Version]| {
         Siblings::from_parts(vector.iter().copied().collect(), versions.to_vec(), 0)
     };

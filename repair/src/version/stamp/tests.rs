@@ -133,7 +133,7 @@ fn inserts_and_removals_take_in_a_context_that_the_replica_has_not_seen() {
 }
 
 #[test]
-fn a_row_that_is_not_there_is_as_one_that_nobody_wrote() {
+fn a_missing_row_is_treated_as_an_empty_row() {
     let write = write(&[], insert("first"));
     let none = stamp(None, &write, &mut minter(1)).unwrap();
     assert_eq!(none, stamped(&Siblings::default(), &write));
@@ -153,7 +153,7 @@ fn writers_of_one_row_get_different_dots_from_one_store() {
 }
 
 #[test]
-fn a_repeated_write_leaves_a_sibling_and_says_so() {
+fn a_repeated_write_creates_and_reports_a_sibling() {
     let local = row([dot(2, 1, 1)], [version(dot(2, 1, 1), "old")]);
     let write = write(&[dot(2, 1, 1)], insert("new"));
     let first = stamped(&local, &write);
@@ -163,7 +163,7 @@ fn a_repeated_write_leaves_a_sibling_and_says_so() {
 }
 
 #[test]
-fn a_counter_at_its_end_is_an_error() {
+fn counter_overflow_is_an_error() {
     let full = Dot { counter: NonZeroU64::MAX, ..dot(1, 7, 1) };
     let overflow = StampError::Counter(CounterOverflow { actor: full.actor });
     assert_eq!(refused(&row([full], []), &write(&[], insert("x"))), overflow);
@@ -198,7 +198,7 @@ fn an_update_keeps_the_other_columns_of_its_base_and_their_expiries() {
 /// The stamping node's clock may be an hour ahead, and the new version replaces the old one on all
 /// nodes.
 #[test]
-fn an_update_takes_nothing_away_that_is_over_by_its_own_clock_only() {
+fn an_update_keeps_data_that_has_expired_only_by_the_local_clock() {
     let (over, never_over) = (Expiry::At(NOW), Expiry::Never);
     let column = |id, value| VersionColumn { id, value, expiry: over };
     let all_over = with_columns(dot(2, 1, 1), [column(1, &b"a"[..]), column(2, b"b")]);
@@ -210,7 +210,7 @@ fn an_update_takes_nothing_away_that_is_over_by_its_own_clock_only() {
 }
 
 #[test]
-fn columns_that_are_over_in_all_bases_are_no_conflict() {
+fn columns_expired_in_all_bases_do_not_conflict() {
     let version = |number, value, since| {
         let column = VersionColumn { id: 1, value, expiry: Expiry::At(NOW - since) };
         with_columns(dot(number, 1, 1), [column, never(2, b"same")])
@@ -224,7 +224,7 @@ fn columns_that_are_over_in_all_bases_are_no_conflict() {
 }
 
 #[test]
-fn an_expired_version_is_no_base() {
+fn an_expired_version_is_not_used_as_a_base() {
     let expired = Version { marker: Some(Expiry::At(NOW)), ..with_columns(dot(2, 1, 1), []) };
     let older = Version { write_time: -5, ..version(dot(3, 1, 1), "older") };
     let local = row([dot(2, 1, 1), dot(3, 1, 1)], [expired, older]);
@@ -245,7 +245,7 @@ fn an_update_without_context_starts_from_the_newest_and_becomes_its_sibling() {
 }
 
 #[test]
-fn an_update_of_nothing_is_a_version_that_its_columns_keep_alive() {
+fn an_update_of_a_missing_row_creates_a_version_without_a_marker() {
     let done = stamped(&Siblings::default(), &write(&[], update([(1, set("x"))])));
     assert_eq!(done.row.versions()[0].marker, None);
     assert_eq!(made(&done), [(1, &b"x"[..], Expiry::Never)]);
@@ -289,7 +289,7 @@ fn of_equal_values_with_different_expiries_the_latest_counts() {
 }
 
 #[test]
-fn a_version_without_marker_goes_with_its_last_column_but_its_dot_stays() {
+fn a_version_without_marker_ends_with_its_last_column_but_its_dot_stays() {
     let local = row([dot(2, 1, 1)], [version(dot(2, 1, 1), "x")]);
     let clear = || update([(1, ColumnChange::Clear)]);
     let done = stamped(&local, &write(&[dot(2, 1, 1)], clear()));
@@ -338,7 +338,7 @@ fn a_set_without_elements_is_null() {
 }
 
 #[test]
-fn a_set_never_goes_before_one_of_its_elements() {
+fn a_set_never_expires_before_its_elements() {
     let (soon, later) = (Expiry::At(NOW + 1), Expiry::At(NOW + 2));
     for (own, added, wanted) in
         [(soon, later, later), (later, soon, later), (Expiry::Never, soon, Expiry::Never)]
@@ -403,7 +403,7 @@ fn a_repeated_removal_changes_nothing_and_mints_nothing() {
 }
 
 #[test]
-fn a_removal_by_somebody_who_has_read_nothing_does_nothing() {
+fn a_removal_with_an_empty_context_does_nothing() {
     let local = row([dot(2, 1, 1)], [version(dot(2, 1, 1), "x")]);
     let done = stamped(&local, &write(&[], Change::Remove));
     assert_eq!((done.changed, done.dot, done.row), (false, None, local));
@@ -421,7 +421,7 @@ fn a_removal_where_the_row_is_unknown_leaves_a_tombstone() {
 }
 
 #[test]
-fn a_removal_counts_on_where_its_store_has_stamped_the_row_before() {
+fn a_removal_continues_the_epoch_of_an_existing_own_entry() {
     let local = row([dot(1, 7, 1)], [version(dot(1, 7, 1), "x")]);
     let done = stamped(&local, &write(&[dot(1, 7, 1)], Change::Remove));
     assert_eq!(done.row.vector(), &context(&[dot(1, 7, 2)]));
@@ -430,7 +430,7 @@ fn a_removal_counts_on_where_its_store_has_stamped_the_row_before() {
 }
 
 #[test]
-fn a_removal_that_knows_more_of_the_store_than_its_copy_takes_a_fresh_epoch() {
+fn a_removal_with_a_context_ahead_of_the_local_row_takes_a_fresh_epoch() {
     let local = row([dot(1, 7, 1)], [version(dot(1, 7, 1), "x")]);
     let done = stamped(&local, &write(&[dot(1, 7, 2)], Change::Remove));
     assert_eq!(done.row.vector(), &context(&[dot(1, 7, 2), dot(1, 101, 1)]));
@@ -448,7 +448,7 @@ fn removed_at_one_of_two() -> (Siblings, Siblings) {
 }
 
 #[test]
-fn an_update_by_somebody_who_knows_of_a_removal_never_brings_deleted_columns_back() {
+fn an_update_whose_context_covers_a_removal_never_restores_deleted_columns() {
     // If the deletion had no dot, the replica that missed it would include the client's context,
     // and the UPDATE would start from the deleted version.
     let (removed, missed) = removed_at_one_of_two();
@@ -476,7 +476,7 @@ fn a_copy_that_missed_a_removal_does_not_include_the_context_of_its_client() {
 // Limits.
 
 #[test]
-fn a_write_that_leaves_25_versions_is_warned_of_and_a_blind_one_that_leaves_two() {
+fn a_write_warns_at_25_versions_and_a_blind_write_at_two() {
     // The context covers a write from another store that is no longer a sibling.
     let seen = [dot(3, 1, 1)];
     assert!(!stamped(&crowd(23).0, &write(&seen, insert("x"))).is_crowded);
@@ -500,7 +500,7 @@ fn a_write_that_leaves_more_than_100_versions_is_refused_and_takes_no_epoch() {
 }
 
 #[test]
-fn a_row_grows_no_longer_than_it_may_and_can_always_be_resolved() {
+fn row_size_is_limited_and_a_row_can_always_be_resolved() {
     let limits = SiblingLimits { bytes_max: 100, ..SiblingLimits::default() };
     let write = |seen: &[Dot], text| Write { limits, ..write(seen, insert(text)) };
     let local = row([dot(2, 1, 1)], [version(dot(2, 1, 1), &"x".repeat(150))]);
@@ -514,7 +514,7 @@ fn a_row_grows_no_longer_than_it_may_and_can_always_be_resolved() {
 }
 
 #[test]
-fn a_write_that_leaves_no_more_than_there_were_is_never_refused() {
+fn a_write_that_does_not_raise_the_version_count_is_never_refused() {
     let (local, newest) = crowd(120);
     for (seen, left) in [(dot(2, 1, 1), 120), (dot(2, 1, 2), 119), (newest, 1)] {
         let done = stamped(&local, &write(&[seen], insert("x")));

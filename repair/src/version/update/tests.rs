@@ -60,7 +60,7 @@ fn entries() -> impl Strategy<Value = BTreeMap<i32, i32>> {
 }
 
 #[test]
-fn a_place_that_the_list_does_not_have_is_refused_by_name() {
+fn an_out_of_range_list_index_is_refused_by_name() {
     let three = list_of(&[1, 2, 3]);
     for (before, index, len) in [(Some(&three), 3, 3), (Some(&three), -1, 3), (None, 0, 0)] {
         for element in [None, Some(Bytes::from_static(&[0, 0, 0, 9]))] {
@@ -73,7 +73,7 @@ fn a_place_that_the_list_does_not_have_is_refused_by_name() {
 }
 
 #[test]
-fn a_column_that_holds_another_thing_is_an_error_that_names_it() {
+fn a_column_of_another_type_is_an_error_that_names_it() {
     let (no_list, of) = (Bytes::from_static(b"no list"), CqlType::Int);
     let (end, expiry) = (ListEnd::Back, Expiry::Never);
     for change in [
@@ -94,7 +94,7 @@ fn a_column_that_holds_another_thing_is_an_error_that_names_it() {
 
 proptest! {
     #[test]
-    fn lists_grow_at_both_ends_and_go_as_a_whole(
+    fn lists_grow_at_both_ends_and_expire_as_a_whole(
         old in prop::option::of((numbers(), expiry())),
         new in numbers(),
         is_front in any::<bool>(),
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn places_are_those_of_the_list_as_it_was(
+    fn indexes_refer_to_the_list_before_the_update(
         numbers in numbers().prop_filter("a list with elements", |it| !it.is_empty()),
         picks in prop::collection::vec((any::<prop::sample::Index>(), prop::option::of(5..9_i32)), 0..4),
         own in expiry(),
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn maps_lose_keys_then_gain_entries_and_go_as_a_whole(
+    fn maps_remove_keys_before_adding_entries_and_expire_as_a_whole(
         old in prop::option::of((entries(), expiry())),
         put in entries(),
         gone in prop::collection::btree_set(-2..3_i32, 0..4),

@@ -79,7 +79,7 @@ fn a_late_seed_delays_formation() {
 }
 
 #[test]
-fn a_silent_seed_is_named() {
+fn an_unresponsive_seed_is_named() {
     let mut story = blank();
     story.starts(0).arrives_at(&[1, 2]);
     let attempts = 2;
@@ -119,7 +119,7 @@ fn a_value_that_one_seed_accepted_is_completed_though_another_lost_its_disk() {
 }
 
 #[test]
-fn formation_begins_anew_when_all_that_accepted_is_lost() {
+fn formation_restarts_when_all_seeds_that_accepted_are_lost() {
     let mut story = half_formed();
     story.loses_the_rest().does(Action::Wipe(0)).starts(1).arrives_at(&[11, 2, 3]);
     let formed = first(id(2), &stores(&[11, 2, 3]));
@@ -202,7 +202,7 @@ fn a_seed_promises_no_formation_that_leaves_seeds_out() {
 }
 
 #[test]
-fn a_seed_remembers_only_so_many_formations() {
+fn a_seed_remembers_a_bounded_number_of_formations() {
     let mut acceptor = Acceptor::<Value>::new(store(1), seeds(3), AcceptorState::default(), None);
     let mut ballot = Proposer::<Value>::form(seeds(1), stores(&[1]), terms(100, 1, 2)).0.ballot();
     let verdicts: Vec<_> = (0..20)

@@ -89,7 +89,7 @@ fn a_change_needs_two_rounds_with_a_majority() {
 }
 
 #[test]
-fn answers_that_come_twice_count_once() {
+fn duplicate_responses_count_once() {
     let mut scene = scene(1);
     let answer = scene.answer_of(1);
     for _ in 0..3 {
@@ -98,7 +98,7 @@ fn answers_that_come_twice_count_once() {
 }
 
 #[test]
-fn answers_to_other_ballots_and_from_strangers_change_nothing() {
+fn responses_to_other_ballots_and_from_non_acceptors_are_ignored() {
     let mut scene = scene(2);
     let answer = scene.answer_of(1);
     let before = scene.proposer.clone();
@@ -120,7 +120,7 @@ fn an_acceptor_answers_a_repeated_request_alike() {
 }
 
 #[test]
-fn a_lost_ballot_rests_and_bids_higher() {
+fn an_outbid_proposer_backs_off_and_retries_with_a_higher_ballot() {
     let mut scene = scene(2);
     let higher = Ballot { counter: 40, ..scene.proposer.ballot() };
     for from in [1, 2] {
@@ -138,7 +138,7 @@ fn a_lost_ballot_rests_and_bids_higher() {
 }
 
 #[test]
-fn rests_are_uneven_and_bounded() {
+fn backoffs_are_jittered_and_bounded() {
     let rest = |seed| {
         let terms = ProposalParams { seed, ..terms(100, seed, 30) };
         let (mut proposer, _) = Proposer::change(held(), id(10), terms);
@@ -181,7 +181,7 @@ fn an_old_wake_up_is_ignored() {
 }
 
 #[test]
-fn a_proposal_ends_after_its_attempts_and_names_the_silent() {
+fn a_proposal_ends_after_its_attempts_and_names_unresponsive_acceptors() {
     let mut scene = scene(2);
     for _ in 0..2 {
         let answer = scene.answer_of(2);
@@ -244,7 +244,7 @@ fn a_change_that_breaks_its_contract_is_not_sent() {
 }
 
 #[test]
-fn acceptors_that_lost_a_chosen_value_are_not_believed() {
+fn a_proposal_fails_if_the_acceptors_lost_a_chosen_value() {
     let mut scene = scene(1);
     let newer = Task::Add(id(9)).apply(Some(&held()), None).unwrap();
     let terms = ProposalParams { counter: 5, ..terms(100, 1, 1) };

@@ -266,7 +266,7 @@ fn form_at_random(wipes: u32, seed: u64) -> Result<(), Violation> {
 }
 
 #[test]
-fn five_acceptors_keep_every_law_in_random_schedules() {
+fn five_acceptors_keep_every_invariant_in_random_schedules() {
     run_seeds(SEEDS, |seed| change_at_random(formed(), seed)).unwrap();
 }
 
@@ -276,7 +276,7 @@ fn five_seeds_form_one_register_and_replace_what_is_lost() {
 }
 
 #[test]
-fn random_schedules_notice_what_is_planted() {
+fn random_schedules_detect_planted_bugs() {
     for flaw in [
         Flaw::NewMajorityAlone,
         Flaw::NewerAcceptorsIgnored,

@@ -23,7 +23,7 @@ fn reform(change: u128) -> Task {
 }
 
 #[test]
-fn a_reform_goes_on_from_the_cached_value() {
+fn a_reform_continues_from_the_cached_value() {
     let world = bereft().client(2, [reform(30), Task::Add(id(10))]);
     prove(world.client(1, [Task::Add(id(11))]), STATES_MAX);
 }
@@ -67,7 +67,7 @@ fn a_reform_that_comes_second_fails_and_says_so() {
 }
 
 #[test]
-fn a_reform_outbids_one_that_died() {
+fn a_reform_outbids_an_abandoned_reform() {
     let world = bereft().client(2, [reform(31)]).client(2, [reform(30)]);
     let mut story = Story::of(world);
     story.starts(0).arrives_at(&[3]).loses_the_rest();
@@ -78,7 +78,7 @@ fn a_reform_outbids_one_that_died() {
 }
 
 #[test]
-fn a_reform_asked_for_again_is_done_once() {
+fn a_repeated_reform_is_applied_once() {
     let mut story = Story::of(bereft().client(2, [reform(30), reform(30)]));
     story.starts(0).arrives_at(&[3, 4, 5]).starts(0).arrives_at(&[3, 4, 5]);
     assert!(!story.is_busy(0));
@@ -86,7 +86,7 @@ fn a_reform_asked_for_again_is_done_once() {
 }
 
 #[test]
-fn an_older_generation_is_refused_by_all_who_know_the_newer() {
+fn an_older_generation_is_refused_by_acceptors_that_know_the_newer() {
     let old = first(id(1), &stores(&[1, 2, 3]));
     let mut story = Story::of(bereft().client(2, [reform(30)]));
     story.starts(0).arrives_at(&[3, 4, 5]);

@@ -74,7 +74,7 @@ fn a_replacement_of_unsettled_acceptors_is_noticed() {
 }
 
 #[test]
-fn a_dead_acceptor_is_replaced_by_the_others() {
+fn a_down_acceptor_is_replaced_by_the_others() {
     let mut story = Story::of(register().client(3, [replacement(), Task::Add(id(10))]));
     story.starts(0).arrives_at(&[1, 2]);
     assert_eq!(story.chosen().unwrap().acceptors().now(), &stores(&[1, 2, 4]));
@@ -83,7 +83,7 @@ fn a_dead_acceptor_is_replaced_by_the_others() {
 }
 
 #[test]
-fn a_proposer_told_of_newer_acceptors_starts_again_with_them() {
+fn a_proposer_that_learns_of_newer_acceptors_restarts_with_them() {
     let world = register().client(3, [replacement()]).client(3, [Task::Add(id(10))]);
     let mut story = Story::of(world.faults(Faults { spreads: 1, ..Faults::default() }));
     story.starts(0).arrives_at(&[1, 2]).does(Action::Spread(store(3)));

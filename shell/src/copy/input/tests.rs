@@ -18,7 +18,7 @@ async fn all(input: &mut Input) -> Vec<(String, FilePosition)> {
 }
 
 #[tokio::test]
-async fn records_know_where_they_end_and_can_be_gone_back_to() {
+async fn records_know_their_end_offset_and_can_be_resumed_from() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("t.csv");
     fs::write(&path, "a,b\n\n1,\"x\ny\"\r\n2,z").unwrap();
@@ -48,7 +48,7 @@ async fn records_longer_than_a_chunk_are_whole() {
 }
 
 #[tokio::test]
-async fn a_quote_that_is_never_closed_is_told_with_its_line() {
+async fn an_unclosed_quote_is_reported_with_its_line() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("t.csv");
     fs::write(&path, format!("1,x\n2,\"{}", "y\n".repeat(RECORD_BYTES_MAX))).unwrap();
@@ -59,7 +59,7 @@ async fn a_quote_that_is_never_closed_is_told_with_its_line() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_utf8_is_gone_on_with_by_the_places_of_its_text() {
+async fn a_non_utf8_file_is_resumed_by_decoded_text_offsets() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("t.csv");
     let text = "\u{feff}1,ü\r2,\"é\ry\"\r3,x";

@@ -45,7 +45,7 @@ fn records_of_json_are_rows() {
 }
 
 #[test]
-fn what_is_no_row_says_why() {
+fn an_invalid_record_reports_the_cause() {
     let (csv, json) = (layout(&[]), layout(&[("FORMAT", "jsonl")]));
     for (layout, text, error) in [
         (&csv, "1,x", "2 fields instead of 3"),
@@ -118,7 +118,7 @@ fn refused_records_can_be_read_again() {
 }
 
 #[test]
-fn a_record_with_an_open_quote_takes_no_row_after_it_along() {
+fn a_record_with_an_open_quote_does_not_swallow_later_rows() {
     for open in ["1,x,\"y\n2,x,y\n", "1,x,y\\", "\""] {
         let csv = layout(&[]);
         let mut file = Vec::new();

@@ -13,7 +13,7 @@ fn read_as(kind: &str, text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn what_cqlsh_writes_is_read() {
+fn cqlsh_output_is_parsed() {
     for (kind, text, value) in [
         ("boolean", "True", "true"),
         ("boolean", "false", "false"),
@@ -59,14 +59,14 @@ fn wrong_fields_say_where_they_are_wrong() {
 
 proptest! {
     #[test]
-    fn every_value_comes_back((kind, value) in strategy::typed()) {
+    fn every_value_round_trips((kind, value) in strategy::typed()) {
         let text = shown(&value, &booleans());
         let again = read(&kind, &text, &booleans()).unwrap_or_else(|error| panic!("{text}: {error}"));
         prop_assert_eq!(again.encode(&kind).unwrap(), value.encode(&kind).unwrap(), "{} {}", kind, text);
     }
 
     #[test]
-    fn no_text_is_too_strange((kind, _) in strategy::typed(), text in "[\\[\\]{}(),:' 0-9a☃]{0,20}") {
+    fn parsing_never_panics((kind, _) in strategy::typed(), text in "[\\[\\]{}(),:' 0-9a☃]{0,20}") {
         let _ = read(&kind, &text, &booleans());
     }
 }

@@ -99,7 +99,7 @@ fn a_frame_cut_at_any_byte_ends_the_connection_and_nothing_else() -> Result<()> 
 }
 
 #[test]
-fn a_body_cut_at_any_byte_is_a_protocol_error_and_the_connection_lives() -> Result<()> {
+fn a_truncated_body_is_a_protocol_error_and_the_connection_stays_open() -> Result<()> {
     let (cluster, mut client) = one_node("bodies-cut")?;
     for (opcode, body) in requests() {
         for length in 0..body.len() {
@@ -115,7 +115,7 @@ fn a_body_cut_at_any_byte_is_a_protocol_error_and_the_connection_lives() -> Resu
 }
 
 #[test]
-fn lengths_and_counts_that_lie_are_protocol_errors() -> Result<()> {
+fn false_lengths_and_counts_are_protocol_errors() -> Result<()> {
     let (cluster, mut client) = one_node("lies")?;
     let lies: [(u8, &[u8]); 9] = [
         (opcode::QUERY, b"\x7f\xff\xff\xffSELECT"),
@@ -169,7 +169,7 @@ fn a_length_that_no_protocol_allows_ends_the_connection() -> Result<()> {
 }
 
 #[test]
-fn a_stranger_may_not_declare_a_long_body() -> Result<()> {
+fn a_long_body_is_refused_before_startup() -> Result<()> {
     let (cluster, _) = one_node("stranger")?;
     let mut client = Client::dial(cluster.nodes()[0].address())?;
     client.send(&header_bytes(4, 1, opcode::STARTUP, 1 << 20))?;
@@ -180,7 +180,7 @@ fn a_stranger_may_not_declare_a_long_body() -> Result<()> {
 }
 
 #[test]
-fn unknown_versions_are_told_the_known_ones() -> Result<()> {
+fn an_unknown_version_gets_the_list_of_supported_ones() -> Result<()> {
     let (cluster, _) = one_node("versions")?;
     for version in [0, 1, 2, 3, 6, 0x41, 0x42, 0x7f] {
         let mut client = Client::dial(cluster.nodes()[0].address())?;

@@ -29,7 +29,7 @@ const ASKED: i16 = 50;
 const LONG_ROW: usize = 4 << 20;
 
 #[test]
-fn clients_that_read_no_answers_share_one_bound_and_keep_nobody_else_waiting() -> Result<()> {
+fn clients_that_read_no_responses_share_one_memory_limit_and_block_no_others() -> Result<()> {
     let builder = Cluster::builder("slow-readers").nodes(1).seeds(0).set("cluster.nodes_min=1");
     let cluster = builder.set("cql.memory_max=32MiB").start()?;
     cluster.define(&[
@@ -75,7 +75,7 @@ fn clients_that_read_no_answers_share_one_bound_and_keep_nobody_else_waiting() -
 }
 
 #[test]
-fn one_client_too_many_is_told_so() -> Result<()> {
+fn a_client_over_the_connection_limit_gets_an_error() -> Result<()> {
     let builder = Cluster::builder("too-many").nodes(1).seeds(0).set("cluster.nodes_min=1");
     let cluster = builder.set("cql.connections_max=3").start()?;
     let node = &cluster.nodes()[0];

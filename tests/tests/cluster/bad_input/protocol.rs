@@ -146,7 +146,7 @@ fn events() -> Vec<Case> {
 }
 
 #[test]
-fn each_bad_request_earns_its_code_and_the_connection_lives() -> Result<()> {
+fn each_bad_request_gets_its_error_code_and_the_connection_stays_open() -> Result<()> {
     let (cluster, mut client) = one_node("requests")?;
     let mut wrong = Vec::new();
     for Case { what, opcode, body, code, phrase } in
@@ -188,7 +188,7 @@ fn refused(client: &mut Client, statement: &str, state: &[u8]) -> Result<Refusal
 }
 
 #[test]
-fn a_paging_state_with_any_bit_turned_is_refused() -> Result<()> {
+fn a_paging_state_with_any_bit_flipped_is_refused() -> Result<()> {
     let (cluster, mut client, state) = page_state(one_node("states-forged")?.0)?;
     for bit in 0..state.len() * 8 {
         let mut forged = state.clone();

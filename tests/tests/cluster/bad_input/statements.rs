@@ -146,7 +146,7 @@ const LEVELS: &[(&str, Consistency, i32, &str)] = &[
 ];
 
 #[test]
-fn each_bad_statement_earns_its_code_and_a_telling_message() -> Result<()> {
+fn each_bad_statement_gets_its_error_code_and_a_clear_message() -> Result<()> {
     let (cluster, mut client) = one_node("statements")?;
     cluster.define(language::TABLES)?;
     let cases = CASES.iter().chain(language::CASES);
@@ -168,7 +168,7 @@ fn each_bad_statement_earns_its_code_and_a_telling_message() -> Result<()> {
 }
 
 #[test]
-fn nesting_without_end_is_an_error_of_syntax() -> Result<()> {
+fn excessive_nesting_is_a_syntax_error() -> Result<()> {
     let (cluster, mut client) = one_node("nesting")?;
     for open in ["(", "[", "{", "-", "NOT "] {
         let text = format!("SELECT * FROM app.notes WHERE note_id = {}", open.repeat(100_000));

@@ -106,7 +106,7 @@ mod tests {
     const ADDED: &[&str] = &["add tried a", "add done a", "add tried u", "siblings 3"];
 
     #[test]
-    fn what_was_added_must_be_there_and_what_was_tried_may_be() {
+    fn added_items_must_be_present_and_attempted_adds_may_be() {
         assert!(ledger(ADDED).check(["a"]).is_empty());
         assert!(ledger(ADDED).check(["a", "u"]).is_empty());
         assert_eq!(ledger(ADDED).check(["u"]), ["a is lost"]);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_removed_must_be_gone_and_what_was_tried_may_be() {
+    fn removed_items_must_be_gone_and_attempted_removals_may_be() {
         let tried = [ADDED, &["remove tried a"]].concat();
         assert!(ledger(&tried).check([]).is_empty() && ledger(&tried).check(["a"]).is_empty());
         let done = [&tried[..], &["remove done a"]].concat();
@@ -124,13 +124,13 @@ mod tests {
     }
 
     #[test]
-    fn what_a_shopper_has_seen_come_back_is_wrong_whatever_is_there_now() {
+    fn an_item_seen_to_reappear_is_an_error_regardless_of_the_final_state() {
         let lines = [ADDED, &["revived a"]].concat();
         assert_eq!(ledger(&lines).check(["a"]), ["a was seen to come back"]);
     }
 
     #[test]
-    fn failures_are_counted_and_strange_lines_are_not_passed_over() {
+    fn failures_are_counted_and_unknown_lines_are_not_ignored() {
         let failed = ledger(&["refused too few replicas", "unknown no answer within 3s"]);
         assert!(failed.summary().ends_with("1 refused, 1 unknown"), "{}", failed.summary());
         assert!(Ledger::default().note("panicked").is_err());

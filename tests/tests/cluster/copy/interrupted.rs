@@ -87,7 +87,7 @@ fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result
 }
 
 #[test]
-fn an_import_goes_on_without_the_node_that_dies() -> Result<()> {
+fn an_import_continues_when_a_node_dies() -> Result<()> {
     let builder = Cluster::builder("copy-death").listed(log::PEER_LOSS);
     let mut place = Place::of(builder.start()?, "copy-death", &[&create("t", "siblings")])?;
     let source = siblings(10_000);

@@ -31,7 +31,7 @@ fn dumped(name: &str) -> Result<(Place, Client)> {
 const RESTORE: &str = "COPY app.t FROM 'dump.csv' WITH SIBLINGS = true AND HEADER = true";
 
 #[test]
-fn a_dump_over_its_own_table_changes_nothing_and_brings_back_what_is_gone() -> Result<()> {
+fn importing_a_dump_into_its_own_table_restores_only_missing_rows() -> Result<()> {
     let (place, mut client) = dumped("copy-over")?;
     let said = place.run(RESTORE)?;
     ensure!(said.contains("3 already present"), "{said}");
@@ -44,7 +44,7 @@ fn a_dump_over_its_own_table_changes_nothing_and_brings_back_what_is_gone() -> R
 }
 
 #[test]
-fn what_was_written_after_the_dump_stays_beside_it() -> Result<()> {
+fn writes_made_after_the_dump_remain_as_siblings() -> Result<()> {
     let (place, mut client) = dumped("copy-newer")?;
     let rows = client.rows("SELECT context() FROM app.t WHERE k = 1")?;
     let context = cql::blob_literal(rows.bytes(0, "context()")?);
@@ -60,7 +60,7 @@ fn what_was_written_after_the_dump_stays_beside_it() -> Result<()> {
 /// In an LWW table, imported rows get the start time of the COPY as their timestamp. Each row is
 /// written without waiting for the next, which may be slow to arrive.
 #[test]
-fn rows_of_a_slow_pipe_enter_at_once_and_leave_what_others_write_later() -> Result<()> {
+fn rows_from_a_slow_pipe_are_written_at_once_and_lose_to_later_writes() -> Result<()> {
     let place = Place::new("copy-slow", &[&create("t", "lww")])?;
     let mut client = place.cluster.nodes()[0].client()?;
     let mut copy = place.shell(&format!("COPY app.t {COLUMNS} FROM STDIN"))?;
@@ -97,7 +97,7 @@ fn an_edited_dump_replaces_what_it_has_seen() -> Result<()> {
 
 /// A context is valid for one table only. In another table, the import replaces nothing.
 #[test]
-fn a_dump_over_another_table_stands_beside_what_is_there() -> Result<()> {
+fn importing_a_dump_into_another_table_creates_siblings() -> Result<()> {
     let (place, mut client) = dumped("copy-foreign")?;
     client.run("INSERT INTO app.u (k, v) VALUES (1, 'mine')")?;
     for beside in [true, false] {

@@ -44,7 +44,7 @@ fn rows_that_fail_are_kept_with_their_reason_and_can_be_tried_again() -> Result<
 }
 
 #[test]
-fn a_copy_gives_up_where_too_much_is_wrong_and_says_what_is() -> Result<()> {
+fn a_copy_aborts_after_too_many_errors_and_reports_them() -> Result<()> {
     let place = Place::new("copy-gives-up", &[&create("t", "lww")])?;
     place.write("in.csv", "x\n1,1,a,1,v\ny\nz\n2,1,a,1,v\n")?;
     let copy = format!("COPY app.t {COLUMNS} FROM 'in.csv'");

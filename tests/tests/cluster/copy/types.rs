@@ -38,7 +38,7 @@ fn place(name: &str, others: &[&str]) -> Result<Place> {
 }
 
 #[test]
-fn every_type_comes_back_from_both_formats() -> Result<()> {
+fn every_type_round_trips_through_both_formats() -> Result<()> {
     let place = place("copy-types", &["csv", "json"])?;
     place.run("COPY app.t TO 't.csv'")?;
     place.run("COPY app.t TO 't.jsonl'")?;

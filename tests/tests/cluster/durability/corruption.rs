@@ -44,7 +44,7 @@ const DAMAGE: &[&str] =
     &["damaged", "salvag", "cannot be opened", "cannot be read", "rocksdb", "took a new store id"];
 
 #[test]
-fn a_damaged_file_is_noticed_or_harmless_and_mended_from_peers_without_help() -> Result<()> {
+fn a_damaged_file_is_harmless_or_detected_and_repaired_from_peers() -> Result<()> {
     let count = wait::count_of("CORRUPTIONS", CORRUPTIONS)?;
     let mut chance = TestRng::new("what is damaged");
     let mut ledger = Ledger::open("corruptions")?;
@@ -60,7 +60,7 @@ fn a_damaged_file_is_noticed_or_harmless_and_mended_from_peers_without_help() ->
 
 /// With one replica, every row outside of the corrupt block must survive all power cuts.
 #[test]
-fn a_salvage_that_power_cuts_interrupt_is_gone_on_with_and_loses_one_block() -> Result<()> {
+fn a_salvage_resumes_after_power_cuts_and_loses_one_block() -> Result<()> {
     let mut chance = TestRng::new("the moments of the cuts");
     let listed = [log::PEER_LOSS, DAMAGE].concat();
     let builder = Cluster::builder("salvage-cuts").nodes(NODES).set("store.memtable_bytes=1MiB");

@@ -123,7 +123,7 @@ fn write_again(client: &mut Client, key: i32, round: i32) -> Result<bool> {
 }
 
 #[test]
-fn rows_that_are_written_again_and_again_do_not_fill_a_disk_for_good() -> Result<()> {
+fn repeated_overwrites_do_not_fill_a_disk_permanently() -> Result<()> {
     let (mut cluster, mounted) = on_a_small_disk("disk-again")?;
     let mut client = cluster.nodes()[0].client()?;
     for round in 0..ROUNDS {
@@ -144,7 +144,7 @@ fn rows_that_are_written_again_and_again_do_not_fill_a_disk_for_good() -> Result
 }
 
 #[test]
-fn truncate_gives_the_room_of_a_full_disk_back() -> Result<()> {
+fn truncate_frees_space_on_a_full_disk() -> Result<()> {
     let (mut cluster, mounted) = on_a_small_disk("disk-truncate")?;
     let mut client = cluster.nodes()[0].client()?;
     let (mut key, mut refusals) = (0, 0);

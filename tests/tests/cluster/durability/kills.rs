@@ -12,7 +12,7 @@ const BLACKOUTS: usize = 5;
 
 /// The hardest case for the store, because no other replica exists.
 #[test]
-fn a_node_of_its_own_killed_20_times_keeps_every_acknowledged_write() -> Result<()> {
+fn a_single_node_killed_20_times_keeps_every_acknowledged_write() -> Result<()> {
     let mut cluster = Cluster::builder("kill-one").nodes(1).seeds(0).start()?;
     define(&cluster, 1)?;
     let promises = write_while(&mut cluster, |cluster, writers| {

@@ -22,7 +22,7 @@ const WRITES_MAX: usize = 2_000;
 const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
 
 #[test]
-fn a_node_of_its_own_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> {
+fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> {
     in_clusters("power-cuts-of-one", wait::count_of("POWER_CUTS", CUTS_OF_ONE)?, |cuts| {
         let mut chance = TestRng::new("the moments of the cuts");
         let builder = Cluster::builder("power-one").nodes(1).seeds(0);

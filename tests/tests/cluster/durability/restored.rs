@@ -15,7 +15,7 @@ const WRITTEN_FOR: Duration = Duration::from_secs(6);
 
 /// The writes after the backup are LWW writes without dots, so no actor epoch reveals them.
 #[test]
-fn a_restored_directory_is_noticed_by_what_peers_have_seen_and_nothing_old_is_read() -> Result<()> {
+fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() -> Result<()> {
     let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
     let mut cluster = Cluster::builder("restored").nodes(3).listed(&listed).start()?;
     cluster.define(&[

@@ -14,7 +14,7 @@ const VALUE_BYTES: usize = 30_000;
 
 /// One replica acknowledges the write, and the others must still receive it.
 #[test]
-fn a_stopped_node_leaves_what_it_acknowledged_at_one_with_every_replica() -> Result<()> {
+fn a_stopping_node_delivers_writes_acknowledged_at_one_to_every_replica() -> Result<()> {
     let mut cluster = Cluster::builder("stop-one").listed(log::PEER_LOSS).start()?;
     define(&cluster, 3)?;
     cluster.define(&["CREATE TABLE app.long (k int PRIMARY KEY, v text)"])?;
@@ -43,7 +43,7 @@ fn a_stopped_node_leaves_what_it_acknowledged_at_one_with_every_replica() -> Res
 
 /// A node without one of its background jobs only looks healthy, so it exits to be restarted.
 #[test]
-fn a_node_that_has_lost_a_job_says_so_and_ends() -> Result<()> {
+fn a_node_that_loses_a_background_job_logs_it_and_exits() -> Result<()> {
     let builder = Cluster::builder("lost-job").nodes(1).seeds(0).set("cluster.nodes_min=1");
     let builder = builder.set("gc.age=10s").set("testing.lose_job=true");
     let mut cluster = builder.listed(&["background job purge has ended"]).start()?;

@@ -10,7 +10,7 @@ use super::{SEEN, hosts, wait_all_up, wait_seen};
 const ROUNDS: usize = 5;
 
 #[test]
-fn a_killed_node_is_seen_down_by_everyone_in_time() -> Result<()> {
+fn a_killed_node_is_marked_down_by_all_nodes_in_time() -> Result<()> {
     let mut cluster = Cluster::builder("sigkill").listed(log::PEER_LOSS).start()?;
     let hosts = hosts(&cluster)?;
     let mut longest = Duration::ZERO;

@@ -23,7 +23,7 @@ fn four_nodes(name: &str) -> Result<(Cluster, Vec<Uuid>)> {
 }
 
 #[test]
-fn a_slow_link_makes_nobody_dead() -> Result<()> {
+fn a_slow_link_marks_no_node_down() -> Result<()> {
     let (cluster, hosts) = four_nodes("slow-link")?;
     let slow = Condition::slow(Duration::from_millis(700)).with_jitter(Duration::from_millis(100));
     cluster.links().set_between(0, 1, &slow);
@@ -32,7 +32,7 @@ fn a_slow_link_makes_nobody_dead() -> Result<()> {
 }
 
 #[test]
-fn a_cut_link_makes_nobody_dead_one_way_or_both() -> Result<()> {
+fn a_link_cut_in_one_or_both_directions_marks_no_node_down() -> Result<()> {
     let (cluster, hosts) = four_nodes("cut-link")?;
     cluster.links().set(0, 1, &Condition::cut());
     assert_all_live_on(&cluster, &hosts, LONG)?;
@@ -44,7 +44,7 @@ fn a_cut_link_makes_nobody_dead_one_way_or_both() -> Result<()> {
 }
 
 #[test]
-fn a_link_that_accepts_and_never_answers_is_noticed_and_makes_nobody_dead() -> Result<()> {
+fn a_half_open_link_is_detected_and_marks_no_node_down() -> Result<()> {
     let (cluster, hosts) = four_nodes("half-open")?;
     let dialler = cluster.nodes()[0].address();
     let before = admin::counter(dialler, admin::SILENT)?;
@@ -57,7 +57,7 @@ fn a_link_that_accepts_and_never_answers_is_noticed_and_makes_nobody_dead() -> R
 
 /// The node's heartbeats arrive, but nothing sent to it does.
 #[test]
-fn a_node_that_speaks_and_hears_nobody_is_dead_until_it_hears() -> Result<()> {
+fn a_node_that_sends_but_cannot_receive_is_down_until_it_receives() -> Result<()> {
     let (cluster, hosts) = four_nodes("deaf")?;
     (0..3).for_each(|other| cluster.links().set(other, 3, &Condition::cut()));
     wait_seen(&cluster.nodes()[..3], hosts[3], "down")?;
@@ -67,7 +67,7 @@ fn a_node_that_speaks_and_hears_nobody_is_dead_until_it_hears() -> Result<()> {
 }
 
 #[test]
-fn a_node_that_is_cut_off_is_dead_and_back_when_the_network_heals() -> Result<()> {
+fn an_isolated_node_is_down_until_the_network_heals() -> Result<()> {
     let (cluster, hosts) = four_nodes("cut-off")?;
     cluster.links().part(&[&[0, 1, 2]]);
     wait_seen(&cluster.nodes()[..3], hosts[3], "down")?;

@@ -15,7 +15,7 @@ fn four_nodes(name: &str) -> Result<Cluster> {
 }
 
 #[test]
-fn a_paused_node_is_down_until_it_goes_on() -> Result<()> {
+fn a_paused_node_is_down_until_it_resumes() -> Result<()> {
     let mut cluster = four_nodes("sigstop")?;
     let hosts = hosts(&cluster)?;
     for paused in [1, 3] {
@@ -30,7 +30,7 @@ fn a_paused_node_is_down_until_it_goes_on() -> Result<()> {
 }
 
 #[test]
-fn a_node_that_was_paused_takes_nobody_for_dead() -> Result<()> {
+fn a_resumed_node_marks_no_peer_down() -> Result<()> {
     let mut cluster = four_nodes("observer")?;
     let hosts = hosts(&cluster)?;
     wait_all_up(&cluster, &hosts)?;

@@ -20,7 +20,7 @@ const LOOPS_A_CORE: usize = 2;
 const CLIENTS: usize = 16;
 
 #[test]
-fn nobody_is_taken_for_dead_while_all_cores_are_busy() -> Result<()> {
+fn no_node_is_marked_down_while_all_cores_are_busy() -> Result<()> {
     let time = wait::duration_of("SATURATION_S", BUSY)?;
     let cluster = Cluster::builder("saturation").listed(log::PEER_LOSS).start()?;
     cluster.define(DEFINITIONS)?;

@@ -37,7 +37,7 @@ fn five_nodes_started_at_once_form_one_ring_twenty_times() -> Result<()> {
 }
 
 #[test]
-fn nobody_forms_a_ring_before_the_last_seed_has_come() -> Result<()> {
+fn no_ring_forms_before_the_last_seed_starts() -> Result<()> {
     for late in 0..3 {
         let builder = Cluster::builder(&format!("late-{late}")).nodes(5);
         let mut cluster = builder.listed(log::PEER_LOSS).build()?;
@@ -88,7 +88,7 @@ fn nodes_with_different_seed_lists_form_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_restart_of_all_nodes_is_no_second_formation() -> Result<()> {
+fn a_restart_of_all_nodes_does_not_form_a_new_cluster() -> Result<()> {
     let mut cluster = Cluster::builder("restart").nodes(3).listed(log::PEER_LOSS).start()?;
     assert_one_ring(&cluster, 3, PARTITIONS)?;
     let before = super::tokens(&cluster.nodes()[0])?;

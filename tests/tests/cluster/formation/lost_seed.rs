@@ -59,7 +59,7 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
 
 /// The last resort: only one of three seeds is left, and it continues alone.
 #[test]
-fn after_a_forced_reform_one_seed_agrees_and_those_who_come_back_follow() -> Result<()> {
+fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result<()> {
     let listed = [log::PEER_LOSS, &["seed reform"]].concat();
     let mut cluster = Cluster::builder("reform").nodes(3).listed(&listed).start()?;
     cluster.define(DEFINITIONS)?;

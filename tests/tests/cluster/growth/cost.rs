@@ -180,7 +180,7 @@ fn copies(cluster: &Cluster) -> Result<BTreeSet<(IpAddr, String)>> {
 }
 
 #[test]
-fn few_more_copies_move_than_the_share_of_the_node_that_comes_or_goes() -> Result<()> {
+fn a_join_or_leave_moves_little_more_than_the_share_of_the_node() -> Result<()> {
     let builder = Cluster::builder("copies").nodes(6).listed(log::PEER_LOSS);
     let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=200ms").build()?;
     (0..3).try_for_each(|node| cluster.node(node).start())?;

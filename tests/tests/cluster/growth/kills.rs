@@ -101,7 +101,7 @@ fn no_request_is_refused_because_of_a_move() -> Result<()> {
 }
 
 #[test]
-fn a_keyspace_comes_to_a_new_data_center_under_load() -> Result<()> {
+fn a_keyspace_expands_to_a_new_data_center_under_load() -> Result<()> {
     let builder = Cluster::builder("second-site").nodes(5).listed(log::PEER_LOSS);
     let builder = builder.set_on(3, "node.datacenter=east").set_on(4, "node.datacenter=east");
     let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=1s").build()?;

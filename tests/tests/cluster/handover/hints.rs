@@ -87,7 +87,7 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
 }
 
 #[test]
-fn past_the_window_owners_keep_no_hints_and_say_so() -> Result<()> {
+fn past_the_hint_window_replicas_keep_no_hints_and_report_it() -> Result<()> {
     let table = "CREATE TABLE app.latest (k int PRIMARY KEY, v text) WITH conflict = 'lww'";
     let mut cluster = cluster("hint-window", 3, &["hints.window=0s"], &[table])?;
     cluster.node(2).kill()?;
@@ -106,7 +106,7 @@ fn past_the_window_owners_keep_no_hints_and_say_so() -> Result<()> {
 }
 
 #[test]
-fn a_row_longer_than_a_frame_between_nodes_is_handed_over_and_holds_no_other_up() -> Result<()> {
+fn a_row_larger_than_an_internode_frame_is_handed_off_and_blocks_no_other() -> Result<()> {
     const ELEMENTS: usize = 70;
     const ELEMENT_BYTES: usize = 1_000_000;
     let tables = [

@@ -45,7 +45,7 @@ fn purged(cluster: &Cluster) -> Result<Vec<u64>> {
 }
 
 #[test]
-fn removed_rows_leave_every_replica_and_what_lives_stays() -> Result<()> {
+fn deleted_rows_are_purged_from_every_replica_and_live_rows_stay() -> Result<()> {
     let cluster = cluster("purge", 3, &SETTINGS, &TABLES)?;
     fill_and_remove(&cluster)?;
     // The rows of two tables, the expired row, 40 rows under a range tombstone, and that tombstone.
@@ -70,7 +70,7 @@ fn removed_rows_leave_every_replica_and_what_lives_stays() -> Result<()> {
 }
 
 #[test]
-fn nothing_is_purged_while_a_member_is_away_and_nothing_rises_when_it_is_back() -> Result<()> {
+fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> Result<()> {
     let mut cluster = cluster("purge-blocked", 3, &SETTINGS, &TABLES)?;
     let mut client = cluster.node(0).client()?;
     for key in 0..ROWS {

@@ -63,7 +63,7 @@ fn stood_in(client: &Client) -> Vec<&str> {
 }
 
 #[test]
-fn with_two_of_three_replicas_dead_a_sloppy_quorum_writes_reads_warns_and_gives_back() -> Result<()>
+fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_off() -> Result<()>
 {
     let mut cluster = cluster("stand-ins", NODES, &[], &TABLES)?;
     let owners = replicas(&cluster, 1)?;
@@ -113,7 +113,7 @@ fn with_two_of_three_replicas_dead_a_sloppy_quorum_writes_reads_warns_and_gives_
 }
 
 #[test]
-fn with_all_replicas_dead_stand_ins_take_the_row_and_any_takes_it_on_every_table() -> Result<()> {
+fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() -> Result<()> {
     let mut cluster = cluster("all-dead", NODES, &[], &TABLES)?;
     let owners = replicas(&cluster, 1)?;
     for owner in &owners {
@@ -151,7 +151,7 @@ fn with_all_replicas_dead_stand_ins_take_the_row_and_any_takes_it_on_every_table
 }
 
 #[test]
-fn a_node_that_holds_enough_for_others_stands_in_no_more() -> Result<()> {
+fn a_node_at_its_stand_in_size_limit_takes_no_more_rows() -> Result<()> {
     let settings = ["standin.bytes_max=200B"];
     let mut cluster = cluster("held-enough", NODES, &settings, &TABLES)?;
     let owners = replicas(&cluster, 1)?;

@@ -34,7 +34,7 @@ fn elements_that_two_writers_add_are_both_there() -> Result<()> {
 }
 
 #[test]
-fn an_overwrite_takes_away_what_was_there_before_it_and_nothing_after() -> Result<()> {
+fn an_overwrite_removes_earlier_elements_and_no_later_ones() -> Result<()> {
     let (cluster, mut clients) = three_nodes("overwrite", &[BAGS])?;
     let writes = [
         "UPDATE app.bags USING TIMESTAMP 10 SET s = s + {'early'} WHERE k = K",
@@ -56,7 +56,7 @@ fn an_overwrite_takes_away_what_was_there_before_it_and_nothing_after() -> Resul
 }
 
 #[test]
-fn places_of_a_list_are_those_that_a_read_shows() -> Result<()> {
+fn list_indexes_match_what_a_read_shows() -> Result<()> {
     let (cluster, [mut client, mut other, _]) = three_nodes("lists", &[BAGS])?;
     client.run("UPDATE app.bags SET l = ['a', 'b', 'c', 'b'] WHERE k = 1")?;
     let list = "SELECT l FROM app.bags WHERE k = 1";

@@ -42,7 +42,7 @@ fn a_range_tombstone_covers_earlier_rows_and_no_later_ones_in_whatever_order_the
 }
 
 #[test]
-fn a_partition_goes_as_a_whole_and_may_come_back() -> Result<()> {
+fn a_partition_is_deleted_as_a_whole_and_can_be_written_again() -> Result<()> {
     let (cluster, mut clients) = three_nodes("partition", &[LINES])?;
     for c in 0..20 {
         clients[0].run(&format!("INSERT INTO app.lines (p, c, v) VALUES (1, {c}, 'x')"))?;
@@ -57,7 +57,7 @@ fn a_partition_goes_as_a_whole_and_may_come_back() -> Result<()> {
 }
 
 #[test]
-fn rows_live_by_their_marker_or_by_a_cell() -> Result<()> {
+fn a_row_is_live_if_its_marker_or_any_cell_is_live() -> Result<()> {
     let (cluster, mut clients) = three_nodes("markers", &[LINES])?;
     let select = "SELECT c, v, w FROM app.lines WHERE p = 1";
     clients[0].run("UPDATE app.lines SET v = 'x' WHERE p = 1 AND c = 1")?;

@@ -136,7 +136,7 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
 }
 
 #[test]
-fn what_belongs_to_siblings_is_refused() -> Result<()> {
+fn using_context_and_returning_are_refused_on_lww_tables() -> Result<()> {
     let (cluster, [mut client, ..]) = three_nodes("refused", &[TABLE])?;
     for statement in [
         "INSERT INTO app.t (k) VALUES (1) USING CONTEXT 0x00",

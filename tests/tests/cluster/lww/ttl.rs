@@ -16,7 +16,7 @@ fn is_seen(client: &mut Client, key: i32) -> Result<bool> {
 }
 
 #[test]
-fn a_row_with_a_ttl_goes_on_all_nodes_at_one_instant() -> Result<()> {
+fn a_row_with_a_ttl_expires_on_all_nodes_at_the_same_time() -> Result<()> {
     let (cluster, mut clients) = three_nodes("ttl", &[TABLE])?;
     let written = wait::now();
     clients[0].run_at("INSERT INTO app.t (k, v) VALUES (1, 'x') USING TTL 4", Consistency::All)?;
@@ -45,7 +45,7 @@ fn a_row_with_a_ttl_goes_on_all_nodes_at_one_instant() -> Result<()> {
 }
 
 #[test]
-fn the_cells_of_an_update_go_and_those_of_others_stay() -> Result<()> {
+fn only_the_cells_of_an_update_with_a_ttl_expire() -> Result<()> {
     let (cluster, mut clients) = three_nodes("cells-ttl", &[TABLE])?;
     clients[0].run("INSERT INTO app.t (k, v, w) VALUES (1, 'v', 'w')")?;
     clients[1].run("UPDATE app.t USING TTL 2 SET v = 'short' WHERE k = 1")?;

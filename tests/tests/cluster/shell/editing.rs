@@ -108,7 +108,7 @@ fn statements_span_lines_until_their_semicolon_and_are_coloured_and_hinted() -> 
 }
 
 #[test]
-fn the_history_outlives_the_session_and_is_the_persons_own() -> Result<()> {
+fn the_history_persists_across_sessions_and_is_private() -> Result<()> {
     let place = Place::start("history")?;
     let mut first = place.person()?;
     first.type_in("SELECT key\r")?;
@@ -169,7 +169,7 @@ fn ctrl_c_cancels_the_running_statement_and_not_the_shell() -> Result<()> {
 }
 
 #[test]
-fn a_copy_shows_how_far_it_is_and_goes_on_after_ctrl_c() -> Result<()> {
+fn a_copy_shows_progress_and_resumes_after_ctrl_c() -> Result<()> {
     let place = Place::start("progress")?;
     let file = place.home.path().join("carts.csv");
     let rows: Vec<String> = (0..50_000).map(|who| who.to_string()).collect();
@@ -192,7 +192,7 @@ fn a_copy_shows_how_far_it_is_and_goes_on_after_ctrl_c() -> Result<()> {
 }
 
 #[test]
-fn a_person_turns_the_pages() -> Result<()> {
+fn the_user_pages_through_results() -> Result<()> {
     let place = Place::start("pages")?;
     let mut client = place.cluster.nodes()[0].client()?;
     for who in 0..10 {

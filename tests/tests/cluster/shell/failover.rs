@@ -9,7 +9,7 @@ use starling_tests::{Cluster, log, place};
 use super::{ask, person};
 
 #[test]
-fn another_node_goes_on_with_everything_that_the_session_had() -> Result<()> {
+fn failover_to_another_node_keeps_the_session_state() -> Result<()> {
     let mut cluster = Cluster::builder("failover").listed(log::PEER_LOSS).start()?;
     cluster.define(&[
         "CREATE KEYSPACE shop WITH replication = \

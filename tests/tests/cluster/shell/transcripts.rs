@@ -139,7 +139,7 @@ fn help_is_there_for_everything() -> Result<()> {
 }
 
 #[test]
-fn files_are_carried_out_and_written() -> Result<()> {
+fn files_are_executed_and_written() -> Result<()> {
     check("files")
 }
 

@@ -88,7 +88,7 @@ fn look(cluster: &Cluster, key: i32) -> Result<Seen> {
 }
 
 #[test]
-fn a_write_whose_acknowledgement_is_lost_leaves_no_twin() -> Result<()> {
+fn a_write_whose_acknowledgement_is_lost_leaves_no_duplicate() -> Result<()> {
     let cluster = four_nodes("unheard")?;
     let mut lived = 0;
     for key in foreign_keys(&cluster)? {
@@ -101,7 +101,7 @@ fn a_write_whose_acknowledgement_is_lost_leaves_no_twin() -> Result<()> {
 }
 
 #[test]
-fn a_row_deleted_while_its_write_is_unheard_of_stays_deleted() -> Result<()> {
+fn a_row_deleted_while_its_write_is_unacknowledged_stays_deleted() -> Result<()> {
     let cluster = four_nodes("unheard-delete")?;
     for key in foreign_keys(&cluster)? {
         meet(&cluster, key)?;

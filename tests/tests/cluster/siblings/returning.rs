@@ -43,7 +43,7 @@ fn a_chain_of_returned_contexts_needs_no_reads() -> Result<()> {
 }
 
 #[test]
-fn a_row_without_living_versions_still_answers_one_row() -> Result<()> {
+fn a_row_without_live_versions_still_returns_one_row() -> Result<()> {
     let (cluster, [mut client, ..]) = three_nodes("nothing-left")?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'a')")?;
     let rows = client.rows("DELETE FROM app.t WHERE k = 1 RETURNING *")?;

@@ -171,7 +171,7 @@ const REFUSED: &[(&str, ErrorCode, &str)] = &[
 ];
 
 #[test]
-fn what_cassandra_refuses_is_refused_with_its_code_and_words() {
+fn invalid_options_are_refused_with_cassandras_code_and_message() {
     for (option, code, phrase) in REFUSED {
         let error = read(option).map(|read| format!("{read:?}")).unwrap_err();
         assert!(error.to_string().contains(phrase), "{option}: {error}");
@@ -180,7 +180,7 @@ fn what_cassandra_refuses_is_refused_with_its_code_and_words() {
 }
 
 #[test]
-fn an_alteration_replaces_what_it_names_and_leaves_the_rest() {
+fn alter_replaces_only_the_named_options() {
     let mut fixture = Fixture::new();
     fixture.define("CREATE TABLE x (k int PRIMARY KEY) WITH gc_grace_seconds = 5 AND cdc = true");
     fixture.define("ALTER TABLE x WITH gc_grace_seconds = 6 AND default_time_to_live = 60");
@@ -198,7 +198,7 @@ fn an_alteration_replaces_what_it_names_and_leaves_the_rest() {
 
 proptest! {
     #[test]
-    fn what_is_kept_is_accepted_again_and_stays_the_same(
+    fn stored_options_round_trip(
         name in prop::sample::select(vec![
             "additional_write_policy", "bloom_filter_fp_chance", "caching", "cdc", "compaction",
             "compression", "crc_check_chance", "extensions", "gc_grace_seconds", "id", "memtable",

@@ -97,7 +97,7 @@ fn rows_with_siblings_are_found_and_no_others() {
 }
 
 #[test]
-fn one_table_is_looked_through_where_one_is_named() {
+fn only_the_named_table_is_scanned() {
     let (fixture, store) = with_conflicts();
     let of = |tests: &str| {
         let text = format!("SELECT key FROM system_views.conflicts {tests}");
@@ -110,7 +110,7 @@ fn one_table_is_looked_through_where_one_is_named() {
 }
 
 #[test]
-fn what_cannot_be_answered_page_by_page_is_refused() {
+fn queries_that_cannot_be_paged_are_refused() {
     let (fixture, _) = with_conflicts();
     let request = fixture.request();
     let count = bound(&fixture, "SELECT count(*) FROM system_views.conflicts", &request);
@@ -121,7 +121,7 @@ fn what_cannot_be_answered_page_by_page_is_refused() {
 }
 
 #[test]
-fn a_node_does_not_go_on_with_the_pages_of_another() {
+fn a_paging_state_from_another_node_is_refused() {
     let (mut fixture, store) = with_conflicts();
     let text = "SELECT key FROM system_views.conflicts";
     let request = BindContext { page_size: NonZeroU32::new(1), ..fixture.request() };
@@ -132,7 +132,7 @@ fn a_node_does_not_go_on_with_the_pages_of_another() {
 }
 
 #[test]
-fn a_page_ends_after_so_many_rounds_although_it_found_nothing() {
+fn an_empty_page_ends_at_the_round_limit() {
     let (fixture, mut store) = (Fixture::new(), Store::new());
     for k in 0..100 {
         put(&fixture, &mut store, &format!("INSERT INTO t (k, v) VALUES ({k}, 'x')"), 1);

@@ -156,7 +156,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn pages_together_are_the_answer(
+    fn pages_add_up_to_the_full_result(
         model in prop::collection::btree_map(0..5_i32, partition(), 0..5),
         query in query(),
         size in small(),
