@@ -1,13 +1,14 @@
-//! The register at work: what [`ring::register`] decides, kept on disk and carried between nodes.
+//! Storage and networking for the CASPaxos metadata register. The protocol is in
+//! [`ring::register`].
 //!
 //! ```text
-//! acceptor   a vote is a mutation of the commit loop: it leaves only after its fsync
-//! keeper     a chosen value is cached on disk, then installed; missed ones are fetched from peers
-//! propose    one proposal after the other; most go through the lowest live acceptor
+//! acceptor         a vote is a commit loop mutation: the response is sent after its fsync
+//! metadata_cache   chosen values are written to disk, then installed; missed ones are fetched
+//! propose          one proposal at a time; most are forwarded to the lowest live acceptor
 //! ```
 //!
-//! Law: the acceptor's state is written before its answer leaves, a chosen value before anybody
-//! here reads it. Reads and writes of rows never wait for this module.
+//! Invariant: the acceptor's state is on disk before it responds, and a chosen value is on disk
+//! before this node uses it. Row reads and writes never wait for this module.
 
 mod acceptor;
 mod metadata_cache;

@@ -1,12 +1,12 @@
-//! This store's vote on changes of the metadata.
+//! The CASPaxos acceptor: this store's vote on metadata changes.
 //!
-//! A request is judged inside the commit loop, on the state that the loop has written so far: so
-//! votes are taken one after the other without a lock, and an answer leaves after its fsync.
+//! Requests run inside the commit loop and see all of its earlier writes. Votes are therefore
+//! serialized without a lock, and a response is sent only after its fsync.
 //!
 //! ```text
-//! register: "acceptor" -> version (u8), postcard of AcceptorState
-//!                         1: the value as it was then, 2: the value's own stored form
-//!           "chosen"   -> the newest chosen value (keeper)
+//! register: "acceptor" -> version (u8), AcceptorState as postcard
+//!                         version 1 embeds a MetadataV1, version 2 the value's own encoding
+//!           "chosen"   -> the newest chosen value (see metadata_cache)
 //! ```
 
 use bytes::Bytes;
@@ -24,24 +24,24 @@ const FORMAT: u8 = 2;
 /// A request to this store's acceptor.
 #[derive(Debug)]
 pub struct Vote {
-    /// The request, as it was sent.
+    /// The encoded request.
     pub request: Bytes,
-    /// The seeds of this node's configuration.
+    /// The seeds in this node's configuration.
     pub seeds: SeedList,
-    /// In whose name the store votes, if not in its own: a bug that tests plant.
+    /// Fault injection: vote under this store id instead of the store's own.
     pub voter: Option<StoreId>,
 }
 
-/// Why the acceptor does not answer.
+/// Why the acceptor does not respond.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VoteError {
-    /// The request cannot be read.
+    /// The request cannot be decoded.
     #[error("malformed request to the register")]
     Malformed,
-    /// What the acceptor promised cannot be read: it must not vote.
+    /// The acceptor cannot read its earlier promises, so it must not vote.
     #[error("the state of the register cannot be read")]
     Unreadable,
-    /// The store may have gone back behind what it promised, and no peer has said yet that it did not.
+    /// The store may have been rolled back and lost promises. No peer has confirmed it yet.
     #[error("no peer has confirmed yet that this store was not rolled back")]
     Unconfirmed,
 }
@@ -67,7 +67,7 @@ impl Mutation for Vote {
         let known = known.map(|bytes| ClusterMetadata::decode(&bytes)).transpose();
         let known = known.map_err(|_| VoteError::Unreadable)?;
         let state = state.ok_or(VoteError::Unreadable)?;
-        // The others of a majority with this one can confirm it as well.
+        // With several acceptors, the rest of any majority can also confirm this store.
         let has_others = known.as_ref().is_some_and(|it| it.acceptors.now().as_slice().len() > 1);
         if has_others && !view.is_confirmed() && rests_on_promises(&request, &state) {
             return Err(VoteError::Unconfirmed);
@@ -82,8 +82,9 @@ impl Mutation for Vote {
     }
 }
 
-/// Whether an answer is only as good as the memory of what was promised and accepted before. That of a reform
-/// is not, for it begins again, nor is what follows a promise that is remembered.
+/// Returns whether the response relies on the acceptor remembering its earlier promises and
+/// accepted values. A reform does not, because it starts a new generation. Neither does an accept
+/// request whose promise the acceptor still has.
 fn rests_on_promises<V>(request: &RegisterRequest<V>, state: &AcceptorState<V>) -> bool {
     match request {
         RegisterRequest::Prepare(prepare) => matches!(prepare.call, Call::Change { .. }),
@@ -92,7 +93,7 @@ fn rests_on_promises<V>(request: &RegisterRequest<V>, state: &AcceptorState<V>) 
 }
 
 fn encode(state: &AcceptorState<ClusterMetadata>) -> Bytes {
-    postcard::to_extend(state, vec![FORMAT]).expect("a state in memory can be written").into()
+    postcard::to_extend(state, vec![FORMAT]).expect("serializing to memory cannot fail").into()
 }
 
 fn decode(bytes: &[u8]) -> Option<AcceptorState<ClusterMetadata>> {

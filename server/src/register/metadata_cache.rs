@@ -1,11 +1,12 @@
-//! Chosen values: cached on disk, then installed for requests to read; fetched where missed.
+//! The cache of chosen metadata. A value is written to disk and then installed for requests to
+//! read. Missed values are fetched from peers.
 //!
 //! ```text
-//! register: "chosen"              -> the newest chosen value, as ClusterMetadata::encode gives it
-//!           "epoch/" epoch u64 BE -> its digest: one value per epoch, checkable at any time
+//! register: "chosen"              -> the newest chosen value, from ClusterMetadata::encode
+//!           "epoch/" epoch u64 BE -> the value's digest, to check that an epoch has one value
 //! ```
 //!
-//! Law: only a chosen value comes here, never one that is merely accepted.
+//! Invariant: only chosen values are cached, never values that are merely accepted.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,50 +31,50 @@ pub(super) const CHOSEN: &[u8] = b"chosen";
 
 const EPOCH_PREFIX: &[u8] = b"epoch/";
 
-/// How many epochs keep their digest.
+/// The number of metadata epochs whose digests are kept.
 const EPOCHS_KEPT: u64 = 10_000;
 
-/// How long one fetch of metadata may take.
+/// The timeout of one metadata fetch.
 const FETCH_WAIT: Duration = Duration::from_secs(2);
 
-/// Why the cached value cannot be served.
+/// Why the cached value cannot be loaded.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum LoadError {
     /// The store cannot be read.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The value cannot be read.
+    /// The value cannot be decoded.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The value contradicts itself.
+    /// The value is inconsistent.
     #[error(transparent)]
     Ring(#[from] RingError),
 }
 
-/// An epoch and the digest of the value that was chosen for it.
+/// A metadata epoch and the digest of the value chosen for it.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct EpochRecord {
-    /// The epoch.
+    /// The metadata epoch.
     pub epoch: u64,
-    /// The digest, in hexadecimal digits.
+    /// The digest, in hexadecimal.
     pub digest: String,
 }
 
-/// Keeps the newest chosen value.
+/// Caches the newest chosen value of the register.
 #[derive(Debug)]
 pub struct MetadataCache {
     cluster: Arc<Cluster>,
     commits: CommitHandle,
     pool: Arc<Pool>,
     clock: Arc<dyn Clock>,
-    /// One at a time asks the same peer: the others take what it brought.
+    /// One lock per peer, so that concurrent callers share the result of a single fetch.
     fetching: Mutex<BTreeMap<SocketAddr, Turn>>,
 }
 
 type Turn = Arc<tokio::sync::Mutex<()>>;
 
 impl MetadataCache {
-    /// A keeper; [`MetadataCache::load`] brings in what the disk has.
+    /// Creates an empty cache. Call [`MetadataCache::load`] to read the value on disk.
     pub fn new(
         cluster: Arc<Cluster>,
         commits: CommitHandle,
@@ -83,7 +84,7 @@ impl MetadataCache {
         Self { cluster, commits, pool, clock, fetching: Mutex::default() }
     }
 
-    /// Installs the value that the disk has, if it has one.
+    /// Installs the value on disk, if there is one.
     pub fn load(&self, engine: &dyn Engine) -> Result<(), LoadError> {
         if let Some(bytes) = engine.get(Family::Register, CHOSEN)? {
             self.cluster.install(Snapshot::new(ClusterMetadata::decode(&bytes)?)?);
@@ -91,7 +92,7 @@ impl MetadataCache {
         Ok(())
     }
 
-    /// Writes a chosen value to disk and installs it, unless it is known or older.
+    /// Writes a chosen value to disk and installs it, unless this node has it or a newer one.
     pub async fn learn(&self, value: ClusterMetadata) -> Result<(), CommitError> {
         let known = self.cluster.snapshot();
         if known.is_some_and(|known| known.value.version() >= value.version()) {
@@ -114,17 +115,17 @@ impl MetadataCache {
         Ok(())
     }
 
-    /// Fetches the metadata of the node at `from`, which has told of `epoch`, if that is news.
+    /// Fetches the metadata from the node at `from` if the `epoch` that it reported is newer.
     ///
-    /// Returns whether this node knows that epoch, or a newer one, now.
+    /// Returns whether this node now has that metadata epoch or a later one.
     pub async fn catch_up(&self, from: SocketAddr, epoch: u64, deadline: Instant) -> bool {
         let is_known = || self.cluster.epoch() >= epoch;
-        // Boxed: every request has this future in its own, and almost none needs it.
+        // Boxed, because every request's future embeds this one and almost none needs it.
         is_known() || Box::pin(self.fetch(from, deadline, is_known)).await
     }
 
-    /// Fetches the metadata of the node at `from`, which has told of `version`, if that is news:
-    /// also where a forced reform began a generation at a lower epoch than this node knows.
+    /// Like [`Self::catch_up`], but compares versions. This also covers a forced reform that
+    /// started a new generation at a lower epoch than this node's.
     pub async fn catch_up_with(&self, from: SocketAddr, version: Version, deadline: Instant) {
         self.fetch(from, deadline, || self.cluster.version() >= Some(version)).await;
     }
@@ -166,11 +167,11 @@ impl MetadataCache {
         match ClusterMetadata::decode(body) {
             Ok(value) => {
                 match self.learn(value).await {
-                    // The node is about to end, and will hear of them again.
+                    // `Stopped`: the node is shutting down and will learn the value again.
                     Ok(()) | Err(CommitError::Stopped) => {}
                     Err(error) if error.is_for_want_of_room() => tracing::warn!(
                         %error,
-                        "could not store newer cluster metadata, will ask for them again"
+                        "could not store newer cluster metadata, will fetch it again"
                     ),
                     Err(error) => tracing::error!(%error, "could not store newer cluster metadata"),
                 }
@@ -182,7 +183,7 @@ impl MetadataCache {
         }
     }
 
-    /// The digests of the last epochs, oldest first: what was chosen, as this node learned it.
+    /// Returns the digests of the recent chosen values that this node learned, oldest first.
     pub fn history(engine: &dyn Engine) -> Result<Vec<EpochRecord>, EngineError> {
         let mut records = Vec::new();
         let range = KeyRange::prefix(EPOCH_PREFIX);

@@ -1,9 +1,10 @@
-//! Proposing: one change after the other, until the register has chosen a value with it.
+//! The CASPaxos proposer: drives one metadata change at a time until the register chooses it.
 //!
-//! A node's changes wait in one queue, so that they do not outbid each other. Most go to the lowest
-//! live acceptor, which proposes for the whole cluster; a node proposes itself when that one is
-//! silent. That saves rounds and is never needed for safety: a change keeps its name wherever it
-//! is proposed, and the value remembers the names.
+//! A node's changes wait in one queue, so that their ballots do not compete. Most changes are
+//! forwarded to the lowest live acceptor, which proposes for the whole cluster. If that acceptor
+//! does not respond, the node proposes the change itself. Forwarding saves rounds but is not needed
+//! for safety: a change keeps its id wherever it is proposed, and the value records the ids of
+//! recent changes.
 
 mod spread;
 
@@ -35,48 +36,48 @@ use crate::cluster::{Cluster, Feature};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
 use crate::store::commit::{CommitError, CommitHandle};
 
-/// How many changes may wait on one node.
+/// The maximum number of queued changes on one node.
 const QUEUE_MAX: usize = 256;
 
-/// How long the lowest live acceptor has before a node proposes itself.
+/// How long a node waits for the lowest live acceptor before it proposes a change itself.
 const FORWARD_WAIT: Duration = Duration::from_secs(3);
 
-/// What became of a change.
+/// The result of a successful proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposed {
-    /// The metadata contain it since this epoch, or an earlier one.
+    /// The change took effect at this metadata epoch or an earlier one.
     Chosen {
         /// The epoch of the chosen value.
         epoch: u64,
     },
-    /// Everything was as the change wants it.
+    /// The metadata was already in the requested state.
     Nothing,
 }
 
-/// Why a change was not made, as far as this node knows.
+/// Why a proposal failed, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ProposeFailure {
-    /// The current metadata refuse it. Nothing was changed.
+    /// The change is not valid for the current metadata. Nothing was changed.
     #[error(transparent)]
     Refused(#[from] ChangeError),
-    /// Too few of the nodes that agree on the metadata answered.
+    /// Too few acceptors responded.
     #[error("{why}; reads and writes of rows still work")]
     NoAgreement {
-        /// Who was silent.
+        /// The cause, such as which acceptors did not respond.
         why: String,
-        /// Whether the change may be made yet.
+        /// Whether the change may still take effect.
         may_have_applied: bool,
     },
-    /// This node is in no cluster yet.
+    /// This node is not part of a cluster yet.
     #[error("the cluster is not formed yet")]
     NotFormed,
-    /// Too many changes are waiting on this node.
+    /// This node's proposal queue is full.
     #[error("too many schema or membership changes are waiting")]
     Overloaded,
 }
 
 impl ProposeFailure {
-    /// The same, of a change that another node may have made, or may make yet.
+    /// Adjusts the failure for an earlier attempt by another node, which may still take effect.
     fn after_another_try(self, may_have_applied: bool) -> Self {
         match self {
             Self::NoAgreement { why, may_have_applied: here } => {
@@ -97,28 +98,28 @@ impl From<ProposeError> for ProposeFailure {
     }
 }
 
-/// A change on its way: its name stays with it wherever it is proposed.
+/// A change and its id. The id stays the same on every node that proposes the change.
 #[derive(Debug, Serialize, Deserialize)]
 struct Named {
     id: ChangeId,
     change: MetadataChange,
 }
 
-/// What became of a change that another node was to propose.
+/// The result of forwarding a change to another node.
 enum Forwarded {
-    /// This node knows what that one answered from.
+    /// The other node returned a final result. On success, this node has the resulting metadata.
     Done(Result<Proposed, ProposeFailure>),
-    /// This node has to propose it itself.
+    /// This node must propose the change itself.
     Open {
-        /// Whether the other node may make the change yet.
+        /// Whether the other node's attempt may still take effect.
         may_have_applied: bool,
     },
 }
 
-/// What a proposal waits for.
+/// An event that a running proposal waits for.
 enum Event {
     Answered(Box<RegisterAnswer<ClusterMetadata>>),
-    /// Newer metadata reached this node in another way.
+    /// Newer metadata reached this node by another route.
     News,
     Silence,
 }
@@ -129,7 +130,7 @@ struct Waiting {
     answer: oneshot::Sender<Result<Proposed, ProposeFailure>>,
 }
 
-/// Where changes are handed in, and the parts that proposing needs.
+/// Queues metadata changes and proposes them to the register.
 #[derive(Debug)]
 pub struct Proposals {
     cluster: Arc<Cluster>,
@@ -139,17 +140,17 @@ pub struct Proposals {
     clock: Arc<dyn Clock>,
     random: Random,
     seeds: SeedList,
-    /// In whose name this store votes, if not in its own: a bug that tests plant.
+    /// Fault injection: vote under this store id instead of the store's own.
     voter: Option<StoreId>,
     counter: AtomicU64,
     queue: mpsc::Sender<Waiting>,
 }
 
-/// The changes that wait on this node, for the worker.
+/// The receiving end of this node's proposal queue.
 pub struct ProposalQueue(mpsc::Receiver<Waiting>);
 
 impl Proposals {
-    /// The way to the register, and the queue that [`Proposals::work`] empties.
+    /// Creates the proposer and the queue to pass to [`Proposals::work`].
     pub fn new(
         cluster: Arc<Cluster>,
         metadata_cache: Arc<MetadataCache>,
@@ -177,22 +178,22 @@ impl Proposals {
         (this, ProposalQueue(waiting))
     }
 
-    /// The same, with votes in the name of another store: a bug that tests plant.
+    /// Fault injection: makes this node vote under the id of another store.
     #[must_use]
     pub fn voting_as(mut self, voter: Option<StoreId>) -> Self {
         self.voter = voter;
         self
     }
 
-    /// The seeds of this node's configuration.
+    /// Returns the seeds in this node's configuration.
     pub fn seeds(&self) -> &SeedList {
         &self.seeds
     }
 
-    /// Makes a change of the metadata, and waits until it is chosen and installed here.
+    /// Proposes a metadata change and waits until it is chosen and installed on this node.
     ///
     /// # Errors
-    /// [`ProposeFailure`].
+    /// See [`ProposeFailure`].
     pub async fn propose(
         &self,
         change: MetadataChange,
@@ -202,7 +203,7 @@ impl Proposals {
         match self.forward(&named, deadline).await {
             Forwarded::Done(outcome) => {
                 if matches!(outcome, Ok(Proposed::Chosen { .. })) {
-                    // The others know it; this node, too, is to know that they do.
+                    // The peers already have the value. This records that fact on this node too.
                     self.settle(deadline).await;
                 }
                 outcome
@@ -214,18 +215,18 @@ impl Proposals {
         }
     }
 
-    /// Proposes a change that another node forwarded; the answer is for [`PeerAnswer::Proposed`].
+    /// Proposes a change that another node forwarded. Returns the body of [`PeerAnswer::Proposed`].
     pub async fn propose_forwarded(&self, body: &[u8], wait: Duration) -> Option<Bytes> {
         let named: Named = postcard::from_bytes(body).ok()?;
         let outcome = self.propose_here(named, self.clock.now() + wait).await;
-        Some(postcard::to_stdvec(&outcome).expect("an outcome in memory can be written").into())
+        Some(postcard::to_stdvec(&outcome).expect("serializing to memory cannot fail").into())
     }
 
-    /// Empties the queue until it is closed: one proposal at a time.
+    /// Runs the queued proposals one at a time until the queue is closed.
     pub async fn work(&self, mut queue: ProposalQueue) {
         while let Some(Waiting { named, deadline, answer }) = queue.0.recv().await {
             if answer.is_closed() {
-                // Nobody waits for it any more, and nothing was sent.
+                // The caller is no longer waiting, and nothing has been sent yet.
                 continue;
             }
             let outcome = if self.clock.now() < deadline {
@@ -234,15 +235,15 @@ impl Proposals {
                 let why = "timed out behind earlier schema or membership changes".to_owned();
                 Err(ProposeFailure::NoAgreement { why, may_have_applied: false })
             };
-            // The caller may have gone.
+            // The caller may have stopped waiting.
             let _ = answer.send(outcome);
         }
     }
 
-    /// Forms a cluster with the stores that answered at the seeds' addresses, all of them.
+    /// Forms a cluster whose acceptors are `stores`, the stores of all configured seeds.
     ///
     /// # Errors
-    /// [`ProposeFailure::NoAgreement`], after which the caller looks around and tries again.
+    /// [`ProposeFailure::NoAgreement`]. The caller then contacts the seeds again and retries.
     pub async fn form(
         &self,
         stores: &BTreeMap<StoreId, SocketAddr>,
@@ -260,15 +261,16 @@ impl Proposals {
         self.drive(proposer, steps, stores, make, deadline).await.map(|_| ())
     }
 
-    /// Begins a new generation by force, with `stores` as its acceptors, from the newest value that
-    /// this node or one of them knows. Only where a majority of the acceptors is lost permanently.
-    /// Where this store is alone then, nobody is left who could know more of it: it confirms
-    /// itself.
+    /// Forces a new register generation with `stores` as its acceptors. It starts from the newest
+    /// value known to this node or to one of them. Use it only if a majority of the acceptors is
+    /// permanently lost. If this store is the only new acceptor, it confirms itself, because no
+    /// peer is left that could have seen a newer state of it.
     ///
-    /// The same call from the same generation is the same reform, on whatever node it is repeated.
+    /// The call is idempotent: the same stores and starting generation identify the same reform on
+    /// any node.
     ///
     /// # Errors
-    /// [`ProposeFailure`].
+    /// See [`ProposeFailure`].
     pub async fn reform(
         &self,
         stores: &[StoreId],
@@ -276,7 +278,8 @@ impl Proposals {
     ) -> Result<Proposed, ProposeFailure> {
         let known = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?.value.clone();
         let mine = self.commits.store_identity().store;
-        // A new store here has no other way to a vote where nobody else has one.
+        // Allow this node's store even if it is not registered yet. If all acceptors are lost, a
+        // new store has no other way to become one.
         let is_known =
             |store| store == mine || known.members.iter().any(|member| member.store == store);
         if let Some(store) = stores.iter().copied().find(|store| !is_known(*store)) {
@@ -321,12 +324,12 @@ impl Proposals {
         Ok(outcome)
     }
 
-    /// Lets the lowest live acceptor propose, unless this node is it.
+    /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &Named, deadline: Instant) -> Forwarded {
         let Some(to) = self.lowest_acceptor() else {
             return Forwarded::Open { may_have_applied: false };
         };
-        let body = postcard::to_stdvec(named).expect("a change in memory can be written");
+        let body = postcard::to_stdvec(named).expect("serializing to memory cannot fail");
         let deadline = deadline.min(self.clock.now() + FORWARD_WAIT);
         let target = Target { address: to.internode, host: Some(to.host) };
         let body = Body::from_iter([Bytes::from(body)]);
@@ -338,7 +341,7 @@ impl Proposals {
             Err(CallError::NotSent { .. }) => return Forwarded::Open { may_have_applied: false },
             Err(CallError::Lost) => return Forwarded::Open { may_have_applied: true },
         };
-        // The client of a change may ask this node next, whatever the answer is.
+        // Catch up whatever the result is, because the client may query this node next.
         let is_here = self.metadata_cache.catch_up(to.internode, reply.epoch, deadline).await;
         judge(&reply, is_here)
     }
@@ -361,7 +364,7 @@ impl Proposals {
         let needs_new_nodes = known.is_readable_by_all()
             && change.apply(&known, id).is_ok_and(|next| !next.is_readable_by_all());
         if needs_new_nodes {
-            // A node that was just upgraded has not heard yet of those that were not.
+            // A node that was just upgraded does not know yet which peers run an older release.
             self.cluster.snapshot_with_liveness(self.clock.as_ref()).await;
         }
         let (proposer, steps) = Proposer::change(known, id, self.terms());
@@ -378,8 +381,8 @@ impl Proposals {
         self.drive(proposer, steps, &BTreeMap::new(), make, deadline).await
     }
 
-    /// Checks that the live members can read metadata format 4. Members that are down are not checked,
-    /// because removing a dead node needs that format too.
+    /// Checks that the live members can read metadata format 4. Members that are down are not
+    /// checked, because removing a lost node needs that format too.
     fn require_new_format(&self, next: &ClusterMetadata) -> Result<(), ChangeError> {
         let alive = self.cluster.alive();
         let live = next.members.iter().filter(|member| alive.contains(&member.host));
@@ -397,7 +400,7 @@ impl Proposals {
         }
     }
 
-    /// Runs one proposal to its end. `addresses`: where to find stores that belong to no member.
+    /// Runs one proposal to completion. `addresses` locates stores that belong to no member.
     async fn drive(
         &self,
         mut proposer: Proposer<ClusterMetadata>,
@@ -466,7 +469,8 @@ impl Proposals {
         })
     }
 
-    /// Asks one acceptor; silence needs no words, the proposer counts it.
+    /// Sends a request to one acceptor. Returns `None` if there is no valid response, which the
+    /// proposer handles by its timeout.
     async fn ask(
         &self,
         to: StoreId,
@@ -474,7 +478,7 @@ impl Proposals {
         request: RegisterRequest<ClusterMetadata>,
         deadline: Instant,
     ) -> Option<RegisterAnswer<ClusterMetadata>> {
-        let request = postcard::to_stdvec(&request).expect("a request in memory can be written");
+        let request = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
         let request = Bytes::from(request);
         if to == self.commits.store_identity().store {
             return self.vote(request).await;
@@ -487,7 +491,7 @@ impl Proposals {
                 Ok(reply) if reply.answer == PeerAnswer::Register => {
                     return postcard::from_bytes(&reply.body).ok();
                 }
-                // Nobody is there: it may have moved.
+                // The node may have changed its address, so try the next one.
                 Err(CallError::NotSent { .. }) => {}
                 Ok(_) | Err(CallError::Lost) => return None,
             }
@@ -495,7 +499,7 @@ impl Proposals {
         None
     }
 
-    /// Where a store may be found, best first.
+    /// Returns the addresses at which a store may be reached, most likely first.
     fn targets_of(&self, store: StoreId, address: Option<SocketAddr>) -> Vec<Target> {
         if let Some(address) = address {
             return vec![Target { address, host: None }];
@@ -510,7 +514,7 @@ impl Proposals {
         met.map(|address| Target { address, host: None }).collect()
     }
 
-    /// This store's own vote.
+    /// Passes a request to this store's own acceptor.
     pub async fn vote(&self, request: Bytes) -> Option<RegisterAnswer<ClusterMetadata>> {
         let vote = Vote { request, seeds: self.seeds.clone(), voter: self.voter };
         match self.commits.commit(vote).await {
@@ -535,7 +539,8 @@ impl Proposals {
     }
 }
 
-/// What the other node's answer means, and whether this node knows the epoch it is from.
+/// Interprets the response to a forwarded change. `is_here` says whether this node has the metadata
+/// epoch of that response.
 fn judge(reply: &PeerReply, is_here: bool) -> Forwarded {
     let outcome = match reply.answer {
         PeerAnswer::Proposed => postcard::from_bytes::<Result<_, _>>(&reply.body).ok(),
@@ -554,7 +559,7 @@ fn judge(reply: &PeerReply, is_here: bool) -> Forwarded {
     }
 }
 
-/// One name for one reform: of this cluster, from this generation, to these stores.
+/// Derives the id of a reform from the cluster id, the current generation and the new acceptors.
 fn reform_id(known: &ClusterMetadata, stores: &Stores) -> ChangeId {
     let generation = known.version().generation;
     let mut hasher = blake3::Hasher::new();
@@ -569,7 +574,7 @@ fn reform_id(known: &ClusterMetadata, stores: &Stores) -> ChangeId {
     ChangeId(u128::from_be_bytes(half))
 }
 
-/// The first of an answer, newer metadata, and `until`.
+/// Waits for a response, newer metadata or the time `until`, whichever comes first.
 async fn next_event<F>(
     calls: &mut FuturesUnordered<F>,
     news: &mut watch::Receiver<u64>,
@@ -586,7 +591,7 @@ where
     }
 }
 
-/// The next answer that is one; waits forever where nobody is asked any more.
+/// Returns the next response and skips failed calls. Never completes if no calls are left.
 async fn next_answer<F>(calls: &mut FuturesUnordered<F>) -> RegisterAnswer<ClusterMetadata>
 where
     F: Future<Output = Option<RegisterAnswer<ClusterMetadata>>>,

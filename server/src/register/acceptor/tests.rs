@@ -1,4 +1,4 @@
-//! The laws of a vote, and the bytes of what is kept of it.
+//! Tests of the acceptor's invariants and of its stored format.
 
 use ring::StoreId;
 use ring::register::{
@@ -19,7 +19,7 @@ fn seeds() -> SeedList {
     SeedList::new(["a:7000", "b:7000", "c:7000"].map(str::to_owned)).unwrap()
 }
 
-/// The store 101, which draws its number when its directory is new.
+/// Opens store 101. The store id is drawn when the directory is new.
 fn committer(disk: &MemoryDisk) -> Committer {
     let mut drawn = [1, 101].into_iter();
     let opened = open_in_memory(disk, &mut || drawn.next().unwrap()).unwrap();
@@ -49,7 +49,7 @@ fn vote(
 }
 
 #[test]
-fn what_was_promised_and_accepted_outlives_a_power_cut() {
+fn promises_and_accepted_values_survive_a_power_cut() {
     let disk = MemoryDisk::new();
     let mut store = committer(&disk);
     assert_eq!(vote(&mut store, &prepare(3)), Verdict::Promise { accepted: None });
@@ -74,7 +74,7 @@ fn a_store_that_cannot_read_its_promises_does_not_vote() {
 }
 
 #[test]
-fn bytes_that_are_no_request_are_refused() {
+fn a_malformed_request_is_rejected() {
     let request = Bytes::from_static(&[255; 9]);
     let outcome =
         committer(&MemoryDisk::new()).run(Vote { request, seeds: seeds(), voter: None }).unwrap();
@@ -82,7 +82,7 @@ fn bytes_that_are_no_request_are_refused() {
 }
 
 #[test]
-fn the_stored_form_keeps_its_bytes() {
+fn the_stored_format_matches_the_golden_file() {
     let disk = MemoryDisk::new();
     let mut store = committer(&disk);
     vote(&mut store, &prepare(3));
@@ -90,14 +90,14 @@ fn the_stored_form_keeps_its_bytes() {
     drop(store);
     let stored = disk.open().get(Family::Register, ACCEPTOR).unwrap().unwrap();
     let golden = golden(include_str!("../../../golden/acceptor-2.hex"));
-    assert_eq!(stored, golden, "a change of this form needs a new version byte");
+    assert_eq!(stored, golden, "a format change needs a new version byte");
 }
 
 #[test]
-fn the_first_stored_form_is_read_still() {
+fn format_1_is_still_readable() {
     let forming = decode(&golden(include_str!("../../../golden/acceptor-1.hex"))).unwrap();
     assert_eq!((forming.promised, forming.accepted), (Some(ballot(3)), None));
-    // A value stood in it without a version byte: here that of the first form of the metadata.
+    // Format 1 embedded the value, in metadata format 1, without its version byte.
     let value = golden(include_str!("../../../../cql/schema/golden/metadata-1.hex"));
     let promised = postcard::to_stdvec(&Some(ballot(4))).unwrap();
     let vote = [&[1][..], &postcard::to_stdvec(&ballot(3)).unwrap(), &value[1..]].concat();
@@ -107,7 +107,7 @@ fn the_first_stored_form_is_read_still() {
     assert_eq!(Ok(accepted.value), ClusterMetadata::decode(&value));
 }
 
-/// Puts bytes where the acceptor's state is kept.
+/// Overwrites the acceptor's state with raw bytes.
 struct Plant(Vec<u8>);
 
 impl Mutation for Plant {
@@ -123,7 +123,7 @@ impl Mutation for Plant {
 }
 
 #[test]
-fn a_store_that_may_have_gone_back_promises_nothing_before_it_is_confirmed() {
+fn a_possibly_rolled_back_store_makes_no_promise_until_confirmed() {
     let disk = MemoryDisk::new();
     let mut store = committer(&disk);
     vote(&mut store, &prepare(3));
@@ -142,10 +142,10 @@ fn a_store_that_may_have_gone_back_promises_nothing_before_it_is_confirmed() {
     };
     assert_eq!(refusal(&change), Some(VoteError::Unconfirmed));
     assert_eq!(refusal(&accept(4)), Some(VoteError::Unconfirmed));
-    assert_eq!(refusal(&accept(3)), None, "it remembers that promise");
+    assert_eq!(refusal(&accept(3)), None, "the store still has that promise");
     let reform = Call::Reform { known: founded(1).version(), stores };
     let reform = RegisterRequest::Prepare(Prepare { ballot: ballot(5), call: reform });
-    assert_eq!(refusal(&reform), None, "it needs no memory");
+    assert_eq!(refusal(&reform), None, "a reform does not rely on earlier promises");
     store.confirm(STORES[0], None, StoreId(9)).unwrap();
     let request = postcard::to_stdvec(&change).unwrap().into();
     assert!(store.run(Vote { request, seeds: seeds(), voter: None }).unwrap().is_ok());

@@ -1,4 +1,4 @@
-//! Telling the members of a chosen value, sooner than gossip would.
+//! Notifies the members of a newly chosen value, which is faster than waiting for gossip.
 
 use std::time::Duration;
 
@@ -10,16 +10,19 @@ use tokio::time::Instant;
 use super::Proposals;
 use crate::peer::{Body, Class, PeerRequest, Target};
 
-/// How long a change waits for live members to know it.
+/// How long a change waits for the live members to install it.
 const SETTLE_MAX: Duration = Duration::from_secs(2);
 
-/// How long after a vain try a member is told again.
+/// The delay before a failed notification is retried.
 const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
 impl Proposals {
-    /// Waits until every live member knows the newest epoch: it fetches it before it answers a
-    /// greeting that names it. So the client may continue at any node at once. Gossip reaches those
-    /// whom the greeting does not. The next change is made meanwhile.
+    /// Waits until every live member has the newest metadata epoch, so that the client can continue
+    /// on any node immediately.
+    ///
+    /// Each member gets a ping that carries the epoch, and fetches the metadata before it responds.
+    /// Gossip covers the members that the ping does not reach. The wait does not block the next
+    /// proposal.
     pub(super) async fn settle(&self, deadline: Instant) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
@@ -30,7 +33,7 @@ impl Proposals {
             let (epoch, body) = (snapshot.epoch(), Body::new());
             self.pool.call(target, Class::Control, epoch, PeerRequest::Ping, body, deadline)
         });
-        // Who does not answer in time learns it later.
+        // A member that does not respond in time learns the value later.
         let replies = join_all(greetings).await.into_iter().flatten();
         let knows = replies.filter(|reply| reply.epoch == snapshot.epoch());
         self.cluster.note_peer_metadata(
@@ -38,10 +41,10 @@ impl Proposals {
         );
     }
 
-    /// Waits until every member knows `epoch`.
+    /// Waits until every member has the metadata epoch `epoch`.
     ///
     /// # Errors
-    /// The members who do not by the deadline.
+    /// The members that do not have it by the deadline.
     pub async fn spread(&self, epoch: u64, deadline: Instant) -> Result<(), Vec<HostId>> {
         let Some(snapshot) = self.cluster.snapshot() else { return Ok(()) };
         let me = self.cluster.me();
@@ -59,7 +62,7 @@ impl Proposals {
         if lacking.is_empty() { Ok(()) } else { Err(lacking) }
     }
 
-    /// Tells a member of an epoch, and whether it knows it then.
+    /// Pings a member with `epoch` and returns whether the member then has that epoch.
     async fn knows(&self, member: &Member, epoch: u64, deadline: Instant) -> bool {
         let target = Target { address: member.internode, host: Some(member.host) };
         let deadline = deadline.min(self.clock.now() + SETTLE_MAX);
