@@ -1,4 +1,4 @@
-//! All background work. Foreground requests never wait for it.
+//! Background maintenance tasks. Client requests never wait for them.
 
 pub mod anti_entropy;
 pub mod clock_bound;

@@ -1,20 +1,23 @@
-//! Replicas compare what they hold continuously, and join what differs.
+//! Anti-entropy: replicas continuously compare Merkle trees and merge the rows that differ.
 //!
-//! The rule is [`repair::exchange`], what is compared are the digests of
-//! [`replica::digests`](crate::replica::Digests). Law: only true replicas of a partition in the living
-//! epoch of its table take part; rows are only merged, by [`Replica::apply`] like any write. Of two
-//! nodes the one with the lower host id begins, so that no pair does it twice; one that is hurried
-//! begins at once.
+//! The protocol is in [`repair::exchange`], and the trees come from
+//! [`replica::digests`](crate::replica::Digests). Of each pair of nodes, the one with the lower
+//! host id starts the session, so that the work is not done twice. Either node may start an urgent
+//! repair.
 //!
 //! ```text
-//! every interval   for each table and live peer: exchange the partitions that both hold;
-//!                  every ten minutes while partitions move
-//! hurried          these partitions with that host, before all others
-//! asked for        everything, read from disk on both sides: `starling repair`
-//! behind a fence   fetch everything, give nothing
+//! every interval   for each table and live peer, repair the ring partitions that both hold;
+//!                  only every ten minutes while ring partitions are moving
+//! urgent           repair the given ring partitions with the given host first
+//! on request       `starling repair`: compare everything, read from disk on both sides
+//! fenced           pull everything, send nothing
 //! ```
 //!
-//! Foreground work never waits: this runs on threads of its own, and rows that move keep to a rate.
+//! Invariant: only replicas of a ring partition take part in its repair, and only for the current
+//! table epoch. Rows are always merged, as [`Replica::apply`] does for any write.
+//!
+//! Client requests never wait for anti-entropy. It runs on its own threads, and row transfers are
+//! rate-limited.
 
 mod answer;
 mod budget;
@@ -59,62 +62,62 @@ pub use moved::Copied;
 pub use round::{PeerRound, Round, RoundRefusal, RoundRequest};
 pub use urgent::UrgentRepairs;
 
-/// How many partitions one exchange is about.
+/// The maximum number of ring partitions in one repair session.
 const PARTITIONS_TOGETHER: usize = 64;
 
-/// After a round a node rests this many times as long as it has read for it, but no longer than
-/// this.
+/// After a round, the node sleeps for this multiple of the time that it spent reading, up to
+/// `REST_MAX`.
 const RESTS: u32 = 50;
 const REST_MAX: Duration = Duration::from_mins(10);
 
-/// The pause between two attempts of a node to get from behind its fence, and between two looks whether
-/// partitions still move.
+/// The delay between a fenced node's recovery attempts, and between checks of whether ring
+/// partitions are still moving.
 const FETCH_PAUSE: Duration = Duration::from_millis(250);
 
-/// How exchanges go.
+/// Anti-entropy settings.
 #[derive(Debug, Clone)]
 pub struct AntiEntropyOptions {
     /// The time between two rounds.
     pub interval: Duration,
-    /// How many exchanges this node begins at the same time.
+    /// The maximum number of concurrent sessions that this node starts.
     pub concurrency: usize,
-    /// How many bytes of rows it moves in a second, both ways together.
+    /// The rate limit for repaired rows, both directions combined.
     pub bytes_per_second: u64,
-    /// The same for rows of partitions that move to this node or from it.
+    /// The rate limit for streaming ring partitions to or from this node.
     pub moves_bytes_per_second: u64,
-    /// What was made longer ago than this is refused.
+    /// Requests older than this are rejected.
     pub age_max: Duration,
-    /// How long one answer may take: the peer may have to read all of some partitions first.
+    /// The timeout of one request. The peer may have to scan several ring partitions first.
     pub answer_wait: Duration,
     /// Injected faults.
     pub faults: Faults,
 }
 
-/// The parts of a node that exchanges need.
+/// The components that anti-entropy depends on.
 pub struct AntiEntropyParts {
-    /// Who is alive and who holds what.
+    /// Liveness and ring ownership.
     pub cluster: Arc<Cluster>,
-    /// Newer metadata, where a peer knows some.
+    /// Fetches newer metadata when a peer reports some.
     pub metadata_cache: Arc<MetadataCache>,
-    /// The other nodes.
+    /// Connections to other nodes.
     pub pool: Arc<Pool>,
-    /// This node's copies.
+    /// The local replica.
     pub replica: Arc<Replica>,
-    /// What they hold.
+    /// The Merkle trees of the local replica.
     pub digests: Arc<Digests>,
-    /// Whether they may lack what was acknowledged.
+    /// Raised while the local replica may lack acknowledged writes.
     pub fence: Arc<Fence>,
-    /// What reads them from disk.
+    /// Verifies the table files on disk.
     pub scrub: Arc<Scrub>,
-    /// Ages and deadlines.
+    /// The clock for ages and deadlines.
     pub clock: Arc<dyn Clock>,
-    /// Jitter.
+    /// The source of jitter.
     pub random: Random,
-    /// How exchanges go.
+    /// The settings.
     pub options: AntiEntropyOptions,
 }
 
-/// The exchanges of this node.
+/// The anti-entropy service of one node.
 pub struct AntiEntropy {
     cluster: Arc<Cluster>,
     metadata_cache: Arc<MetadataCache>,
@@ -128,34 +131,34 @@ pub struct AntiEntropy {
     random: Random,
     options: AntiEntropyOptions,
     budget: Budget,
-    /// For rows of partitions that move, and of a store that is filled anew.
+    /// The rate limiter for streaming and for the recovery of a fenced store.
     moves_budget: Budget,
     urgent: UrgentRepairs,
     history: RepairHistory,
     rounds: Rounds,
     counters: AntiEntropyCounters,
-    /// Held by a round in the background, or by one that is asked for.
+    /// Held for the duration of a round, so that background and requested rounds never overlap.
     lane: tokio::sync::Mutex<()>,
 }
 
-/// What exchanges have done, for metrics.
+/// Anti-entropy counters, for metrics.
 #[derive(Debug, Default)]
 pub struct AntiEntropyCounters {
-    /// Rounds in the background that have ended.
+    /// Background rounds completed.
     pub rounds: AtomicU64,
-    /// Exchanges that this node has begun.
+    /// Sessions started by this node.
     pub exchanges: AtomicU64,
-    /// Those of them that were not complete.
+    /// Sessions that failed.
     pub failures: AtomicU64,
     /// Rows that were found to differ.
     pub differences: AtomicU64,
-    /// Rows that came.
+    /// Rows received.
     pub rows_received: AtomicU64,
-    /// Rows that went.
+    /// Rows sent.
     pub rows_sent: AtomicU64,
-    /// Bytes of answers, rows included.
+    /// Response bytes received, including rows.
     pub bytes_received: AtomicU64,
-    /// Bytes of questions, and of rows.
+    /// Request bytes sent, including rows.
     pub bytes_sent: AtomicU64,
 }
 
@@ -166,7 +169,7 @@ impl std::fmt::Debug for AntiEntropy {
 }
 
 impl AntiEntropy {
-    /// No exchange yet.
+    /// Creates the service and loads the repair history. [`Self::run`] starts the work.
     pub fn new(parts: AntiEntropyParts) -> Self {
         let AntiEntropyParts {
             cluster,
@@ -206,27 +209,27 @@ impl AntiEntropy {
         }
     }
 
-    /// Where others ask for partitions to be exchanged first.
+    /// Returns the queue of ring partitions to repair first.
     pub fn urgent(&self) -> &UrgentRepairs {
         &self.urgent
     }
 
-    /// Whether this node is behind its fence.
+    /// Returns this node's fence.
     pub fn fence(&self) -> &Arc<Fence> {
         &self.fence
     }
 
-    /// What exchanges have done.
+    /// Returns the counters.
     pub fn counters(&self) -> &AntiEntropyCounters {
         &self.counters
     }
 
-    /// How many rows of this node are known that cannot be read.
+    /// Returns the number of local rows that are known to be unreadable.
     pub fn unreadable(&self) -> u64 {
         self.digests.unreadable()
     }
 
-    /// What the last exchanges with each peer came to, for each table.
+    /// Returns the repair status for each table and peer.
     pub fn exchanges(&self) -> Vec<Exchanges> {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let (store, shares) =
@@ -234,7 +237,7 @@ impl AntiEntropy {
         self.history.show(store, &shares, self.clock.wall_us())
     }
 
-    /// The root of each partition of each table that this node holds, by table and partition.
+    /// Returns the Merkle root of each local ring partition, by table and partition number.
     pub async fn roots(&self) -> BTreeMap<String, BTreeMap<u16, String>> {
         let Some(snapshot) = self.cluster.snapshot() else { return BTreeMap::new() };
         let partitions = snapshot.ring.partitions();
@@ -250,7 +253,7 @@ impl AntiEntropy {
         roots
     }
 
-    /// Works until the task is dropped.
+    /// Runs until the task is dropped.
     pub async fn run(&self) {
         tokio::join!(self.run_background(), self.run_rounds());
     }
@@ -270,7 +273,7 @@ impl AntiEntropy {
             }
             tokio::select! {
                 biased;
-                // It may be another store now.
+                // The store id may have changed, so check the fence again.
                 Ok(()) = store_identity.changed() => continue,
                 () = self.urgent.is_wanted() => {}
                 Ok(()) = liveness.changed() => {
@@ -292,15 +295,16 @@ impl AntiEntropy {
             if !self.fence.is_up() {
                 self.round().await;
             }
-            // On a busy table each round finds rows that are under way, and reads all that is around them.
+            // On a busy table, every round sees in-flight writes and rescans their buckets.
             let rest = (self.digests.worked().saturating_sub(before) * RESTS).min(REST_MAX);
             last_round = self.clock.now();
             next_round = last_round + self.pause().max(rest);
         }
     }
 
-    /// Whether a round had better wait: partitions move, which takes the same disks, no dead node holds that up,
-    /// and nobody is known to have missed writes.
+    /// Returns whether to postpone a round in favor of streaming, which uses the same disks. That
+    /// is the case if ring partitions are moving, all members are live, and no node is known to
+    /// have missed writes.
     fn are_moves_first(&self) -> bool {
         let (Some(snapshot), alive) = (self.cluster.snapshot(), self.cluster.alive()) else {
             return false;
@@ -311,18 +315,18 @@ impl AntiEntropy {
             && !self.replica.missed_unhinted().is_any_of(&alive)
     }
 
-    /// Half of the interval to one and a half, so that nodes do not keep in step.
+    /// Returns 0.5 to 1.5 times the interval, so that nodes do not run in lockstep.
     fn pause(&self) -> Duration {
         self.options.interval / 2 + self.random.up_to(self.options.interval)
     }
 
     async fn wait_to_fetch(&self) {
         let mut epochs = self.cluster.watch_epoch();
-        // What is new, or that nothing is, makes no difference.
+        // A metadata change and a timeout both lead to another attempt.
         let _ = tokio::time::timeout(FETCH_PAUSE, epochs.changed()).await;
     }
 
-    /// Exchanges what was hurried, then everything of which this node is the one to begin.
+    /// Runs the urgent repairs, then all sessions that this node is responsible for starting.
     async fn round(&self) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let (me, alive) = (self.cluster.me(), self.cluster.alive());
@@ -353,7 +357,7 @@ impl AntiEntropy {
         self.counters.rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Puts on disk when these shares were exchanged, now and then.
+    /// Persists the last repair times of `shares` if they have advanced far enough.
     async fn keep_times(&self, shares: &[SharedRanges]) {
         let store = self.replica.store_identity().store;
         let news = self.history.news(store, shares, self.age_max_us() / 16);
@@ -366,14 +370,14 @@ impl AntiEntropy {
         }
     }
 
-    /// Answers whether the exchange is complete.
+    /// Runs one repair session and returns whether it completed.
     async fn exchange(&self, share: &SharedRanges) -> bool {
         let outcome = self.run_session(share, Mode::Repair, Duration::MAX).await;
         self.note(share, &outcome);
         outcome.failure.is_none()
     }
 
-    /// Remembers and tells what an exchange came to.
+    /// Logs the outcome of a session and records it in the history.
     fn note(&self, share: &SharedRanges, outcome: &SessionOutcome) {
         let failure = outcome.failure.as_ref();
         let (table, peer) = (&share.table, share.peer);
@@ -403,7 +407,7 @@ impl AntiEntropy {
         self.history.note(share, self.clock.wall_us(), outcome.found.differences, failure);
     }
 
-    /// Forgets all that is known of tables that are gone.
+    /// Drops the digests and history of table epochs that have ended.
     fn forget_ended(&self) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let is_kept = |table_epoch: schema::TableEpoch| {

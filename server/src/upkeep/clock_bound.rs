@@ -1,11 +1,12 @@
-//! Keeps the bound of write times ahead of them, so that no write waits for its renewal.
+//! Keeps the persisted upper bound on write times ahead of the clock, so that writes never wait for
+//! its renewal.
 //!
-//! The rule is [`HybridClock`]'s, the record `store::clock_bound`'s. The bound is looked at several
-//! times a lease, also when nobody writes: a first write after a long rest must not bear an old
-//! time. A wall clock that jumped ahead wakes the loop at once.
+//! See [`HybridClock`] for the rule and `store::clock_bound` for the record. The bound is checked
+//! several times per lease, even on an idle node, so that the first write after a long pause does
+//! not get an old timestamp. A forward jump of the wall clock wakes the loop immediately.
 //!
-//! What is on disk is told to others, and what they tell is kept: a data directory whose bound lies below
-//! what others remember was rolled back (see `upkeep/membership`).
+//! Nodes gossip their persisted bounds and store those of their peers. If a data directory has a
+//! lower bound than its peers remember, it was rolled back (see `upkeep/membership`).
 
 use std::sync::Arc;
 use std::time::Duration;

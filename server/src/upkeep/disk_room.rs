@@ -1,16 +1,16 @@
-//! Makes room on a disk that is nearly full, for as long as ordinary writes are refused for want of it.
+//! Reclaims disk space while writes are rejected because the disk is nearly full.
 //!
-//! Nobody has to start the node again for that. The work is the engine's: [`Engine::make_room`]. Caller: `node`.
+//! No restart is needed. [`Engine::make_room`] does the work.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::store::engine::Engine;
 
-/// How often the disk is looked at.
+/// The interval between checks of the free space.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Works until the task is dropped.
+/// Runs until the task is dropped.
 pub async fn keep(engine: Arc<dyn Engine>) {
     loop {
         tokio::time::sleep(PAUSE).await;

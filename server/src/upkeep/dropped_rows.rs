@@ -1,9 +1,11 @@
-//! Rows of tables that were dropped or truncated leave the disk by themselves.
+//! Removes the rows of dropped and truncated tables from disk in the background.
 //!
-//! The keys of all rows of one epoch of a table lie together, so each table epoch that has ended is
-//! one removal of a range, and finding the table epochs costs one look-up for each. Law: only what
-//! this node's chosen metadata say has ended is removed; a table epoch that they do not know begins
-//! in newer ones. A write that was on its way when the table epoch ended is found by a later round.
+//! The keys of one table epoch are contiguous. Finding a table epoch therefore takes one seek, and
+//! removing it takes one range deletion. A write that was in flight when its table epoch ended is
+//! removed by a later round.
+//!
+//! Invariant: a table epoch is removed only if this node's chosen metadata says that it has ended.
+//! An unknown table epoch belongs to newer metadata and is kept.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +15,19 @@ use schema::{EpochState, KeyRange, Order, Snapshot, TableEpoch, TableId};
 use crate::cluster::Cluster;
 use crate::store::engine::{Engine, EngineError, Family};
 
-/// How long after a round the next one comes where no newer metadata do.
+/// The interval between rounds while the metadata does not change.
 const PAUSE: Duration = Duration::from_mins(5);
 
 /// Removes the rows of ended table epochs.
 pub struct DroppedRows {
-    /// Says which table epochs have ended.
+    /// The metadata that says which table epochs have ended.
     pub cluster: Arc<Cluster>,
-    /// Where the rows are.
+    /// The storage engine.
     pub engine: Arc<dyn Engine>,
 }
 
 impl DroppedRows {
-    /// Works until the task is dropped.
+    /// Runs until the task is dropped.
     pub async fn run(&self) {
         let mut epochs = self.cluster.watch_epoch();
         loop {
@@ -45,22 +47,22 @@ impl DroppedRows {
                     ),
                 }
             }
-            // What changed, or that nothing did, makes no difference.
+            // A metadata change and a timeout both start the next round.
             let _ = tokio::time::timeout(PAUSE, epochs.changed()).await;
         }
     }
 }
 
-/// Removes the rows of every table epoch that `snapshot` says has ended, and returns those table
-/// epochs.
+/// Removes the rows of every table epoch that has ended according to `snapshot`, and returns those
+/// table epochs.
 ///
 /// # Errors
-/// The engine's; table epochs that were found before are removed.
+/// An engine error. The table epochs found before the error stay removed.
 fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, EngineError> {
     let mut removed = Vec::new();
     let mut rest = KeyRange::all();
     while let Some((key, _)) = engine.rows(Family::Rows, &rest, Order::Forward, 1)?.first() {
-        // A key that names no table epoch belongs to nobody that could be asked.
+        // The key has no table epoch to look up in the metadata, so keep it.
         let Some(table_epoch) = TableEpoch::of_key(key) else {
             rest = rest.after(key);
             continue;
@@ -95,7 +97,7 @@ mod tests {
         MetadataChange::Truncate { keyspace: "app".to_owned(), name: "t".to_owned() }
     }
 
-    /// Table 0 was dropped; table 1 is in its epoch 1.
+    /// Table 0 was dropped, and table 1 is at table epoch 1.
     fn value() -> ClusterMetadata {
         let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
         let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_ended_lives_leave_and_those_of_living_and_unknown_ones_stay() {
+    fn ended_table_epochs_are_removed_and_current_and_unknown_ones_are_kept() {
         let engine = MemoryDisk::new().open();
         for (table, epoch) in [(0, 0), (0, 3), (1, 0), (1, 1), (1, 2), (2, 0), (u32::MAX, u32::MAX)]
         {
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_comes_after_the_end_of_its_life_leaves_in_a_later_round() {
+    fn a_late_write_to_an_ended_table_epoch_is_removed_in_a_later_round() {
         let engine = MemoryDisk::new().open();
         let before = Snapshot::new(value()).unwrap();
         put(&engine, 1, 1);
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn newer_metadata_begin_a_round_at_once() {
+    async fn newer_metadata_starts_a_round_immediately() {
         let engine: Arc<dyn Engine> = Arc::new(MemoryDisk::new().open());
         put(engine.as_ref(), 1, 1);
         let cluster = Arc::new(Cluster::new(ring::HostId(uuid::Uuid::from_u128(1))));
@@ -164,7 +166,11 @@ mod tests {
         let worker = DroppedRows { cluster: Arc::clone(&cluster), engine: Arc::clone(&engine) };
         let news = async {
             tokio::task::yield_now().await;
-            assert_eq!(table_epochs(engine.as_ref()), [(1, 1)], "a round left what lives");
+            assert_eq!(
+                table_epochs(engine.as_ref()),
+                [(1, 1)],
+                "a round keeps the current table epoch"
+            );
             let truncated = truncate().apply(&value, ChangeId(9)).unwrap();
             cluster.install(Snapshot::new(truncated).unwrap());
             while !table_epochs(engine.as_ref()).is_empty() {
@@ -173,7 +179,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            () = worker.run() => panic!("it works for ever"),
+            () = worker.run() => panic!("the task never returns"),
             ended = tokio::time::timeout(PAUSE / 10, news) => ended.unwrap(),
         }
     }

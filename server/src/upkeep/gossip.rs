@@ -1,21 +1,21 @@
-//! Heartbeats: who is alive, and who knows newer metadata.
+//! Gossip: detects failed nodes and peers that have newer metadata.
 //!
-//! `chitchat` spreads heartbeats and four keys, the version of a node's metadata, that of its schema,
-//! whether it serves clients and the bound of write times that its store has on disk, over the internode
-//! connections, and judges silence by phi accrual. Its verdict is only a suspicion, which `liveness` judges
-//! by what nodes answer:
+//! `chitchat` spreads heartbeats and a few keys per node over the internode connections. The keys
+//! hold the node's metadata version, schema version, supported features, default conflict mode,
+//! persisted write time bound, and whether it serves clients. `chitchat` also runs a phi accrual
+//! failure detector. Its verdict is only a suspicion, which `liveness` confirms with probes:
 //!
 //! ```text
-//! silent --no answer to this node--> asked through two others --no answer, again--> down
+//! suspect --direct probe fails--> indirect probes via two peers --all fail, twice--> down
 //! ```
 //!
-//! So a late heartbeat on a busy machine, or one broken link, takes nobody out; and a node that was
-//! stopped itself meanwhile asks again. Runs on a thread of its own, so that work on rows does not
-//! delay heartbeats.
+//! A late heartbeat on a busy machine or a single broken link therefore does not mark a node down.
+//! If the probing node was itself paused, it repeats the probe. Gossip runs on its own thread, so
+//! that row operations do not delay heartbeats.
 //!
 //! Source: Hayashibara et al., *The phi accrual failure detector* (2004); Das et al., *SWIM* (2002)
-//! for the questions through others; van Renesse et al., *Efficient reconciliation and flow control
-//! for anti-entropy protocols* (2008).
+//! for indirect probes; van Renesse et al., *Efficient reconciliation and flow control for
+//! anti-entropy protocols* (2008).
 
 mod transport;
 
@@ -46,69 +46,69 @@ use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Pool, Target}
 use crate::upkeep::liveness::{Liveness, Outcome, Verdict};
 use crate::upkeep::membership::Phase;
 
-/// The key under which a node tells the version of its metadata.
+/// The gossip key for a node's metadata version.
 const VERSION_KEY: &str = "version";
 
-/// The key under which a node tells the version of its schema.
+/// The gossip key for a node's schema version.
 const SCHEMA_KEY: &str = "schema";
 
-/// The key under which a node tells whether it serves clients.
+/// The gossip key for whether a node serves clients.
 const CLIENTS_KEY: &str = "clients";
 
-/// The key under which a node tells its `tables.default_conflict`.
+/// The gossip key for a node's `tables.default_conflict`.
 const CONFLICT_KEY: &str = "conflict";
 
-/// The key under which a node tells the bound of write times that its store has on disk.
+/// The gossip key for the write time bound that a node's store has persisted.
 const BOUND_KEY: &str = "bound";
 
-/// The value under [`CLIENTS_KEY`] of a node that serves them.
+/// The value of [`CLIENTS_KEY`] while the node serves clients.
 const SERVED: &str = "served";
 
-/// How long a node that fell silent has to answer a direct question.
+/// The timeout of a direct probe.
 const PROBE_WAIT: Duration = Duration::from_millis(500);
 
-/// How long others have to say whether it answers them.
+/// The timeout of an indirect probe.
 const INDIRECT_WAIT: Duration = Duration::from_millis(700);
 
-/// How many others are asked.
+/// The number of peers used for indirect probes.
 const HELPERS: usize = 2;
 
-/// How many heartbeats may wait to be read.
+/// The capacity of the queue of incoming heartbeats.
 pub const INBOX_MAX: usize = 1_024;
 
 /// A heartbeat with the address of the node that sent it.
 pub type Heartbeat = (SocketAddr, Bytes);
 
-/// What the gossip of a node needs to know of it.
+/// The gossip settings of a node.
 #[derive(Debug, Clone)]
 pub struct GossipOptions {
-    /// Nodes of another name are not listened to.
+    /// Gossip from nodes with another cluster name is ignored.
     pub cluster_name: String,
-    /// This node.
+    /// This node's host id.
     pub host: HostId,
-    /// Raised with each start.
+    /// A number that increases with every start of the node.
     pub generation: u64,
-    /// Where other nodes reach it.
+    /// This node's internode address.
     pub address: SocketAddr,
-    /// How often to speak.
+    /// The gossip interval.
     pub interval: Duration,
-    /// How improbable a silence must be.
+    /// The phi threshold above which a node becomes suspect.
     pub phi: f64,
 }
 
-/// A peer that told of newer metadata than this node knows.
+/// A peer that reported newer metadata than this node has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ahead {
-    /// Where to ask for them.
+    /// The address to fetch the metadata from.
     pub address: SocketAddr,
-    /// Their version.
+    /// The version of that metadata.
     pub version: Version,
 }
 
 /// Gossips until the task is dropped.
 ///
 /// # Errors
-/// Ends only if chitchat does, which its transport here gives no reason for.
+/// Fails only if chitchat stops, which this transport never causes.
 pub async fn run(
     options: GossipOptions,
     pool: Arc<Pool>,
@@ -143,9 +143,9 @@ pub async fn run(
             }
             Some(answered) = asked.next(), if !asked.is_empty() => watcher.on_asked(answered),
             _ = probe.tick() => {
-                // The phase changes without a word.
+                // Phase changes send no notification, so poll for them.
                 tell(&handle, &watcher.cluster, &phase.load()).await;
-                // What they told may not have been fetched yet.
+                // Metadata that peers reported earlier may not have been fetched yet.
                 let nodes = live.borrow().clone();
                 watcher.hear(&nodes);
                 asked.extend(watcher.ask());
@@ -154,8 +154,8 @@ pub async fn run(
     }
 }
 
-/// Starts the heartbeats. What this release can do is the first thing that others learn of this node: they take one
-/// that is alive and has not said so for one of the first release.
+/// Starts chitchat with this release's features in the initial state. Peers must see the features
+/// first, because they assume that a live node without them runs the first release.
 async fn start(
     options: &GossipOptions,
     transport: &dyn Transport,
@@ -181,12 +181,12 @@ fn chitchat_config(options: &GossipOptions) -> ChitchatConfig {
         },
         marked_for_deletion_grace_period: Duration::from_hours(1),
         catchup_callback: None,
-        // Heartbeats travel ahead of keys.
+        // Heartbeats can arrive before keys. A node is not live until it has keys.
         extra_liveness_predicate: Some(Box::new(|node| node.num_key_values() > 0)),
     }
 }
 
-/// Tells others of the metadata that this node serves from, and whether clients may come.
+/// Publishes this node's gossip keys, such as its metadata version and whether it serves clients.
 async fn tell(handle: &ChitchatHandle, cluster: &Cluster, phase: &Phase) {
     let Some(snapshot) = cluster.snapshot() else { return };
     let told = PeerMetadata::of(&snapshot);
@@ -234,20 +234,20 @@ fn read_bound(value: &str) -> Option<(StoreId, i64)> {
     Some((StoreId(u128::from_str_radix(store, 16).ok()?), bound_us.parse().ok()?))
 }
 
-/// What became of a question to a node.
+/// The result of probing a node.
 struct Answered {
     host: HostId,
     outcome: Outcome,
     took: Duration,
 }
 
-/// Turns what chitchat says into who is alive.
+/// Derives the set of live nodes from chitchat's state and from probes.
 struct Watcher {
     pool: Arc<Pool>,
     clock: Arc<dyn Clock>,
     cluster: Arc<Cluster>,
     liveness: Liveness,
-    /// So that other helpers are asked each time.
+    /// Rotates the peers used for indirect probes.
     turn: usize,
     ahead: watch::Sender<Option<Ahead>>,
 }
@@ -256,9 +256,9 @@ impl Watcher {
     fn hear(&mut self, nodes: &BTreeMap<ChitchatId, NodeState>) {
         let mut heard = BTreeMap::new();
         let mut news = BTreeMap::new();
-        // Of a silent node the last word stands until it is down.
+        // A suspect node keeps its last reported state until it is marked down.
         let mut serving = self.cluster.serving();
-        // Of two starts of one node the later one comes last.
+        // If a node appears in two generations, the later one is visited last and wins.
         for (node, state) in nodes {
             let Ok(host) = node.node_id.parse::<HostId>() else { continue };
             heard.insert(host, node.generation_id);
@@ -302,7 +302,7 @@ impl Watcher {
         self.cluster.snapshot()?.member(host).map(|member| member.internode)
     }
 
-    /// Questions to all who are to be asked now.
+    /// Returns a probe for each node that is due for one.
     fn ask(&mut self) -> Vec<BoxFuture<'static, Answered>> {
         let open = self.liveness.ask(self.clock.now());
         let asked = open.into_iter().filter_map(|host| {
@@ -339,13 +339,13 @@ impl Watcher {
         self.cluster.set_alive(self.liveness.alive());
     }
 
-    /// How operators call a node: its address, as long as it is a member.
+    /// Returns a node's name for logs: its IP address if it is a member, otherwise its host id.
     fn name_of(&self, host: HostId) -> String {
         let address = self.address_of(host).map(|address| address.ip().to_string());
         address.unwrap_or_else(|| host.to_string())
     }
 
-    /// Other nodes that are alive and not silent, different ones each time.
+    /// Picks live, non-suspect peers to probe `host` indirectly. The choice rotates on each call.
     fn helpers(&mut self, host: HostId) -> Vec<Target> {
         let alive = self.cluster.alive();
         let able = alive.iter().filter(|it| **it != host && self.liveness.is_heard(**it));
@@ -363,7 +363,7 @@ impl Watcher {
     }
 }
 
-/// Whether a node answers this one, or another one that asks it.
+/// Probes a node directly and, if that fails, through `helpers`.
 async fn ask(
     pool: &Pool,
     clock: &dyn Clock,
@@ -371,7 +371,7 @@ async fn ask(
     target: Target,
     helpers: Vec<Target>,
 ) -> Outcome {
-    // On the connection of the heartbeats, which this thread serves.
+    // Use the gossip connection, which this thread serves.
     let call = |target, request, wait| {
         pool.call(target, Class::Gossip, 0, request, Body::new(), clock.now() + wait)
     };
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_node_is_heard_of_before_its_release_is_known() {
+    async fn a_node_is_not_live_in_gossip_until_its_features_are_known() {
         let network = ChannelTransport::default();
         let listener = start(&options(1), &network).await.unwrap();
         let new = start(&options(2), &network).await.unwrap();
@@ -423,13 +423,13 @@ mod tests {
             Some(Features::from_iter(Feature::ALL)),
             "it has no metadata yet"
         );
-        assert_eq!(heard_of(&old).await, None, "heartbeats alone");
+        assert_eq!(heard_of(&old).await, None, "heartbeats without keys do not count");
         old.with_chitchat(|it| it.self_node_state().set(CLIENTS_KEY, SERVED)).await;
         assert_eq!(heard_of(&old).await, Some(Features::from_iter([])));
     }
 
     #[test]
-    fn what_a_node_tells_comes_back() {
+    fn metadata_keys_round_trip() {
         let generation = Generation { number: 3, reform: ChangeId(0xab) };
         let version = Version { generation, epoch: 42 };
         let told = PeerMetadata { version, schema_version: uuid::Uuid::from_u128(7) };
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_comes_back() {
+    fn a_write_time_bound_round_trips() {
         for (store, bound_us) in [(StoreId(0xab), -5), (StoreId(u128::MAX), i64::MAX)] {
             assert_eq!(read_bound(&write_bound(store, bound_us)), Some((store, bound_us)));
         }

@@ -1,19 +1,21 @@
-//! Hand-over: rows go to the replicas that have missed them, as soon as those answer again.
+//! Hinted handoff: delivers rows to the replicas that missed them, as soon as they are reachable.
 //!
 //! ```text
-//! hints of R, in the order of rows ── R is alive ──> each row as it is now ──> R acknowledges
-//!     owner     R gets the row; the hint is forgotten
-//!     stand-in  every present owner gets it; when all have it, row and hint are forgotten
-//!     leaver    the same, but what R or another dead owner is to have goes to a live one that stays, hint and all
+//! hints for R, in row order ── R is live ──> send each row's current state ──> R acknowledges
+//!     owner      sends the row to R, then deletes the hint
+//!     stand-in   sends it to all current owners, then deletes the row and the hint
+//!     leaving    the same, but rows for down owners go with their hints to a live, staying owner
 //! ```
 //!
-//! Whether this node is an owner or only stood in is not written down: the metadata say it when the
-//! hint is delivered, so a copy whose owner has moved on finds the new one. Law: a hint's value is read
-//! before its row, and both are forgotten only as they were read (compare and delete); so a crash
-//! or a write at any moment costs at most a second delivery. Paced by the receiver's acknowledgements
-//! and by a byte rate. The rows are looked for at every start, without waiting for traffic.
+//! A hint does not record whether this node is an owner or a stand-in. The metadata decides that at
+//! delivery time, so a row reaches its new owner if ownership has changed. Delivery is paced by the
+//! receiver's acknowledgements and by a byte rate. Hints are scanned at every start, without
+//! waiting for traffic.
 //!
-//! Source: Dynamo §4.6. The rule is [`repair::hint`], the rows are those of `replica::hints`.
+//! Invariant: a hint's value is read before its row, and both are removed by compare-and-delete. A
+//! crash or a concurrent write therefore costs at most a second delivery.
+//!
+//! Source: Dynamo §4.6. See [`repair::hint`] for the rule and `replica::hints` for the storage.
 
 mod batch;
 mod progress;
@@ -37,50 +39,50 @@ use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
 use crate::replica::{Delivered, Replica};
 use crate::store::engine::{EngineError, Family};
 
-/// How long after a round the next one comes where nobody has come back.
+/// The interval between rounds while liveness does not change.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How many rows are sent at a time.
+/// The maximum number of rows in a batch.
 const BATCH_ROWS: usize = 256;
 
-/// How long a receiver has for them.
+/// The timeout for a receiver to acknowledge a message.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Delivers hints continuously.
 pub struct HandOff {
-    /// Who is alive, and who owns what.
+    /// Liveness and ring ownership.
     pub cluster: Arc<Cluster>,
-    /// The way to them.
+    /// Connections to other nodes.
     pub pool: Arc<Pool>,
-    /// The rows and their hints.
+    /// The local replica, which stores the rows and their hints.
     pub replica: Arc<Replica>,
-    /// Deadlines.
+    /// The clock for deadlines.
     pub clock: Arc<dyn Clock>,
-    /// How many bytes of rows are sent to one node in a second.
+    /// The rate limit per target node, in bytes of rows per second.
     pub rate: u64,
-    /// What was done.
+    /// Delivery statistics.
     pub progress: Arc<HandOffProgress>,
     /// Injected faults.
     pub faults: Faults,
 }
 
-/// What became of one batch.
+/// The result of delivering one batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
-    /// The receivers have it.
+    /// Delivery can continue with the next batch.
     Done,
-    /// One of them does not answer, or refuses: it is tried again later.
+    /// A receiver did not respond or rejected the rows. A later round retries.
     Stuck,
 }
 
 impl HandOff {
-    /// Works until the task is dropped.
+    /// Runs until the task is dropped.
     pub async fn run(&self) {
         let mut liveness = self.cluster.watch_liveness();
         let mut recounts = true;
         loop {
             liveness.mark_unchanged();
-            // What a store behind its fence holds may be older than what others have seen go.
+            // A fenced store may hold rows that the other replicas have already purged.
             if !self.replica.is_fenced()
                 && let Some(snapshot) = self.cluster.snapshot()
                 && let Err(error) = self.round(&snapshot, recounts).await
@@ -91,7 +93,7 @@ impl HandOff {
         }
     }
 
-    /// Delivers what there is to all who are alive, side by side.
+    /// Delivers the pending hints to all live targets concurrently.
     async fn round(&self, snapshot: &Arc<Snapshot>, recounts: bool) -> Result<(), EngineError> {
         let targets = self.targets()?;
         self.progress.retain(&targets);
@@ -99,7 +101,7 @@ impl HandOff {
             self.replica.stand_in_quota().set(self.held_bytes(snapshot)?);
         }
         let alive = self.cluster.alive();
-        // Those of one that is no member any more go to those who own its partitions now.
+        // Hints for a former member go to the current owners of its ring partitions.
         let is_served = |host: &&HostId| {
             alive.contains(host) || snapshot.member(**host).is_none() || self.is_leaving(snapshot)
         };
@@ -108,12 +110,12 @@ impl HandOff {
         join_all(deliveries).await.into_iter().collect()
     }
 
-    /// Whether this node is to go, and what it keeps for others has to go before it.
+    /// Returns whether this node is leaving and must hand off all its hints first.
     fn is_leaving(&self, snapshot: &Snapshot) -> bool {
         snapshot.value.leaving.contains_key(&self.cluster.me())
     }
 
-    /// The hosts of which there are hints.
+    /// Returns the hosts that have pending hints.
     fn targets(&self) -> Result<Vec<HostId>, EngineError> {
         let engine = self.replica.engine();
         let mut targets = Vec::new();
@@ -138,7 +140,7 @@ impl HandOff {
         Ok(targets)
     }
 
-    /// How many bytes of rows this node holds for others.
+    /// Returns the size of the rows that this node holds as a stand-in, in bytes.
     fn held_bytes(&self, snapshot: &Snapshot) -> Result<u64, EngineError> {
         let (engine, me) = (self.replica.engine(), self.cluster.me());
         let (mut rest, mut bytes) = (KeyRange::all(), 0);
@@ -150,7 +152,7 @@ impl HandOff {
         }
     }
 
-    /// Delivers all hints of one host, batch by batch, until one is stuck.
+    /// Delivers all hints for one host in batches, and stops at the first batch that fails.
     async fn deliver_to(&self, host: HostId) -> Result<(), EngineError> {
         let mut rest = KeyRange::prefix(Hint::prefix(host).to_vec());
         let engine = self.replica.engine();
@@ -161,7 +163,7 @@ impl HandOff {
                 return Ok(());
             }
             let begun = self.clock.now();
-            // A delivery may last for hours, in which tables come and go.
+            // Reload the metadata: a delivery can take hours, and tables may change meanwhile.
             let Some(snapshot) = self.cluster.snapshot() else { return Ok(()) };
             let alive = self.cluster.alive();
             let heirs = self.is_leaving(&snapshot).then_some(&*alive);
@@ -179,7 +181,7 @@ impl HandOff {
         }
     }
 
-    /// Sends the rows of a batch to all who are to have them, and forgets what all have.
+    /// Sends a batch to its receivers and deletes the hints whose rows reached all of them.
     async fn deliver(&self, snapshot: &Snapshot, host: HostId, batch: Batch) -> Outcome {
         let made_us = self.clock.wall_us();
         let sends = batch.sends(self.pool.row_bytes_max()).into_iter();
@@ -205,7 +207,7 @@ impl HandOff {
             tracing::warn!(%error, "could not delete delivered hints, will retry");
             return Outcome::Stuck;
         }
-        // Another owner of a row that was held for this host may be dead: the rest continues.
+        // Continue if only another owner of a stand-in row failed. That owner may be down.
         let host_is_stuck = batch.receivers().any(|to| to.host == host && !reached.contains(to));
         if host_is_stuck || (is_stuck && !self.cluster.alive().contains(&host)) {
             Outcome::Stuck

@@ -1,18 +1,21 @@
-//! Who is alive: what becomes of a silence, and of a node that comes and goes.
+//! The failure detector's state machine: marks nodes up or down and damps flapping.
 //!
 //! ```text
-//!         heard             answers            answers nobody, twice; more often while it is heard
-//! down ─────────> arriving ─────────> alive ─────────────────────────────────────────────> down
-//!   └ comes and goes too often: waits    └ silent, or without an answer for long: it is asked
+//!         heartbeat            probe succeeds          2 failed probes (5 if heartbeats continue)
+//! down ─────────────> arriving ──────────────> alive ─────────────────────────────────────> down
+//!   └ flapping: held down for a while            └ suspect, or no recent response: probed
 //! ```
 //!
-//! What is heard of a node is a rumour: it speaks, and may hear nobody. It counts as alive when it
-//! has answered, and as dead when neither this node nor anybody who was asked has an answer of it.
-//! Laws: a silence alone takes nobody out; a question during which this node was stopped itself says
-//! nothing; a node that begins again begins with a clean slate.
+//! Heartbeats are relayed by other nodes and show only that a node can send. A node is therefore
+//! marked up only after it responds to a probe. It is marked down when both direct and indirect
+//! probes fail.
+//!
+//! Invariants: missed heartbeats alone never mark a probeable node down. A failed probe is ignored
+//! if this node was paused during it. A restart clears a node's flapping history.
+//!
+//! This module is pure: `gossip` passes in heartbeats, probe results and the time.
 //!
 //! Source: Das et al., *SWIM* (2002), and Dadgar et al., *Lifeguard* (arXiv 1707.00788).
-//! Callers: `gossip`, which hears and asks. Pure: the time is handed in.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,49 +23,49 @@ use std::time::Duration;
 use ring::HostId;
 use tokio::time::Instant;
 
-/// This many questions in a row that nobody has an answer to take a silent node out.
+/// The number of consecutive failed probes that mark a suspect node down.
 const FAILURES_MAX: u8 = 2;
 
-/// This many take out one that is heard of all the time.
+/// The number of consecutive failed probes that mark a node down while its heartbeats continue.
 const FAILURES_OF_HEARD_MAX: u8 = 5;
 
-/// A node that is heard of is asked too when its last answer is so long ago.
+/// A node with current heartbeats is also probed once its last response is this old.
 const PROOF: Duration = Duration::from_secs(2);
 
-/// A question takes less, or this node was stopped meanwhile.
+/// A probe that takes longer than this means that this node was paused.
 const PAUSE: Duration = Duration::from_millis(1_500);
 
-/// How long a death is remembered against a node.
+/// How long a down event counts towards flapping.
 const MEMORY: Duration = Duration::from_mins(1);
 
-/// This many deaths within that time are nothing to speak of.
+/// The number of down events within [`MEMORY`] that cause no hold-down.
 const DEATHS_FREE: usize = 3;
 
-/// How long a node waits that has died once too often; twice as long each time after that.
+/// The first hold-down time of a flapping node. It doubles with each further down event.
 const HOLD: Duration = Duration::from_secs(1);
 
-/// No node waits longer.
+/// The maximum hold-down time.
 const HOLD_MAX: Duration = Duration::from_secs(30);
 
-/// What became of a question to a node.
+/// The result of probing a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It answers, this node or another one that asked it.
+    /// The node responded to a direct or an indirect probe.
     Answers,
-    /// It answers nobody in time.
+    /// No probe got a response in time.
     Silent,
-    /// It answers nobody, and its host says that nobody listens there.
+    /// No probe got a response, and the node's host refused the connection.
     Gone,
 }
 
-/// What has changed.
+/// A change in a node's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is alive from now on.
+    /// The node is now up.
     Up,
-    /// It is dead from now on; how long it has to wait when it is heard again.
+    /// The node is now down.
     Down {
-        /// Nothing, unless it comes and goes.
+        /// How long the node stays down even if its heartbeats resume. Zero unless it is flapping.
         hold: Duration,
     },
 }
@@ -74,26 +77,26 @@ enum NodeState {
     Alive {
         is_heard: bool,
         answered_at: Instant,
-        /// Questions in a row that nobody had an answer to.
+        /// Consecutive failed probes.
         failures: u8,
     },
 }
 
 #[derive(Debug)]
 struct Node {
-    /// Raised with each of its starts.
+    /// Increases with every start of the node.
     generation: u64,
     state: NodeState,
-    /// Whether its address is known.
+    /// Whether the node's address is known, so that it can be probed.
     can_be_asked: bool,
-    /// Whether a question to it is under way.
+    /// Whether a probe is in flight.
     is_asked: bool,
-    /// When it was taken out, the last time first; at most [`DEATHS_MAX`].
+    /// When the node was marked down, most recent first. At most [`DEATHS_MAX`] entries.
     deaths: VecDeque<Instant>,
     held_until: Option<Instant>,
 }
 
-/// How many deaths of a node are remembered.
+/// The maximum number of down events kept per node.
 const DEATHS_MAX: usize = 16;
 
 impl Node {
@@ -112,7 +115,7 @@ impl Node {
         matches!(self.state, NodeState::Alive { .. })
     }
 
-    /// Whether it is to be asked.
+    /// Returns whether the node is due for a probe.
     fn is_open(&self, now: Instant) -> bool {
         match self.state {
             _ if self.is_asked || !self.can_be_asked => false,
@@ -125,7 +128,7 @@ impl Node {
         }
     }
 
-    /// Takes it out; how long it is to wait.
+    /// Marks the node down and returns its hold-down time.
     fn die(&mut self, now: Instant) -> Duration {
         self.state = NodeState::Down;
         self.deaths.retain(|death| now.saturating_duration_since(*death) < MEMORY);
@@ -142,15 +145,15 @@ impl Node {
     }
 }
 
-/// All other nodes that were ever heard of.
+/// The liveness of every other node seen in gossip.
 #[derive(Debug, Default)]
 pub struct Liveness(BTreeMap<HostId, Node>);
 
 impl Liveness {
-    /// These nodes are heard of now, each with its last start; the others are silent.
+    /// Records which nodes have current heartbeats, with their generations. All others are suspect.
     ///
-    /// `can_be_asked`: whether a node's address is known. One whose address is not is taken for
-    /// what is heard of it.
+    /// `can_be_asked` says whether a node's address is known. If it is not, heartbeats alone decide
+    /// the node's liveness.
     pub fn hear(
         &mut self,
         heard: &BTreeMap<HostId, u64>,
@@ -187,7 +190,7 @@ impl Liveness {
         }
     }
 
-    /// Those who are to be asked now; each is asked once at a time.
+    /// Returns the nodes to probe now. Each node has at most one probe in flight.
     pub fn ask(&mut self, now: Instant) -> Vec<HostId> {
         let due = self.0.iter_mut().filter(|(_, node)| node.is_open(now));
         let asked = due.map(|(host, node)| {
@@ -197,7 +200,7 @@ impl Liveness {
         asked.collect()
     }
 
-    /// What became of a question, and how long that took.
+    /// Records the result and duration of a probe. Returns the change in liveness, if any.
     pub fn on_asked(
         &mut self,
         host: HostId,
@@ -227,12 +230,12 @@ impl Liveness {
         is_dead.then(|| Verdict::Down { hold: node.die(now) })
     }
 
-    /// Those who are alive.
+    /// Returns the live nodes.
     pub fn alive(&self) -> BTreeSet<HostId> {
         self.0.iter().filter(|(_, node)| node.is_alive()).map(|(host, _)| *host).collect()
     }
 
-    /// Whether a node is alive and not silent, so that it can be asked about others.
+    /// Returns whether a node is live and not suspect, so that it can be used for indirect probes.
     pub fn is_heard(&self, host: HostId) -> bool {
         let state = self.0.get(&host).map(|node| node.state);
         matches!(state, Some(NodeState::Alive { is_heard: true, failures: 0, .. }))

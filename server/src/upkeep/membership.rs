@@ -1,16 +1,16 @@
-//! Becoming a member: finding the seeds, forming the cluster or joining it, staying registered.
+//! Membership: contacts the seeds, forms or joins the cluster, and keeps this node registered.
 //!
 //! ```text
-//! look around   dial every seed; one that knows an epoch tells it
-//! form          no seed knows one, all have answered, and this node is a seed: propose the first value
-//! confirm       ask all peers how far this store had come, before the first dot is minted
-//! register      propose this node's store and addresses where the metadata say otherwise
-//! listen        after a start, or when the last member came: hear of every member and of no newer
-//!               metadata, but not for long
+//! discover   ping every seed, and fetch the metadata if one has any
+//! form       if this node is a seed and all seeds report no metadata, propose the first value
+//! confirm    before minting a dot, ask all peers whether this store was rolled back
+//! register   propose this node's store id and addresses if the metadata differs
+//! listen     after a start, or after the last required member joins, wait briefly until every
+//!            member is live and none reports newer metadata
 //! ```
 //!
-//! Law: a cluster is formed only when every configured seed has answered that it holds none; a late
-//! seed delays formation and never splits it.
+//! Invariant: a cluster is formed only after every configured seed has reported that it belongs to
+//! none. A late seed delays formation but never causes a split.
 
 mod phase;
 mod remarks;
@@ -39,91 +39,91 @@ use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::store::joined::{NoteJoined, has_joined};
 
-/// How long a seed has to answer.
+/// The timeout of a request to a seed.
 const SEED_WAIT: Duration = Duration::from_secs(1);
 
-/// How long one attempt to form or to register may take.
+/// The timeout of one attempt to form the cluster or to register.
 const PROPOSE_WAIT: Duration = Duration::from_secs(10);
 
-/// The pause between two rounds before this node is a member.
+/// The interval between rounds before this node is a member.
 const EAGER_PAUSE: Duration = Duration::from_millis(100);
 
-/// The pause between two rounds of a member, and of a node whom something stands in the way.
+/// The interval between rounds once this node is a member, or while an obstacle blocks it.
 const CALM_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often a member dials the seeds while another one is silent.
+/// How often a member pings the seeds while another member is unreachable.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
 
-/// How much later than the seed before it each further seed proposes the first value.
+/// The delay between successive seeds' attempts to propose the first value.
 const TURN: Duration = Duration::from_secs(1);
 
-/// How long a node waits to hear of the other members, after its start or after there were enough of
-/// them, before it counts as ready all the same.
+/// How long a node waits for the other members before it reports ready anyway. The wait begins at
+/// startup, or when the cluster reaches its minimum size.
 pub(super) const LISTEN_MAX: Duration = Duration::from_secs(3);
 
-/// What a node needs to become a member.
+/// The task that makes this node a member and keeps it registered.
 pub struct Membership {
-    /// What is known of the cluster.
+    /// This node's view of the cluster.
     pub cluster: Arc<Cluster>,
-    /// Newer metadata.
+    /// Fetches newer metadata.
     pub metadata_cache: Arc<MetadataCache>,
-    /// Changes of the metadata.
+    /// Proposes metadata changes.
     pub proposals: Arc<Proposals>,
-    /// Whose store this is.
+    /// The commit loop, which holds the store's identity.
     pub commits: CommitHandle,
-    /// Whether this node was a member before.
+    /// The storage engine, which records whether this node has ever joined.
     pub engine: Arc<dyn Engine>,
-    /// Keeps the store from answering before its peers were asked about it.
+    /// Keeps the store from serving until its peers have been asked whether it was rolled back.
     pub fence: Arc<Fence>,
-    /// The highest bound of write times of which others may have been told before this start.
+    /// The highest write time bound that peers may have been sent before this start.
     pub told_bound_us: i64,
-    /// The other nodes.
+    /// Connections to other nodes.
     pub pool: Arc<Pool>,
-    /// Deadlines.
+    /// The clock for deadlines.
     pub clock: Arc<dyn Clock>,
-    /// Identities, keys and jitter.
+    /// The source of ids, keys and jitter.
     pub random: Random,
-    /// What this node proposes if it forms the cluster; its member is filled in at that moment.
+    /// The settings that this node proposes if it forms the cluster.
     pub terms: FoundingTerms,
-    /// How much this node is to own beside others.
+    /// This node's share of the ring, relative to other nodes.
     pub weight: u16,
-    /// How this node registers, but for its store.
+    /// The addresses and location that this node registers.
     pub address: MemberAddress,
-    /// How far it has come.
+    /// The current phase.
     pub phase: Arc<ArcSwap<Phase>>,
 }
 
-/// What is fixed when a cluster is formed.
+/// The settings that are fixed when a cluster is formed.
 #[derive(Debug, Clone)]
 pub struct FoundingTerms {
-    /// The name from the configuration.
+    /// The cluster name from the configuration.
     pub name: String,
-    /// How many equal partitions the ring is cut into.
+    /// The number of equal ring partitions.
     pub partitions: u32,
-    /// How many partitions in a row have different owners.
+    /// The number of consecutive ring partitions that have distinct owners.
     pub claim_spread: u32,
-    /// How many members must own partitions before the first keyspace.
+    /// The number of members that must own ring partitions before the first keyspace is created.
     pub nodes_min: u32,
 }
 
-/// Where a node is found and where it stands.
+/// A node's addresses and its location in the topology.
 #[derive(Debug, Clone)]
 pub struct MemberAddress {
-    /// For other nodes.
+    /// The address for other nodes.
     pub internode: SocketAddr,
-    /// For clients.
+    /// The address for clients.
     pub cql: SocketAddr,
-    /// Its data center.
+    /// The node's data center.
     pub datacenter: String,
-    /// Its rack.
+    /// The node's rack.
     pub rack: String,
 }
 
-/// The seeds that answered, in the order of the list.
+/// Each configured seed with its response, if any, in configuration order.
 type Found = Vec<(String, Option<PeerReply>)>;
 
 impl Membership {
-    /// Works until the task is dropped.
+    /// Runs until the task is dropped.
     pub async fn run(&self) {
         let mut listens_since = self.clock.now();
         let mut all_answered_at = None;
@@ -133,17 +133,17 @@ impl Membership {
         loop {
             let mut phase = self.advance(&mut all_answered_at).await;
             if phase == Phase::Member {
-                // Before it listens to the others: it may be told to go meanwhile, and is not to come back.
+                // Record this before listening: a node removed meanwhile must not rejoin.
                 has_joined = has_joined || self.note_joined().await;
             }
             let (now, lacking) = (self.clock.now(), self.lacking_members());
             if lacking > 0 {
-                // Of those who are still to come this node cannot have heard.
+                // Restart the wait, because the missing members have not joined yet.
                 listens_since = now;
             }
             let is_new = now.saturating_duration_since(listens_since) < LISTEN_MAX;
             let silent = self.silent_members().max(lacking);
-            // A ready node stays so when another one dies: probes would take it away from its clients.
+            // Stay ready if a peer goes down, or readiness probes would divert this node's clients.
             let has_listened = lacking == 0 && **self.phase.load() == Phase::Member;
             if phase == Phase::Member && is_new && !has_listened && silent > 0 {
                 phase = Phase::Listening { silent };
@@ -169,12 +169,12 @@ impl Membership {
         }
     }
 
-    /// Whether to dial the seeds again. A node that began with metadata finds out whether it is one. While
-    /// somebody is silent, this node or others may have other addresses than the metadata say, and the names
-    /// of the seeds lead to where they are now.
+    /// Returns whether to ping the seeds again. A node that started with metadata pings them at
+    /// least once, to learn whether it is a seed. It also pings them while a member is unreachable:
+    /// addresses may have changed, and the seeds' names resolve to the current ones.
     fn should_look(&self, looked_at: Option<Instant>) -> bool {
         let pause = match &**self.phase.load() {
-            // Without metadata each round begins with it.
+            // Without metadata, every round already starts by pinging the seeds.
             _ if self.cluster.snapshot().is_none() => return false,
             Phase::Listening { .. } => return false,
             Phase::Member if looked_at.is_some() && self.silent_members() == 0 => return false,
@@ -190,7 +190,7 @@ impl Membership {
             return;
         }
         if has_joined && self.was_member().is_some() {
-            // It has left or was removed just now: `moves` says which, and ends the node.
+            // The node has just left or been removed. `moves` logs which, and stops the node.
         } else if let Some(obstacle) = phase.obstacle() {
             tracing::warn!("not a member of the cluster yet: {obstacle}");
         } else if let Some(waits_for) = phase.waits_for() {
@@ -203,21 +203,21 @@ impl Membership {
         if self.cluster.snapshot().is_none() {
             let found = self.look_around().await;
             if self.cluster.snapshot().is_none() {
-                // There is nobody yet who could know this store.
+                // There is no cluster yet, so no peer can have seen this store.
                 self.fence.note_asked();
                 return self.form(&found, all_answered_at).await;
             }
         }
         let is_confirmed = self.confirm().await;
         if let Some(obstacle) = self.was_member() {
-            // Nobody purges for the sake of what it has: it gives nothing any more.
+            // Purging ignores a former member, so its rows may be stale and must not be served.
             return Phase::Registering { obstacle: Some(obstacle) };
         }
         self.fence.note_asked();
         if is_confirmed { self.register().await } else { Phase::Confirming }
     }
 
-    /// Logs what an operator should know of the members, where it was not so last time.
+    /// Logs the warnings about members that are new since the previous round.
     fn tell(&self, told: &mut Vec<String>) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let remarks = Remarks::of(&self.cluster, &snapshot.value).on_members();
@@ -227,13 +227,13 @@ impl Membership {
         *told = remarks;
     }
 
-    /// How many members the cluster has to get before it serves.
+    /// Returns how many more members the cluster needs before it serves clients.
     fn lacking_members(&self) -> usize {
         let Some(snapshot) = self.cluster.snapshot() else { return 0 };
         (snapshot.value.nodes_min as usize).saturating_sub(snapshot.value.owner_count())
     }
 
-    /// How many other members have not been heard of, or told of newer metadata.
+    /// Returns the number of other members that are not live or that report newer metadata.
     fn silent_members(&self) -> usize {
         let Some(snapshot) = self.cluster.snapshot() else { return 0 };
         let (alive, known_of) = (self.cluster.alive(), self.cluster.peer_metadata());
@@ -247,7 +247,7 @@ impl Membership {
         snapshot.value.members.iter().filter(is_silent).count()
     }
 
-    /// Dials every seed, and learns what those that know an epoch tell.
+    /// Pings every seed and fetches the newest metadata that any of them has.
     async fn look_around(&self) -> Found {
         let dials = self.proposals.seeds().as_slice().iter().map(|seed| self.dial(seed));
         let found: Found = join_all(dials).await;
@@ -275,7 +275,7 @@ impl Membership {
         call.await.ok()
     }
 
-    /// Proposes the first value when all seeds have answered and it is this seed's turn.
+    /// Proposes the first value once all seeds have responded and it is this seed's turn.
     async fn form(&self, found: &Found, all_answered_at: &mut Option<Instant>) -> Phase {
         let silent = found.iter().filter(|(_, reply)| reply.is_none());
         let silent: Vec<String> = silent.map(|(seed, _)| seed.clone()).collect();
@@ -330,9 +330,11 @@ impl Membership {
         Member { host: self.cluster.me(), store, internode, cql, datacenter, rack }
     }
 
-    /// Makes sure that no peer has seen more of this store than it knows: an epoch that it has not dealt
-    /// out, or a higher bound of write times. One that answers is enough; all are asked, for another may
-    /// have seen more.
+    /// Checks that this store was not rolled back, and returns whether it is now confirmed.
+    ///
+    /// A peer detects a rollback if it has seen an actor epoch that the store has not issued, or a
+    /// higher write time bound. One response is enough, but all peers are asked, because another
+    /// one may have seen more.
     async fn confirm(&self) -> bool {
         let store_identity = self.commits.store_identity();
         if store_identity.is_confirmed {
@@ -348,7 +350,7 @@ impl Membership {
         while let Some(answer) = asked.next().await {
             let Some((epoch, bound_us)) = answer else { continue };
             if bound_us > Some(self.told_bound_us) {
-                // What the store lacks may have had no dots: then no epoch tells of it.
+                // The lost writes may have had no dots, so no actor epoch reveals them.
                 seen = Some(u64::MAX);
                 break;
             }
@@ -377,13 +379,13 @@ impl Membership {
         }
     }
 
-    /// The highest epoch and the highest bound of write times that a peer knows a store to have had.
+    /// Asks a peer for the highest actor epoch and write time bound that it has seen from `store`.
     async fn last_seen(&self, peer: &Member, store: StoreId) -> Option<(u64, Option<i64>)> {
         for address in self.cluster.addresses_of(peer) {
             let target = Target { address, host: Some(peer.host) };
             let reply = self.ask(target, PeerRequest::HighestEpoch { store }).await;
             if let Some(reply) = &reply {
-                // Newer metadata may say that this node is no member any more.
+                // Newer metadata may show that this node is no longer a member.
                 let deadline = self.clock.now() + SEED_WAIT;
                 self.metadata_cache.catch_up(reply.from.internode, reply.epoch, deadline).await;
             }
@@ -395,7 +397,7 @@ impl Membership {
         None
     }
 
-    /// Makes sure that the metadata name this node as it is now.
+    /// Updates this node's entry in the metadata if it is missing or out of date.
     async fn register(&self) -> Phase {
         let member = self.member();
         let Some(snapshot) = self.cluster.snapshot() else {
@@ -413,13 +415,13 @@ impl Membership {
         }
         let deadline = self.clock.now() + PROPOSE_WAIT;
         if has_lost_only_voter(&snapshot, &member) {
-            // There is nobody else with whom the new store could disagree.
+            // A forced reform is safe, because there is no other member to diverge from.
             if let Err(error) = self.proposals.reform(&[member.store], deadline).await {
                 return Phase::Registering { obstacle: Some(error.to_string()) };
             }
         }
         if snapshot.member(member.host).is_none() {
-            // Its first share is to be the right one.
+            // Set the weight first, so that the node's initial share of the ring is correct.
             self.ask_for_weight().await;
         }
         match self.proposals.propose(MetadataChange::Join(member), deadline).await {
@@ -428,19 +430,20 @@ impl Membership {
         }
     }
 
-    /// Why this node is no member although it was one; none where it is one, or never was.
+    /// Returns an error message if this node is a former member. Returns `None` if it is a member
+    /// or has never been one.
     fn was_member(&self) -> Option<String> {
         let snapshot = self.cluster.snapshot()?;
         let is_member = snapshot.member(self.cluster.me()).is_some();
         let was_member = !is_member && has_joined(self.engine.as_ref()).unwrap_or(true);
         was_member.then(|| {
-            "this directory is of a node that has left the cluster: start with an empty one"
+            "this directory belongs to a node that has left the cluster: start with an empty one"
                 .to_owned()
         })
     }
 
-    /// Asks for a share of the partitions if this member has none and is to have one: it came to a cluster of the
-    /// first release, which gave none to nodes that came after the first keyspace.
+    /// Requests a share of the ring if this member should have one but does not. The first release
+    /// gave no ring partitions to nodes that joined after the first keyspace was created.
     async fn ask_for_share(&self, asked_at: &mut Option<Instant>) {
         let (me, now) = (self.cluster.me(), self.clock.now());
         let Some(snapshot) = self.cluster.snapshot() else { return };
@@ -455,7 +458,8 @@ impl Membership {
         }
     }
 
-    /// Tells once how much this node is to own, where that is another share than the metadata know.
+    /// Proposes this node's weight if the metadata has a different one. Returns `false` if the
+    /// caller should retry.
     async fn ask_for_weight(&self) -> bool {
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let (host, weight) = (self.cluster.me(), self.weight);
@@ -466,13 +470,13 @@ impl Membership {
         let proposed =
             self.proposals.propose(MetadataChange::SetWeight { host, weight }, deadline).await;
         if let Err(error) = &proposed {
-            tracing::warn!(%error, "node.weight does not count: this node owns as much as before");
+            tracing::warn!(%error, "could not apply node.weight: this node's share is unchanged");
         }
-        // What is refused now will be refused until somebody changes it, and starts the node again.
+        // A rejected weight stays rejected until an operator changes it and restarts the node.
         !matches!(proposed, Err(ProposeFailure::NoAgreement { .. }))
     }
 
-    /// Notes on disk that this node is a member.
+    /// Records on disk that this node has joined the cluster.
     async fn note_joined(&self) -> bool {
         if has_joined(self.engine.as_ref()) == Ok(true) {
             return true;
@@ -480,7 +484,7 @@ impl Membership {
         self.commits.commit(NoteJoined).await.is_ok()
     }
 
-    /// Another node that runs with this one's identity, at the address where it registered.
+    /// Returns an error message if another node with this host id runs at the registered address.
     async fn twin(&self, known: &Member) -> Option<String> {
         let (me, here) = (self.cluster.me(), self.address.internode);
         if known.internode == here {
@@ -495,14 +499,15 @@ impl Membership {
     }
 }
 
-/// Whether the only store that votes is one that this member had, and there is no other member.
+/// Returns whether `member` is the only member and its previous store is the only acceptor.
 fn has_lost_only_voter(snapshot: &Snapshot, member: &Member) -> bool {
     let [known] = &snapshot.value.members[..] else { return false };
     let is_only_voter = snapshot.value.acceptors.now().as_slice() == [known.store];
     is_only_voter && known.host == member.host && known.store != member.store
 }
 
-/// Racks and data centers say who holds which row: while there are rows they stay as they are.
+/// Returns an error message if the node's rack or data center has changed while keyspaces exist.
+/// They determine replica placement, so they must not change once there can be rows.
 fn moved_under_data(snapshot: &Snapshot, known: &Member, member: &Member) -> Option<String> {
     let place = |member: &Member| format!("{} / {}", member.datacenter, member.rack);
     let (was, is) = (place(known), place(member));

@@ -1,19 +1,21 @@
-//! Moves: partitions go to the nodes that the metadata give them to, while clients read and write.
+//! Streaming: moves ring partitions to their new owners while clients keep reading and writing.
 //!
 //! ```text
-//! copy      what this node is to hold, from one live replica, pass after pass until little was written
-//!           meanwhile                                                                     ──> Ready
-//! complete  both lists count now: everything that the old list has acknowledged, from every leaver and from
-//!           half of the old list in each data center                                      ──> Complete
-//! clean up  what this node holds no more goes to the replicas that lack it, and then from its disk:
-//!           see `moves/clean_up`
-//! leave     a node that has nothing left which others lack: see `moves/leave`             ──> Left
+//! copy       pre-copy incoming ring partitions from one live replica, in repeated passes
+//!            until few new writes remain                                           ──> Ready
+//! complete   both replica sets are now active (joint): pull all acknowledged writes from every
+//!            leaving replica and half of the old set in each data center           ──> Complete
+//! clean up   send rows that this node no longer owns to the replicas that lack them, then
+//!            delete them: see `moves/clean_up`
+//! leave      decommission once the other nodes have all rows: see `moves/leave`    ──> Left
 //! ```
 //!
-//! Law: what was copied before both lists counted proves nothing; a question counts that was asked under the
-//! metadata which say so, for the source knows them before it answers. Rows are merged by exchanges like any
-//! others. Every node looks after its own part, so nobody's crash stops a move. The rules are those of
-//! [`schema`].
+//! Invariant: rows copied before the joint phase prove nothing about completeness. Only a request
+//! made with the joint metadata counts, because the source installs that metadata before it
+//! responds.
+//!
+//! Rows are transferred and merged by ordinary repair sessions. Each node drives its own part, so
+//! there is no coordinator whose crash could stop a move. The rules are in [`schema`].
 
 mod clean_up;
 mod duties;
@@ -41,72 +43,74 @@ use crate::register::Proposals;
 use crate::replica::Replica;
 use crate::upkeep::anti_entropy::{AntiEntropy, Copied};
 
-/// How long after a round the next one comes where nothing is to be done.
+/// The interval between rounds when there is nothing to do.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The same where something could not be done.
+/// The interval between rounds after a failure.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// How many partitions are copied before the next ones.
+/// The number of ring partitions pre-copied as one group.
 const TOGETHER: usize = 64;
 
-/// From how many nodes a node fetches at the same time while both lists count, which is to be short.
+/// The maximum number of concurrent sources in the joint phase, which should be short.
 const SOURCES_MAX: usize = 4;
 
-/// The same while it copies ahead: one reads while the rows of the other are written here.
+/// The maximum number of concurrent sources during pre-copy. One source reads while the other's
+/// rows are written here.
 const SOURCES_AHEAD_MAX: usize = 2;
 
-/// A pass that took no longer than this has left so little to copy that both lists may count.
+/// A pass this short leaves so little to copy that the joint phase can start.
 const LAST_PASS_MAX: Duration = Duration::from_secs(2);
 
-/// How many passes there are at most.
+/// The maximum number of pre-copy passes.
 const PASSES_MAX: usize = 5;
 
-/// How often a node tells at most that it has copied partitions: each time is a change of the metadata, after
-/// which its sources compare and drop these while it copies the next.
+/// The minimum interval between reports of pre-copied ring partitions. Each report is a metadata
+/// change. After it, the sources compare and drop those partitions while this node copies the next.
 const TELL_EVERY: Duration = Duration::from_secs(20);
 
-/// When a node looks again for rows that are not its own, for what was under way when a partition left it may have
-/// come later: first, and at the latest, for the pause doubles while nothing moves.
+/// The initial interval between scans for unowned rows. It doubles up to `CLEAN_EVERY_MAX` while
+/// nothing moves. Rescans are needed because in-flight writes can arrive after a ring partition has
+/// moved away.
 const CLEAN_EVERY: Duration = Duration::from_secs(30);
 const CLEAN_EVERY_MAX: Duration = Duration::from_hours(1);
 
-/// Whom to ask last, where nobody is known to lack anything.
+/// The default for `View::lacking`: no peer is known to lack rows.
 static NOBODY: BTreeSet<HostId> = BTreeSet::new();
 
-/// How long a change of the metadata may take.
+/// The timeout of a metadata change.
 const PROPOSE_WAIT: Duration = Duration::from_secs(10);
 
-/// How long a node waits after a change that was not agreed on, at least.
+/// The minimum delay after a failed proposal.
 const REFUSED_PAUSE: Duration = Duration::from_secs(2);
 
-/// For how long somebody who has a part in a move has to be dead until it is taken back.
+/// How long a participant must be down before its move is withdrawn.
 const DEAD_MAX: Duration = Duration::from_secs(3);
 
-/// Moves partitions continuously.
+/// The task that streams ring partitions to and from this node.
 pub struct Moves {
-    /// Who is alive, and who is to hold what.
+    /// Liveness and ring ownership.
     pub cluster: Arc<Cluster>,
-    /// Changes of the metadata.
+    /// Proposes metadata changes.
     pub proposals: Arc<Proposals>,
-    /// How rows come and go.
+    /// Transfers the rows.
     pub anti_entropy: Arc<AntiEntropy>,
-    /// This node's copies.
+    /// The local replica.
     pub replica: Arc<Replica>,
-    /// Deadlines.
+    /// The clock for deadlines.
     pub clock: Arc<dyn Clock>,
-    /// Jitter.
+    /// The source of jitter.
     pub random: Random,
-    /// How long the members have to stay the same before anything is copied: several that come at once are
-    /// one plan then.
+    /// How long the target layout must be stable before copying starts. Nodes that join together
+    /// then share one plan.
     pub settle: Duration,
-    /// What was done.
+    /// Streaming statistics.
     pub progress: Arc<MoveProgress>,
-    /// Who is sent away before this node leaves.
+    /// The client connections, which are closed before this node leaves.
     pub clients: Arc<dyn Clients>,
-    /// Told when this node is no member any more.
+    /// Signaled when this node is no longer a member.
     pub gone: Arc<Gone>,
-    /// Held while rows are removed of partitions that this node holds no more.
+    /// Held while the rows of unowned ring partitions are deleted.
     pub removing: tokio::sync::Mutex<()>,
     /// Injected faults.
     pub faults: Faults,
@@ -114,42 +118,42 @@ pub struct Moves {
     pub past_reports: PastReports,
 }
 
-/// That a node is no member any more, and why.
+/// The state of this node's departure from the cluster.
 #[derive(Debug, Default)]
 pub struct Gone {
-    /// Whether this node is to go, and nothing more moves until somebody is back who is dead.
+    /// Whether this node is leaving and nothing more can move until a down node returns.
     pub is_held_up: AtomicBool,
-    /// Whether the others were told that they have all that this node has.
+    /// Whether this node has announced that the other nodes have all its rows.
     pub has_told: AtomicBool,
-    /// It has left: all its rows are with the others.
+    /// Notified when this node has left and the other nodes have all its rows.
     pub left: Notify,
-    /// The others have given it up: it may still have rows that nobody else has.
+    /// Notified when this node was removed as lost. It may still have the only copy of some rows.
     pub given_up: Notify,
 }
 
-/// How far this node has come with what it is to hold, for operators.
+/// The progress of streaming to this node, for operators.
 #[derive(Debug, Default)]
 pub struct MoveProgress {
-    /// Partitions that it still has to copy.
+    /// Ring partitions still to copy.
     pub waiting: AtomicU64,
-    /// Bytes that it has copied since its start.
+    /// Bytes copied since the node started.
     pub bytes: AtomicU64,
 }
 
 impl Moves {
-    /// Works until the task is dropped.
+    /// Runs until the task is dropped.
     pub async fn run(&self) {
         tokio::join!(self.keep_completing(), self.keep_copying(), self.keep_cleaning());
     }
 
-    /// The newest metadata, if they name this node with the store that it has.
+    /// Returns the newest metadata if it lists this node with its current store id.
     fn snapshot(&self) -> Option<Arc<Snapshot>> {
         let (me, store) = (self.cluster.me(), self.replica.store_identity().store);
         let snapshot = self.cluster.snapshot()?;
         snapshot.member(me).is_some_and(|member| member.store == store).then_some(snapshot)
     }
 
-    /// Looks for what this node has to do, as long as `alive` answer.
+    /// Returns the view from which this node's duties are computed, given the live nodes.
     fn view<'a>(&self, snapshot: &'a Snapshot, alive: &'a BTreeSet<HostId>) -> View<'a> {
         let store = self.replica.store_identity().store;
         View {
@@ -166,14 +170,15 @@ impl Moves {
         let deadline = self.clock.now() + PROPOSE_WAIT;
         let proposed = self.proposals.propose(change, deadline).await;
         if let Err(error) = &proposed {
-            tracing::debug!(%error, "a step of moving partitions was not agreed on, will retry");
-            // Where too few agree it is no use to ask them all the time, and in the way of others.
+            tracing::debug!(%error, "could not commit a step of a partition move, will retry");
+            // Back off: without a quorum, retries are useless and compete with other proposals.
             sleep(REFUSED_PAUSE + self.random.up_to(REFUSED_PAUSE)).await;
         }
         proposed.is_ok()
     }
 
-    /// In a lane of its own, for while both lists count more nodes are needed.
+    /// Drives the joint phase. It has its own loop because requests need more replicas while it
+    /// lasts.
     async fn keep_completing(&self) {
         let mut epochs = self.cluster.watch_epoch();
         let mut lacking = BTreeSet::new();
@@ -188,13 +193,13 @@ impl Moves {
                 None => true,
             };
             let pause = if is_done { PAUSE } else { RETRY };
-            // What is new, or that nothing is, makes no difference.
+            // A metadata change and a timeout both start the next round.
             let _ = timeout(pause, epochs.changed()).await;
         }
     }
 
-    /// Fetches what the old lists have acknowledged of partitions of which two lists count; whether nothing
-    /// is left to do.
+    /// Pulls the writes that the old replica sets acknowledged, for each joint ring partition, and
+    /// reports completion. Returns `false` if the caller should retry soon.
     async fn complete(&self, snapshot: &Snapshot, lacking: &mut BTreeSet<HostId>) -> bool {
         let alive = self.cluster.alive();
         let view = View { lacking, ..self.view(snapshot, &alive) };
@@ -202,7 +207,7 @@ impl Moves {
         if wanted.is_empty() {
             return true;
         }
-        // What is being removed of former times has to be gone before it is looked for.
+        // Wait for a running cleanup, so that it cannot delete rows after they are compared.
         drop(self.removing.lock().await);
         let (mut asked, mut open) = (Sources::default(), BTreeMap::new());
         for (partition, since) in wanted {
@@ -218,7 +223,7 @@ impl Moves {
                 open.retain(|number, _| !partitions.contains(number));
             }
             if copied.is_complete && !copied.is_whole {
-                tracing::info!(%peer, "a node may lack rows that partitions need which move here");
+                tracing::info!(%peer, "a streaming source may lack rows of incoming partitions");
                 found_lacking.insert(peer);
             }
         })
@@ -230,7 +235,7 @@ impl Moves {
         if self.faults.on(Fault::KeepReports) {
             self.past_reports.lock().extend(open.keys());
         }
-        // What was noted of exchanges is of partitions that this node held before.
+        // The repair history applies only to the ring partitions that this node held before.
         if let Err(error) = self.anti_entropy.forget_exchanges().await {
             tracing::warn!(%error, "could not forget the times of earlier repairs, will retry");
             return false;
@@ -239,7 +244,7 @@ impl Moves {
         self.propose(MetadataChange::Complete { store, partitions }).await
     }
 
-    /// Takes moves back of which somebody is dead.
+    /// Withdraws the moves that have a participant down.
     async fn withdraw(&self, snapshot: &Snapshot) {
         let now = self.clock.now();
         let alive = self.cluster.alive();
@@ -248,16 +253,16 @@ impl Moves {
         if !partitions.is_empty() {
             tracing::info!(
                 count = partitions.len(),
-                "partitions stay: a node that takes part is down"
+                "withdrawing partition moves: a participating node is down"
             );
             self.propose(MetadataChange::Withdraw { partitions }).await;
         }
     }
 
-    /// Gives the vote of a member that is to go to one that stays.
+    /// Replaces an acceptor that is leaving with a member that stays.
     async fn keep_seats(&self, snapshot: &Snapshot) {
         if let Some((old, new)) = self.view(snapshot, &self.cluster.alive()).seats() {
-            tracing::info!(%old, %new, "a node that stays votes in the place of one that goes");
+            tracing::info!(%old, %new, "moving a leaving node's metadata vote to another node");
             self.propose(MetadataChange::ReplaceAcceptor { old, new }).await;
         }
     }
@@ -288,7 +293,7 @@ impl Moves {
         }
     }
 
-    /// Copies partitions that this node is to hold, and says so.
+    /// Pre-copies incoming ring partitions and reports them as ready.
     async fn copy(&self, snapshot: &Snapshot, work: Vec<PartitionId>) -> bool {
         let mut ready = Vec::new();
         let mut told_at = self.clock.now();
@@ -298,7 +303,7 @@ impl Moves {
                 let begun = self.clock.now();
                 let copied = self.copy_once(snapshot, partitions).await;
                 let took = self.clock.now().saturating_duration_since(begun);
-                // Where clients write all over the partitions each pass has as much to read as the last.
+                // If clients write all over these ring partitions, passes do not get shorter.
                 let has_gained = took + took / 2 < std::mem::replace(&mut took_before, took);
                 if took <= LAST_PASS_MAX || !has_gained || pass == PASSES_MAX {
                     ready.extend(copied);
@@ -319,7 +324,7 @@ impl Moves {
         self.tell_ready(ready).await
     }
 
-    /// One pass; answers which partitions came whole.
+    /// Runs one pre-copy pass and returns the ring partitions that were copied completely.
     async fn copy_once(&self, snapshot: &Snapshot, partitions: &[PartitionId]) -> Vec<u16> {
         let alive = self.cluster.alive();
         let view = self.view(snapshot, &alive);
@@ -341,7 +346,7 @@ impl Moves {
         copied
     }
 
-    /// Copies partitions from their sources, this many at once.
+    /// Copies ring partitions from their sources, with up to `at_once` sources in parallel.
     async fn copy_from(
         &self,
         asked: Sources,
@@ -368,9 +373,9 @@ impl Moves {
 
     async fn keep_cleaning(&self) {
         let mut epochs = self.cluster.watch_epoch();
-        // For which places all was clean, since when, and when to look again.
+        // The partition states at the last full cleanup, its time, and the delay until the next.
         let mut clean: Option<(Vec<PartitionState>, Instant, Duration)> = None;
-        // Whether this node was to go when it was a member last; none before it is one.
+        // This node's leaving state when it was last seen as a member. `None` until it is one.
         let mut stood: Option<Option<Leaving>> = None;
         loop {
             epochs.mark_unchanged();
@@ -380,19 +385,19 @@ impl Moves {
                 let is_gone = now.member(me).is_none();
                 let goes_ahead = has_told && now.value.is_lost(me);
                 match stood.take_if(|_| is_gone) {
-                    // It may have been cut off, and hear of nothing but the end.
+                    // A node that was cut off may learn of its removal without the earlier steps.
                     Some(leaving) if !has_told && leaving != Some(Leaving::Decommissioning) => {
                         tracing::warn!(
-                            "this node was removed from the cluster as lost: its data directory may have rows \
-                             that nobody else has"
+                            "this node was removed from the cluster as lost: its data directory \
+                             may have rows that no other node has"
                         );
                         self.gone.given_up.notify_one();
                         return;
                     }
-                    // The others may have agreed late, when this node took rows again.
+                    // The change may have been chosen late, after this node resumed taking writes.
                     gone if gone.is_some() || (goes_ahead && self.has_given_all(&now).await) => {
                         tracing::info!(
-                            "this node has left the cluster: all its rows are with the others"
+                            "this node has left the cluster: the other nodes have all its rows"
                         );
                         self.gone.left.notify_one();
                         return;
@@ -406,7 +411,7 @@ impl Moves {
             if let Some(snapshot) = self.snapshot().filter(|_| !self.replica.is_fenced()) {
                 let is_leaving = snapshot.value.leaving.contains_key(&me);
                 if !is_leaving {
-                    // It stays after all.
+                    // The decommission was cancelled, if there was one.
                     self.gone.has_told.store(false, Ordering::Relaxed);
                 }
                 let (places, now) = (&snapshot.value.places, self.clock.now());

@@ -1,20 +1,20 @@
-//! Purging: the last traces of removed rows leave the disk when no late copy can bring them back.
+//! Tombstone purging: removes deleted rows from disk once no late copy can resurrect them.
 //!
 //! ```text
-//! for each table and partition of which this node is the first replica
-//!   what is removed here ──> do all replicas hold it, byte by byte? ── no ──> wait
-//!   does any member keep a hint there, or rows that are not its own? ── yes ─> wait
-//!   noted for the first time ── the age later, and all of this again ──> purged on every replica
+//! for each table and ring partition whose first replica is this node
+//!   local tombstones ──> do all replicas hold identical bytes? ─────────── no ───> wait
+//!   does any member keep hints or unowned rows in the ring partition? ──── yes ──> wait
+//!   first confirmation ── after `gc.age`, the same checks again ──> purge on every replica
 //! ```
 //!
-//! Rows that only wait for their age cost no question, and those behind them are looked after meanwhile.
-//! Every member must answer: one that is away blocks purging, for it may hold what a tombstone still
-//! has to cover. Rows under a range tombstone first get its deletion themselves, by an ordinary write
-//! to all replicas, so that they stay deleted when it goes. The rule is [`repair::tombstone`], the rows
-//! are those of `replica::purge`.
+//! Rows that are only waiting for `gc.age` cause no requests and do not hold up later rows. Every
+//! member must respond: a member that is down blocks purging, because it may hold data that a
+//! tombstone still has to cover. Rows under a range tombstone first get their own deletion, by an
+//! ordinary write to all replicas, so that they stay deleted when the range tombstone is purged.
+//! See [`repair::tombstone`] for the rule and `replica::purge` for the storage.
 //!
-//! Source: ScyllaDB's purge after repair and Riak's compare and delete, with what both lack: the second
-//! confirmation, hints, and members that do not answer.
+//! Source: ScyllaDB's purge after repair and Riak's compare-and-delete. This module adds the second
+//! confirmation and accounts for hints and unresponsive members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,45 +37,45 @@ use crate::replica::{Removed, Replica};
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 
-/// How long others have to look through a partition.
+/// The timeout of a request. The peer may have to scan a ring partition.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// This many rows are changed on all replicas at a time: writes of clients wait behind them.
+/// The maximum number of rows changed in one request. Client writes queue behind them.
 const TOGETHER: usize = 1_000;
 
-/// Purges continuously.
+/// The task that purges tombstones.
 pub struct PurgeWorker {
-    /// Who is alive and who holds what.
+    /// Liveness and ring ownership.
     pub cluster: Arc<Cluster>,
-    /// The way to them.
+    /// Connections to other nodes.
     pub pool: Arc<Pool>,
-    /// This node's copies.
+    /// The local replica.
     pub replica: Arc<Replica>,
-    /// The age of confirmations.
+    /// The clock for the age of confirmations.
     pub clock: Arc<dyn Clock>,
-    /// Jitter.
+    /// The source of jitter.
     pub random: Random,
-    /// How far apart two confirmations are at least.
+    /// The minimum time between the two confirmations.
     pub age: Duration,
-    /// What was done.
+    /// Purge statistics.
     pub counters: Arc<PurgeCounters>,
     /// Injected faults.
     pub faults: Faults,
 }
 
-/// What purging has done, for metrics.
+/// Purge counters, for metrics.
 #[derive(Debug, Default)]
 pub struct PurgeCounters {
-    /// Rounds that have ended.
+    /// Rounds completed.
     pub rounds: AtomicU64,
-    /// Removed rows that wait for their second confirmation, as of the last round.
+    /// Tombstones waiting for their second confirmation, as of the last round.
     pub waiting: AtomicU64,
-    /// Partitions that could not be confirmed in the last round: some member did not answer, or keeps
-    /// something for others.
+    /// Ring partitions that could not be confirmed in the last round, for example because a member
+    /// did not respond or keeps hints for them.
     pub blocked: AtomicU64,
 }
 
-/// A partition of a table whose first replica this node is.
+/// A table's ring partition whose first replica is this node.
 struct Duty<'a> {
     snapshot: &'a Snapshot,
     table_epoch: TableEpoch,
@@ -84,11 +84,11 @@ struct Duty<'a> {
     others: Vec<HostId>,
 }
 
-/// Why a partition is left for the next round.
+/// Why a ring partition is postponed to the next round.
 enum Blocked {
-    /// Somebody did not answer, holds something for others, or refused.
+    /// This host did not respond, keeps hints or unowned rows, or rejected a request.
     By(HostId),
-    /// This copy cannot be read or changed.
+    /// The local replica cannot be read or written.
     Here(String),
 }
 
@@ -105,7 +105,7 @@ impl From<CommitError> for Blocked {
 }
 
 impl PurgeWorker {
-    /// Works until the task is dropped.
+    /// Runs until the task is dropped.
     pub async fn run(&self) {
         loop {
             tokio::time::sleep(self.pause()).await;
@@ -119,7 +119,8 @@ impl PurgeWorker {
         }
     }
 
-    /// A tenth of the age, an hour at most, and jitter so that nodes do not keep in step.
+    /// Returns a tenth of the age, at most an hour, with jitter so that nodes do not run in
+    /// lockstep.
     fn pause(&self) -> Duration {
         let pause = (self.age / 10).clamp(Duration::from_millis(100), Duration::from_hours(1));
         pause / 2 + self.random.up_to(pause)
@@ -160,7 +161,7 @@ impl PurgeWorker {
                 else {
                     continue;
                 };
-                // What another node copies meanwhile would bring back what goes here.
+                // Concurrent streaming could resurrect the rows purged here.
                 if entry.placement.is_moving(partition) {
                     continue;
                 }
@@ -180,7 +181,8 @@ impl PurgeWorker {
         duties
     }
 
-    /// Purges what may go of a partition; answers how many rows wait for a second confirmation.
+    /// Purges the eligible tombstones of a ring partition. Returns the number of rows that wait for
+    /// a second confirmation.
     async fn execute(&self, duty: &Duty<'_>) -> Result<usize, Blocked> {
         let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
         let age = i64::try_from(self.age.as_micros()).unwrap_or(i64::MAX);
@@ -199,7 +201,7 @@ impl PurgeWorker {
         let asked = new.iter().chain(&ripe).map(|(_, digest)| *digest).collect();
         let held = self.held_by_all(duty, asked).await?;
         let is_held = |(_, digest): &(Bytes, Digest)| held.contains(digest);
-        // Whether they go now or some replica holds another state: their confirmations are used up.
+        // These confirmations are spent, whether the row is purged now or a replica differs.
         let used = ripe.iter().map(|(key, _)| key.clone()).collect();
         self.purge(duty, ripe.into_iter().filter(is_held).collect()).await?;
         self.forget(used).await?;
@@ -207,7 +209,7 @@ impl PurgeWorker {
         Ok(waiting + noted)
     }
 
-    /// Notes that all replicas hold these rows now; answers how many there are.
+    /// Records that all replicas now hold these rows, and returns their number.
     async fn note(&self, rows: impl Iterator<Item = (Bytes, Digest)>) -> Result<usize, Blocked> {
         let since = self.clock.wall_us();
         let notes: Vec<_> =
@@ -217,13 +219,13 @@ impl PurgeWorker {
         Ok(count)
     }
 
-    /// Forgets confirmations.
+    /// Deletes the confirmations of `keys`.
     async fn forget(&self, keys: Vec<Bytes>) -> Result<(), Blocked> {
         let notes = keys.into_iter().map(|key| (key, None)).collect();
         Ok(self.replica.note_confirmed(notes).await?)
     }
 
-    /// Asks every member for hints of the partition, and so for copies that it holds for others.
+    /// Checks that no member has hints for the ring partition, and hence no stand-in copies.
     async fn nobody_keeps_anything(&self, duty: &Duty<'_>) -> Result<(), Blocked> {
         let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
         let me = self.cluster.me();
@@ -245,7 +247,7 @@ impl PurgeWorker {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Which of these rows of this copy all other replicas hold too.
+    /// Returns those of the digests in `held` whose rows all other replicas also hold.
     async fn held_by_all(
         &self,
         duty: &Duty<'_>,
@@ -273,7 +275,7 @@ impl PurgeWorker {
         Ok(held)
     }
 
-    /// Gives rows the deletion of the range tombstone that covers them, on all replicas.
+    /// Writes the deletion of the covering range tombstone into each row, on all replicas.
     async fn fold(&self, duty: &Duty<'_>, covered: &[(Bytes, i64)]) -> Result<(), Blocked> {
         for piece in covered.chunks(TOGETHER) {
             self.fold_piece(duty, piece).await?;
@@ -305,8 +307,8 @@ impl PurgeWorker {
         join_all(sends).await.into_iter().collect()
     }
 
-    /// Takes rows away everywhere. A replica that this does not reach sends its own again, and all
-    /// begins again.
+    /// Purges rows on all replicas. If a replica misses the request, anti-entropy restores its
+    /// tombstones to the others and the process starts over.
     async fn purge(&self, duty: &Duty<'_>, rows: Vec<(Bytes, Digest)>) -> Result<(), Blocked> {
         let made_us = self.clock.wall_us();
         for piece in rows.chunks(TOGETHER) {
@@ -342,7 +344,7 @@ impl PurgeWorker {
     }
 }
 
-/// Digests as they are sent, one after the other.
+/// Encodes digests for the wire by concatenating them.
 pub fn digests_body<'a>(digests: impl IntoIterator<Item = &'a Digest>) -> Bytes {
     let mut body = BytesMut::new();
     for digest in digests {
@@ -351,7 +353,7 @@ pub fn digests_body<'a>(digests: impl IntoIterator<Item = &'a Digest>) -> Bytes 
     body.freeze()
 }
 
-/// The digests that were sent; none where the body is no whole number of them.
+/// Decodes concatenated digests. Returns `None` if the body ends in a partial digest.
 pub fn read_digests(mut body: Bytes) -> Option<BTreeSet<Digest>> {
     let mut digests = BTreeSet::new();
     while body.has_remaining() {

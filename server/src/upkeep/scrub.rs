@@ -1,12 +1,12 @@
-//! Reading all that is on disk, whatever caches hold of it: damage is found before the row is needed.
+//! Scrubbing: reads all table files from disk, bypassing caches, to find corruption early.
 //!
 //! ```text
-//! every interval                     slowly
-//! before a round that is asked for   at once: on the node that is asked, and on those that it compares itself with
+//! every interval             slowly, in the background
+//! before a requested repair  immediately, on the repairing node and on its peers
 //! ```
 //!
-//! Scrubbing reports damage as any other reader does: the node begins again, salvages what can be
-//! read, and has its peers fill the rest. Callers: `anti_entropy`.
+//! The scrubber reports corruption like any other reader. The node then restarts, salvages what is
+//! readable and recovers the rest from its peers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,28 +17,29 @@ use tokio::time::{Instant, sleep_until};
 use crate::clock::Clock;
 use crate::store::engine::{Engine, EngineError};
 
-/// A scrub rests this many times as long as it reads, and one that somebody waits for as long.
+/// A background scrub sleeps for this multiple of its reading time. A requested scrub uses
+/// `RESTS_HURRIED`.
 const RESTS: u32 = 20;
 const RESTS_HURRIED: u32 = 1;
 
-/// No rest is longer, however long a busy machine made the work look.
+/// The upper limit of one sleep, because a busy machine inflates the measured reading time.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// Reads the tables of one store.
+/// Scrubs the table files of one store.
 pub struct Scrub {
     engine: Arc<dyn Engine>,
     clock: Arc<dyn Clock>,
     interval: Duration,
-    /// Whether reading may take a thread: not on a simulated host, where it takes no time.
+    /// Whether to read on a blocking thread. `false` in the simulation, where reads take no time.
     has_threads: bool,
-    /// Since when everything is to have been read.
+    /// The latest request: a scrub must start at or after this time.
     asked: watch::Sender<Option<Instant>>,
-    /// When the last reading of everything began.
+    /// When the last finished scrub started.
     done: watch::Sender<Option<Instant>>,
 }
 
 impl Scrub {
-    /// Nothing has been read yet.
+    /// Creates a scrubber that has not run yet.
     pub fn new(
         engine: Arc<dyn Engine>,
         clock: Arc<dyn Clock>,
@@ -49,7 +50,7 @@ impl Scrub {
         Arc::new(Self { engine, clock, interval, has_threads, asked, done })
     }
 
-    /// Asks for everything to be read that was not read since then.
+    /// Requests a scrub, unless one that started at or after `since` has already finished.
     pub fn ask(&self, since: Instant) {
         self.asked.send_if_modified(|asked| {
             let is_news = *asked < Some(since);
@@ -60,14 +61,14 @@ impl Scrub {
         });
     }
 
-    /// The same, and waits for it.
+    /// Like [`Self::ask`], but waits for the scrub to finish.
     pub async fn read_since(&self, since: Instant) {
         self.ask(since);
-        // The sender lives as long as this.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.done.subscribe().wait_for(|done| *done >= Some(since)).await;
     }
 
-    /// Works until the task is dropped.
+    /// Runs until the task is dropped.
     pub async fn run(self: &Arc<Self>) {
         let mut asked = self.asked.subscribe();
         let mut next = self.clock.now() + self.interval;
@@ -117,7 +118,7 @@ mod tests {
     use crate::store::memory::MemoryDisk;
 
     #[tokio::test(start_paused = true)]
-    async fn everything_is_read_when_it_is_asked_for_and_once_in_an_interval() {
+    async fn a_scrub_runs_on_request_and_once_per_interval() {
         let (engine, clock) = (Arc::new(MemoryDisk::new().open()), Arc::new(SystemClock));
         let scrub = Scrub::new(engine, clock.clone(), Duration::from_hours(24), false);
         let mut done = scrub.done.subscribe();
@@ -126,13 +127,13 @@ mod tests {
             scrub.read_since(now).await;
             assert!(*done.borrow_and_update() >= Some(now));
             scrub.read_since(now).await;
-            assert!(!done.has_changed().unwrap(), "it was read since then");
+            assert!(!done.has_changed().unwrap(), "a recent scrub satisfies the request");
             done.changed().await.unwrap();
             assert!(clock.now() >= now + Duration::from_hours(24));
         };
         tokio::select! {
             biased;
-            () = scrub.run() => panic!("it works for ever"),
+            () = scrub.run() => panic!("the task never returns"),
             () = asking => {}
         }
     }

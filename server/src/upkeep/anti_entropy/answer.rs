@@ -1,4 +1,4 @@
-//! The side of an exchange that is asked: it answers from what it holds and remembers nothing.
+//! The responder side of a repair session. It answers from local data and keeps no session state.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -15,26 +15,27 @@ use super::session::ranges;
 use super::shared_ranges::tokens_of;
 use crate::peer::Refusal;
 
-/// Who asks, and about what.
+/// The header of an anti-entropy request.
 #[derive(Debug, Clone, Copy)]
 pub struct Asked {
-    /// The other replica.
+    /// The requesting node.
     pub from: HostId,
-    /// The epoch of the table.
+    /// The table and its table epoch.
     pub table_epoch: TableEpoch,
-    /// Whether it is behind its fence.
+    /// Whether the requester is fenced.
     pub is_fenced: bool,
-    /// When it asked, by its wall clock, in microseconds.
+    /// The requester's wall clock time when it made the request, in microseconds.
     pub made_us: i64,
 }
 
 impl AntiEntropy {
-    /// Answers a question about partitions that this node is a replica of, and whether it may lack some of
-    /// what it had: it is behind its fence, or cannot read rows of these partitions. The question and the answer
-    /// are as they are sent.
+    /// Handles an encoded request about ring partitions that this node is a replica of.
+    ///
+    /// Returns a flag and the encoded response. The flag is set if this node may have lost rows,
+    /// because it is fenced or has unreadable rows in these ring partitions.
     ///
     /// # Errors
-    /// [`Refusal`]: a node behind its fence answers only such as are behind theirs.
+    /// A [`Refusal`]. In particular, a fenced node serves only other fenced nodes.
     pub async fn answer(&self, asked: Asked, question: &[u8]) -> Result<(bool, Vec<u8>), Refusal> {
         let age_us = self.clock.wall_us().saturating_sub(asked.made_us);
         if i128::from(age_us) > self.options.age_max.as_micros().cast_signed() {
@@ -57,7 +58,7 @@ impl AntiEntropy {
             _ => Vec::new(),
         };
         let reply = self.reply(asked, question).await?;
-        let reply = postcard::to_stdvec(&reply).expect("a reply in memory can be written");
+        let reply = postcard::to_stdvec(&reply).expect("serializing to memory cannot fail");
         let are_readable = self.digests.are_readable(asked.table_epoch, &asked_about);
         Ok((is_fenced || !are_readable, reply))
     }
@@ -110,7 +111,7 @@ impl AntiEntropy {
         })
     }
 
-    /// The leaves of the partitions whose roots are others here.
+    /// Returns the leaves of each ring partition whose local root differs from the one in `roots`.
     async fn differing(
         &self,
         asked: Asked,
@@ -132,21 +133,23 @@ impl AntiEntropy {
         Ok(differing)
     }
 
-    /// Whether a move waits for the answer: the node that asks gets the partition, or gives it away.
+    /// Returns whether streaming waits for the response, because the requester is receiving the
+    /// ring partition or giving it up.
     fn is_moving(&self, asked: Asked, partition: u16) -> bool {
         let snapshot = self.cluster.snapshot();
         let place = snapshot.as_ref().and_then(|it| it.value.places.get(usize::from(partition)));
         place.is_some_and(|place| place.joint.is_some()) || !self.is_replica(asked, partition)
     }
 
-    /// Whether the node that asks holds a partition itself.
+    /// Returns whether the requester is a replica of a ring partition.
     fn is_replica(&self, asked: Asked, partition: u16) -> bool {
         let snapshot = self.cluster.snapshot();
         snapshot
             .is_some_and(|it| tokens_of(&it, asked.table_epoch, partition, asked.from).is_some())
     }
 
-    /// The tokens of partitions that this node is a replica of.
+    /// Returns the token ranges of `partitions`. Fails unless this node is a replica of all of
+    /// them.
     fn tokens(
         &self,
         asked: Asked,

@@ -1,4 +1,4 @@
-//! How many bytes of rows the exchanges of this node may move in a second.
+//! The rate limiter for the rows that this node's repair sessions transfer.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -7,15 +7,15 @@ use tokio::time::Instant;
 
 use crate::clock::Clock;
 
-/// So long may be spent at once after a rest.
+/// After an idle period, this much transfer time may be used in one burst.
 const BURST: Duration = Duration::from_secs(1);
 
-/// A rate that all exchanges share.
+/// A byte rate limit shared by all sessions.
 #[derive(Debug)]
 pub(super) struct Budget {
     clock: Arc<dyn Clock>,
     bytes_per_second: u64,
-    /// When all that was spent is paid for.
+    /// The time at which the bytes transferred so far are within the rate.
     paid_at: Mutex<Option<Instant>>,
 }
 
@@ -24,7 +24,7 @@ impl Budget {
         Self { clock, bytes_per_second: bytes_per_second.max(1), paid_at: Mutex::default() }
     }
 
-    /// Waits until bytes that were moved are within the rate.
+    /// Accounts for `bytes` already transferred and sleeps until they are within the rate.
     pub(super) async fn spend(&self, bytes: u64) {
         let wait = self.debt(bytes).saturating_sub(BURST);
         if !wait.is_zero() {
@@ -32,7 +32,7 @@ impl Budget {
         }
     }
 
-    /// How long from now all is paid for.
+    /// Adds `bytes` and returns how long it takes until all bytes are within the rate.
     fn debt(&self, bytes: u64) -> Duration {
         let now = self.clock.now();
         let price = u128::from(bytes) * 1_000_000 / u128::from(self.bytes_per_second);
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
     use crate::clock::SystemClock;
 
-    /// A clock that stands still.
+    /// A clock that never advances.
     #[derive(Debug)]
     struct Still(Instant);
 
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_moved_is_paid_for_at_the_rate() {
+    fn transferred_bytes_add_delay_at_the_configured_rate() {
         let budget = Budget::new(Arc::new(Still(SystemClock.now())), 1_000);
         assert_eq!(budget.debt(500), Duration::from_millis(500));
         assert_eq!(budget.debt(2_500), Duration::from_secs(3));

@@ -1,17 +1,19 @@
-//! How a node gets from behind its fence: it fetches all that its peers hold and gives nothing.
+//! Recovery of a fenced store: the node pulls all rows from its peers and sends none.
 //!
 //! ```text
-//! a new node, or no table of mine has another replica                  the fence falls at once
-//! half of a partition's replicas, rounded up, are before their fences   it is fetched from them
-//! too few are, and all others are alive                                 it is fetched from all, fenced or not
-//! too few are                                                           the node waits for the others
+//! new node, or no table has another replica             lower the fence immediately
+//! half of the replicas, rounded up, are unfenced        pull the ring partition from them
+//! too few are unfenced, but all replicas are live       pull from all of them, fenced or not
+//! too few are unfenced, and some replicas are down      wait
 //! ```
 //!
-//! A write at QUORUM that this store has acknowledged and lost is at half of the replicas at least,
-//! rounded down and without this one: a node that has heard half of them, rounded up, has heard one
-//! of those. One that happens to be alive may be the one that has missed it. Before the fence
-//! falls, rows that were purged go (`suspect_ranges`), and those that are held for others get back
-//! the hints that damage took. The rule is [`Fence`](crate::replica::Fence)'s.
+//! Suppose that this store acknowledged a `QUORUM` write and then lost it. At least half of the
+//! replicas, rounded down, still have the write. Any half of the replicas, rounded up and not
+//! counting this node, therefore includes one of them. A single live replica is not enough, because
+//! it may be the one that missed the write.
+//!
+//! Before the fence is lowered, resurrected rows are removed (`suspect_ranges`), and lost hints are
+//! restored for the rows held as a stand-in. See [`Fence`](crate::replica::Fence) for the rule.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,44 +28,45 @@ use super::shared_ranges::{SharedRanges, lists_of, shares, table_epoch_of};
 use crate::faults::{Fault, Faults};
 use crate::upkeep::membership::LISTEN_MAX;
 
-/// How many partitions are fetched together.
+/// The maximum number of ring partitions pulled in one session.
 const PARTITIONS_TOGETHER: usize = 16;
 
-/// A partition of a table, with one of its other replicas.
+/// A table epoch, a peer replica and a ring partition.
 type Source = (TableEpoch, HostId, u16);
 
-/// What a store behind its fence has fetched so far.
+/// The recovery progress of a fenced store.
 #[derive(Debug, Default)]
 pub(super) struct Fetched {
     store: Option<StoreId>,
-    /// From peers that are before their fences: good for as long as the store lasts.
+    /// Completed pulls from unfenced peers. They stay valid as long as the store id is the same.
     complete: BTreeSet<Source>,
-    /// Where rows may still lie that were purged; none before that was read.
+    /// The key ranges that may still contain resurrected rows. `None` until they are loaded.
     suspect_ranges: Option<Vec<KeyRange>>,
-    /// Whether it was said that the store waits for others.
+    /// Whether the message about waiting for more replicas has been logged.
     has_told: bool,
 }
 
-/// The other replicas of a partition.
+/// The other replicas of a ring partition.
 #[derive(Debug, Default)]
 struct Others {
-    /// The lists that this node is in, without it: two where the partition moves.
+    /// The replica sets that include this node, with this node removed. There can be two during a
+    /// move.
     lists: Vec<Vec<HostId>>,
-    /// Those that are alive and before their fences.
+    /// The replicas that are live and unfenced.
     whole: Vec<HostId>,
-    /// Those that are alive and behind theirs.
+    /// The replicas that are live and fenced.
     fenced: Vec<HostId>,
 }
 
 impl Others {
-    /// Those of a partition, of whom it is not known yet who is alive.
+    /// Creates the value from a ring partition's replica sets, with no replica marked live yet.
     fn of(lists: Vec<Vec<HostId>>, me: HostId) -> Self {
         let mine = lists.into_iter().filter(|list| list.contains(&me));
         let others = mine.map(|list| list.into_iter().filter(|host| *host != me).collect());
         Self { lists: others.collect(), ..Self::default() }
     }
 
-    /// Whether enough of those that are before their fences are among `hosts`: half of each list.
+    /// Returns whether the unfenced replicas `hosts` make up half of each replica set, rounded up.
     fn suffice(&self, faults: Faults, hosts: &[&HostId]) -> bool {
         self.lists.iter().all(|list| {
             let half =
@@ -73,13 +76,13 @@ impl Others {
         })
     }
 
-    /// Whom to ask: those behind their fences only where there are too few others.
+    /// Returns the replicas to pull from. Fenced ones are included only if too few are unfenced.
     fn asked(&self, faults: Faults) -> impl Iterator<Item = &HostId> {
         let are_few = !self.suffice(faults, &self.whole.iter().collect::<Vec<_>>());
         self.whole.iter().chain(self.fenced.iter().filter(move |_| are_few))
     }
 
-    /// Whether enough have given all that they hold.
+    /// Returns whether enough replicas have sent all their rows.
     fn are_enough(&self, faults: Faults, has_given: impl Fn(&HostId) -> bool) -> bool {
         let whole: Vec<_> = self.whole.iter().filter(|host| has_given(host)).collect();
         let is_there = |host| self.whole.contains(host) || self.fenced.contains(host);
@@ -90,16 +93,17 @@ impl Others {
 }
 
 impl AntiEntropy {
-    /// Fetches what can be had now, and lowers the fence if that was all. Answers whether it is down.
+    /// Pulls from the available replicas and lowers the fence if recovery is complete. Returns
+    /// whether the fence is down.
     pub(super) async fn fetch(&self, fetched: &mut Fetched) -> bool {
         let store_identity = self.replica.store_identity();
         if store_identity.is_of_new_node() {
-            // It has never promised anything.
+            // A new node has never acknowledged a write.
             return self.lower_fence(store_identity.store).await;
         }
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let me = self.cluster.me();
-        // The metadata of a directory that went back may be older than its tables.
+        // The metadata in a rolled-back directory may be older than its tables.
         let is_registered =
             snapshot.member(me).is_some_and(|member| member.store == store_identity.store);
         if !is_registered || !self.has_heard_of_all(&snapshot) {
@@ -138,8 +142,8 @@ impl AntiEntropy {
         self.fence.is_exchanged()
     }
 
-    /// Whether all members are alive, or this node has listened for so long that the others are dead. Who
-    /// is only about to be heard of may be the one that has what no other has.
+    /// Returns whether all members are live, or this node has waited long enough to consider the
+    /// rest down. A member that is about to be discovered may have the only copy of a row.
     fn has_heard_of_all(&self, snapshot: &Snapshot) -> bool {
         let alive = self.cluster.alive();
         let listened = self.clock.now().saturating_duration_since(self.begun);
@@ -147,8 +151,9 @@ impl AntiEntropy {
             || snapshot.value.members.iter().all(|member| alive.contains(&member.host))
     }
 
-    /// Keeps a hint of each row that this node holds for others and that has none. Damage may have taken
-    /// the hint and left the row, which nobody would give back then, and which would block no purge.
+    /// Stores a hint for each row that this node holds as a stand-in and that has no hint.
+    /// Corruption may have destroyed the hint but not the row. Such a row would never be handed off
+    /// and would not block a purge.
     async fn make_hints_good(&self, snapshot: &Snapshot) -> Result<(), String> {
         for (range, owners) in held_for_others(snapshot, self.cluster.me()) {
             let mut rest = Some(range);
@@ -160,7 +165,7 @@ impl AntiEntropy {
                         count = rows.len(),
                         "restoring lost hints of rows held for other nodes"
                     );
-                    // One is enough: a node that only stands in tells all owners.
+                    // One hint is enough, because a stand-in sends the row to all owners.
                     let kept = self.replica.keep_hints(rows, &owners[..1]).await;
                     kept.map_err(|error| error.to_string())?;
                 }
@@ -171,13 +176,14 @@ impl AntiEntropy {
         Ok(())
     }
 
-    /// Whether everything was fetched that has to be.
+    /// Pulls the ring partitions of `shares`. Returns whether enough replicas of each were pulled
+    /// from.
     pub(super) async fn fetch_all(&self, shares: &[SharedRanges], fetched: &mut Fetched) -> bool {
         let alive = self.cluster.alive();
         let mut are_fenced = BTreeMap::new();
         for share in shares.iter().filter(|share| alive.contains(&share.peer)) {
             if let Entry::Vacant(place) = are_fenced.entry(share.peer) {
-                // Who does not answer is not known to be alive: a later round asks again.
+                // A peer that does not respond may be down. A later attempt asks it again.
                 let Some(is_fenced) = self.is_fenced(share).await else { return false };
                 place.insert(is_fenced);
             }
@@ -235,15 +241,15 @@ impl AntiEntropy {
         if lacking > 0 && !std::mem::replace(&mut fetched.has_told, true) {
             tracing::info!(
                 partitions = lacking,
-                "recovery is waiting for more replicas: those alive may lack rows that were lost here"
+                "recovery is waiting for more replicas: the live ones may lack rows lost here"
             );
         }
         lacking == 0
     }
 }
 
-/// The ranges of rows that `me` can only hold for others, each with its owners: there is something
-/// in few of them.
+/// Returns the key ranges that `me` can hold only as a stand-in, each with its owners. Most of
+/// these ranges are empty.
 fn held_for_others(snapshot: &Snapshot, me: HostId) -> impl Iterator<Item = (KeyRange, &[HostId])> {
     let partitions = snapshot.ring.partitions();
     snapshot.keyspaces.values().flat_map(move |entry| {

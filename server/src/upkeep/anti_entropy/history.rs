@@ -1,8 +1,8 @@
-//! What the last exchanges of each partition with each peer came to.
+//! The repair history: when each ring partition was last repaired with each peer.
 //!
-//! In memory; on disk is for each table and peer when all partitions had been exchanged, as of a while ago,
-//! and after a start that counts until there is more. Bound: 16 bytes for each partition of each living
-//! table and peer.
+//! The full history is kept in memory, at 16 bytes per ring partition, current table and peer. The
+//! disk holds one time per table and peer, by which all their ring partitions had been repaired.
+//! That time may lag behind. After a restart it applies until a newer repair completes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,45 +15,45 @@ use super::shared_ranges::SharedRanges;
 use crate::store::engine::Engine;
 use crate::store::exchanged::{ExchangeTimes, exchange_times};
 
-/// The exchanges of all tables and peers.
+/// The repair history of all tables and peers.
 #[derive(Debug)]
 pub(super) struct RepairHistory {
     entries: Mutex<BTreeMap<(TableEpoch, HostId), Entries>>,
-    /// What is on disk, of which store.
+    /// The times on disk, and the store that they belong to.
     kept: Mutex<(StoreId, ExchangeTimes)>,
 }
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// When each partition was last exchanged completely, in microseconds of the wall clock.
+    /// When each ring partition was last fully repaired, in wall clock microseconds.
     complete_us: BTreeMap<u16, i64>,
     differences: u64,
     failure: Option<String>,
 }
 
-/// The exchanges of one table with one peer.
+/// The repair status of one table with one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Exchanges {
     /// Keyspace and table.
     pub table: String,
     /// The host id of the peer.
     pub peer: String,
-    /// How many partitions both hold.
+    /// The number of ring partitions that both nodes hold.
     pub partitions: usize,
-    /// How many of them are known to have been exchanged completely.
+    /// How many of them are known to have been fully repaired.
     pub complete: usize,
-    /// How long ago the one was that waits longest, in seconds; none before all were.
+    /// Seconds since the least recent of those repairs. `None` until all have been repaired.
     pub oldest_s: Option<u64>,
-    /// When each partition was last exchanged completely, in milliseconds since the Unix epoch.
+    /// When each ring partition was last fully repaired, in milliseconds since the Unix epoch.
     pub complete_ms: BTreeMap<u16, i64>,
-    /// Rows that were found to differ, since the start.
+    /// Rows found to differ since the node started.
     pub differences: u64,
-    /// Why the last exchange was not complete; none where it was.
+    /// Why the last session failed. `None` if it succeeded.
     pub failure: Option<String>,
 }
 
 impl RepairHistory {
-    /// What the disk knows of the exchanges of `store`.
+    /// Loads the repair times of `store` from disk.
     pub(super) fn load(engine: &dyn Engine, store: StoreId) -> Self {
         let kept = exchange_times(engine, store).unwrap_or_else(|error| {
             tracing::warn!(%error, "the times of earlier repairs cannot be read");
@@ -62,7 +62,7 @@ impl RepairHistory {
         Self { entries: Mutex::default(), kept: Mutex::new((store, kept)) }
     }
 
-    /// Notes what an exchange came to.
+    /// Records the outcome of a session.
     pub(super) fn note(
         &self,
         share: &SharedRanges,
@@ -79,7 +79,7 @@ impl RepairHistory {
         entry.failure = failure;
     }
 
-    /// Notes that a peer was found to hold the same as this node of a partition.
+    /// Records that a peer had the same Merkle root for a ring partition as this node.
     pub(super) fn note_equal(
         &self,
         table_epoch: TableEpoch,
@@ -91,8 +91,8 @@ impl RepairHistory {
         entries.entry((table_epoch, peer)).or_default().complete_us.insert(partition, now_us);
     }
 
-    /// When a partition was last exchanged completely with a peer by this `store`, in microseconds of the
-    /// wall clock.
+    /// Returns when `store` last fully repaired a ring partition with a peer, in wall clock
+    /// microseconds.
     pub(super) fn complete_us(
         &self,
         store: StoreId,
@@ -111,7 +111,7 @@ impl RepairHistory {
         times.get(&(table_epoch, peer)).copied()
     }
 
-    /// When the partitions of a share were last exchanged completely, those that were.
+    /// Returns the last full repair time of each ring partition of `share` that has one.
     fn complete_of(&self, store: StoreId, share: &SharedRanges) -> BTreeMap<u16, i64> {
         let kept = self.kept_us(store, share.table_epoch, share.peer);
         let entries = self.entries();
@@ -121,8 +121,8 @@ impl RepairHistory {
         partitions.filter_map(|number| Some((*number, complete_us(number)?))).collect()
     }
 
-    /// What of this is worth to be put on disk for `store`: what is newer than there by `step_us`, and to be
-    /// forgotten what none of these shares is of any more.
+    /// Returns the updates to persist for `store`: times that are at least `step_us` newer than
+    /// those on disk, and `None` for entries that no longer match any of `shares`.
     pub(super) fn news(
         &self,
         store: StoreId,
@@ -149,7 +149,7 @@ impl RepairHistory {
         news
     }
 
-    /// The news are on disk.
+    /// Records that the updates from [`Self::news`] are on disk.
     pub(super) fn keep(&self, store: StoreId, news: Vec<(TableEpoch, HostId, Option<i64>)>) {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         if kept.0 != store {
@@ -163,7 +163,7 @@ impl RepairHistory {
         }
     }
 
-    /// What the exchanges of these shares by `store` came to.
+    /// Returns the repair status of each of `shares` for `store`.
     pub(super) fn show(
         &self,
         store: StoreId,
@@ -193,7 +193,7 @@ impl RepairHistory {
         shares.iter().map(show).collect()
     }
 
-    /// Forgets everything; answers what is to be forgotten on disk.
+    /// Clears the history and returns the deletions to persist.
     pub(super) fn forget(&self) -> Vec<(TableEpoch, HostId, Option<i64>)> {
         self.entries().clear();
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -201,7 +201,7 @@ impl RepairHistory {
         times.into_keys().map(|(table_epoch, peer)| (table_epoch, peer, None)).collect()
     }
 
-    /// Forgets tables that are gone.
+    /// Drops the in-memory history of the table epochs that `is_kept` rejects.
     pub(super) fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
         self.entries().retain(|(table_epoch, _), _| is_kept(*table_epoch));
     }
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_exchange_is_known_when_every_partition_had_one() {
+    fn the_oldest_repair_time_is_known_once_every_partition_is_repaired() {
         let (all, history) = (all(), history());
         history.note(&all.of(vec![1]), 1_000_000, 3, None);
         history.note(&all.of(vec![2]), 2_000_000, 0, Some("silent".to_owned()));
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_on_disk_counts_until_there_is_more_and_for_its_store_alone() {
+    fn persisted_times_apply_only_to_their_store_and_until_superseded() {
         let (all, history) = (all(), history());
         let news = |step_us| history.news(STORE, std::slice::from_ref(&all), step_us);
         history.note_equal(all.table_epoch, all.peer, 1, 5);

@@ -1,4 +1,4 @@
-//! Rows of partitions that go from one node to another: they come or go as in any exchange.
+//! Streaming of ring partitions between nodes, implemented as one-way repair sessions.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -12,26 +12,26 @@ use super::session::SessionOutcome;
 use super::shared_ranges::{SharedRanges, name_of, table_epoch_of};
 use crate::store::commit::CommitError;
 
-/// How many partitions one question is about: a peer may have to read all of them first.
+/// The maximum number of ring partitions per request. The peer may have to scan all of them first.
 const PARTITIONS_TOGETHER: usize = 64;
 
-/// Digests of any age will do, but who waits for them holds up others: they are not made at the pace of those that
-/// nobody waits for.
+/// A special `age_max`: digests of any age are accepted, but missing ones are computed faster than
+/// in background repair, because a move is waiting for them.
 pub(super) const IN_A_HURRY: Duration = Duration::from_millis(u64::MAX);
 
-/// What became of copying.
+/// The result of pulling ring partitions from a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Copied {
-    /// Whether all came that the peer has.
+    /// Whether all of the peer's rows were received.
     pub is_complete: bool,
-    /// Whether that is all that the peer ever had: it is not behind its fence, and can read every row.
+    /// Whether, in addition, the peer has lost nothing: it is not fenced and can read every row.
     pub is_whole: bool,
-    /// How many bytes came.
+    /// The number of bytes received.
     pub bytes: u64,
 }
 
 impl AntiEntropy {
-    /// Fetches what a peer holds of partitions of a keyspace and this node lacks.
+    /// Pulls the rows that this node lacks from a peer, for some ring partitions of a keyspace.
     pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> Copied {
         let mut copied = Copied { is_complete: true, is_whole: true, bytes: 0 };
         let Some(snapshot) = self.cluster.snapshot() else { return Copied::default() };
@@ -48,13 +48,14 @@ impl AntiEntropy {
         copied
     }
 
-    /// Gives a peer what this node has of partitions of a table and the peer lacks; whether it has all now.
+    /// Sends a peer the rows that it lacks, for some ring partitions of a table. Returns whether
+    /// the peer now has all of them.
     pub async fn give(&self, table: &Table, peer: HostId, partitions: &[u16]) -> bool {
         self.exchange_moved(table, peer, partitions, Mode::Give).await.failure.is_none()
     }
 
-    /// How many rows of a partition of a table this node has; none where some cannot be read. What is read for
-    /// this, giving them need not read again.
+    /// Counts the local rows of a table in a ring partition. Returns `None` if some are unreadable.
+    /// The digests computed here are cached, so [`Self::give`] need not scan the rows again.
     pub async fn count_rows(
         &self,
         table: &Table,
@@ -91,11 +92,13 @@ impl AntiEntropy {
         all
     }
 
-    /// Forgets when partitions were last compared: this node holds others now, and who held all that a peer had
-    /// says of a row without a trace that it was deleted.
+    /// Clears the repair history, because this node's ring partitions have changed.
+    ///
+    /// Stale history is unsafe: a node that believes it once had all of a peer's rows reports a row
+    /// that it does not have as deleted.
     ///
     /// # Errors
-    /// [`CommitError`]: the disk may remember.
+    /// [`CommitError`]: the history may still be on disk.
     pub async fn forget_exchanges(&self) -> Result<(), CommitError> {
         let kept = self.history.forget();
         if kept.is_empty() {

@@ -1,5 +1,7 @@
-//! Rounds that an operator asks for: every bucket is read from disk, on both sides, and compared with
-//! every live replica, whichever of the two begins otherwise.
+//! Repair rounds requested by an operator (`starling repair`).
+//!
+//! Both sides read every bucket from disk. The node compares with every live replica, regardless of
+//! which of the two starts background sessions.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,89 +17,89 @@ use super::AntiEntropy;
 use super::session::SessionOutcome;
 use super::shared_ranges::{SharedRanges, shares};
 
-/// How many partitions one question is about: a peer may have to read all of them first.
+/// The maximum number of ring partitions per request. The peer may have to scan all of them first.
 const PARTITIONS_TOGETHER: usize = 16;
 
-/// How often rows that came from one peer are offered to the others.
+/// The maximum number of extra passes that forward rows from one peer to the others.
 const SPREADS_MAX: usize = 2;
 
-/// How many failures are told.
+/// The maximum number of failures that a round reports.
 const FAILURES_MAX: usize = 20;
 
-/// What is asked for.
+/// The parameters of a requested round.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RoundRequest {
-    /// Keyspace and table, as `keyspace.table`; none: all tables.
+    /// The table to repair, as `keyspace.table`. `None` means all tables.
     pub table: Option<String>,
-    /// Whether differences are only counted.
+    /// Whether to count differences without repairing them.
     pub preview: bool,
 }
 
-/// Why no round begins.
+/// Why a round cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RoundRefusal {
-    /// One runs already.
+    /// Another round is running.
     #[error("a repair is already running")]
     Busy,
-    /// This node only fetches.
+    /// This node is fenced and only pulls rows.
     #[error("this node is still recovering rows from the other replicas: repair it afterwards")]
     Fenced,
-    /// There is no such table here.
+    /// This node holds no replica of the table.
     #[error("this node is not a replica of {table}")]
     NoTable {
-        /// The table that was asked for.
+        /// The requested table.
         table: String,
     },
 }
 
-/// How far a round has come.
+/// The progress of a requested round.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct Round {
-    /// Its number, counted from the start of the node.
+    /// The sequence number of the round since the node started.
     pub id: u64,
-    /// What was asked for.
+    /// The parameters of the round.
     #[serde(flatten)]
     pub request: RoundRequest,
-    /// Whether it has ended.
+    /// Whether the round has finished.
     pub is_done: bool,
-    /// How many partitions there are to compare, one for each table and peer.
+    /// The number of ring partitions to compare, counted once per table and peer.
     pub partitions: u64,
-    /// How many of them were compared.
+    /// How many of them have been compared.
     pub partitions_done: u64,
-    /// How many rows of this node were compared, once for each peer.
+    /// Local rows compared, counted once per peer.
     pub rows_compared: u64,
     /// Rows that were found to differ.
     pub differences: u64,
-    /// Rows that came.
+    /// Rows received from peers.
     pub mended_here: u64,
-    /// Rows that went.
+    /// Rows sent to peers.
     pub mended_there: u64,
-    /// Bytes that were sent, rows included.
+    /// Bytes sent, including rows.
     pub bytes_sent: u64,
-    /// Bytes that were received, rows included.
+    /// Bytes received, including rows.
     pub bytes_received: u64,
-    /// What each peer had to do with it, by host id.
+    /// Statistics per peer, by host id.
     pub peers: BTreeMap<String, PeerRound>,
-    /// What could not be compared, and why; the first ones.
+    /// The first few failures: what could not be compared, and why.
     pub failures: Vec<String>,
-    /// For how long it has run, in milliseconds.
+    /// The duration of the round in milliseconds, set when it finishes.
     pub took_ms: u64,
 }
 
-/// The part of one peer in a round.
+/// The statistics of one peer in a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct PeerRound {
     /// Rows that were found to differ.
     pub differences: u64,
-    /// Bytes that were sent, rows included.
+    /// Bytes sent, including rows.
     pub bytes_sent: u64,
-    /// Bytes that were received, rows included.
+    /// Bytes received, including rows.
     pub bytes_received: u64,
 }
 
-/// The last round that was asked for.
+/// The state of the most recently requested round.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     last: Mutex<Option<Round>>,
@@ -142,10 +144,10 @@ impl Round {
 }
 
 impl AntiEntropy {
-    /// Begins a round, and answers its number.
+    /// Starts a round and returns its id.
     ///
     /// # Errors
-    /// [`RoundRefusal`].
+    /// See [`RoundRefusal`].
     pub fn ask_round(&self, request: RoundRequest) -> Result<u64, RoundRefusal> {
         if self.fence.is_up() {
             return Err(RoundRefusal::Fenced);
@@ -169,12 +171,12 @@ impl AntiEntropy {
         Ok(id)
     }
 
-    /// How far the last round that was asked for has come; none before there was one.
+    /// Returns the progress of the most recently requested round, if any.
     pub fn last_round(&self) -> Option<Round> {
         self.rounds.last().clone()
     }
 
-    /// Carries out rounds that are asked for, until the task is dropped.
+    /// Runs the scrubber and the requested rounds until the task is dropped.
     pub(super) async fn run_rounds(&self) {
         tokio::join!(self.scrub.run(), self.run_requested_rounds());
     }
@@ -183,7 +185,7 @@ impl AntiEntropy {
         loop {
             self.rounds.is_asked.notified().await;
             let request = self.last_round().map(|round| round.request).unwrap_or_default();
-            // Meanwhile nothing else is exchanged: who looks at the outcome sees this round alone.
+            // Block background rounds, so that the reported result covers all repairs made.
             let _lane = self.lane.lock().await;
             let started = self.clock.now();
             self.run_round(request, started).await;
@@ -199,7 +201,7 @@ impl AntiEntropy {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let mut shares = shares(&snapshot, self.cluster.me());
         shares.retain(|share| request.table.as_ref().is_none_or(|table| *table == share.table));
-        // One peer after the other: what one has mended here need not come from the next.
+        // One peer at a time, so that rows repaired from one are not pulled from the next.
         shares.sort_by_key(|share| share.peer);
         let count = |shares: &[SharedRanges]| -> u64 {
             shares.iter().map(|share| share.partitions.len() as u64).sum()
@@ -221,7 +223,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Compares all of the shares; answers from which peers rows came.
+    /// Runs sessions for all `shares` and returns the peers that sent rows.
     async fn compare(
         &self,
         shares: &[SharedRanges],
@@ -252,7 +254,7 @@ impl AntiEntropy {
         sources
     }
 
-    /// Offers rows that came from some peers to the others, who were compared before they came.
+    /// Offers the rows received from `sources` to the peers that were compared before they arrived.
     async fn spread(&self, shares: &[SharedRanges], sources: &[HostId]) -> Vec<HostId> {
         let is_only_source = |peer: HostId| sources.iter().all(|source| *source == peer);
         let others: Vec<_> =

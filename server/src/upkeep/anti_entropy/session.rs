@@ -1,4 +1,4 @@
-//! One exchange with one peer: the steps of [`ExchangeOp`], carried out.
+//! A repair session with one peer: executes the steps of an [`ExchangeOp`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -23,50 +23,51 @@ use super::shared_ranges::{SharedRanges, tokens_of};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, RowList, Target};
 use crate::replica::{Incoming, WriteFailure, yield_between_rows};
 
-/// How long writes that are under way have to arrive, before what differs is looked into.
+/// The delay that lets in-flight writes arrive before a mismatch is examined.
 const SETTLE: Duration = Duration::from_millis(200);
 
-/// One message carries rows up to this size and the one that takes it over.
+/// A message is sent once it holds this many bytes of rows. The last row may exceed the limit.
 const PUSH_BYTES_MAX: usize = 512 << 10;
 
-/// What an exchange came to.
+/// The result of a repair session.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SessionOutcome {
     pub(super) found: ExchangeStats,
-    /// Rows of this copy that were compared.
+    /// Local rows compared.
     pub(super) rows: u64,
-    /// Bytes of questions and of rows that were sent.
+    /// Request bytes sent, including rows.
     pub(super) sent: u64,
-    /// Bytes of answers.
+    /// Response bytes received.
     pub(super) received: u64,
-    /// Whether the peer has said that it may lack some of what it had.
+    /// Whether the peer reported that it may have lost rows.
     pub(super) is_peer_lacking: bool,
-    /// Why it is not complete; none where it is.
+    /// Why the session failed. `None` if it completed.
     pub(super) failure: Option<TalkFailure>,
 }
 
-/// Why an exchange is not complete. What was merged until then stays merged.
+/// Why a repair session failed. Rows merged before the failure stay merged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum TalkFailure {
-    /// The metadata do not say that both hold these partitions.
+    /// The table or the ownership of the ring partitions has changed in the metadata.
     #[error("the partitions or the table have changed")]
     Outdated,
-    /// The peer did not answer.
+    /// The peer did not respond.
     #[error("the peer does not answer: {0}")]
     Silent(#[from] CallError),
-    /// The peer does not take part.
+    /// The peer rejected a request.
     #[error("the peer refused: {0}")]
     Refused(Refusal),
-    /// The peer answers nonsense.
+    /// The peer sent an invalid response.
     #[error("the peer sent an unexpected answer")]
     Unfit,
-    /// The peer's rows could not be merged here.
+    /// The peer's rows could not be merged locally.
     #[error("rows could not be merged: {0:?}")]
     Merge(WriteFailure),
 }
 
 impl TalkFailure {
-    /// Whether it is in the order of things: the next round does better by itself.
+    /// Returns whether the failure is routine, so that a later round can succeed without
+    /// intervention.
     pub(super) fn is_expected(&self) -> bool {
         match self {
             Self::Outdated | Self::Silent(_) => true,
@@ -77,7 +78,7 @@ impl TalkFailure {
     }
 }
 
-/// An exchange under way.
+/// A running repair session.
 struct RepairSession<'a> {
     all: &'a AntiEntropy,
     snapshot: Arc<Snapshot>,
@@ -85,7 +86,7 @@ struct RepairSession<'a> {
     peer: HostId,
     tokens: BTreeMap<u16, RangeInclusive<Token>>,
     budget: &'a Budget,
-    /// No digest of this copy that is older is trusted.
+    /// Cached local digests older than this are recomputed.
     age_max: Duration,
     outcome: SessionOutcome,
 }
@@ -104,8 +105,8 @@ impl SessionOutcome {
 }
 
 impl AntiEntropy {
-    /// Exchanges what a share names. No digest older than `age_max` is trusted, here or there. Of a peer
-    /// that has too much to read to answer in time, half is asked at a time.
+    /// Runs a session for `share`. Both sides recompute digests older than `age_max`. If the peer
+    /// has too much to scan and times out, the session is retried in two halves.
     pub(super) async fn run_session(
         &self,
         share: &SharedRanges,
@@ -120,7 +121,7 @@ impl AntiEntropy {
         if !is_late || share.partitions.len() < 2 {
             return all;
         }
-        // What was digested meanwhile is as good as it was going to be.
+        // Digests computed during the failed attempt are still fresh enough.
         let age_max = age_max.saturating_add(took);
         (all.rows, all.found.differences) = (0, 0);
         for half in share.parts(share.partitions.len().div_ceil(2)) {
@@ -160,7 +161,7 @@ impl AntiEntropy {
         outcome
     }
 
-    /// Sends a peer rows that are too long for the answer to its question.
+    /// Sends a peer the rows that are too large for the response to its request.
     pub(super) async fn send_long(
         &self,
         table_epoch: TableEpoch,
@@ -171,7 +172,7 @@ impl AntiEntropy {
         run_session.push(keys, &BTreeSet::new()).await.map(|_| ())
     }
 
-    /// A talk that compares nothing.
+    /// Creates a session without ring partitions, for single requests.
     fn words(&self, table_epoch: TableEpoch, peer: HostId) -> Option<RepairSession<'_>> {
         let (tokens, outcome) = (BTreeMap::new(), SessionOutcome::default());
         Some(RepairSession {
@@ -186,7 +187,7 @@ impl AntiEntropy {
         })
     }
 
-    /// Whether the peer is behind its fence, or has rows that it cannot read.
+    /// Asks the peer whether it is fenced. Returns `None` if the request fails.
     pub(super) async fn is_fenced(&self, share: &SharedRanges) -> Option<bool> {
         let mut run_session = self.words(share.table_epoch, share.peer)?;
         let nothing = ExchangeRequest::Roots { age_max_ms: u64::MAX, roots: Vec::new() };
@@ -230,7 +231,7 @@ impl RepairSession<'_> {
                         tokio::time::sleep(SETTLE).await;
                     }
                     let all = self.all;
-                    // Only the first look has to be newer than a round; in a hurry all are.
+                    // Only the first pass needs fresh digests. Streaming stays at full speed.
                     let is_hurried = self.age_max == IN_A_HURRY;
                     let later = if is_hurried { IN_A_HURRY } else { Duration::MAX };
                     let digests =
@@ -247,7 +248,7 @@ impl RepairSession<'_> {
                     op.on_merged()
                 }
                 Step::Push { keys, known } => {
-                    // The store may have been found out meanwhile.
+                    // The store may have been found to be rolled back, and fenced, meanwhile.
                     if self.all.fence.is_up() {
                         return Err(TalkFailure::Refused(Refusal::Fenced));
                     }
@@ -256,7 +257,7 @@ impl RepairSession<'_> {
                 }
                 Step::End => return Ok(()),
             };
-            // What was found until a failure counts as well.
+            // Update after every step, so that a failed session still reports its progress.
             self.outcome.found = op.found();
         }
     }
@@ -265,7 +266,7 @@ impl RepairSession<'_> {
         &mut self,
         question: &ExchangeRequest,
     ) -> Result<(ExchangeReply, bool), TalkFailure> {
-        let body = postcard::to_stdvec(question).expect("a question in memory can be written");
+        let body = postcard::to_stdvec(question).expect("serializing to memory cannot fail");
         let request = PeerRequest::Exchange {
             table: self.table_epoch.table,
             table_epoch: self.table_epoch.epoch,
@@ -303,7 +304,7 @@ impl RepairSession<'_> {
         Err(TalkFailure::Refused(refusal))
     }
 
-    /// Merges rows that the peer has sent, all that are readable and of these partitions.
+    /// Merges the peer's rows. Skips those that are unreadable or outside this session's ranges.
     async fn merge(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), TalkFailure> {
         let ours = rows.into_iter().filter(|(key, _)| self.is_ours(key));
         let readable = ours.filter_map(|(key, value)| {
@@ -319,7 +320,7 @@ impl RepairSession<'_> {
         key.table_epoch() == self.table_epoch && self.tokens.contains_key(&number)
     }
 
-    /// Sends the rows under these keys, as they are now, that the peer does not know.
+    /// Sends the current state of the rows at `keys`, except those whose digest is in `known`.
     async fn push(
         &mut self,
         keys: Vec<Bytes>,
@@ -354,8 +355,7 @@ impl RepairSession<'_> {
 }
 
 impl AntiEntropy {
-    /// The digests of buckets of these partitions as they are now, in order; none where one of them
-    /// is no bucket.
+    /// Returns the current digests of `buckets`, in order, or `None` if a bucket is invalid.
     pub(super) async fn bucket_digests(
         &self,
         table_epoch: TableEpoch,
@@ -377,7 +377,7 @@ impl AntiEntropy {
     }
 }
 
-/// The keys of a range, as ranges that are not empty; none where it names what is no bucket.
+/// Converts a bucket range to non-empty key ranges. Returns `None` if a bucket is invalid.
 pub(super) fn ranges(
     table_epoch: TableEpoch,
     tokens: &BTreeMap<u16, RangeInclusive<Token>>,

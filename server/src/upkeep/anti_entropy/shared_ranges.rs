@@ -1,6 +1,4 @@
-//! Which partitions of which tables this node holds together with whom.
-//!
-//! Pure.
+//! Pure functions that compute which ring partitions of each table this node shares with each peer.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -9,30 +7,30 @@ use bytes::Bytes;
 use ring::{HostId, PartitionId, Token};
 use schema::{RowKey, Snapshot, Table, TableEpoch};
 
-/// Partitions of the current epoch of a table that two nodes are replicas of.
+/// The ring partitions of one table epoch that both this node and a peer are replicas of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SharedRanges {
     pub(super) table_epoch: TableEpoch,
-    /// Keyspace and table, as people write them.
+    /// The table name, as `keyspace.table`.
     pub(super) table: String,
     pub(super) peer: HostId,
-    /// Their numbers, ascending.
+    /// The ring partition numbers, ascending.
     pub(super) partitions: Vec<u16>,
 }
 
 impl SharedRanges {
-    /// The same share of fewer partitions, each this many.
+    /// Splits the ranges into chunks of at most `partitions_max` ring partitions.
     pub(super) fn parts(&self, partitions_max: usize) -> impl Iterator<Item = Self> {
         self.partitions.chunks(partitions_max).map(|part| self.of(part.to_vec()))
     }
 
-    /// The same share of these partitions.
+    /// Returns ranges for the same table and peer, but with `partitions`.
     pub(super) fn of(&self, partitions: Vec<u16>) -> Self {
         Self { partitions, ..self.clone() }
     }
 }
 
-/// All that `me` shares with others, by table and peer.
+/// Returns the ranges that `me` shares with other nodes, one entry per table and peer.
 pub(super) fn shares(snapshot: &Snapshot, me: HostId) -> Vec<SharedRanges> {
     let mut shares = Vec::new();
     for entry in snapshot.keyspaces.values() {
@@ -58,7 +56,7 @@ pub(super) fn shares(snapshot: &Snapshot, me: HostId) -> Vec<SharedRanges> {
     shares
 }
 
-/// The partitions that `me` holds of each table.
+/// Returns the ring partitions that `me` is a replica of, for each table.
 pub(super) fn held(snapshot: &Snapshot, me: HostId) -> Vec<(TableEpoch, String, Vec<PartitionId>)> {
     let mut held = Vec::new();
     for entry in snapshot.keyspaces.values() {
@@ -71,9 +69,10 @@ pub(super) fn held(snapshot: &Snapshot, me: HostId) -> Vec<(TableEpoch, String, 
     held
 }
 
-/// The tokens of a partition, if `holder` is a replica of it and this is the current epoch of its table.
+/// Returns the token range of a ring partition if `holder` is its replica and `table_epoch` is
+/// current.
 ///
-/// Who asks need not be one: it may be about to become one, or have been one until now.
+/// The requester need not be a replica: it may be about to become one, or may have been one.
 pub(super) fn tokens_of(
     snapshot: &Snapshot,
     table_epoch: TableEpoch,
@@ -88,7 +87,7 @@ pub(super) fn tokens_of(
     (is_replica && table.epoch == table_epoch.epoch).then(|| partitions.tokens_of(partition))
 }
 
-/// The lists of replicas of a partition that count: two while it moves.
+/// Returns the active replica sets of a ring partition. There are two while it moves.
 pub(super) fn lists_of(
     snapshot: &Snapshot,
     table_epoch: TableEpoch,
@@ -103,7 +102,7 @@ pub(super) fn lists_of(
     lists().unwrap_or_default()
 }
 
-/// The replicas of a row; none where its table is gone.
+/// Returns the replicas of a row, or an empty slice if its table no longer exists.
 pub(super) fn owners_of<'a>(snapshot: &'a Snapshot, row: &Bytes) -> &'a [HostId] {
     let owners = || {
         let key = RowKey::read(row.clone()).ok()?;

@@ -1,11 +1,12 @@
-//! Rows that were purged, and that damage or an old directory has brought to light again, go before anybody
-//! sees them.
+//! Removes purged rows that corruption or an old data directory has resurrected, before they can be
+//! read.
 //!
-//! Only a node behind its fence has such rows. When it has all that its peers hold, it asks the other owners
-//! about those that are old enough: who held all that this node held after such a row was written, and
-//! has no trace of it, has seen it go. Of what is held for others nobody can say that, and it stays; so
-//! does all of which the other owners are not sure. The rule is [`Recall`], the rows are those of
-//! `replica::suspect_ranges`.
+//! Only a fenced node can have such rows. After pulling everything from its peers, it asks the
+//! other owners about each row that is old enough. If an owner was in sync with this node after the
+//! row was written and now has no trace of the row, then the row was purged.
+//!
+//! A row is kept if the other owners are not sure. Rows held as a stand-in are also kept, because
+//! no owner can tell. See [`Recall`] for the rule and `replica::suspect_ranges` for the storage.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +20,15 @@ use super::shared_ranges::owners_of;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, RowList, Target};
 use crate::replica::OldRow;
 
-/// This many rows are read between two rests.
+/// The number of rows read between two yields.
 const READS_TOGETHER: usize = 32;
 
 impl AntiEntropy {
-    /// Takes away what was purged in these ranges, and them with it.
+    /// Removes the resurrected rows in `ranges`, and removes each finished range from the list.
     ///
     /// # Errors
-    /// Why the rest has to wait: rows cannot be read, or a peer that is alive does not answer.
+    /// Rows cannot be read, or a live peer does not respond. The unfinished ranges stay in the
+    /// list.
     pub(super) async fn check_suspect_ranges(
         &self,
         snapshot: &Snapshot,
@@ -49,8 +51,8 @@ impl AntiEntropy {
         Ok(())
     }
 
-    /// Which of these rows were purged, as their other owners know. Where one of these is away, or a hint
-    /// says that it has missed the row, nobody can say that.
+    /// Returns those of `rows` that the other owners know were purged. A row is left out if one of
+    /// its owners is down, or if a hint shows that an owner missed it.
     async fn purged_of(
         &self,
         snapshot: &Snapshot,
@@ -87,7 +89,8 @@ impl AntiEntropy {
         Ok(purged.map(|(row, _)| row).collect())
     }
 
-    /// What a peer knows of these rows; none where it is behind its fence and may lack what it knew.
+    /// Asks a peer what it knows about `rows`. Returns `None` if the peer is fenced and may have
+    /// lost data.
     async fn recall_at<'a>(
         &self,
         snapshot: &Snapshot,
@@ -112,11 +115,11 @@ impl AntiEntropy {
         }
     }
 
-    /// Answers a peer what this node knows of rows that the peer has read from beneath damage; question and
-    /// answer are as they are sent.
+    /// Tells a peer what this node knows about rows that may have been resurrected on that peer.
+    /// The request and the response are in wire format.
     ///
     /// # Errors
-    /// [`Refusal`]: a node behind its fence does not know.
+    /// A [`Refusal`]. In particular, a fenced node cannot tell.
     pub async fn recall(&self, peer: HostId, question: Bytes) -> Result<Vec<u8>, Refusal> {
         if self.fence.is_unasked() {
             return Err(Refusal::NotReady);
@@ -138,8 +141,8 @@ impl AntiEntropy {
         Ok(recalls)
     }
 
-    /// Whether this node held all that `peer` held of the partition of a row, some time after the row was
-    /// written: so long after that no clock is to blame.
+    /// Returns whether this node was in sync with `peer` on the row's ring partition after the row
+    /// was written. The sync must be at least `age_max` later, to rule out clock skew.
     fn held_all_of(&self, peer: HostId, key: &RowKey, written_us: i64) -> bool {
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let partition = snapshot.ring.partition_of(key.token()).number();
@@ -148,7 +151,7 @@ impl AntiEntropy {
         complete_us.is_some_and(|at| at.saturating_sub(written_us) >= self.age_max_us())
     }
 
-    /// The age at which states are refused, in microseconds.
+    /// Returns the age at which messages are rejected as stale, in microseconds.
     pub(super) fn age_max_us(&self) -> i64 {
         i64::try_from(self.options.age_max.as_micros()).unwrap_or(i64::MAX)
     }

@@ -1,4 +1,4 @@
-//! Nodes in one process, each with a store in memory, that exchange over real connections.
+//! Anti-entropy tests with in-process nodes, in-memory stores and real connections.
 
 mod cleanup;
 
@@ -32,7 +32,7 @@ use crate::store::engine::{Batch, Durability, Engine, Family};
 use crate::store::memory::MemoryDisk;
 use crate::store::{open_in_memory, suspect_ranges};
 
-/// Long enough for all that is asked here, on a busy machine too.
+/// A timeout that is long enough for every request here, even on a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
@@ -57,10 +57,10 @@ impl Introduce for Local {
     fn met(&self, _: &Hello) {}
 }
 
-/// What a node answers to others.
+/// The handler of a test node's internode requests.
 struct Door {
     all: Arc<AntiEntropy>,
-    /// What is asked about more partitions than this is answered too late.
+    /// Requests about more ring partitions than this are delayed until they time out.
     in_time_max: Arc<AtomicUsize>,
 }
 
@@ -103,7 +103,7 @@ impl Handler for Door {
     }
 }
 
-/// One node.
+/// A test node.
 struct Node {
     all: Arc<AntiEntropy>,
     commits: CommitHandle,
@@ -112,7 +112,7 @@ struct Node {
     in_time_max: Arc<AtomicUsize>,
 }
 
-/// A node that does not know yet who else there is.
+/// A test node that has no cluster metadata yet.
 struct Unborn {
     listener: Listener,
     commits: CommitHandle,
@@ -137,7 +137,7 @@ async fn unborn(number: u128) -> Unborn {
     Unborn { listener, commits: handle, engine, address }
 }
 
-/// The metadata of these nodes: a table `app.t` that all of them hold all of.
+/// Builds metadata for `nodes` with a table `app.t` at replication factor 3.
 fn metadata(nodes: &[Unborn], conflict: Conflict) -> ClusterMetadata {
     let mut value = founded(1);
     let members = nodes.iter().map(|node| {
@@ -230,12 +230,12 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
     Node { all, commits, engine, host: store_identity.host, in_time_max }
 }
 
-/// This many nodes, each behind its fence, by host id.
+/// Starts `count` fenced nodes, sorted by host id.
 async fn fenced(count: u128, conflict: Conflict) -> Vec<Node> {
     let mut nodes = Vec::new();
     for number in 1..=count {
         let node = unborn(number).await;
-        // A new node has no fence.
+        // A new node is never fenced, so give it a second store id.
         node.commits.renew(StoreId(number << 32)).await.unwrap();
         nodes.push(node);
     }
@@ -244,7 +244,7 @@ async fn fenced(count: u128, conflict: Conflict) -> Vec<Node> {
     nodes.into_iter().map(|node| born(node, &value)).collect()
 }
 
-/// The same before their fences.
+/// Like [`fenced`], but lowers the fences.
 async fn cluster(count: u128, conflict: Conflict) -> Vec<Node> {
     let nodes = fenced(count, conflict).await;
     for node in &nodes {
@@ -270,7 +270,7 @@ impl Node {
         self.all.fence.lower(self.commits.store_identity().store).await.unwrap();
     }
 
-    /// Merges these cells under these keys.
+    /// Writes an LWW row with `timestamp` under each key.
     async fn write(&self, numbers: impl IntoIterator<Item = u64>, timestamp: i64) {
         let row = |number| (key(number).into(), cells(timestamp, "value"));
         self.all
@@ -280,7 +280,7 @@ impl Node {
             .unwrap();
     }
 
-    /// Writes a row of a siblings table, which this node stamps.
+    /// Writes a row of a siblings table, stamped by this node.
     async fn stamp(&self, number: u64, write_time: i64) {
         let change = RowChange::Insert { columns: Columns::default(), marker: Expiry::Never };
         let (context, limits) = (VersionVector::default(), SiblingLimits::default());
@@ -289,7 +289,7 @@ impl Node {
         self.all.replica.write(vec![stamp], &Missed::new()).await.unwrap();
     }
 
-    /// Puts bytes under keys, or takes rows away, past the commit loop and its marks.
+    /// Writes or deletes rows directly in the engine, bypassing the commit loop and its marks.
     fn behind_its_back(&self, numbers: impl IntoIterator<Item = u64>, value: Option<&Bytes>) {
         let mut batch = Batch::default();
         for number in numbers {
@@ -314,7 +314,7 @@ impl Node {
         self.all.run_session(&self.share(peer), mode, Duration::MAX).await
     }
 
-    /// Asks for a round and waits for its end.
+    /// Requests a round and waits until it finishes.
     async fn asked_round(&self, preview: bool) -> Round {
         let id = self.all.ask_round(RoundRequest { table: None, preview }).unwrap();
         let wait = async {
@@ -328,14 +328,14 @@ impl Node {
         };
         tokio::select! {
             biased;
-            () = self.all.run_rounds() => panic!("it works for ever"),
+            () = self.all.run_rounds() => panic!("the task never returns"),
             round = wait => round,
         }
     }
 }
 
 #[tokio::test]
-async fn two_replicas_hold_the_same_after_an_exchange_and_have_nothing_to_say_then() {
+async fn two_replicas_converge_in_one_session_and_the_next_finds_no_differences() {
     let nodes = cluster(2, Conflict::Lww).await;
     nodes[0].write(0..300, 1).await;
     nodes[1].write(0..300, 1).await;
@@ -379,7 +379,7 @@ async fn rows_that_vanish_without_a_write_are_found_by_a_round_that_reads_the_di
 }
 
 #[tokio::test]
-async fn a_peer_that_answers_too_late_is_asked_about_fewer_partitions_at_a_time() {
+async fn a_session_that_times_out_is_retried_with_fewer_partitions() {
     let nodes = cluster(2, Conflict::Lww).await;
     nodes[0].write(0..50, 1).await;
     nodes[1].write(50..100, 1).await;
@@ -395,7 +395,7 @@ async fn a_peer_that_answers_too_late_is_asked_about_fewer_partitions_at_a_time(
 }
 
 #[tokio::test]
-async fn rows_longer_than_a_frame_reach_the_other_side_whoever_begins() {
+async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
     let long = |column| {
         let mut row = Row::default();
         let stamp = WriteStamp { timestamp: 1, operation: 1 };
@@ -425,9 +425,9 @@ async fn entries_of_fresh_epochs_reach_all_replicas_within_one_round() {
         nodes[1].stamp(number, 0).await;
     }
     let round = nodes[0].asked_round(false).await;
-    assert_eq!(round.differences, 120, "each of the two others lacked or had them all: {round:?}");
+    assert_eq!(round.differences, 120, "all 60 rows differ with each of two peers: {round:?}");
     assert!(nodes[0].rows() == nodes[1].rows() && nodes[1].rows() == nodes[2].rows());
-    // The node that has stamped them gets them back, and finds that it lost what it had stamped.
+    // The node that stamped the rows loses them. When they come back, it detects the loss.
     nodes[1].behind_its_back(0..60, None);
     let round = nodes[0].asked_round(false).await;
     assert!(round.mended_there >= 60 && round.mended_here >= 60, "{round:?}");
@@ -436,7 +436,7 @@ async fn entries_of_fresh_epochs_reach_all_replicas_within_one_round() {
 }
 
 #[tokio::test]
-async fn rows_that_cannot_be_read_are_counted_and_mended() {
+async fn unreadable_rows_are_counted_and_repaired() {
     for conflict in [Conflict::Lww, Conflict::Siblings] {
         let nodes = cluster(2, conflict).await;
         if conflict == Conflict::Lww {
@@ -464,11 +464,11 @@ async fn rows_that_cannot_be_read_are_counted_and_mended() {
 }
 
 #[tokio::test]
-async fn the_lower_host_begins_and_whoever_is_hurried() {
+async fn the_lower_host_id_starts_sessions_unless_a_repair_is_urgent() {
     let nodes = cluster(2, Conflict::Lww).await;
     nodes[1].write(0..10, 1).await;
     nodes[1].all.round().await;
-    assert_eq!(nodes[0].rows(), [], "the other one begins");
+    assert_eq!(nodes[0].rows(), [], "the lower host id starts the session");
     let partitions = nodes[1].all.cluster.snapshot().unwrap().ring.partitions();
     nodes[1].all.urgent().want(nodes[0].host, partitions.iter());
     assert_eq!(nodes[1].all.urgent().waiting(), 8);
@@ -483,7 +483,7 @@ async fn the_lower_host_begins_and_whoever_is_hurried() {
 }
 
 #[tokio::test]
-async fn what_is_hurried_waits_until_its_host_is_alive() {
+async fn an_urgent_repair_waits_until_its_host_is_live() {
     let nodes = cluster(2, Conflict::Lww).await;
     nodes[1].write(0..10, 1).await;
     nodes[1].all.cluster.set_alive(BTreeSet::new());
@@ -497,7 +497,7 @@ async fn what_is_hurried_waits_until_its_host_is_alive() {
 }
 
 #[tokio::test]
-async fn only_the_living_table_is_told_of_and_not_late() {
+async fn stale_or_malformed_requests_and_unknown_table_epochs_are_rejected() {
     let nodes = cluster(2, Conflict::Lww).await;
     let all = &nodes[0].all;
     let question = ExchangeRequest::Roots { age_max_ms: 0, roots: vec![(0, Digest::ZERO)] };
@@ -506,7 +506,7 @@ async fn only_the_living_table_is_told_of_and_not_late() {
     let asked = Asked { from: nodes[1].host, table_epoch: TABLE_EPOCH, is_fenced: false, made_us };
     assert!(all.answer(asked, &question).await.is_ok());
     let newcomer = Asked { from: HostId(uuid::Uuid::from_u128(99)), ..asked };
-    assert!(all.answer(newcomer, &question).await.is_ok(), "who is to hold rows copies them first");
+    assert!(all.answer(newcomer, &question).await.is_ok(), "a future replica may copy rows");
     let late = Asked { made_us: made_us - 61_000_000, ..asked };
     let refused = all.answer(late, &question).await;
     assert!(matches!(refused, Err(Refusal::Stale { .. })), "{refused:?}");
@@ -517,7 +517,7 @@ async fn only_the_living_table_is_told_of_and_not_late() {
 }
 
 #[tokio::test]
-async fn a_new_store_takes_everything_in_and_gives_nothing_before_it_has_all() {
+async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
     let nodes = fenced(3, Conflict::Lww).await;
     let (new, old) = (&nodes[0], &nodes[1..]);
     for node in old {
@@ -526,17 +526,20 @@ async fn a_new_store_takes_everything_in_and_gives_nothing_before_it_has_all() {
     old[0].write(0..100, 1).await;
     old[1].write(50..150, 1).await;
     new.write([1_000], 1).await;
-    assert!(new.all.replica.fetch(Conflict::Lww, &key(1_000)).is_err(), "it answers no reads");
+    assert!(
+        new.all.replica.fetch(Conflict::Lww, &key(1_000)).is_err(),
+        "a fenced node rejects reads"
+    );
     let refused = old[0].run_session(new, Mode::Repair).await.failure;
     assert_eq!(refused, Some(session::TalkFailure::Refused(Refusal::Fenced)));
     assert_eq!(new.all.ask_round(RoundRequest::default()), Err(RoundRefusal::Fenced));
     let mut fetched = Fetched::default();
     new.all.cluster.set_alive(BTreeSet::new());
-    assert!(!new.all.fetch(&mut fetched).await, "nobody is there to fetch from");
+    assert!(!new.all.fetch(&mut fetched).await, "no peer is live");
     new.all.cluster.set_alive(old.iter().map(|node| node.host).collect());
     assert!(new.all.fetch(&mut fetched).await);
     assert_eq!(new.rows().len(), 151);
-    assert_eq!((old[0].rows().len(), old[1].rows().len()), (100, 100), "it gave nothing");
+    assert_eq!((old[0].rows().len(), old[1].rows().len()), (100, 100), "it sent no rows");
     assert!(new.all.replica.fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
     new.all.round().await;
     old[0].all.round().await;
@@ -544,7 +547,7 @@ async fn a_new_store_takes_everything_in_and_gives_nothing_before_it_has_all() {
 }
 
 #[tokio::test]
-async fn stores_that_are_all_new_free_one_another() {
+async fn stores_that_are_all_fenced_recover_from_each_other() {
     let nodes = fenced(3, Conflict::Lww).await;
     for (number, node) in (0..).zip(&nodes) {
         node.write(number * 10..number * 10 + 20, 1).await;
@@ -556,7 +559,7 @@ async fn stores_that_are_all_new_free_one_another() {
 }
 
 #[tokio::test]
-async fn a_fenced_peer_is_heard_too_where_there_are_too_few_others() {
+async fn recovery_pulls_from_a_fenced_peer_if_too_few_are_unfenced() {
     let nodes = fenced(3, Conflict::Lww).await;
     nodes[2].free().await;
     nodes[1].write(0..10, 1).await;
@@ -565,7 +568,8 @@ async fn a_fenced_peer_is_heard_too_where_there_are_too_few_others() {
     assert_eq!(nodes[0].rows().len(), 20);
 }
 
-/// What it has acknowledged together with the one that is away, the other one may have missed.
+/// The new store may have acknowledged a write together with the replica that is down, and the live
+/// replica may have missed that write.
 #[tokio::test]
 async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
     let nodes = fenced(3, Conflict::Lww).await;
@@ -584,19 +588,19 @@ async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
 }
 
 #[tokio::test]
-async fn a_store_that_shares_nothing_is_free_at_once_but_not_before_it_is_registered() {
+async fn a_store_without_peers_lowers_its_fence_once_it_is_registered() {
     let nodes = fenced(1, Conflict::Lww).await;
     let node = &nodes[0];
     let mut fetched = Fetched::default();
     let store = node.commits.store_identity().store;
     node.commits.renew(StoreId(4_711)).await.unwrap();
-    assert!(!node.all.fetch(&mut fetched).await, "the metadata name another store");
+    assert!(!node.all.fetch(&mut fetched).await, "the metadata lists another store id");
     node.commits.renew(store).await.unwrap();
     assert!(node.all.fetch(&mut fetched).await);
 }
 
 #[tokio::test]
-async fn rows_that_are_held_for_others_get_back_their_hints_before_the_fence_falls() {
+async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() {
     let nodes = fenced(4, Conflict::Lww).await;
     let (new, old) = (&nodes[0], &nodes[1..]);
     for node in old {
@@ -611,7 +615,7 @@ async fn rows_that_are_held_for_others_get_back_their_hints_before_the_fence_fal
         (0..100).partition(|number| owners(number).contains(&new.host));
     assert!(!own.is_empty() && others.len() > 1, "three of four nodes hold a row");
     new.write(0..100, 1).await;
-    // Its hint was not lost, and is not that of the first owner.
+    // One row still has a hint, and that hint is not for the first owner.
     let kept = (others[0], owners(&others[0])[1]);
     new.all.replica.keep_hints(vec![key(kept.0).into()], &[kept.1]).await.unwrap();
     assert!(new.all.fetch(&mut Fetched::default()).await);
@@ -626,7 +630,7 @@ async fn rows_that_are_held_for_others_get_back_their_hints_before_the_fence_fal
 }
 
 #[tokio::test]
-async fn purged_rows_that_an_old_store_brings_back_go_before_its_fence_falls() {
+async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     let nodes = cluster(3, Conflict::Siblings).await;
     let (found, purged, unspread) = (0..30, 10..20, 30);
     for number in found.clone() {
@@ -636,8 +640,8 @@ async fn purged_rows_that_an_old_store_brings_back_go_before_its_fence_falls() {
         node.all.round().await;
     }
     assert!(nodes[0].rows() == nodes[1].rows() && nodes[1].rows() == nodes[2].rows());
-    // The last node went back: what the others have purged is there again, beside a young row that it alone
-    // has.
+    // The last node was rolled back. It has rows that the others have purged, and one recent row
+    // that no other node has.
     let (old, new) = (&nodes[..2], &nodes[2]);
     for node in old {
         node.behind_its_back(purged.clone(), None);
@@ -652,11 +656,11 @@ async fn purged_rows_that_an_old_store_brings_back_go_before_its_fence_falls() {
     assert_eq!(
         suspect_ranges::suspect_ranges(new.engine.as_ref()),
         Ok(Vec::new()),
-        "the note goes too"
+        "the suspect ranges are cleared too"
     );
 }
 
-/// Names the present store of a node in the metadata of all.
+/// Registers a node's current store id in the metadata of all nodes.
 fn register(nodes: &[Node], node: &Node) {
     let mut value = node.all.cluster.snapshot().unwrap().value.clone();
     value.epoch += 1;

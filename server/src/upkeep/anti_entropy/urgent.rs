@@ -1,4 +1,4 @@
-//! Partitions that are to be exchanged with a host before all others.
+//! The queue of ring partitions to repair ahead of regular anti-entropy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use ring::{HostId, PartitionId};
 use tokio::sync::Notify;
 
-/// What others have asked to be exchanged first. Bound: the partitions of the ring for each host.
+/// Pending urgent repairs. Holds at most one entry per host and ring partition.
 #[derive(Debug, Default)]
 pub struct UrgentRepairs {
     wanted: Mutex<BTreeMap<HostId, BTreeSet<u16>>>,
@@ -14,20 +14,21 @@ pub struct UrgentRepairs {
 }
 
 impl UrgentRepairs {
-    /// Exchange these partitions with that host first, whichever of the two begins otherwise, as
-    /// soon as it is alive: it may have missed writes that no hint tells of.
+    /// Schedules a repair of `partitions` with `host` as soon as it is live, regardless of which
+    /// node normally starts sessions. Use it when the host may have missed writes that have no
+    /// hints.
     pub fn want(&self, host: HostId, partitions: impl IntoIterator<Item = PartitionId>) {
         let numbers = partitions.into_iter().map(PartitionId::number);
         self.wanted().entry(host).or_default().extend(numbers);
         self.is_wanted.notify_one();
     }
 
-    /// How many partitions are waiting.
+    /// Returns the number of queued ring partitions, summed over all hosts.
     pub fn waiting(&self) -> usize {
         self.wanted().values().map(BTreeSet::len).sum()
     }
 
-    /// Takes out what is wanted of hosts that are alive.
+    /// Removes and returns the entries of live hosts.
     pub(super) fn take(&self, alive: &BTreeSet<HostId>) -> BTreeMap<HostId, BTreeSet<u16>> {
         let mut wanted = self.wanted();
         let (taken, left) =
@@ -36,12 +37,12 @@ impl UrgentRepairs {
         taken
     }
 
-    /// Puts back what came to nothing, for the next round.
+    /// Requeues ring partitions whose repair failed, for the next round.
     pub(super) fn put_back(&self, host: HostId, partitions: &[u16]) {
         self.wanted().entry(host).or_default().extend(partitions);
     }
 
-    /// Waits until something is wanted.
+    /// Waits until a repair is scheduled.
     pub(super) async fn is_wanted(&self) {
         self.is_wanted.notified().await;
     }

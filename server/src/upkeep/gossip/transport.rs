@@ -1,8 +1,8 @@
-//! chitchat's messages over the internode connections.
+//! A chitchat transport over the internode connections.
 //!
-//! Chitchat wants addresses to begin with, and keeps them for as long as it runs. Nodes move, though: a
-//! container has another address after each start. So it gets one address that nobody has, and what it sends
-//! there goes to a seed or a member where that was found last, to another one each time.
+//! Chitchat takes its seed addresses at startup and never updates them. Node addresses can change,
+//! for example when a container restarts. Chitchat is therefore given one placeholder address.
+//! Messages sent to it go to the last known address of a seed or member, in round-robin order.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -17,15 +17,15 @@ use super::{Heartbeat, PROBE_WAIT};
 use crate::cluster::Cluster;
 use crate::peer::{Body, Class, PeerRequest, Pool};
 
-/// Stands for any seed or member.
+/// The placeholder address that stands for any seed or member.
 pub(super) const SOMEBODY: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 1);
 
-/// Where chitchat's messages go, and where they come from.
+/// Sends and receives chitchat's messages.
 pub(super) struct Internode {
     pool: Arc<Pool>,
     cluster: Arc<Cluster>,
-    /// Where others reach this node.
+    /// This node's internode address.
     address: SocketAddr,
     inbox: std::sync::Mutex<Option<mpsc::Receiver<Heartbeat>>>,
 }
@@ -45,7 +45,8 @@ impl Internode {
 impl Transport for Internode {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let inbox = self.inbox.lock().expect("nothing panics while it holds this lock").take();
-        let inbox = inbox.ok_or_else(|| anyhow::anyhow!("gossip is opened once"))?;
+        let inbox =
+            inbox.ok_or_else(|| anyhow::anyhow!("the gossip transport can be opened only once"))?;
         let (pool, cluster) = (Arc::clone(&self.pool), Arc::clone(&self.cluster));
         Ok(Box::new(InternodeSocket { pool, cluster, address: self.address, inbox, turn: 0 }))
     }
@@ -56,7 +57,7 @@ struct InternodeSocket {
     cluster: Arc<Cluster>,
     address: SocketAddr,
     inbox: mpsc::Receiver<Heartbeat>,
-    /// So that another one is asked each time.
+    /// The round-robin position among the known contacts.
     turn: usize,
 }
 

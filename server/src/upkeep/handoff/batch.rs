@@ -1,4 +1,4 @@
-//! Some hints of one host with their rows as they are now, and who is to have them.
+//! A batch of hints for one host, with the current state of their rows and the receivers of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,42 +12,44 @@ use crate::peer::RowList;
 use crate::replica::Delivered;
 use crate::store::engine::{Engine, EngineError, Family};
 
-/// A batch has no more bytes of rows than this, but for its last row; so has one message.
+/// The limit on row bytes in a batch and in a message. The last row may exceed it.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Hints with their rows.
 pub(super) struct Batch {
     entries: Vec<Entry>,
-    /// How many hints were looked at.
+    /// The number of hints examined.
     hints: usize,
     bytes: usize,
 }
 
 struct Entry {
     delivered: Delivered,
-    /// The row, and who is to have it; none where there is nothing to deliver any more.
+    /// The row and its receivers. `None` if there is nothing left to deliver.
     row: Option<(Bytes, Vec<Receiver>)>,
 }
 
-/// Who is to have a row.
+/// A node that must receive a row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Receiver {
     pub(super) host: HostId,
-    /// Of whom it is to keep hints beside the row.
+    /// The hosts for which the receiver must store hints with the row.
     pub(super) missed: Vec<HostId>,
 }
 
-/// Who hands rows over.
+/// The node that delivers the hints.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sender<'a> {
     pub(super) me: HostId,
-    /// Who is alive, where the sender is about to leave: what the dead are to have it leaves to another replica.
+    /// The live nodes, set only if the sender is leaving. It then passes rows for down replicas to
+    /// one of these.
     pub(super) heirs: Option<&'a BTreeSet<HostId>>,
 }
 
 impl Batch {
-    /// Reads the rows of the first of these hints of `host`, as many as a batch may have; hints of rows that
-    /// are gone have none. Those of tables that the metadata do not know yet are left for later.
+    /// Reads the rows of as many of the `hints` for `host` as fit in a batch. A hint whose row no
+    /// longer exists gets an entry without a row. Hints for tables that are not in the metadata yet
+    /// are left for later.
     ///
     /// # Errors
     /// A row cannot be read.
@@ -91,18 +93,18 @@ impl Batch {
         Ok(batch)
     }
 
-    /// How many hints were looked at: more than none where there are any.
+    /// Returns the number of hints examined, which is at least one if any were given.
     pub(super) fn hints(&self) -> usize {
         self.hints
     }
 
-    /// The bytes of keys and rows.
+    /// Returns the total size of the keys and rows, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// What each receiver gets, in messages that are to be merged one after the other. A row longer than
-    /// `row_bytes_max` goes in pieces.
+    /// Returns each receiver's messages, which must be applied in order. A row larger than
+    /// `row_bytes_max` is split into pieces.
     pub(super) fn sends(&self, row_bytes_max: usize) -> BTreeMap<Receiver, Vec<RowList>> {
         let mut lists: BTreeMap<Receiver, Vec<RowList>> = BTreeMap::new();
         for entry in &self.entries {
@@ -114,7 +116,7 @@ impl Batch {
                     if lists.last().is_none_or(|list| list.len() >= BATCH_BYTES_MAX) {
                         lists.push(RowList::default());
                     }
-                    let list = lists.last_mut().expect("one was just made sure of");
+                    let list = lists.last_mut().expect("a list was pushed above");
                     list.push(&entry.delivered.row, piece);
                 }
             }
@@ -122,12 +124,12 @@ impl Batch {
         lists
     }
 
-    /// Who is to have some of it.
+    /// Returns the receivers of all rows, with duplicates.
     pub(super) fn receivers(&self) -> impl Iterator<Item = &Receiver> {
         self.entries.iter().filter_map(|entry| entry.row.as_ref()).flat_map(|(_, to)| to)
     }
 
-    /// What may be forgotten when these have all that was sent to them.
+    /// Returns the entries that can be deleted once the receivers in `reached` have acknowledged.
     pub(super) fn delivered_to(&self, reached: &[Receiver]) -> Vec<Delivered> {
         let is_delivered = |entry: &&Entry| match &entry.row {
             None => true,
@@ -137,7 +139,7 @@ impl Batch {
     }
 }
 
-/// The bytes of the rows of these hints that `me` holds for others.
+/// Returns the size in bytes of the hinted rows that `me` holds as a stand-in.
 ///
 /// # Errors
 /// A row cannot be read.
@@ -159,7 +161,8 @@ pub(super) fn held_bytes(
     Ok(bytes)
 }
 
-/// Whether the row is of a table that begins in newer metadata: who owns it is not known yet.
+/// Returns whether the row's table epoch is newer than the metadata, so that its owners are
+/// unknown.
 fn is_unborn(snapshot: &Snapshot, row: &Bytes) -> bool {
     let table_epoch = RowKey::read(row.clone()).map(|key| key.table_epoch());
     table_epoch.is_ok_and(|table_epoch| {
@@ -167,7 +170,7 @@ fn is_unborn(snapshot: &Snapshot, row: &Bytes) -> bool {
     })
 }
 
-/// The present owners of a row; none where its table epoch has ended.
+/// Returns the current owners of a row, or `None` if its table epoch has ended.
 fn owners(snapshot: &Snapshot, row: &Bytes) -> Option<Vec<HostId>> {
     let key = RowKey::read(row.clone()).ok()?;
     let table_epoch = key.table_epoch();
@@ -182,8 +185,8 @@ fn owners(snapshot: &Snapshot, row: &Bytes) -> Option<Vec<HostId>> {
 }
 
 impl Sender<'_> {
-    /// Who is to have a row that `host` has missed: an owner tells the host alone, unless it owns nothing
-    /// of the row any more; a stand-in tells all owners.
+    /// Returns the receivers of a row that `host` missed. If the sender and `host` both own the
+    /// row, only `host` receives it. Otherwise all other owners do.
     fn receivers(self, snapshot: &Snapshot, owners: &[HostId], host: HostId) -> Vec<Receiver> {
         let others = owners.iter().copied().filter(|owner| *owner != self.me);
         let wanted: Vec<HostId> = if owners.contains(&self.me) && owners.contains(&host) {

@@ -1,4 +1,4 @@
-//! How hand-over gets on, for operators.
+//! Hinted handoff progress, for operators.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use ring::HostId;
 use tokio::time::Instant;
 
-/// How hand-over gets on, by the host that gets the rows.
+/// Hinted handoff progress by target host.
 #[derive(Debug, Default)]
 pub struct HandOffProgress(Mutex<State>);
 
@@ -18,32 +18,32 @@ struct State {
     delivered_bytes: u64,
 }
 
-/// How hand-over to one host gets on.
+/// The progress of hinted handoff to one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TargetProgress {
-    /// When the current or the last delivery began.
+    /// When the current or most recent delivery started.
     pub since: Instant,
-    /// How many hints were delivered since then.
+    /// Hints delivered since then.
     pub delivered: u64,
-    /// How many bytes of rows went with them.
+    /// Bytes of rows delivered since then.
     pub bytes: u64,
-    /// Whether the host did not take the last ones.
+    /// Whether the last batch failed.
     pub is_stuck: bool,
 }
 
 impl HandOffProgress {
-    /// By host.
+    /// Returns the progress for each target host.
     pub fn targets(&self) -> BTreeMap<HostId, TargetProgress> {
         self.state().targets.clone()
     }
 
-    /// How many hints were delivered since the node started, and the bytes of their rows.
+    /// Returns the number of hints and of row bytes delivered since the node started.
     pub fn delivered(&self) -> (u64, u64) {
         let state = self.state();
         (state.delivered, state.delivered_bytes)
     }
 
-    /// A delivery begins, or continues where the last one was stuck.
+    /// Records the start of a delivery. Resets the host's progress if its last batch failed.
     pub(super) fn begin(&self, host: HostId, now: Instant) {
         let fresh = TargetProgress { since: now, delivered: 0, bytes: 0, is_stuck: false };
         let mut state = self.state();
@@ -65,7 +65,7 @@ impl HandOffProgress {
         }
     }
 
-    /// Forgets the hosts that have everything.
+    /// Drops the hosts that have no pending hints.
     pub(super) fn retain(&self, targets: &[HostId]) {
         self.state().targets.retain(|host, _| targets.contains(host));
     }
@@ -76,7 +76,8 @@ impl HandOffProgress {
 }
 
 impl TargetProgress {
-    /// How long `pending` hints will take at the pace so far; none before there is one.
+    /// Estimates how long `pending` hints will take at the rate so far. Returns `None` until a hint
+    /// has been delivered.
     pub fn time_left(&self, pending: u64, now: Instant) -> Option<Duration> {
         let elapsed = now.saturating_duration_since(self.since);
         let delivered = u32::try_from(self.delivered).ok().filter(|count| *count > 0)?;

@@ -1,4 +1,4 @@
-//! What is delivered to whom, and what is forgotten.
+//! Tests of which nodes receive a hinted row and when its hint is deleted.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::peer::RowList;
 use crate::store::engine::{Batch as Changes, Durability, Engine};
 use crate::store::memory::MemoryDisk;
 
-/// A table with two replicas of each row, in a cluster of three.
+/// A three-node cluster with one table at replication factor 2.
 fn snapshot() -> Snapshot {
     let keyspace = keyspace("app", ring::Strategy::Simple { replication_factor: 2 });
     let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
@@ -30,14 +30,14 @@ fn owners(snapshot: &Snapshot, row: &RowKey) -> Vec<HostId> {
     snapshot.keyspaces["app"].placement.replicas(partition).to_vec()
 }
 
-/// Who owns no part of the row.
+/// Returns the node that is not a replica of the row.
 fn outsider(snapshot: &Snapshot, row: &RowKey) -> HostId {
     let owners = owners(snapshot, row);
     let mut members = snapshot.value.members.iter().map(|member| member.host);
     members.find(|host| !owners.contains(host)).unwrap()
 }
 
-/// A store with these rows, and the hints of `host` for them and for one that is gone.
+/// Creates a store with `rows`, a hint for `host` per row, and one hint whose row is missing.
 fn hinted(
     snapshot: &Snapshot,
     host: HostId,
@@ -62,18 +62,18 @@ fn sent_to(batch: &Batch) -> BTreeSet<HostId> {
     batch.sends(1 << 20).into_keys().map(|to| to.host).collect()
 }
 
-/// A node that is not about to leave.
+/// A sender that is not leaving.
 fn stays(me: HostId) -> Sender<'static> {
     Sender { me, heirs: None }
 }
 
-/// These have what they were to have, and keep no hints.
+/// Receivers that are not asked to store hints.
 fn plain(hosts: &[HostId]) -> Vec<Receiver> {
     hosts.iter().map(|host| Receiver { host: *host, missed: Vec::new() }).collect()
 }
 
 #[test]
-fn an_owner_tells_the_one_that_has_missed_the_row_and_keeps_its_own() {
+fn an_owner_sends_the_row_to_the_hint_target_and_keeps_its_copy() {
     let snapshot = snapshot();
     let row = row(&snapshot, 7);
     let [me, other] = owners(&snapshot, &row)[..] else { panic!("two replicas") };
@@ -87,7 +87,7 @@ fn an_owner_tells_the_one_that_has_missed_the_row_and_keeps_its_own() {
 }
 
 #[test]
-fn a_stand_in_tells_all_owners_and_forgets_the_row_only_when_all_have_it() {
+fn a_stand_in_sends_to_all_owners_and_deletes_the_row_only_when_all_have_it() {
     let snapshot = snapshot();
     let row = row(&snapshot, 7);
     let (me, both) = (outsider(&snapshot, &row), owners(&snapshot, &row));
@@ -103,7 +103,7 @@ fn a_stand_in_tells_all_owners_and_forgets_the_row_only_when_all_have_it() {
 }
 
 #[test]
-fn a_row_whose_host_owns_it_no_more_goes_to_the_present_owners() {
+fn a_row_hinted_for_a_former_owner_goes_to_the_current_owners() {
     let snapshot = snapshot();
     let row = row(&snapshot, 7);
     let gone = HostId(uuid::Uuid::from_u128(99));
@@ -114,7 +114,7 @@ fn a_row_whose_host_owns_it_no_more_goes_to_the_present_owners() {
 }
 
 #[test]
-fn who_leaves_gives_what_the_dead_have_missed_to_a_live_replica_that_keeps_the_hint() {
+fn a_leaving_node_passes_hints_for_down_nodes_to_a_live_replica() {
     let snapshot = snapshot();
     let row = row(&snapshot, 7);
     let [one, dead] = owners(&snapshot, &row)[..] else { panic!("two replicas") };
@@ -128,15 +128,19 @@ fn who_leaves_gives_what_the_dead_have_missed_to_a_live_replica_that_keeps_the_h
     let batch = read(&[me, one]);
     let heir = Receiver { host: one, missed: vec![dead] };
     assert!(batch.sends(1 << 20).into_keys().eq([heir.clone()]));
-    assert_eq!(batch.delivered_to(&plain(&[one])).len(), 1, "without the hint it is not done");
+    assert_eq!(
+        batch.delivered_to(&plain(&[one])).len(),
+        1,
+        "the receiver must also store the hint"
+    );
     assert!(batch.delivered_to(&[heir]).iter().any(|delivered| delivered.held.is_some()));
-    // Who is back gets it from here, and nobody else can take it where all are dead.
+    // No hint is passed on if the target is live again, or if all owners are down.
     assert!(read(&[me, one, dead]).receivers().all(|to| to.missed.is_empty()));
     assert!(read(&[me]).receivers().all(|to| to.missed.is_empty()));
 }
 
 #[test]
-fn hints_of_a_table_that_is_gone_are_forgotten_without_delivery() {
+fn hints_of_a_dropped_table_are_deleted_without_delivery() {
     let snapshot = snapshot();
     let row = row(&snapshot, 7);
     let [me, other] = owners(&snapshot, &row)[..] else { panic!("two replicas") };
@@ -150,7 +154,7 @@ fn hints_of_a_table_that_is_gone_are_forgotten_without_delivery() {
 }
 
 #[test]
-fn a_batch_ends_with_the_row_that_makes_it_long_and_a_very_long_row_goes_in_pieces() {
+fn a_batch_ends_at_its_byte_limit_and_oversized_rows_are_split() {
     let snapshot = snapshot();
     let rows: Vec<_> = (0..3).map(|token| row(&snapshot, token)).collect();
     let (me, both) = (outsider(&snapshot, &rows[0]), owners(&snapshot, &rows[0]));

@@ -1,4 +1,4 @@
-//! What becomes of a node that is silent, deaf, gone, or comes and goes.
+//! Tests of nodes that miss heartbeats, cannot receive, have stopped or are flapping.
 
 use uuid::Uuid;
 
@@ -10,7 +10,7 @@ fn host(number: u128) -> HostId {
     HostId(Uuid::from_u128(number))
 }
 
-/// Host 1 as others see it, and the time.
+/// Another node's view of host 1, and the current time.
 struct Scene {
     liveness: Liveness,
     now: Instant,
@@ -39,7 +39,7 @@ impl Scene {
         self.liveness.hear(&BTreeMap::new(), |_| true, self.now);
     }
 
-    /// Asks, and gets this answer.
+    /// Probes the node with the given result.
     fn asked(&mut self, outcome: Outcome) -> Option<Verdict> {
         self.asked_for(outcome, QUICK)
     }
@@ -54,7 +54,7 @@ impl Scene {
         self.liveness.alive().contains(&host(1))
     }
 
-    /// Dies, is heard again, and answers if it is asked.
+    /// Marks the node down, resumes its heartbeats and returns its hold-down time.
     fn flap(&mut self) -> Duration {
         self.miss();
         let Some(Verdict::Down { hold }) = self.asked(Outcome::Gone) else { panic!("it is gone") };
@@ -64,7 +64,7 @@ impl Scene {
 }
 
 #[test]
-fn a_node_is_alive_when_it_has_answered_and_not_when_it_is_heard_of() {
+fn a_node_is_marked_up_by_a_probe_and_not_by_heartbeats() {
     let mut scene = Scene::new();
     scene.hear();
     assert!(!scene.is_alive());
@@ -72,11 +72,11 @@ fn a_node_is_alive_when_it_has_answered_and_not_when_it_is_heard_of() {
     assert!(!scene.is_alive());
     assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
     assert!(scene.is_alive() && scene.liveness.is_heard(host(1)));
-    assert!(scene.liveness.ask(scene.now).is_empty(), "nothing is to be asked");
+    assert!(scene.liveness.ask(scene.now).is_empty(), "no probe is due");
 }
 
 #[test]
-fn a_node_whose_address_nobody_knows_is_taken_for_what_is_heard_of_it() {
+fn heartbeats_decide_the_liveness_of_a_node_without_a_known_address() {
     let mut scene = Scene::new();
     let heard = BTreeMap::from([(host(1), 1)]);
     scene.liveness.hear(&heard, |_| false, scene.now);
@@ -86,22 +86,22 @@ fn a_node_whose_address_nobody_knows_is_taken_for_what_is_heard_of_it() {
 }
 
 #[test]
-fn a_silent_node_that_answers_is_alive_and_is_asked_again() {
+fn a_suspect_node_that_responds_stays_live_and_is_probed_again() {
     let mut scene = Scene::up();
     scene.miss();
     for _ in 0..10 {
         assert!(scene.is_alive() && !scene.liveness.is_heard(host(1)));
         assert_eq!(scene.asked(Outcome::Answers), None);
-        assert_eq!(scene.asked(Outcome::Silent), None, "once is nothing");
+        assert_eq!(scene.asked(Outcome::Silent), None, "one failure is not enough");
     }
     scene.hear();
-    assert!(!scene.liveness.is_heard(host(1)), "it owes an answer");
+    assert!(!scene.liveness.is_heard(host(1)), "its last probe failed");
     assert_eq!(scene.asked(Outcome::Answers), None);
     assert!(scene.liveness.is_heard(host(1)));
 }
 
 #[test]
-fn a_node_that_answers_nobody_twice_is_dead() {
+fn two_failed_probes_mark_a_suspect_node_down() {
     let mut scene = Scene::up();
     scene.miss();
     assert_eq!(scene.asked(Outcome::Silent), None);
@@ -110,9 +110,9 @@ fn a_node_that_answers_nobody_twice_is_dead() {
     assert!(!scene.is_alive());
 }
 
-/// It speaks, and what it is told does not arrive.
+/// A one-way link failure: the node can send but not receive.
 #[test]
-fn a_node_that_is_heard_of_and_answers_nobody_for_long_is_dead_until_it_answers() {
+fn repeated_failed_probes_mark_a_node_down_despite_heartbeats() {
     let mut scene = Scene::up();
     scene.hear();
     assert!(scene.liveness.ask(scene.now).is_empty(), "it has just answered");
@@ -124,19 +124,19 @@ fn a_node_that_is_heard_of_and_answers_nobody_for_long_is_dead_until_it_answers(
     assert_eq!(scene.asked(Outcome::Silent), Some(Verdict::Down { hold: Duration::ZERO }));
     scene.hear();
     assert_eq!(scene.asked(Outcome::Silent), None);
-    assert!(!scene.is_alive(), "it is still heard of");
+    assert!(!scene.is_alive(), "heartbeats alone do not mark it up");
     assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
 }
 
 #[test]
-fn a_node_whose_host_says_that_it_is_gone_is_dead_at_once() {
+fn a_refused_connection_marks_a_suspect_node_down_immediately() {
     let mut scene = Scene::up();
     scene.miss();
     assert_eq!(scene.asked(Outcome::Gone), Some(Verdict::Down { hold: Duration::ZERO }));
 }
 
 #[test]
-fn a_question_during_which_this_node_was_stopped_says_nothing() {
+fn a_probe_during_which_this_node_was_paused_is_ignored() {
     let mut scene = Scene::up();
     scene.miss();
     for _ in 0..10 {
@@ -147,7 +147,7 @@ fn a_question_during_which_this_node_was_stopped_says_nothing() {
 }
 
 #[test]
-fn a_node_is_asked_once_at_a_time() {
+fn a_node_has_at_most_one_probe_in_flight() {
     let mut scene = Scene::up();
     scene.miss();
     assert_eq!(scene.liveness.ask(scene.now), [host(1)]);
@@ -155,7 +155,7 @@ fn a_node_is_asked_once_at_a_time() {
 }
 
 #[test]
-fn a_node_that_comes_and_goes_waits_longer_each_time() {
+fn a_flapping_node_is_held_down_longer_each_time() {
     let mut scene = Scene::up();
     for _ in 0..DEATHS_FREE {
         assert_eq!(scene.flap(), Duration::ZERO);
@@ -163,7 +163,7 @@ fn a_node_that_comes_and_goes_waits_longer_each_time() {
     }
     for seconds in [1, 2, 4, 8] {
         assert_eq!(scene.flap(), Duration::from_secs(seconds));
-        assert!(scene.liveness.ask(scene.now).is_empty(), "it is not even asked");
+        assert!(scene.liveness.ask(scene.now).is_empty(), "it is not probed during the hold-down");
         scene.now += Duration::from_secs(seconds);
         scene.hear();
         assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
@@ -171,7 +171,7 @@ fn a_node_that_comes_and_goes_waits_longer_each_time() {
 }
 
 #[test]
-fn no_node_waits_for_ever_and_what_was_long_ago_is_forgotten() {
+fn the_hold_down_is_capped_and_old_down_events_expire() {
     let mut scene = Scene::up();
     for _ in 0..100 {
         let hold = scene.flap();
@@ -185,7 +185,7 @@ fn no_node_waits_for_ever_and_what_was_long_ago_is_forgotten() {
 }
 
 #[test]
-fn a_node_that_begins_anew_begins_with_a_clean_slate() {
+fn a_restart_clears_the_flapping_history() {
     let mut scene = Scene::up();
     for _ in 0..20 {
         scene.miss();

@@ -1,4 +1,4 @@
-//! How far a node has come in becoming a member, and what it waits for.
+//! The phases that a node passes through to become a member.
 
 use std::sync::Arc;
 
@@ -6,30 +6,30 @@ use schema::Snapshot;
 
 use crate::cluster::Cluster;
 
-/// How far a node has come.
+/// A node's progress towards membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Phase {
-    /// These seeds have not answered.
+    /// Waiting for seeds to respond.
     Seeds {
-        /// Their addresses as configured.
+        /// The configured addresses of the seeds that have not responded.
         silent: Vec<String>,
     },
-    /// All seeds have answered, and the first value is being agreed on.
+    /// All seeds have responded and are agreeing on the first value of the register.
     Forming {
-        /// Why it was not, as far as this node knows.
+        /// Why the last attempt failed, if known.
         obstacle: Option<String>,
     },
-    /// The metadata do not name this node as it is yet.
+    /// This node's entry in the metadata is missing or out of date.
     Registering {
-        /// Why not, as far as this node knows.
+        /// Why the node cannot register, if known.
         obstacle: Option<String>,
     },
-    /// No peer has said yet which epochs of this store it saw.
+    /// Waiting for a peer to confirm that this store was not rolled back.
     Confirming,
-    /// Registered; other members are still to come, have not been heard of since, or told of newer
-    /// metadata.
+    /// Registered, but waiting for members that have not joined yet, are not known to be live, or
+    /// report newer metadata.
     Listening {
-        /// How many of them.
+        /// The number of such members.
         silent: usize,
     },
     /// Registered and confirmed.
@@ -37,16 +37,16 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The metadata that a node which has come so far serves clients by; none while it serves nobody.
+    /// Returns the metadata to serve clients with, or `None` if the node does not serve them yet.
     ///
-    /// A member of a formed cluster that was restarted serves before its peers confirm it: reads
-    /// need no confirmation, and a write that does is refused by itself.
+    /// A restarted member of a formed cluster serves clients before its peers confirm it. Reads
+    /// need no confirmation, and writes that need it are rejected individually.
     pub fn serving(&self, cluster: &Cluster) -> Option<Arc<Snapshot>> {
         let is_in = matches!(self, Self::Member | Self::Confirming | Self::Listening { .. });
         cluster.snapshot().filter(|snapshot| is_in && snapshot.value.is_formed())
     }
 
-    /// What the node waits for, for logs and operators; none for a member.
+    /// Describes what the node is waiting for, for logs and operators. Returns `None` for a member.
     pub fn waits_for(&self) -> Option<String> {
         let because = |what: &str, obstacle: &Option<String>| match obstacle {
             Some(obstacle) => format!("{what}: {obstacle}"),
@@ -73,7 +73,7 @@ impl Phase {
         }
     }
 
-    /// What an operator has to see to before the node comes any further.
+    /// Returns the problem that an operator must fix before the node can proceed.
     pub(super) fn obstacle(&self) -> Option<&str> {
         match self {
             Self::Forming { obstacle } | Self::Registering { obstacle } => obstacle.as_deref(),

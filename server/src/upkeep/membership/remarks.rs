@@ -1,6 +1,6 @@
-//! What an operator should look after among the members, a sentence each, with the command that does it.
+//! Membership warnings for operators. Each is one sentence and names the command that fixes it.
 //!
-//! Callers: the log of `membership`, `/ready` and the status of `admin`. Pure.
+//! This module is pure. The warnings appear in the log, in `/ready` and in the admin status.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,24 +9,24 @@ use schema::{ClusterMetadata, Member};
 
 use crate::cluster::{Cluster, Seed};
 
-/// The cluster as one node knows it.
+/// One node's view of the cluster, from which the warnings are derived.
 #[derive(Debug)]
 pub struct Remarks<'a> {
     value: &'a ClusterMetadata,
     me: HostId,
     alive: BTreeSet<HostId>,
-    /// Those of its configuration, by name.
+    /// The seeds in this node's configuration, by name.
     seeds: BTreeMap<String, Seed>,
 }
 
 impl<'a> Remarks<'a> {
-    /// Of the node that knows `cluster`, under these metadata.
+    /// Captures the state of `cluster` together with the metadata `value`.
     pub fn of(cluster: &Cluster, value: &'a ClusterMetadata) -> Self {
         let alive = BTreeSet::clone(&cluster.alive());
         Self { value, me: cluster.me(), alive, seeds: cluster.seeds() }
     }
 
-    /// Members that lack their share or their vote.
+    /// Returns warnings about members that lack ring partitions or a vote in the register.
     pub fn on_members(&self) -> Vec<String> {
         let successors = self.successors().flat_map(|(old, new)| {
             let place = format!(
@@ -42,7 +42,7 @@ impl<'a> Remarks<'a> {
         self.own_share().into_iter().chain(successors.flatten()).chain(votes).collect()
     }
 
-    /// Seeds and keyspaces that no longer fit the members.
+    /// Returns warnings about seeds and keyspaces that no longer match the membership.
     pub fn on_settings(&self) -> Vec<String> {
         self.former_seeds().into_iter().chain(self.simple_keyspaces()).collect()
     }
@@ -53,7 +53,7 @@ impl<'a> Remarks<'a> {
         waits.then(|| "this node coordinates requests and owns no partitions yet".to_owned())
     }
 
-    /// Members that are down and not removed, each with a live one at its address.
+    /// Pairs each member that is down but not removed with a live member at the same address.
     fn successors(&self) -> impl Iterator<Item = (&Member, &Member)> {
         let members = || self.value.members.iter();
         let is_down = |it: &&Member| !self.alive.contains(&it.host) && !self.value.is_lost(it.host);
@@ -68,13 +68,14 @@ impl<'a> Remarks<'a> {
         self.value.acceptors.now().contains(member.store)
     }
 
-    /// The stores that vote and that no member has: it has another one by now, or has not registered yet.
+    /// Returns the acceptors that are no member's store. Their node has a new store id or has not
+    /// registered yet.
     fn unheld_votes(&self) -> impl Iterator<Item = StoreId> {
         let is_held = |store: &StoreId| self.value.members.iter().any(|it| it.store == *store);
         self.value.acceptors.now().as_slice().iter().copied().filter(move |it| !is_held(it))
     }
 
-    /// Who could take a vote, configured seeds first.
+    /// Returns the members that could become acceptors, configured seeds first.
     fn without_vote(&self) -> impl Iterator<Item = &Member> {
         let can = |it: &&Member| {
             self.alive.contains(&it.host) && self.value.stays(it.host) && !self.votes(it)
@@ -88,11 +89,11 @@ impl<'a> Remarks<'a> {
         let is_member = |seed: &Seed| self.value.members.iter().any(|member| is_at(seed, member));
         let former = self.seeds.iter().filter(|(_, seed)| !is_member(seed));
         let former: Vec<_> = former.map(|(name, _)| name.as_str()).collect();
-        // While the cluster is being formed its seeds have not all registered.
+        // While the cluster is forming, some seeds have not registered yet.
         (!former.is_empty() && self.unheld_votes().next().is_none()).then(|| {
             format!(
-                "cluster.seeds names nodes that are no members ({}): new nodes find the cluster by \
-                 that list, so name members in it",
+                "cluster.seeds names nodes that are not members ({}): new nodes use that list to \
+                 find the cluster, so replace them with members",
                 former.join(", ")
             )
         })
@@ -105,8 +106,9 @@ impl<'a> Remarks<'a> {
         let simple = keyspaces.find(|it| matches!(it.strategy, Strategy::Simple { .. }))?;
         (datacenters.len() > 1).then(|| {
             format!(
-                "keyspace {} is replicated by SimpleStrategy, which knows no data centers: its copies \
-                 lie in all {}, and LOCAL levels may fail; ALTER it to NetworkTopologyStrategy",
+                "keyspace {} is replicated by SimpleStrategy, which ignores data centers: its \
+                 replicas span all {}, and LOCAL consistency levels may fail; ALTER it to \
+                 NetworkTopologyStrategy",
                 simple.name,
                 datacenters.len()
             )
@@ -114,7 +116,8 @@ impl<'a> Remarks<'a> {
     }
 }
 
-/// Whether a seed is this member: a proxy may stand at the address that the configuration names.
+/// Returns whether a seed is this member. The host id is checked too, because the configured
+/// address may be a proxy.
 fn is_at(seed: &Seed, member: &Member) -> bool {
     seed.host == Some(member.host) || seed.address == member.internode
 }
@@ -134,13 +137,13 @@ mod tests {
 
     use super::*;
 
-    /// Four members, of which three vote, after these changes.
+    /// Returns metadata with four members, three of them acceptors, after `changes`.
     fn cluster(changes: &[MetadataChange]) -> ClusterMetadata {
         let joins = [2, 3, 4].map(|number| MetadataChange::Join(member(number)));
         after(after(founded(1), &joins), changes)
     }
 
-    /// What the second member says, where these are alive and the first one is the configured seed.
+    /// Returns the warnings of member 2, given the live members and with member 1 as the only seed.
     fn remarks(value: &ClusterMetadata, alive: &[u128]) -> Vec<String> {
         let seed = Seed { address: member(1).internode, host: None };
         let (alive, seeds) = (alive.iter().copied().map(host), [("one:7000".to_owned(), seed)]);
@@ -149,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_said_of_members_that_are_merely_up_or_down() {
+    fn members_that_are_merely_up_or_down_cause_no_warning() {
         assert_eq!(remarks(&cluster(&[]), &[1, 2, 3, 4]), [""; 0]);
         assert_eq!(remarks(&cluster(&[]), &[2]), [""; 0]);
     }
 
     #[test]
-    fn a_vote_that_went_with_a_store_is_named_with_who_can_take_it() {
+    fn a_lost_acceptor_is_reported_with_a_replacement() {
         let renewed = Member { store: StoreId(7), ..member(1) };
         let value = cluster(&[MetadataChange::Join(renewed.clone())]);
         assert_eq!(remarks(&value, &[1, 2, 3, 4]), [lost_vote(member(1).store, &renewed)]);
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_node_at_the_address_of_a_dead_one_is_told_how_to_take_its_place() {
+    fn a_new_node_at_a_down_members_address_is_reported_as_its_replacement() {
         for (old, has_vote) in [(member(1), true), (member(4), false)] {
             let new = Member { internode: old.internode, ..member(5) };
             let said = remarks(&cluster(&[MetadataChange::Join(new.clone())]), &[2, 5]);
@@ -173,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_seed_that_has_gone_is_named_and_a_new_node_in_its_place_needs_no_vote() {
+    fn a_removed_seed_is_reported_until_a_new_node_takes_its_address() {
         let gone = [
             MetadataChange::ReplaceAcceptor { old: member(1).store, new: member(4).store },
             MetadataChange::SetLeaving {
@@ -183,13 +186,13 @@ mod tests {
         ];
         let value = cluster(&gone);
         let said = remarks(&value, &[2, 3]);
-        assert!(said.len() == 1 && said[0].contains("no members (one:7000)"), "{said:?}");
+        assert!(said.len() == 1 && said[0].contains("not members (one:7000)"), "{said:?}");
         let new = Member { internode: member(1).internode, ..member(5) };
         assert_eq!(remarks(&after(value, &[MetadataChange::Join(new)]), &[2, 3, 5]), [""; 0]);
     }
 
     #[test]
-    fn a_keyspace_that_knows_no_data_centers_is_named_when_there_is_a_second_one() {
+    fn a_simple_strategy_keyspace_is_reported_once_there_are_two_data_centers() {
         let keyspace = keyspace("app", Strategy::Simple { replication_factor: 2 });
         let value = cluster(&[MetadataChange::CreateKeyspace { keyspace, if_not_exists: false }]);
         assert_eq!(remarks(&value, &[1, 2, 3]), [""; 0]);

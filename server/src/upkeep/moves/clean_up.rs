@@ -1,7 +1,8 @@
-//! What this node holds no more goes to the replicas that lack it, and then from its disk.
+//! Cleanup: sends rows that this node no longer owns to the replicas that lack them, then deletes
+//! them.
 //!
-//! Law: rows go when all living owners have them, and only if the partition is still none of this node's. How they
-//! go is up to `replica/given`.
+//! Invariant: rows are deleted only after all live owners have them, and only if this node still
+//! does not own the ring partition. `replica::cleanup` implements the deletion.
 
 use std::time::Duration;
 
@@ -15,17 +16,19 @@ use tokio::time::sleep;
 
 use super::Moves;
 
-/// How many partitions a node gives away at the same time when no client needs its rows any more; else one.
+/// The number of ring partitions cleaned up concurrently once no client needs this node's rows.
+/// Until then they are cleaned up one at a time.
 const GIVEN_TOGETHER: usize = 8;
 
-/// A node that serves clients rests so many times as long as it took to give a partition at once: its owners read
-/// all that was written since they last compared, and all who give ask them at the same time.
+/// After a range deletion, a node that serves clients sleeps for this multiple of the time spent.
+/// The owners must rescan everything written since their last comparison, and all nodes that are
+/// cleaning up query them at the same time.
 const RESTS: u32 = 7;
 
-/// And no longer than this.
+/// The upper limit of that sleep.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// A partition of a table that other nodes hold.
+/// A table's ring partition that only other nodes own.
 #[derive(Clone, Copy)]
 struct Foreign<'a> {
     table: &'a Table,
@@ -34,7 +37,8 @@ struct Foreign<'a> {
 }
 
 impl Moves {
-    /// Gives away what this node has and neither holds nor is to hold; whether nothing of it is left.
+    /// Cleans up the ring partitions that this node neither owns nor is about to own. Returns
+    /// whether all of them were cleaned up.
     pub(super) async fn clean_up(&self, snapshot: &Snapshot) -> bool {
         let alive = self.cluster.alive();
         let foreign = self.view(snapshot, &alive).foreign();
@@ -51,7 +55,7 @@ impl Moves {
         !snapshot.value.is_free(self.cluster.me())
     }
 
-    /// The same for one partition of a keyspace.
+    /// Like [`Self::clean_up`], but for one ring partition of one keyspace.
     async fn give_partition(
         &self,
         snapshot: &Snapshot,
@@ -62,7 +66,7 @@ impl Moves {
         let mut is_clean = true;
         for table in snapshot.keyspaces[keyspace].tables.values() {
             if let Err(why) = self.give(snapshot, Foreign { table, partition, owners }).await {
-                tracing::debug!(%why, "rows that other nodes hold now stay here for now");
+                tracing::debug!(%why, "could not clean up unowned rows, will retry");
                 is_clean = false;
             }
             tokio::task::yield_now().await;
@@ -70,7 +74,8 @@ impl Moves {
         is_clean
     }
 
-    /// Gives the rows to those who hold them now, and takes them away here: at once, or else some at a time.
+    /// Sends the rows to their current owners and deletes them locally, with one range deletion if
+    /// possible and otherwise in batches.
     async fn give(&self, snapshot: &Snapshot, foreign: Foreign<'_>) -> Result<()> {
         let Foreign { table, partition, owners } = foreign;
         let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
@@ -87,7 +92,7 @@ impl Moves {
             let are_gone = self.replica.drop_at_once(removal, count).await?;
             drop(removing);
             if are_gone {
-                tracing::debug!(count, "removed rows that other nodes hold now");
+                tracing::debug!(count, "cleanup removed unowned rows");
                 if self.serves_clients(snapshot) {
                     let took = self.clock.now().saturating_duration_since(begun);
                     sleep((took * RESTS).min(REST_MAX)).await;
@@ -102,7 +107,7 @@ impl Moves {
         Ok(())
     }
 
-    /// The same for the next rows of a range; answers what is left of it.
+    /// Sends and deletes the next batch of rows in `range`. Returns the rest of the range.
     async fn give_some(
         &self,
         snapshot: &Snapshot,
@@ -113,27 +118,28 @@ impl Moves {
         if !rows.is_empty() {
             let _removing = self.hand_over(foreign).await?;
             let count = self.replica.drop_given(&rows, self.serves_clients(snapshot)).await?;
-            tracing::debug!(count, "removed rows that other nodes hold now");
+            tracing::debug!(count, "cleanup removed unowned rows");
         }
         Ok(behind)
     }
 
-    /// Sees to it that the living owners have all rows. They may be removed here while the guard is held.
+    /// Ensures that the live owners have all rows. The caller may delete the rows while it holds
+    /// the returned guard.
     async fn hand_over(&self, foreign: Foreign<'_>) -> Result<MutexGuard<'_, ()>> {
         let Foreign { table, partition, owners } = foreign;
         let alive = self.cluster.alive();
         let living: Vec<HostId> = owners.iter().copied().filter(|it| alive.contains(it)).collect();
-        ensure!(!living.is_empty(), "nobody is there to take them");
+        ensure!(!living.is_empty(), "no owner of the rows is live");
         let given = living.iter().map(async |peer| {
             let is_given = self.anti_entropy.give(table, *peer, &[partition.number()]).await;
-            is_given.then_some(()).with_context(|| format!("{peer} does not take them"))
+            is_given.then_some(()).with_context(|| format!("could not send the rows to {peer}"))
         });
         try_join_all(given).await?;
         let removing = self.removing.lock().await;
-        // They may have become this node's own meanwhile: then it needs them.
-        let now = self.snapshot().context("this node is no member now")?;
+        // The ring partition may have been assigned back to this node meanwhile.
+        let now = self.snapshot().context("this node is no longer a member")?;
         let is_foreign = self.view(&now, &alive).is_foreign(&table.keyspace, partition);
-        ensure!(is_foreign, "the partition comes back to this node");
+        ensure!(is_foreign, "the partition is moving back to this node");
         Ok(removing)
     }
 }

@@ -1,4 +1,4 @@
-//! What one node has to do for partitions that move. Pure.
+//! Pure functions that compute one node's duties for moving ring partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,14 +6,14 @@ use crate::faults::{Fault, Faults};
 use ring::{HostId, PartitionId, Placement, StoreId};
 use schema::{Member, PartitionState, Snapshot};
 
-/// Of whom something of a keyspace is copied.
+/// A keyspace and the peer to copy it from.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Source {
     pub(super) keyspace: String,
     pub(super) peer: HostId,
 }
 
-/// Which partitions are copied from whom.
+/// The ring partitions to copy from each source.
 #[derive(Debug, Default)]
 pub(super) struct Sources(BTreeMap<Source, Vec<u16>>);
 
@@ -29,22 +29,23 @@ impl Sources {
     }
 }
 
-/// What one node knows when it looks for its duties.
+/// The state from which a node computes its duties.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct View<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) alive: &'a BTreeSet<HostId>,
     pub(super) me: HostId,
-    /// The store of this node.
+    /// This node's store id.
     pub(super) store: StoreId,
-    /// Who has said last time that it may lack rows: it is asked only where others are too few.
+    /// Peers that last reported possibly missing rows. They are used only if others are too few.
     pub(super) lacking: &'a BTreeSet<HostId>,
     pub(super) faults: Faults,
 }
 
 impl<'a> View<'a> {
-    /// The partitions of which this node has to say that it lacks nothing, each since its lists changed: it is new
-    /// to them, or they have fewer replicas in the end.
+    /// Returns the joint ring partitions that this node must report complete, each with the
+    /// metadata epoch at which its replica sets changed. This node is either a new replica, or a
+    /// remaining one in a replica set that shrinks.
     pub(super) fn to_complete(self) -> Vec<(PartitionId, u64)> {
         let has_part = |partition, placement: &Placement| {
             is_newcomer(placement, partition, self.me)
@@ -59,8 +60,10 @@ impl<'a> View<'a> {
         open.map(|(partition, place)| (partition, place.since)).collect()
     }
 
-    /// Of whom this node has to hear to lack nothing of a partition: of every leaver that is not lost, and of
-    /// half of the old list in each data center, itself counted where `counts_me`. None where too few are alive.
+    /// Returns the sources that this node must pull from to complete a ring partition. These are
+    /// all leaving replicas that are not lost, and half of the old replica set in each data center,
+    /// rounded up. This node counts towards that half if `counts_me` is set. Returns `None` if too
+    /// few are live.
     pub(super) fn sources(self, partition: PartitionId, counts_me: bool) -> Option<Vec<Source>> {
         let mut all = Vec::new();
         for (name, placement) in self.placements() {
@@ -69,7 +72,7 @@ impl<'a> View<'a> {
                 continue;
             }
             let old = placement.counted(partition).next()?;
-            // Who was lost with all that he had is no part of the old list.
+            // A node whose data was given up does not count as part of the old replica set.
             let old: Vec<_> = old
                 .located(partition)
                 .filter(|(host, _)| !self.snapshot.value.is_given_up(*host))
@@ -106,8 +109,9 @@ impl<'a> View<'a> {
         Some(all)
     }
 
-    /// The partitions that this node is to hold and has not said to have copied; those with lost replicas first.
-    /// Where nobody is new to one, the first of those who stay says so.
+    /// Returns the ring partitions that this node must pre-copy and has not reported ready,
+    /// starting with those that have lost replicas. If a partition has no new replica, the first
+    /// remaining replica reports it.
     pub(super) fn to_copy(self) -> Vec<PartitionId> {
         let goal = self.snapshot.value.goal();
         let has_part = |partition: PartitionId| {
@@ -132,8 +136,9 @@ impl<'a> View<'a> {
         open
     }
 
-    /// Of whom a partition is copied ahead: one live replica of each keyspace that this node is new to. None while
-    /// somebody is dead who has a part in the move, for then both lists could not count for long.
+    /// Returns the pre-copy sources of a ring partition: one live replica per keyspace in which
+    /// this node is a new replica. Returns `None` while a participant is down, because the joint
+    /// phase would soon be withdrawn.
     pub(super) fn copy_sources(self, partition: PartitionId) -> Option<Vec<Source>> {
         let mut sources = Vec::new();
         for (name, placement) in self.placements() {
@@ -141,12 +146,12 @@ impl<'a> View<'a> {
                 return None;
             }
             let old = placement.old(partition);
-            // Of what was given up nobody has a copy.
+            // If all old replicas were given up, there is nothing to copy.
             let has_copies = !old.iter().all(|host| self.snapshot.value.is_given_up(*host));
             if is_newcomer(placement, partition, self.me) && has_copies {
                 let living = old.iter().filter(|host| self.alive.contains(host));
                 let living: Vec<&HostId> = living.collect();
-                // Neighbours ask different ones.
+                // Spread neighboring ring partitions over different sources.
                 let peer = **living.get(partition.index() % living.len().max(1))?;
                 sources.push(Source { keyspace: name.clone(), peer });
             }
@@ -154,8 +159,8 @@ impl<'a> View<'a> {
         Some(sources)
     }
 
-    /// Partitions of which two lists count and that cannot go on, for somebody is dead who has a part in it; of
-    /// these the ones that this node has to take back, being the first living member of the old list.
+    /// Returns the joint ring partitions that are stuck because a participant is down, and that
+    /// this node must withdraw as the first live member of the old replica set.
     pub(super) fn to_withdraw(self, is_dead: impl Fn(HostId) -> bool) -> Vec<(u16, u64)> {
         let stuck = self.partitions().filter(|(partition, place)| {
             let mut old = self.placements().flat_map(|(_, placement)| placement.old(*partition));
@@ -168,7 +173,8 @@ impl<'a> View<'a> {
         stuck.map(|(partition, place)| (partition.number(), place.since)).collect()
     }
 
-    /// The partitions of each keyspace that this node neither holds nor is to hold, with those who hold them.
+    /// Returns each keyspace's ring partitions that this node neither owns nor is about to own,
+    /// with their owners.
     pub(super) fn foreign(self) -> impl Iterator<Item = (&'a String, PartitionId, &'a [HostId])> {
         self.placements().flat_map(move |(name, placement)| {
             let partitions = self.snapshot.ring.partitions().iter();
@@ -177,7 +183,7 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Whether a partition of a keyspace is one of them.
+    /// Returns whether [`Self::foreign`] includes this ring partition of `keyspace`.
     pub(super) fn is_foreign(self, keyspace: &str, partition: PartitionId) -> bool {
         let entry = self.snapshot.keyspaces.get(keyspace);
         entry.is_some_and(|entry| self.is_foreign_in(&entry.placement, partition))
@@ -191,18 +197,18 @@ impl<'a> View<'a> {
             || (!placement.is_moving(partition) && !placement.goal(partition).contains(&self.me))
     }
 
-    /// Whether this node has to get a partition of some keyspace.
+    /// Returns whether this node is a new replica of the ring partition in any keyspace.
     pub(super) fn is_new_to(self, partition: PartitionId) -> bool {
         self.placements().any(|(_, placement)| is_newcomer(placement, partition, self.me))
     }
 
-    /// Whether another node has said that it has everything of a partition.
+    /// Returns whether any node has already reported on the ring partition's current step.
     pub(super) fn has_been_told(self, partition: PartitionId) -> bool {
         !self.snapshot.value.places[partition.index()].told.is_empty()
     }
 
-    /// The store of a member that is to go and votes, and that of one that is to vote in its place, if it is for
-    /// this node to say so: the first living voter.
+    /// Returns the store of a leaving acceptor and the store to replace it with. Returns `None`
+    /// unless this node is the first live acceptor, which proposes the replacement.
     pub(super) fn seats(self) -> Option<(StoreId, StoreId)> {
         let value = &self.snapshot.value;
         let votes = |member: &&Member| value.acceptors.now().contains(member.store);
@@ -215,7 +221,8 @@ impl<'a> View<'a> {
         (first.host == self.me).then_some((going.store, new.store))
     }
 
-    /// The partitions of each keyspace that this node holds, with the others who do and are not lost.
+    /// Returns each keyspace's ring partitions that this node owns, with the other owners that are
+    /// not lost.
     pub(super) fn held(
         self,
     ) -> impl Iterator<Item = (&'a str, PartitionId, impl Iterator<Item = HostId> + 'a)> {
@@ -231,7 +238,8 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Whether all that this node still holds, or its vote, could go to others if somebody were not dead.
+    /// Returns whether only down nodes keep this node from passing on its remaining ring partitions
+    /// or its vote.
     pub(super) fn waits_for_dead(self, is_dead: impl Fn(HostId) -> bool) -> bool {
         let value = &self.snapshot.value;
         let is_stuck = |partition: PartitionId, place: &PartitionState| {
@@ -255,8 +263,8 @@ impl<'a> View<'a> {
             && (keeps_vote || all.any(|(partition, place)| is_stuck(partition, place)))
     }
 
-    /// Whether without this node those who live are still a majority of each partition that it holds, in each data
-    /// center, and of those who vote.
+    /// Returns whether the live nodes form a majority without this node, both among the acceptors
+    /// and in each data center for every ring partition that it owns.
     pub(super) fn is_spare(self) -> bool {
         let value = &self.snapshot.value;
         let lives =
@@ -289,8 +297,8 @@ impl<'a> View<'a> {
         self.snapshot.keyspaces.iter().map(|(name, entry)| (name, entry.placement.as_ref()))
     }
 
-    /// Whether all are alive who have a part in moving a partition: who comes, who goes and was not lost, and where
-    /// copies become fewer a majority of those who stay.
+    /// Returns whether all participants in a move are live: the new replicas, the leaving replicas
+    /// that are not lost and, if the replica set shrinks, a majority of the remaining replicas.
     fn can_move(
         self,
         placement: &Placement,

@@ -1,16 +1,19 @@
-//! The end of a node that is to leave: it goes when others have all that it has.
+//! The last step of a decommission: the node leaves once the other nodes have all its data.
 //!
 //! ```text
-//! owns nothing, keeps nothing                                              ──> no member any more
-//! holds partitions only because who is to have them is dead
-//!   ──> gives those who hold them with it all that they lack               ──> gone, as lost nodes are
+//! owns no ring partitions and keeps no hints                      ──> removed from the members
+//! still owns ring partitions only because their new owners are down
+//!   ──> sends the other replicas all rows that they lack          ──> leaves as a lost node
 //! ```
 //!
-//! Law: a node takes no rows from before it looks whether others have all until it ends, or stays after all; so
-//! nothing that it has acknowledged goes with it. Where somebody is dead from the beginning no other node hands
-//! anything over before this one is gone, for the dead could not. A node goes ahead of a dead one only where the
-//! others are a majority without it, so that a quorum of them has what any quorum had. Its clients have their answers
-//! before it asks to go: from then on the others refuse what it coordinates.
+//! Invariant: the node rejects writes from before its final check until it exits or resumes
+//! service. It therefore never leaves with the only copy of an acknowledged write.
+//!
+//! If a member is already down when the decommission starts, no other node rebalances until this
+//! one has left, because the down member could not take part. A node leaves ahead of a down
+//! replacement only if the others are a majority without it, so that a quorum of them has every
+//! write that any quorum had. The node finishes its clients' requests before it proposes to leave,
+//! because from then on the other nodes reject the requests that it coordinates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -24,22 +27,22 @@ use tokio::time::sleep;
 use super::{DEAD_MAX, Moves};
 use crate::store::engine::Family;
 
-/// How long a node takes no rows before it does again, while hand-over delivers its last hints.
+/// How long a node rejects writes while it waits for its last hints to be delivered.
 const CLOSED_MAX: Duration = Duration::from_secs(4);
 
-/// How often it is looked whether they are delivered.
+/// The interval between checks of whether the hints are delivered.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The connections of a node's clients.
+/// A node's client connections.
 pub trait Clients: Send + Sync {
-    /// Answers what they have asked, closes them, and takes no new ones.
+    /// Finishes pending requests, closes all connections and stops accepting new ones.
     fn dismiss(&self) -> BoxFuture<'_, ()>;
 
-    /// Takes new ones again.
+    /// Accepts new connections again.
     fn admit(&self);
 }
 
-/// The change by which a member is to hand over and go, as long as `alive` answer.
+/// Returns the metadata change that starts the decommission of `host`, given the live nodes.
 pub fn to_leave(snapshot: &Snapshot, alive: &BTreeSet<HostId>, host: HostId) -> MetadataChange {
     let value = &snapshot.value;
     let mut members = value.members.iter().map(|member| member.host);
@@ -51,7 +54,7 @@ pub fn to_leave(snapshot: &Snapshot, alive: &BTreeSet<HostId>, host: HostId) -> 
 }
 
 impl Moves {
-    /// Says that nothing is left here which others lack, if that is so.
+    /// Proposes that this node has left, if the other nodes have all its data.
     pub(super) async fn leave(&self, snapshot: &Snapshot) {
         let (me, now) = (self.cluster.me(), self.clock.now());
         if snapshot.value.leaving.get(&me) != Some(&Leaving::Decommissioning) {
@@ -65,13 +68,13 @@ impl Moves {
         if !is_held_up || !(is_free || view.is_spare()) {
             return;
         }
-        // While others still write here: so there is little left to give when they may not.
+        // Stream while writes are still accepted, so that little remains once they are rejected.
         if !self.give_held(snapshot).await {
             return;
         }
         if self.has_given_all(snapshot).await {
             self.clients.dismiss().await;
-            // It may be agreed on later than this node waits.
+            // Set this first, because the change may be chosen after the proposal times out.
             self.gone.has_told.store(true, Ordering::Relaxed);
             if self.propose(MetadataChange::Left { host: me }).await && self.is_out().await {
                 return;
@@ -79,11 +82,12 @@ impl Moves {
             self.clients.admit();
         }
         if let Err(error) = self.replica.set_accepting_writes(true).await {
-            tracing::warn!(%error, "this node is to leave, cannot yet, and takes no rows");
+            tracing::warn!(%error, "could not resume accepting writes after failing to leave");
         }
     }
 
-    /// Whether this node hears that it has left: somebody may have told it to stay.
+    /// Waits for the metadata to show that this node has left. Returns `false` on a timeout or if
+    /// the decommission was cancelled.
     async fn is_out(&self) -> bool {
         let (me, until) = (self.cluster.me(), self.clock.now() + CLOSED_MAX);
         while self.clock.now() < until {
@@ -97,7 +101,7 @@ impl Moves {
         false
     }
 
-    /// Takes no more rows, and sees to it that others have all that there are.
+    /// Stops accepting writes and hands off all remaining data. Returns whether that succeeded.
     pub(super) async fn has_given_all(&self, snapshot: &Snapshot) -> bool {
         if self.replica.set_accepting_writes(false).await.is_err() {
             return false;
@@ -105,7 +109,7 @@ impl Moves {
         let until = self.clock.now() + CLOSED_MAX;
         while !self.keeps_nothing() {
             if self.clock.now() >= until {
-                tracing::debug!("this node cannot leave yet: it keeps rows for others");
+                tracing::debug!("this node cannot leave yet: it has pending hints or batches");
                 return false;
             }
             sleep(LOOK_EVERY).await;
@@ -113,13 +117,13 @@ impl Moves {
         self.give_held(snapshot).await
     }
 
-    /// Whether there are no hints and no batches here.
+    /// Returns whether this node has no hints and an empty batch log.
     fn keeps_nothing(&self) -> bool {
         let hints = self.replica.engine().rows(Family::Hints, &KeyRange::all(), Order::Forward, 1);
         hints.is_ok_and(|hints| hints.is_empty()) && self.replica.batch_log().is_empty()
     }
 
-    /// Gives those who hold partitions with this node, and are alive, what they lack of them.
+    /// Sends the other live replicas of this node's ring partitions the rows that they lack.
     async fn give_held(&self, snapshot: &Snapshot) -> bool {
         let alive = self.cluster.alive();
         let mut given: BTreeMap<(&str, HostId), Vec<u16>> = BTreeMap::new();
@@ -131,7 +135,7 @@ impl Moves {
         for ((keyspace, peer), partitions) in given {
             for table in snapshot.keyspaces[keyspace].tables.values() {
                 if !self.anti_entropy.give(table, peer, &partitions).await {
-                    tracing::debug!(%peer, "this node cannot leave yet: another one takes no rows");
+                    tracing::debug!(%peer, "cannot leave yet: could not send rows to a peer");
                     return false;
                 }
             }

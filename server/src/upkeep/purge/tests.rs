@@ -1,4 +1,4 @@
-//! Rounds of a node that is alone, and digests as they are sent.
+//! Tests of purge rounds on a single node and of the digest encoding.
 
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
 use ring::{StoreId, Strategy, Token};
@@ -17,18 +17,18 @@ use crate::store::open_in_memory;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
-/// A node that is alone.
+/// The identity of a node without peers.
 struct Alone;
 
 impl Introduce for Alone {
     fn hello(&self, _: Class) -> Hello {
-        unreachable!("there is nobody to call")
+        unreachable!("a single node has no peers")
     }
 
     fn met(&self, _: &Hello) {}
 }
 
-/// Purging by the only member of a cluster, at the second confirmation however soon that comes.
+/// Creates the worker of a single-node cluster, with no minimum time between confirmations.
 #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
 fn worker() -> PurgeWorker {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
@@ -66,7 +66,7 @@ fn key(partition: &[u8], clustering: &[u8]) -> Bytes {
 }
 
 #[tokio::test]
-async fn a_range_tombstone_goes_when_the_rows_under_it_bear_its_deletion() {
+async fn a_range_tombstone_is_purged_after_its_deletion_is_folded_into_the_rows() {
     let worker = worker();
     let (mut deleted, mut covered, mut ranges) =
         (Row::default(), Row::default(), Ranges::default());
@@ -95,7 +95,7 @@ async fn a_range_tombstone_goes_when_the_rows_under_it_bear_its_deletion() {
 }
 
 #[test]
-fn digests_are_read_as_they_were_sent() {
+fn digests_round_trip() {
     let digests = BTreeSet::from([Digest::of_row(b"a", b""), Digest::of_row(b"b", b"")]);
     let body = digests_body(&digests);
     assert_eq!(read_digests(body.clone()), Some(digests));

@@ -1,4 +1,4 @@
-//! Which rows that have moved may go as one range.
+//! Tests of when cleanup may remove a moved ring partition with one range deletion.
 
 use super::*;
 
@@ -18,7 +18,7 @@ async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
 }
 
 #[tokio::test]
-async fn rows_go_one_by_one_while_an_owner_has_missed_one_of_them() {
+async fn cleanup_deletes_row_by_row_while_a_row_has_a_hint() {
     let nodes = cluster(3, Conflict::Lww).await;
     let (replica, missed, other) = (&nodes[0].all.replica, nodes[1].host, nodes[2].host);
     nodes[0].write(0..1_000, 1).await;

@@ -1,4 +1,4 @@
-//! When a node that is to leave goes before the dead have taken its place.
+//! Tests of when a node may leave although its replacements are down.
 
 use ring::Strategy;
 use ring::register::ChangeId;
@@ -7,7 +7,7 @@ use schema::{ClusterMetadata, Leaving, MetadataChange};
 
 use super::*;
 
-/// The members that are alive say that they have everything, until nothing moves any more.
+/// Lets the live members report ready and complete until nothing more can move.
 fn moved(mut value: ClusterMetadata, alive: &[u8]) -> ClusterMetadata {
     for _ in 0..10 {
         for store in alive.iter().map(|number| member(*number).store) {
@@ -22,8 +22,8 @@ fn moved(mut value: ClusterMetadata, alive: &[u8]) -> ClusterMetadata {
     value
 }
 
-/// Whether the fourth of four nodes, which is to leave, waits for the dead alone, and whether the others can do
-/// without it.
+/// Decommissions the last of four nodes. Returns whether it waits only for down nodes, and whether
+/// the others are a majority without it.
 fn leaver(replication_factor: u8, alive: &[u8], has_moved: bool) -> (bool, bool) {
     let joins = (2..=4).map(|number| MetadataChange::Join(member(number)));
     let keyspace = keyspace("app", Strategy::Simple { replication_factor });
@@ -41,15 +41,15 @@ fn leaver(replication_factor: u8, alive: &[u8], has_moved: bool) -> (bool, bool)
 }
 
 #[test]
-fn a_leaver_waits_for_nobody_but_those_who_are_to_take_its_place_and_are_dead() {
+fn a_leaving_node_is_blocked_only_when_all_remaining_moves_need_down_nodes() {
     assert!(!leaver(3, &[1, 2, 3, 4], false).0, "everything can move");
-    assert!(!leaver(3, &[1, 2, 4], false).0, "something can");
+    assert!(!leaver(3, &[1, 2, 4], false).0, "some partitions can move");
     assert!(leaver(3, &[1, 2, 4], true).0);
 }
 
 #[test]
-fn a_leaver_goes_first_where_a_majority_is_left_without_it() {
+fn a_leaving_node_may_go_early_if_a_majority_remains() {
     assert!(leaver(3, &[1, 2, 4], true).1);
-    assert!(!leaver(3, &[1, 4], true).1, "one of three is no majority");
-    assert!(!leaver(2, &[1, 2, 4], true).1, "one of two is none either");
+    assert!(!leaver(3, &[1, 4], true).1, "one of three is not a majority");
+    assert!(!leaver(2, &[1, 2, 4], true).1, "one of two is not a majority");
 }
