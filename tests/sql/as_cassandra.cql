@@ -1,4 +1,4 @@
--- What applications, migrations and tools written for Cassandra send, and what it answers them.
+-- Statements that Cassandra applications, migrations and tools send, with Cassandra's responses.
 DROP INDEX IF EXISTS nothing;
 DROP TYPE IF EXISTS nothing;
 DROP MATERIALIZED VIEW IF EXISTS nothing;
@@ -24,7 +24,7 @@ SELECT v FROM steps WHERE p = 1 AND c = 1 AND d = 1 AND token(p) > 0;
 SELECT v FROM steps WHERE p = 1 AND c = 1 AND d = 1 AND token(p) < 0;
 --> a
 
--- The later statement of a batch wins, also over a removal.
+-- The later statement of a batch wins, even over a delete.
 BEGIN BATCH DELETE FROM steps WHERE p = 1; INSERT INTO steps (p, c, d, v) VALUES (1, 3, 1, 'new'); APPLY BATCH;
 SELECT c, v FROM steps WHERE p = 1;
 --> 3 | new
@@ -60,7 +60,7 @@ SELECT k FROM tuples WHERE k = 1 AND c = (1);
 SELECT k FROM tuples WHERE k = 1 AND c IN ((1), (2));
 --> 1
 
--- Each element of a collection has its own write time.
+-- Each collection element has a separate write time.
 CREATE TABLE each_time (k int PRIMARY KEY, s set<int>, m map<text, int>) WITH conflict = 'lww';
 UPDATE each_time USING TIMESTAMP 200 SET s = s + {5, -1} WHERE k = 1;
 UPDATE each_time USING TIMESTAMP 300 SET s = s + {3} WHERE k = 1;

@@ -1,4 +1,4 @@
--- A conflict is made, shown, and resolved.
+-- Creates, reads and resolves a conflict.
 CREATE TABLE t (k int PRIMARY KEY, v text);
 INSERT INTO t (k, v) VALUES (1, 'first');
 INSERT INTO t (k, v) VALUES (1, 'second');
@@ -17,7 +17,7 @@ INSERT INTO t (k, v) VALUES (1, 'late') USING CONTEXT $both RETURNING *;
 --> 1 | late
 --> 1 | resolved
 
--- What was removed is remembered by its context, and by nothing that a reader sees.
+-- A deleted row is invisible to readers, but it still has a causal context.
 SELECT context() FROM t WHERE k = 1;
 --@ all
 DELETE FROM t USING CONTEXT $all WHERE k = 1;
@@ -31,13 +31,13 @@ INSERT INTO t (k, v) VALUES (1, 'again') USING CONTEXT $none;
 SELECT v FROM t WHERE k = 1;
 --> again
 
--- A context belongs to its row.
+-- A context is valid only for the row that it was read from.
 INSERT INTO t (k, v) VALUES (2, 'x') USING CONTEXT $none;
 --! 2200 context
 SELECT v FROM t WHERE k = 2;
 -->
 
--- Sets: what is added and taken away, from the version that was read.
+-- Set additions and removals apply to the version that was read.
 CREATE TABLE sets (k int PRIMARY KEY, tags set<text>);
 INSERT INTO sets (k, tags) VALUES (1, {'a', 'b'});
 SELECT context() FROM sets WHERE k = 1;

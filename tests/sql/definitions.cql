@@ -1,4 +1,4 @@
--- Tables come and go.
+-- Creating and dropping tables.
 CREATE TABLE t (k int PRIMARY KEY, v text);
 CREATE TABLE t (k int PRIMARY KEY);
 --! 2400 t
@@ -15,7 +15,7 @@ DROP TABLE t;
 --! 2200 t
 DROP TABLE IF EXISTS t;
 
--- A table of the same name is another table.
+-- A table that is recreated with the same name is a new table.
 CREATE TABLE t (k int PRIMARY KEY, v text);
 SELECT v FROM t WHERE k = 1;
 -->

@@ -1,4 +1,4 @@
--- Columns that live for a while.
+-- Columns with a TTL.
 CREATE TABLE t (k int PRIMARY KEY, a text, b text);
 INSERT INTO t (k, a, b) VALUES (1, 'x', 'y') USING TTL 1000000;
 SELECT a FROM t WHERE k = 1;
@@ -13,7 +13,7 @@ INSERT INTO t (k, a) VALUES (2, 'x') USING TTL -1;
 INSERT INTO t (k, a) VALUES (2, 'x') USING TTL 999999999;
 --! 2200 ttl
 
--- A table may say how long its columns live; a statement overrules it.
+-- A table can have a default TTL, which a statement can override.
 CREATE TABLE fleeting (k int PRIMARY KEY, a text) WITH default_time_to_live = 1000000;
 INSERT INTO fleeting (k, a) VALUES (1, 'x');
 INSERT INTO fleeting (k, a) VALUES (2, 'x') USING TTL 0;

@@ -1,8 +1,8 @@
--- Arithmetic, functions and JSON, in lists of selections and in values.
+-- Arithmetic, functions and JSON, in select lists and in values.
 CREATE TABLE n (k int PRIMARY KEY, i int, t tinyint, b bigint, d decimal, at timestamp, day date, x text, m map<text, int>, s set<int>);
 INSERT INTO n (k, i, t, b, d, at, day, x, m, s) VALUES (1, 7, 3, 10, 1.10, '2020-01-31 13:14:15Z', '2020-01-31', 'secret', {'a': 1, 'b': 2, 'c': 3}, {1, 2, 3});
 
--- As everybody reckons; the wider type wins.
+-- The usual arithmetic rules apply. The result has the wider operand type.
 SELECT i + t * 2, (i + t) * 2, i / 2, i % 4, -i, i - -t FROM n;
 --> 13 | 20 | 3 | 3 | -7 | 10
 SELECT CAST(t + t AS text), CAST(i + 0.5 AS text), CAST(b * d AS text), CAST(d / 3 AS text) FROM n;
@@ -18,7 +18,7 @@ SELECT i % 0 FROM n;
 SELECT day + 36h FROM n;
 --! 1400 whole days, not 36h
 
--- In values, keys and limits of rows.
+-- Expressions in values, keys and row bounds.
 INSERT INTO n (k, i, x) VALUES (1 + 1, 5 * (2 + 1), 'a' + 'b');
 UPDATE n SET i = 3 * 4, m = {'z': 2 * 2} WHERE k = 9 / 3;
 SELECT k, i, x FROM n WHERE k IN (1 + 1, 3);
@@ -29,11 +29,11 @@ UPDATE n SET i = i + 1 WHERE k = 1;
 SELECT max(i) - min(i), CAST(count(*) AS int), abs(max(-i)) FROM n;
 --> 8 | 3 | 7
 
--- Parts of collections, and collections of columns.
+-- Collection elements and slices, and collections built from columns.
 SELECT m['b'..'z'], m[..'a'], s[2..], s[2], m['nope'] FROM n WHERE k = 1;
 --> {'b': 2, 'c': 3} | {'a': 1} | {2, 3} | 2 | null
 
--- Functions by their names of Cassandra 5.
+-- Functions under their Cassandra 5 names.
 SELECT mask_inner(x, 1, 2), mask_outer(x, 1, 2), mask_default(x), mask_default(i), mask_null(i) FROM n WHERE k = 1;
 --> s***et | *ecr** | **** | 0 | null
 SELECT CAST(floor(at, 1h) AS text), CAST(floor(day, 1mo) AS text), CAST(floor(at, 2h, '2020-01-01 01:00Z') AS text) FROM n WHERE k = 1;
@@ -43,7 +43,7 @@ SELECT floor(day, 1h) FROM n WHERE k = 1;
 SELECT mask_hash(x, 'nonsense') FROM n WHERE k = 1;
 --! 2200 SHA-256
 
--- JSON, in and out.
+-- JSON input and output.
 INSERT INTO n JSON '{"k": 4, "I": "5", "x": "\u00e9", "m": {"a": 1}, "s": [3, 1], "day": "2020-01-02"}';
 SELECT JSON k, i, x AS "Text", m, s, day, t FROM n WHERE k = 4;
 --> {"k": 4, "i": 5, "\"Text\"": "é", "m": {"a": 1}, "s": [1, 3], "day": "2020-01-02", "t": null}

@@ -1,11 +1,11 @@
--- ALLOW FILTERING and GROUP BY: the same statements on a siblings table and on one of last-write-wins.
+-- ALLOW FILTERING and GROUP BY, on a siblings table and on a last-write-wins table.
 
 CREATE TABLE versions (k int, c int, d int, v text, w int, l list<int>, s set<text>, m map<text, int>, f frozen<set<int>>, PRIMARY KEY (k, c, d)) WITH conflict = 'siblings';
 INSERT INTO versions (k, c, d, v, w, l, s, m, f) VALUES (1, 1, 1, 'a', 10, [1, 2], {'x', 'y'}, {'p': 1}, {1});
 INSERT INTO versions (k, c, d, v, w, l, s, m, f) VALUES (1, 2, 1, 'b', 20, [2, 3], {'y', 'z'}, {'q': 1, 'p': 2}, {1, 2});
 INSERT INTO versions (k, c, d, v) VALUES (1, 2, 2, 'c');
 INSERT INTO versions (k, c, d, w) VALUES (2, 1, 1, 10);
--- Any column, in any combination.
+-- Filters on any combination of columns.
 SELECT k, c, d FROM versions WHERE w = 10 ALLOW FILTERING;
 --> 1 | 1 | 1
 --> 2 | 1 | 1
@@ -28,7 +28,7 @@ SELECT k, c, d FROM versions WHERE k > 1 ALLOW FILTERING;
 --> 2 | 1 | 1
 SELECT k, c, d FROM versions WHERE k = 1 AND c = 1 AND d = 1 AND v = 'b' ALLOW FILTERING;
 -->
--- What collections contain.
+-- Filters on the contents of collections.
 SELECT k, c, d FROM versions WHERE l CONTAINS 2 ALLOW FILTERING;
 --> 1 | 1 | 1
 --> 1 | 2 | 1
@@ -38,7 +38,7 @@ SELECT k, c, d FROM versions WHERE m CONTAINS KEY 'q' AND m['p'] = 2 ALLOW FILTE
 --> 1 | 2 | 1
 SELECT k, c, d FROM versions WHERE f = {2, 1} ALLOW FILTERING;
 --> 1 | 2 | 1
--- Limits, orders and totals are of the rows that pass.
+-- LIMIT, ORDER BY and aggregates apply to the rows that pass the filter.
 SELECT c, d FROM versions WHERE k = 1 AND w >= 10 ORDER BY c DESC LIMIT 1 ALLOW FILTERING;
 --> 2 | 1
 SELECT k, v FROM versions WHERE c = 1 PER PARTITION LIMIT 1 ALLOW FILTERING;
@@ -54,7 +54,7 @@ SELECT k FROM versions WHERE w != 10 ALLOW FILTERING;
 --! 2200 Unsupported "!=" relation: w != 10
 SELECT k FROM versions WHERE v NOT IN ('a') ALLOW FILTERING;
 --! 2000 expected
--- Groups are beginnings of the key.
+-- GROUP BY takes a prefix of the primary key.
 SELECT k, count(*), sum(w), max(v) FROM versions GROUP BY k;
 --> 1 | 3 | 30 | c
 --> 2 | 1 | 10 | null
@@ -87,7 +87,7 @@ INSERT INTO cells (k, c, d, v, w, l, s, m, f) VALUES (1, 1, 1, 'a', 10, [1, 2], 
 INSERT INTO cells (k, c, d, v, w, l, s, m, f) VALUES (1, 2, 1, 'b', 20, [2, 3], {'y', 'z'}, {'q': 1, 'p': 2}, {1, 2});
 INSERT INTO cells (k, c, d, v) VALUES (1, 2, 2, 'c');
 INSERT INTO cells (k, c, d, w) VALUES (2, 1, 1, 10);
--- Any column, in any combination.
+-- Filters on any combination of columns.
 SELECT k, c, d FROM cells WHERE w = 10 ALLOW FILTERING;
 --> 1 | 1 | 1
 --> 2 | 1 | 1
@@ -110,7 +110,7 @@ SELECT k, c, d FROM cells WHERE k > 1 ALLOW FILTERING;
 --> 2 | 1 | 1
 SELECT k, c, d FROM cells WHERE k = 1 AND c = 1 AND d = 1 AND v = 'b' ALLOW FILTERING;
 -->
--- What collections contain.
+-- Filters on the contents of collections.
 SELECT k, c, d FROM cells WHERE l CONTAINS 2 ALLOW FILTERING;
 --> 1 | 1 | 1
 --> 1 | 2 | 1
@@ -120,7 +120,7 @@ SELECT k, c, d FROM cells WHERE m CONTAINS KEY 'q' AND m['p'] = 2 ALLOW FILTERIN
 --> 1 | 2 | 1
 SELECT k, c, d FROM cells WHERE f = {2, 1} ALLOW FILTERING;
 --> 1 | 2 | 1
--- Limits, orders and totals are of the rows that pass.
+-- LIMIT, ORDER BY and aggregates apply to the rows that pass the filter.
 SELECT c, d FROM cells WHERE k = 1 AND w >= 10 ORDER BY c DESC LIMIT 1 ALLOW FILTERING;
 --> 2 | 1
 SELECT k, v FROM cells WHERE c = 1 PER PARTITION LIMIT 1 ALLOW FILTERING;
@@ -136,7 +136,7 @@ SELECT k FROM cells WHERE w != 10 ALLOW FILTERING;
 --! 2200 Unsupported "!=" relation: w != 10
 SELECT k FROM cells WHERE v NOT IN ('a') ALLOW FILTERING;
 --! 2000 expected
--- Groups are beginnings of the key.
+-- GROUP BY takes a prefix of the primary key.
 SELECT k, count(*), sum(w), max(v) FROM cells GROUP BY k;
 --> 1 | 3 | 30 | c
 --> 2 | 1 | 10 | null
@@ -164,7 +164,7 @@ SELECT count(*) FROM cells WHERE k = 9 GROUP BY k;
 SELECT k FROM cells GROUP BY c;
 --! 2200 following their declared order in the PRIMARY KEY
 
--- Spans of time are groups too.
+-- Grouping by time interval.
 CREATE TABLE readings (sensor int, at timestamp, value int, PRIMARY KEY (sensor, at));
 INSERT INTO readings (sensor, at, value) VALUES (1, '2024-01-01 08:10Z', 3);
 INSERT INTO readings (sensor, at, value) VALUES (1, '2024-01-01 08:50Z', 5);
@@ -175,7 +175,7 @@ SELECT floor(at, 1h), avg(value) FROM readings WHERE sensor = 1 GROUP BY floor(a
 SELECT count(*) FROM readings GROUP BY sensor, floor(at, -1h);
 --! 2200 floor() takes no negative durations
 
--- Every version of a row is put to the filter, and counted in its group.
+-- Each version of a row is filtered and counted separately.
 INSERT INTO versions (k, c, d, v, w) VALUES (1, 1, 1, 'z', 10);
 SELECT v FROM versions WHERE k = 1 AND w = 10 ALLOW FILTERING;
 --> z

@@ -1,5 +1,5 @@
--- What tunes Cassandra's storage has nothing to act on here. It is checked and kept, so that a schema file or a
--- mapper finds again what it has asked for.
+-- Cassandra's storage options have no effect in Starling. They are validated and stored, so that
+-- schema tools and object mappers read back the options that they set.
 CREATE TABLE readings (
     sensor uuid, day date, at timestamp, value double,
     PRIMARY KEY ((sensor, day), at)
@@ -17,19 +17,19 @@ SELECT compaction FROM system_schema.tables
     WHERE keyspace_name = 'options' AND table_name = 'readings';
 --> {'class': 'org.apache.cassandra.db.compaction.TimeWindowCompactionStrategy', 'compaction_window_size': '1', 'compaction_window_unit': 'DAYS', 'max_threshold': '32', 'min_threshold': '4'}
 
--- An alteration leaves alone what it does not name.
+-- ALTER TABLE keeps the options that it does not set.
 ALTER TABLE readings WITH gc_grace_seconds = 0 AND caching = {'keys': 'NONE'};
 SELECT gc_grace_seconds, cdc, caching FROM system_schema.tables
     WHERE keyspace_name = 'options' AND table_name = 'readings';
 --> 0 | true | {'keys': 'NONE', 'rows_per_partition': 'NONE'}
 
--- A table that names no options shows Cassandra's.
+-- A table without explicit options shows Cassandra's defaults.
 CREATE TABLE plain (k int PRIMARY KEY);
 SELECT default_time_to_live, gc_grace_seconds, bloom_filter_fp_chance, read_repair, cdc
     FROM system_schema.tables WHERE keyspace_name = 'options' AND table_name = 'plain';
 --> 0 | 864000 | 0.01 | BLOCKING | null
 
--- What Cassandra refuses is refused here.
+-- Options that Cassandra refuses are refused too.
 ALTER TABLE plain WITH nonsense = 1;
 --! 2000 Unknown property 'nonsense'
 ALTER TABLE plain WITH gc_grace_seconds = -1;

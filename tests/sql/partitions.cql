@@ -1,4 +1,4 @@
--- Rows of one partition, in the order of their clustering columns.
+-- The rows of a CQL partition are sorted by their clustering columns.
 CREATE TABLE t (p int, c int, d text, v text, PRIMARY KEY (p, c, d));
 INSERT INTO t (p, c, d, v) VALUES (1, 2, 'b', 'x');
 INSERT INTO t (p, c, d, v) VALUES (1, -1, 'a', 'x');
@@ -30,7 +30,7 @@ SELECT v FROM t WHERE p = 3;
 SELECT v FROM t WHERE p = 1 AND d = 'a';
 --! 2200 d
 
--- A table says how its rows lie.
+-- A table can set its clustering order.
 CREATE TABLE newest (day text, at int, PRIMARY KEY (day, at)) WITH CLUSTERING ORDER BY (at DESC);
 INSERT INTO newest (day, at) VALUES ('monday', 1);
 INSERT INTO newest (day, at) VALUES ('monday', 3);

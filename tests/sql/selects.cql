@@ -1,4 +1,4 @@
--- Whatever a SELECT may say, on one table: five partitions in the order of their tokens 5, 1, 2, 4, 3.
+-- All SELECT clauses on one table. The five CQL partitions are in token order 5, 1, 2, 4, 3.
 CREATE TABLE lines (p int, c int, d int, v text, PRIMARY KEY (p, c, d)) WITH CLUSTERING ORDER BY (c DESC, d ASC);
 INSERT INTO lines (p, c, d, v) VALUES (1, 1, 1, 'a');
 INSERT INTO lines (p, c, d, v) VALUES (1, 1, 2, 'b');
@@ -56,7 +56,7 @@ SELECT v FROM lines WHERE p = 1 ALLOW FILTERING;
 --> a
 --> b
 
--- Lists, of partitions by their values, of rows in clustering order.
+-- IN returns CQL partitions in the order of their key values, and rows in clustering order.
 SELECT p, v FROM lines WHERE p IN (3, 2, 9, 2);
 --> 2 | g
 --> 2 | f
@@ -81,7 +81,7 @@ SELECT v FROM lines WHERE p = 1 AND c IN () AND d = 1;
 SELECT v FROM lines WHERE p IN (1, 2) ORDER BY c;
 --! 2200 Cannot page queries with both ORDER BY and a IN restriction on the partition key
 
--- Tuples of columns that sort either way.
+-- Multi-column relations on columns with mixed sort orders.
 SELECT c, d FROM lines WHERE p = 1 AND (c, d) > (1, 1);
 --> 3 | 1
 --> 2 | 1
@@ -97,7 +97,7 @@ SELECT v FROM lines WHERE p = 1 AND (c, d) IN ((2, 2), (1, 1), (7, 7));
 SELECT v FROM lines WHERE p = 1 AND (c, d) = (2, 2);
 --> d
 
--- One row about all.
+-- Aggregates.
 SELECT count(*), count(v), min(c), max(v), sum(c), avg(c) FROM lines;
 --> 10 | 9 | 1 | j | 15 | 1
 SELECT p, count(*) FROM lines WHERE p IN (1, 2);
@@ -133,7 +133,7 @@ SELECT m['y'], m['z'], s['a'], s['c'], l[1], l[9] FROM bags WHERE k = 1;
 SELECT k FROM bags WHERE s = {'a'} ALLOW FILTERING;
 --! 2200 Collection column 's' (set<text>) cannot be restricted by a '=' relation
 
--- Siblings are result rows here too.
+-- Each sibling is a separate result row in these queries too.
 CREATE TABLE twins (p int, c int, v text, PRIMARY KEY (p, c));
 INSERT INTO twins (p, c, v) VALUES (1, 1, 'old');
 INSERT INTO twins (p, c, v) VALUES (1, 1, 'new');

@@ -1,4 +1,4 @@
--- Columns that all rows of a partition share, in a table of last-write-wins as in Cassandra.
+-- Static columns in a last-write-wins table, which behave as in Cassandra.
 CREATE TABLE sensors (id int, at int, value text, place text STATIC, tags set<int> STATIC, PRIMARY KEY (id, at)) WITH conflict = 'lww';
 INSERT INTO sensors (id, at, value, place) VALUES (1, 1, 'a', 'roof');
 INSERT INTO sensors (id, at, value) VALUES (1, 2, 'b');
@@ -25,7 +25,7 @@ SELECT count(*), count(at), count(place) FROM sensors WHERE id = 2;
 SELECT at, place FROM sensors WHERE id = 2 AND at = 1;
 -->
 
--- Rows go without them, and they without rows; a partition goes with both.
+-- Rows and static columns are deleted independently. Deleting the CQL partition removes both.
 DELETE FROM sensors WHERE id = 1 AND at = 1;
 DELETE FROM sensors WHERE id = 1 AND at <= 2147483647;
 SELECT * FROM sensors WHERE id = 1;
@@ -40,7 +40,7 @@ BEGIN BATCH UPDATE sensors SET place = 'gate' WHERE id = 1; DELETE FROM sensors 
 SELECT at, place FROM sensors WHERE id = 1;
 --> 5 | gate
 
--- What is refused.
+-- Invalid statements.
 INSERT INTO sensors (id, place, value) VALUES (1, 'x', 'y');
 --! 2200 Some clustering keys are missing: at
 UPDATE sensors SET place = 'x' WHERE id = 1 AND at = 7;
@@ -54,7 +54,7 @@ CREATE TABLE wrong (id int PRIMARY KEY, place text STATIC);
 CREATE TABLE wrong (id int, at int STATIC, PRIMARY KEY (id, at));
 --! 2200 Static column 'at' cannot be part of the PRIMARY KEY
 
--- They come and go as other columns do.
+-- Static columns are added and dropped like other columns.
 ALTER TABLE sensors ADD floor int STATIC;
 SELECT column_name, kind FROM system_schema.columns WHERE keyspace_name = 'static_columns' AND table_name = 'sensors';
 --> at | clustering
@@ -74,7 +74,7 @@ ALTER TABLE sensors DROP tags;
 SELECT count(*) FROM sensors;
 --> 1
 
--- In a siblings table static columns are a row of their own, which has siblings of its own.
+-- In a siblings table, the static columns form a separate row with separate siblings.
 CREATE TABLE chats (room text, n int, said text, topic text STATIC, PRIMARY KEY (room, n)) WITH conflict = 'siblings';
 INSERT INTO chats (room, n, said, topic) VALUES ('a', 1, 'hi', 'tea');
 SELECT context(), n, said, topic, sibling_count() FROM chats WHERE room = 'a' AND n = 1;

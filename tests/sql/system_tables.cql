@@ -1,4 +1,4 @@
--- What drivers read at their start.
+-- The system tables that drivers read when they connect.
 SELECT key, cluster_name, data_center, rack, partitioner, rpc_port FROM system.local WHERE key = 'local';
 --> local | starling | datacenter1 | rack1 | org.apache.cassandra.dht.Murmur3Partitioner | 9042
 select key from SYSTEM.LOCAL where key='local';

@@ -1,4 +1,4 @@
--- Every type: as a literal, as null, and as it comes back.
+-- Every type, written as a literal and as null, and read back.
 CREATE TABLE t (id int PRIMARY KEY, big bigint, name text, raw blob, flag boolean,
     uid uuid, at timestamp, tags set<text>);
 INSERT INTO t (id, big, name, raw, flag, uid, at, tags)
@@ -15,7 +15,7 @@ INSERT INTO t (id, name, raw, tags) VALUES (3, '', 0x, {});
 SELECT name, raw, tags FROM t WHERE id = 3;
 -->  | 0x | null
 
--- Columns that the statement does not name, in any order that it names.
+-- A statement can omit columns, and can list them in any order.
 INSERT INTO t (name, id) VALUES ($$it's$$, 4);
 SELECT name, id, name FROM t WHERE id = 4;
 --> it's | 4 | it's

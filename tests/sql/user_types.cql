@@ -1,4 +1,4 @@
--- Types that users define: one for what belongs together.
+-- User-defined types group related fields.
 CREATE TYPE phone (country int, number text);
 CREATE TYPE address (street text, "Zip" text, phones frozen<map<text, phone>>);
 CREATE TABLE people (name text PRIMARY KEY, home address, work frozen<address>, all_of_them list<frozen<phone>>);
@@ -6,7 +6,7 @@ INSERT INTO people (name, home, work) VALUES ('ann', {street: 'Elm 1', "Zip": '1
 SELECT home.street, home."Zip", work.street, work.phones FROM people WHERE name = 'ann';
 --> Elm 1 | 123 | Oak 2 | null
 
--- A field is written by itself. A frozen value is written as a whole.
+-- Fields are written individually. A frozen value is written as a whole.
 SELECT context() FROM people WHERE name = 'ann';
 --@ c
 UPDATE people USING CONTEXT $c SET home.street = 'Elm 2', home."Zip" = null WHERE name = 'ann';
@@ -17,7 +17,7 @@ UPDATE people SET work.street = 'x' WHERE name = 'ann';
 UPDATE people SET home.town = 'x' WHERE name = 'ann';
 --! 2200 no field town
 
--- Where the latest write wins, each field has a time of its own.
+-- In a last-write-wins table, each field has a separate write time.
 CREATE TABLE latest (name text PRIMARY KEY, home address) WITH conflict = 'lww';
 UPDATE latest USING TIMESTAMP 20 SET home.street = 'new' WHERE name = 'ann';
 UPDATE latest USING TIMESTAMP 10 SET home.street = 'old', home."Zip" = '9' WHERE name = 'ann';
@@ -29,7 +29,7 @@ DELETE home.street, home."Zip" FROM latest WHERE name = 'ann';
 SELECT home FROM latest WHERE name = 'ann';
 -->
 
--- A type gets more fields and other names for them, and stored values stay what they are.
+-- Adding and renaming fields does not change stored values.
 ALTER TYPE phone ADD extension int;
 ALTER TYPE phone RENAME number TO digits AND country TO prefix;
 SELECT home.phones FROM people WHERE name = 'ann';
@@ -43,7 +43,7 @@ SELECT v FROM by_phone WHERE p = {prefix: 1, digits: '2'};
 ALTER TYPE phone ADD another int;
 --! 2200 used in the partition key
 
--- As a clustering value it stays the same key with another field.
+-- Adding a field does not change the identity of a clustering value.
 CREATE TYPE point (x int, y int);
 CREATE TABLE visits (k int, at frozen<point>, v int, PRIMARY KEY (k, at));
 INSERT INTO visits (k, at, v) VALUES (1, {x: 2, y: 1}, 1);
@@ -55,7 +55,7 @@ SELECT at, v FROM visits WHERE k = 1;
 SELECT v FROM visits WHERE k = 1 AND at = {x: 2, y: 1};
 --> 1
 
--- An element is the same one when its type has another field.
+-- Adding a field does not change the identity of a collection element.
 CREATE TYPE tag (name text);
 CREATE TABLE tagged (k int PRIMARY KEY, s set<frozen<tag>>) WITH conflict = 'lww';
 UPDATE tagged SET s = {{name: 'old'}, {name: 'new'}} WHERE k = 1;

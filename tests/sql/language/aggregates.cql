@@ -1,4 +1,4 @@
--- Aggregates make one row of many: count, sum, avg, min and max, over null and over nothing too.
+-- The aggregates count, sum, avg, min and max, including over nulls and over no rows.
 CREATE TABLE n (k int, c int, i int, b bigint, t tinyint, f float, d double, de decimal, v varint, x text, at timestamp, u uuid, PRIMARY KEY (k, c));
 SELECT count(*), min(i), max(x), sum(i), avg(i), avg(d), sum(de) FROM n;
 --> 0 | null | null | 0 | 0 | 0.0 | 0

@@ -1,4 +1,4 @@
--- Arithmetic on numbers, dates and times, wherever a value may stand.
+-- Arithmetic on numbers, dates and times, wherever a value is allowed.
 CREATE TABLE n (k int PRIMARY KEY, i int, j int, b bigint, t tinyint, f float, d double, de decimal, v varint, at timestamp, day date, x text);
 INSERT INTO n (k, i, j, b, t, f, d, de, v, at, day, x) VALUES (1, 7, 2, 10, 3, 1.5, 2.5, 1.10, 100, '2020-01-31 00:00Z', '2020-01-31', 'a');
 INSERT INTO n (k, i, j) VALUES (2, 2147483647, 0);

@@ -1,4 +1,4 @@
--- A BATCH is written as a whole, and its statements happen in their order.
+-- A BATCH is atomic, and its statements apply in order.
 CREATE TABLE t (k int, c int, v text, PRIMARY KEY (k, c));
 CREATE TABLE u (k int PRIMARY KEY, v text);
 BEGIN BATCH INSERT INTO t (k, c, v) VALUES (1, 1, 'a'); INSERT INTO t (k, c, v) VALUES (1, 2, 'b'); APPLY BATCH;

@@ -1,4 +1,4 @@
--- CAST makes a value of another type where the two go together.
+-- CAST converts a value to a compatible type.
 CREATE TABLE t (k int PRIMARY KEY, ti tinyint, s smallint, i int, b bigint, v varint, f float, d double, de decimal, x text, a ascii, u uuid, tu timeuuid, at timestamp, day date, tm time, ip inet, flag boolean, bl blob, du duration);
 INSERT INTO t (k, ti, s, i, b, v, f, d, de, x, a, u, tu, at, day, tm, ip, flag, bl, du) VALUES (1, 1, 300, 70000, 5000000000, 123456789012345678901234567890, 1.5, 2.75, 3.999, '5', 'a', 550e8400-e29b-41d4-a716-446655440000, 50554d6e-29bb-11e5-b345-feff819cdc9f, '2020-01-02 03:04:05.678Z', '2020-01-02', '03:04:05', '10.0.0.1', true, 0x0102, 1h30m);
 INSERT INTO t (k) VALUES (2);

@@ -1,4 +1,4 @@
--- Lists: elements have places, and are added at both ends.
+-- Lists: elements have indexes, and can be appended or prepended.
 CREATE TABLE l (k int PRIMARY KEY, l list<int>, t list<text>, f frozen<list<int>>);
 INSERT INTO l (k, l, t, f) VALUES (1, [3, 1, 2, 1], ['b', 'a', ''], [3, 1, 2]);
 UPDATE l SET l = l + [9, 8] WHERE k = 1;
@@ -30,7 +30,7 @@ SELECT * FROM l;
 --siblings> 1 | [3, 1, 2] | [3, 1, 2, 1, 9, 8] | [b, a, ]
 --siblings> 1 | [3, 1, 2] | [3, 1, 2, 1] | [b, a, ]
 --lww> 1 | [3, 1, 2] | [70, 3, 2, 9, 8, 5] | [b, last]
--- An empty list is none, a frozen one is kept
+-- An empty list is null unless it is frozen.
 INSERT INTO l (k, l, f) VALUES (2, [], []);
 SELECT l, f FROM l WHERE k = 2;
 --> null | []

@@ -1,4 +1,4 @@
--- Maps: entries are written, added and removed one by one; a frozen map is one value.
+-- Maps: entries are set, added and removed individually. A frozen map is a single value.
 CREATE TABLE m (k int PRIMARY KEY, m map<text, int>, d map<date, text>, f frozen<map<int, text>>);
 INSERT INTO m (k, m, d, f) VALUES (1, {'b': 2, 'a': 1, 'c': 3}, {'2024-01-02': 'x'}, {2: 'two', 1: 'one'});
 SELECT * FROM m WHERE k = 1;

@@ -1,4 +1,4 @@
--- Collections within collections are frozen: one value, written as a whole.
+-- Nested collections are frozen: each is a single value that is written as a whole.
 CREATE TABLE n (k int PRIMARY KEY, ll list<frozen<list<int>>>, ms map<text, frozen<set<int>>>, sl set<frozen<list<text>>>, deep frozen<map<int, map<text, list<int>>>>);
 INSERT INTO n (k, ll, ms, sl, deep) VALUES (1, [[1, 2], [], [3]], {'x': {2, 1}}, {['b'], ['a', 'z'], []}, {1: {'a': [1, 2]}, 0: {}});
 SELECT * FROM n;

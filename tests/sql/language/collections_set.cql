@@ -1,4 +1,4 @@
--- Sets: each element is there once, in the order of its type.
+-- Sets: elements are unique, and are sorted in the order of their type.
 CREATE TABLE s (k int PRIMARY KEY, s set<text>, i set<int>, f frozen<set<int>>);
 INSERT INTO s (k, s, i, f) VALUES (1, {'pear', 'apple', 'fig', 'apple'}, {10, -1, 9}, {3, 1, 2, 1});
 SELECT * FROM s WHERE k = 1;

@@ -1,4 +1,4 @@
--- DELETE takes rows, ranges of rows, columns and elements.
+-- DELETE removes rows, ranges of rows, columns and collection elements.
 CREATE TABLE t (k int, c int, d int, v text, w int, PRIMARY KEY (k, c, d));
 INSERT INTO t (k, c, d, v, w) VALUES (1, 1, 1, 'a', 1);
 INSERT INTO t (k, c, d, v, w) VALUES (1, 1, 2, 'b', 2);

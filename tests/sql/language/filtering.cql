@@ -1,4 +1,4 @@
--- ALLOW FILTERING tests rows by any column, by elements and by fields.
+-- ALLOW FILTERING filters rows by any column, collection element or field.
 CREATE TABLE t (k int, c int, d int, v text, w int, l list<int>, s set<text>, m map<text, int>, f frozen<set<int>>, PRIMARY KEY (k, c, d));
 INSERT INTO t (k, c, d, v, w, l, s, m, f) VALUES (1, 1, 1, 'a', 10, [1, 2], {'x', 'y'}, {'p': 1}, {1});
 INSERT INTO t (k, c, d, v, w, l, s, m, f) VALUES (1, 2, 1, 'b', 20, [2, 3], {'y', 'z'}, {'q': 1, 'p': 2}, {1, 2});

@@ -1,4 +1,4 @@
--- Functions of collections: keys, values, count, sum, mean, least and greatest.
+-- Collection functions: keys, values, count, sum, average, minimum and maximum.
 CREATE TABLE t (k int PRIMARY KEY, l list<int>, s set<text>, m map<text, int>, fl frozen<list<double>>, v text, i int, at timestamp, b blob);
 INSERT INTO t (k, l, s, m, fl, v, i, at, b) VALUES (1, [3, 1, 2, 1], {'b', 'a'}, {'x': 1, 'y': 5}, [1.5, 2.5], 'secret', 42, 1000, 0x0102);
 INSERT INTO t (k, fl) VALUES (2, []);

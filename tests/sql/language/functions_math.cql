@@ -1,4 +1,4 @@
--- Functions of numbers: abs, exp, log, log10 and round.
+-- Math functions: abs, exp, log, log10 and round.
 CREATE TABLE n (k int PRIMARY KEY, i int, t tinyint, b bigint, f float, d double, de decimal, v varint, x text);
 INSERT INTO n (k, i, t, b, f, d, de, v) VALUES (1, -5, -128, -9223372036854775808, -2.5, 2.5, -2.50, -123456789012345678901234567890);
 INSERT INTO n (k, i, t, b, f, d, de, v) VALUES (2, 0, 0, 0, 0, 0, 0, 0);

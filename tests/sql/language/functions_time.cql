@@ -1,4 +1,4 @@
--- Functions of dates and times, and of the time within a timeuuid.
+-- Date, time and timeuuid functions.
 CREATE TABLE t (k int PRIMARY KEY, at timestamp, day date, u timeuuid, ti time, b bigint, n int);
 INSERT INTO t (k, at, day, u, ti, b) VALUES (1, '2020-02-29 13:14:15.678Z', '2020-02-29', 50554d6e-29bb-11e5-b345-feff819cdc9f, '13:14:15.678901234', 1582982055678);
 INSERT INTO t (k, at, day) VALUES (2, '1969-12-31 23:59:59.999Z', '1969-12-31');

@@ -1,4 +1,4 @@
--- GROUP BY makes one row of those that share the beginning of their key.
+-- GROUP BY aggregates the rows that share a prefix of the primary key.
 CREATE TABLE sales (shop text, day date, hour int, amount int, what text, PRIMARY KEY (shop, day, hour));
 INSERT INTO sales (shop, day, hour, amount, what) VALUES ('north', '2024-01-01', 9, 10, 'tea');
 INSERT INTO sales (shop, day, hour, amount, what) VALUES ('north', '2024-01-01', 10, 20, 'milk');

@@ -1,4 +1,4 @@
--- INSERT JSON reads a row from an object; columns that it does not name are null, or unset by DEFAULT UNSET.
+-- INSERT JSON reads a row from an object. Omitted columns are null, or unset with DEFAULT UNSET.
 CREATE TABLE t (k int PRIMARY KEY, v text, "Cased" int, d double, b blob, at timestamp, day date, u uuid, ip inet, flag boolean, l list<int>, s set<text>, m map<int, text>, tu tuple<int, text>, n decimal, du duration);
 INSERT INTO t JSON '{"k": 1, "v": "text", "\"Cased\"": 2, "d": 1.5, "flag": true, "l": [3, 1], "s": ["b", "a"], "m": {"2": "x"}, "tu": [1, "y"]}';
 INSERT INTO t JSON '{"k": 2, "b": "0x00ff", "at": "2020-01-02 03:04:05.678Z", "day": "2020-01-02", "u": "550e8400-e29b-41d4-a716-446655440000", "ip": "10.0.0.1", "n": 1.50, "du": "1h30m"}';

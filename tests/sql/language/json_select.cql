@@ -1,4 +1,4 @@
--- SELECT JSON shows each row as an object.
+-- SELECT JSON returns each row as an object.
 CREATE TABLE t (k int PRIMARY KEY, v text, "Cased" int, f float, d double, b blob, at timestamp, day date, ti time, u uuid, ip inet, flag boolean, l list<int>, s set<text>, m map<int, text>, mm map<text, frozen<list<double>>>, tu tuple<int, text>, n decimal, vi varint, du duration, big bigint);
 INSERT INTO t (k, v, "Cased", f, d, b, at, day, ti, u, ip, flag) VALUES (1, 'say "hi" \ é 	tab', 2, 0.1, 1e20, 0x00ff, '2020-01-02 03:04:05.678Z', '2020-01-02', '03:04:05.6', 550e8400-e29b-41d4-a716-446655440000, '10.0.0.1', true);
 INSERT INTO t (k, l, s, m, mm, tu, n, vi, du, big) VALUES (2, [3, 1], {'b', 'a'}, {2: 'x', 1: 'y'}, {'a': [1, 2.5]}, (1, null), 1.50, 123456789012345678901234567890, 1mo2d3h, 9007199254740993);

@@ -1,4 +1,4 @@
--- Keyspaces are made, changed and dropped; what is wrong with their options is said.
+-- Creating, altering and dropping keyspaces, and the errors for invalid options.
 CREATE KEYSPACE ks1 WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
 CREATE KEYSPACE ks1 WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
 --! 2400 keyspace ks1 already exists

@@ -1,5 +1,5 @@
--- Names keep their case in quotes only; comments stand anywhere.
--- A comment of dashes
+-- Only quoted names are case-sensitive. Comments are allowed anywhere.
+-- A comment that starts with dashes.
 // a comment of slashes
 /* one of
    several lines; with a semicolon */
@@ -32,7 +32,7 @@ SELECT "Id" FROM "CamelCase";
 -->
 SELECT Id FROM CamelCase;
 --! 2200 unconfigured table camelcase: table camelcase does not exist
--- Words that are no reserved ones
+-- Unreserved keywords as names.
 CREATE TABLE type (key text PRIMARY KEY, type text, ttl int, timestamp timestamp, date date, values int, user text, role text, json text, filtering int, count int, writetime int, token_ int, as_ int);
 INSERT INTO type (key, type, ttl, timestamp, date, values, json, count) VALUES ('a', 'b', 1, 0, '1970-01-01', 2, '{}', 3);
 SELECT type, ttl, timestamp, date, values, json, count FROM type;

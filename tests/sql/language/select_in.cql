@@ -1,4 +1,4 @@
--- IN, DISTINCT, and relations of several columns.
+-- IN, DISTINCT and multi-column relations.
 CREATE TABLE t (k int, c int, d int, v text, s int STATIC, PRIMARY KEY (k, c, d));
 CREATE TABLE pair (a int, b int, c int, v text, PRIMARY KEY ((a, b), c));
 INSERT INTO t (k, c, d, v) VALUES (1, 1, 1, 'a');

@@ -1,4 +1,4 @@
--- A static column has one value in a partition, which each of its rows shows.
+-- A static column has one value per CQL partition, which is returned with each row.
 CREATE TABLE t (k int, c int, v text, s text STATIC, n set<int> STATIC, PRIMARY KEY (k, c));
 INSERT INTO t (k, c, v, s) VALUES (1, 1, 'a', 'one');
 INSERT INTO t (k, c, v) VALUES (1, 2, 'b');

@@ -1,4 +1,4 @@
--- What a table may be, and what is wrong with one that may not.
+-- Valid table definitions, and the errors for invalid ones.
 CREATE TABLE a (k int PRIMARY KEY);
 CREATE TABLE a (k int PRIMARY KEY);
 --! 2400 table tables_create.a already exists

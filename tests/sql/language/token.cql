@@ -1,4 +1,4 @@
--- token() says where a partition lies on the ring, and scans by that.
+-- token() returns the ring position of a partition key, and supports token range scans.
 CREATE TABLE t (k int PRIMARY KEY, v text);
 CREATE TABLE pair (a int, b text, c int, PRIMARY KEY ((a, b), c));
 CREATE TABLE kinds (k text PRIMARY KEY, u uuid, d double);

@@ -1,4 +1,4 @@
--- TRUNCATE empties a table, USE names the keyspace that is meant.
+-- TRUNCATE empties a table. USE sets the current keyspace.
 CREATE TABLE t (k int PRIMARY KEY, v text);
 INSERT INTO t (k, v) VALUES (1, 'a');
 TRUNCATE t;

@@ -1,4 +1,4 @@
--- When values were written, and when they end.
+-- Write times and TTLs of values.
 CREATE TABLE t (k int, c int, v text, w int, s set<int>, m map<text, int>, f frozen<list<int>>, st text STATIC, PRIMARY KEY (k, c));
 INSERT INTO t (k, c, v, w, f) VALUES (1, 1, 'a', 1, [1]) USING TIMESTAMP 100;
 --siblings! 2200 USING TIMESTAMP is not allowed on ttl_writetime.t: the versions of a siblings table carry the server

@@ -1,4 +1,4 @@
--- Tuples: a few values of different types as one.
+-- Tuples: a fixed number of values of different types, stored as one value.
 CREATE TABLE t (k int PRIMARY KEY, t tuple<int, text, double>, f frozen<tuple<int, int>>, n tuple<int, tuple<text, list<int>>>);
 INSERT INTO t (k, t, f, n) VALUES (1, (1, 'one', 1.5), (1, 2), (1, ('x', [1, 2])));
 INSERT INTO t (k, t, f) VALUES (2, (2, null, null), (null, 2));

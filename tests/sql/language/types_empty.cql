@@ -1,4 +1,4 @@
--- The empty value: no bytes where a number, a time, an id or an address belongs. It is not null.
+-- The empty value is a zero-length number, time, UUID or address. It is not null.
 CREATE TYPE visit (n int, at timestamp);
 CREATE TABLE e (k int PRIMARY KEY, i int, at timestamp, a inet, small smallint, l list<int>, s set<int>, m map<int, int>, one frozen<visit>, parts visit, many set<frozen<visit>>, v vector<int, 1>);
 INSERT INTO e (k, i, at, a) VALUES (1, blobAsInt(0x), '', '');
@@ -11,7 +11,7 @@ SELECT JSON i, at, a FROM e WHERE k = 1;
 --> {"i": "", "at": "", "a": ""}
 INSERT INTO e (k, small) VALUES (4, blobAsSmallint(0x));
 --! 2200 Invalid value for blob_as_smallint(): smallint takes 2 bytes, not 0
--- It is counted and is the least of all; nothing is computed with it.
+-- The empty value is counted and sorts first. It takes no part in calculations.
 SELECT count(i), intAsBlob(min(i)), max(i), sum(i), avg(i) FROM e;
 --> 2 | 0x | 4 | 4 | 4
 SELECT i + 1, abs(i), CAST(i AS text), toDate(at), mask_default(i) FROM e WHERE k = 1;
@@ -22,7 +22,7 @@ SELECT k FROM e WHERE at = '' ALLOW FILTERING;
 --> 1
 SELECT k FROM e WHERE at > '' ALLOW FILTERING;
 --> 2
--- In lists, as a value of a map, and as a field.
+-- The empty value as a list element, a map value and a field.
 INSERT INTO e (k, l, m, one, parts, many) VALUES (5, [1, blobAsInt(0x)], {1: blobAsInt(0x)}, {n: 1, at: ''}, {at: ''}, {{n: 1, at: ''}, {n: 2}});
 SELECT JSON l, m, one, parts, many FROM e WHERE k = 5;
 --> {"l": [1, ""], "m": {"1": ""}, "one": {"n": 1, "at": ""}, "parts": {"n": null, "at": ""}, "many": [{"n": 1, "at": ""}, {"n": 2, "at": null}]}
@@ -37,7 +37,7 @@ SELECT k FROM e WHERE many CONTAINS {n: 1} ALLOW FILTERING;
 INSERT INTO e JSON '{"k": 6, "i": "", "l": ["", 1]}';
 SELECT JSON i, l FROM e WHERE k = 6;
 --> {"i": "", "l": ["", 1]}
--- Not where values are kept in order, nor where one steers the statement.
+-- The empty value is refused in sorted positions, and as an index, key or token.
 INSERT INTO e (k, s) VALUES (7, {blobAsInt(0x)});
 --! 2200 Invalid value for s: an empty int cannot be a clustering value, a key of a map, or in a set or vecto
 INSERT INTO e (k, m) VALUES (7, {blobAsInt(0x): 1});
@@ -52,7 +52,7 @@ INSERT INTO e (k) VALUES (blobAsInt(0x));
 --! 2200 Key may not be empty
 SELECT k FROM e WHERE token(k) > blobAsBigint(0x);
 --! 2200 Invalid null value for partition key token
--- In a partition key of several columns, and as a bound below all rows.
+-- The empty value in a composite partition key, and as a bound that sorts before all rows.
 CREATE TABLE c (a int, b int, at timestamp, n int, PRIMARY KEY ((a, b), at, n)) WITH CLUSTERING ORDER BY (at DESC, n ASC);
 INSERT INTO c (a, b, at, n) VALUES (1, blobAsInt(0x), 5, 1);
 INSERT INTO c (a, b, at, n) VALUES (blobAsInt(0x), 1, 5, 2);

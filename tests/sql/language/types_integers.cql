@@ -11,7 +11,7 @@ SELECT * FROM n;
 --> 3 | -12 | 7 | 0 | 0 | 0
 SELECT k, t, v FROM n WHERE k = 2;
 --> 2 | -128 | -170141183460469231731687303715884105729
--- Too large for their columns
+-- Values that are out of range for their columns.
 INSERT INTO n (k, t) VALUES (5, 128);
 --! 2200 Invalid value for t: 128 is out of the range of tinyint
 INSERT INTO n (k, s) VALUES (5, -32769);

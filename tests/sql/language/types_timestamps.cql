@@ -1,4 +1,4 @@
--- Values of the type timestamp, in all forms that are read.
+-- Values of the type timestamp, in all accepted formats.
 CREATE TABLE t (k int PRIMARY KEY, at timestamp);
 INSERT INTO t (k, at) VALUES (1, '2011-02-03 04:05+0000');
 INSERT INTO t (k, at) VALUES (2, '2011-02-03 04:05:00+0100');

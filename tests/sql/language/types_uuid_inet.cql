@@ -35,7 +35,7 @@ INSERT INTO u (k, a) VALUES (12, '1.2.3');
 --! 2200 Invalid value for a: '1.2.3' is not an inet
 SELECT k, u, a FROM u WHERE k IN (10, 11, 12);
 --> 12 | null | ''
--- Order of time first, not of bytes
+-- A timeuuid sorts by its time first, not by its bytes.
 CREATE TABLE events (k int, t timeuuid, PRIMARY KEY (k, t));
 INSERT INTO events (k, t) VALUES (1, ffffffff-29bb-11e5-b345-feff819cdc9f);
 INSERT INTO events (k, t) VALUES (1, 00000000-29bc-11e5-b345-feff819cdc9f);

@@ -1,11 +1,11 @@
--- UPDATE writes columns of a row, which need not be there.
+-- UPDATE writes columns of a row. The row does not have to exist.
 CREATE TABLE t (k int, c int, v text, w int, l list<int>, PRIMARY KEY (k, c));
 UPDATE t SET v = 'made by update' WHERE k = 1 AND c = 1;
 SELECT * FROM t;
 --> 1 | 1 | null | made by update | null
 UPDATE t SET v = 'x', w = 5 WHERE k = 1 AND c = 1;
 UPDATE t SET v = null, w = null WHERE k = 1 AND c = 1;
--- Nothing is left of a row that no INSERT made
+-- On LWW tables, a row that was never inserted disappears when all its columns are null.
 SELECT * FROM t;
 --siblings> 1 | 1 | null | x | 5
 --siblings> 1 | 1 | null | made by update | null

@@ -1,4 +1,4 @@
--- User-defined types: their fields are written one by one, or as one value where frozen.
+-- User-defined types: fields are written individually, or as a single value if frozen.
 CREATE TYPE phone (country int, number text);
 CREATE TYPE address (street text, "Zip" text, phones frozen<map<text, phone>>);
 CREATE TYPE phone (country int);

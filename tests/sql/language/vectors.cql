@@ -1,4 +1,4 @@
--- Vectors of a fixed length, and how similar two are.
+-- Fixed-length vectors and similarity functions.
 CREATE TABLE v (k int PRIMARY KEY, v vector<float, 3>, i vector<int, 2>, t vector<text, 2>);
 INSERT INTO v (k, v, i, t) VALUES (1, [1, 2.5, -3], [1, 2], ['a', 'bcd']);
 INSERT INTO v (k, v) VALUES (2, [0, 0, 1]);

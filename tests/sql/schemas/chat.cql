@@ -1,11 +1,11 @@
--- Rooms, their members and what is said in them. The options are spelt out as in a dump.
+-- Chat rooms, their members and their messages. All options are explicit, as in a schema dump.
 
 CREATE TYPE attachment (
     name text,
     size int
 );
 
--- What was said in a room, newest first.
+-- The messages of a room, newest first.
 CREATE TABLE messages (
     room text,
     id timeuuid,

@@ -1,5 +1,5 @@
 --
--- Sensors in the field: what they are, what they report, and what they are still to be told.
+-- IoT devices: their metadata, their readings and their pending commands.
 --
 
 CREATE TYPE IF NOT EXISTS place (latitude decimal, longitude decimal);
@@ -29,12 +29,12 @@ WITH CLUSTERING ORDER BY ( key ASC, at DESC )
 AND compression = { 'class' : 'DeflateCompressor', 'chunk_length_in_kb' : 64 }
 AND default_time_to_live = 31536000;
 
--- Orders that wait until a device calls in, for a day at most.
+-- Commands that wait until the device connects, for at most one day.
 CREATE TABLE IF NOT EXISTS orders (
     serial ascii, n int, command text, not_before time, PRIMARY KEY (serial, n)
 ) WITH default_time_to_live = 86400 AND gc_grace_seconds = 0;
 
--- Version 2: readings may be spectra of vibrations, and a column gets a better name.
+-- Version 2: readings can hold vibration spectra, and a column is renamed.
 DROP TABLE IF EXISTS spectra;
 ALTER TABLE readings ADD spectrum vector<float, 4>;
 ALTER TABLE orders RENAME n TO position;

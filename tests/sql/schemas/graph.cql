@@ -9,7 +9,7 @@ create table if not exists vertices (
 ) with compression={'class':'LZ4Compressor','chunk_length_in_kb':4}
     and bloom_filter_fp_chance=0.001;
 
--- The edges at a vertex, by direction and label, so that each step of a walk is one slice.
+-- The edges of a vertex, by direction and label, so that each traversal step reads one slice.
 create table if not exists edges (
     vertex   bigint,
     outgoing boolean,
@@ -28,7 +28,7 @@ CREATE COLUMNFAMILY IF NOT EXISTS "PropertyLookup" (key blob,column1 blob,value 
 -- Options of older releases, which Cassandra 5 refuses.
 alter table edges with compression={'sstable_compression':'SnappyCompressor','chunk_length_kb':32};
 
--- Version 2: edges say since when they hold.
+-- Version 2: edges record when they became valid.
 alter table edges add if not exists since date;
 
 insert into vertices (id, label, properties, position)

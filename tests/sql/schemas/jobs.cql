@@ -11,7 +11,7 @@ CREATE TABLE IF NOT EXISTS plans (
   paused     boolean
 ) WITH caching = {'keys':'ALL', 'rows_per_partition':'1'};
 
--- The jobs that wait, urgent ones first.
+-- Pending jobs, most urgent first.
 CREATE TABLE IF NOT EXISTS waiting (
   queue      text,
   priority   tinyint,
@@ -33,7 +33,7 @@ CREATE TABLE IF NOT EXISTS results (
   PRIMARY KEY ((job), attempt)
 ) WITH CLUSTERING ORDER BY (attempt DESC);
 
--- Version 2: results are kept for a month, and say what went wrong.
+-- Version 2: results are kept for a month, and include the error.
 ALTER TABLE results
   WITH default_time_to_live = 2592000
   AND read_repair = 'NONE';

@@ -21,7 +21,7 @@ CREATE TABLE IF NOT EXISTS points (
     AND default_time_to_live = 604800
     AND gc_grace_seconds = 7200;
 
--- Which series a metric has, by their labels.
+-- The series of each metric, by label.
 CREATE TABLE IF NOT EXISTS series_by_metric (
     metric text,
     labels frozen<map<text, text>>,
@@ -29,7 +29,7 @@ CREATE TABLE IF NOT EXISTS series_by_metric (
     PRIMARY KEY((metric), labels)
 ) WITH caching = {'keys': 'ALL', 'rows_per_partition': '200'};
 
--- What is left of the points when they have expired.
+-- Summaries that remain after the points have expired.
 CREATE TABLE IF NOT EXISTS hourly (
     series text, hour timestamp, low double, high double,
     PRIMARY KEY (series, hour)
@@ -40,7 +40,7 @@ ALTER TABLE hourly WITH compaction = {
     'class': 'DateTieredCompactionStrategy', 'base_time_seconds': '7200'
 };
 
--- Version 2: a summary says how many points it stands for.
+-- Version 2: a summary records how many points it covers.
 ALTER TABLE hourly ADD samples int;
 
 INSERT INTO series_by_metric (metric, labels, series) VALUES ('load', {'host': 'b'}, 'load.b');

@@ -1,4 +1,4 @@
--- Requests on their way through services: the steps of each, and a way to find the slow ones.
+-- Distributed tracing: the steps of each request, and a table for finding slow requests.
 
 CREATE TYPE IF NOT EXISTS peer (
     name    text,

@@ -1,4 +1,4 @@
---- Long-running processes: their state, what has happened to them, and when to wake them ---
+--- Long-running workflows: their state, their history and their timers ---
 
 CREATE TYPE retry_rule (
   attempts  int,
@@ -12,7 +12,7 @@ CREATE TYPE stage (
   retry  frozen<retry_rule>
 );
 
--- One row for each run. The worker that holds a shard is noted once for all of its runs.
+-- One row per run. The worker that owns a shard is stored once for all runs of that shard.
 CREATE TABLE runs
 (
   shard   smallint,
@@ -38,7 +38,7 @@ CREATE TABLE journal (
   AND compaction = {'class' : 'SizeTieredCompactionStrategy', 'enabled' : true,
     'bucket_low' : 0.6, 'bucket_high' : 1.4, 'tombstone_threshold' : 0.1};
 
--- The runs that sleep, in the order in which they are due.
+-- Sleeping runs, ordered by wake-up time.
 CREATE TABLE alarms (shard smallint, due timestamp, process text, PRIMARY KEY (shard, due));
 
 -- Version 2: stages have limits, and runs have parents.
