@@ -1,17 +1,19 @@
-//! The operators' port: readiness, metrics, and what this node knows of its cluster, as JSON.
+//! The admin HTTP port: readiness, metrics, and this node's view of the cluster as JSON.
 //!
 //! ```text
-//! GET  /                                                   the page for people
+//! GET  /                                          the admin page
 //!      /live /ready /metrics /api/status /api/ring /api/epochs /api/hints /api/repair
-//!      /api/digests /api/view /api/view/NAME               tables of system_views
-//! POST /api/seed/replace {"old": store, "new": store}      from loopback only
+//!      /api/digests /api/view /api/view/NAME      views are the tables of system_views
+//! POST /api/seed/replace {"old": store, "new": store}
 //!      /api/seed/reform  {"stores": [store, ..]}
 //!      /api/repair       {"table": "k.t", "preview": bool}
-//!      /api/members/leave, remove, stay  {"node": host id or address, "dry_run": bool, "accept_loss": bool}
+//!      /api/members/leave, remove, stay
+//!                        {"node": host id or address, "dry_run": bool, "accept_loss": bool}
 //!      /api/backup, /api/restore/tables, /api/restore/rows    see `admin/backup`
 //! ```
 //!
-//! Reads everything; changes nothing but by way of the register and of replicas' merges.
+//! POST requests are accepted from loopback only. The handlers may read any component. They change
+//! state only through the metadata register and the replicas' normal merge path.
 
 mod backup;
 mod guard;

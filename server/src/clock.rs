@@ -1,10 +1,12 @@
-//! The only place where time and randomness are read.
+//! The only module that reads the time or a source of randomness.
 //!
-//! Everything else in the server is handed a [`Clock`] and a [`Random`], so that a simulation can
-//! run whole nodes under one virtual clock and one seed, and a test can let a clock jump.
-//! Law: [`HybridClock`] never gives the same stamp twice and never goes back, also when the wall
-//! clock does or the node restarts. Source: Kulkarni et al., *Logical Physical Clocks* (2014), with the logical part
-//! folded into the microseconds.
+//! The rest of the server receives a [`Clock`] and a [`Random`]. This lets the simulation run whole
+//! nodes with one virtual clock and one seed, and lets a test make a clock jump.
+//!
+//! Invariant: the timestamps of a [`HybridClock`] strictly increase, even if the wall clock goes
+//! back or the node restarts (`store/clock_bound` describes one exception). It is the hybrid
+//! logical clock of Kulkarni et al., *Logical Physical Clocks* (2014), with the logical part folded
+//! into the microseconds.
 
 use std::fmt;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -16,9 +18,9 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Where a node reads the time.
+/// A node's source of time.
 pub trait Clock: Send + Sync + fmt::Debug + 'static {
-    /// Microseconds since the Unix epoch, as the wall clock shows them; may go back.
+    /// The wall clock, in microseconds since the Unix epoch. It may go backwards.
     fn wall_us(&self) -> i64;
 
     /// The monotonic clock, for deadlines.
@@ -42,51 +44,52 @@ impl Clock for SystemClock {
     }
 }
 
-/// Measures for people how long something takes that runs over a real disk only, and so needs no clock of
-/// a simulation. Nothing may depend on it.
+/// Measures real elapsed time for metrics and logs. It is for code that runs only on a real disk
+/// and so needs no simulated clock. No behavior may depend on it.
 #[derive(Debug, Clone, Copy)]
 pub struct Stopwatch(std::time::Instant);
 
 impl Stopwatch {
-    /// Begins to measure.
+    /// Starts the stopwatch.
     #[expect(clippy::disallowed_methods, reason = "this is a reader of the monotonic clock")]
     pub fn start() -> Self {
         Self(std::time::Instant::now())
     }
 
-    /// The time since then.
+    /// Returns the time since the start.
     pub fn elapsed(self) -> Duration {
         self.0.elapsed()
     }
 }
 
-/// The time of all processors that this process has taken since its start, for its metrics.
+/// Returns the total CPU time that this process has used, for its metrics.
 pub fn cpu_time() -> Duration {
     let taken = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     Duration::try_from(taken).unwrap_or_default()
 }
 
-/// How far ahead of the time the bound of write times is put, in microseconds.
+/// How far ahead of the current time a new clock bound is set, in microseconds.
 pub const LEASE_US: i64 = 4_000_000;
 
-/// The end of the lease into which the clock does not follow the wall clock but counts: this many
-/// write times are left when a renewal is late.
+/// The last part of the lease, in which the clock counts up instead of following the wall clock.
+/// This many timestamps remain available when a renewal is late.
 const RESERVE_US: i64 = LEASE_US / 8;
 
-/// Write times: microseconds since the Unix epoch, each greater than the last, over restarts too.
+/// Issues write timestamps in microseconds since the Unix epoch. They increase strictly, also
+/// across restarts.
 ///
-/// All of them lie below a bound that is on disk, by which a start notices a wall clock that was set
-/// back (`store/clock_bound`). The bound is renewed in the background when half of its lease is left; nobody waits for
-/// that: up to the bound the clock follows the wall clock, and where that is further ahead (it was
-/// set, or the disk is slow) it counts up below the bound until the renewal is on disk.
+/// Timestamps stay below a persisted bound, which lets a restarting node detect that the wall clock
+/// was set back (`store/clock_bound`). The bound is renewed in the background when half of its
+/// lease is left. Writes never wait for a renewal. The wall clock can get too far ahead, because it
+/// jumped or the disk is slow. The hybrid clock then counts up below the bound until the renewal is
+/// on disk.
 ///
 /// ```text
-/// last given ──── wall clock ────────┊ bound - reserve ┊ bound
-///                 follows the wall up to here   then counts
+/// last issued ── follows the wall clock ──> bound - reserve ── counts up ──> bound
 /// ```
 ///
-/// Only a disk that has synced nothing for as many writes as the reserve has microseconds lets it
-/// count on past the bound; what such a node minted could come again after a crash.
+/// The clock passes the bound only if `RESERVE_US` timestamps are issued while the disk completes
+/// no sync. Timestamps beyond the bound could be issued again after a crash.
 #[derive(Debug)]
 pub struct HybridClock {
     clock: Arc<dyn Clock>,
@@ -96,14 +99,14 @@ pub struct HybridClock {
 }
 
 impl HybridClock {
-    /// A hybrid clock over `clock` that gives nothing at or below `floor_us`; `bound_us` is on
+    /// Creates a hybrid clock whose timestamps are all above `floor_us`. `bound_us` must be on
     /// disk.
     pub fn new(clock: Arc<dyn Clock>, floor_us: i64, bound_us: i64) -> Self {
         let (last_us, bound_us) = (AtomicI64::new(floor_us), AtomicI64::new(bound_us));
         Self { clock, last_us, bound_us, held_back: Notify::new() }
     }
 
-    /// The next write time.
+    /// Returns the next write timestamp.
     pub fn tick_us(&self) -> i64 {
         let wall = self.clock.wall_us();
         let reach = self.bound_us.load(Ordering::Acquire).saturating_sub(RESERVE_US);
@@ -116,25 +119,25 @@ impl HybridClock {
         }
     }
 
-    /// The bound to put on disk now; none while more than half of the lease is left.
+    /// Returns the next bound to persist, or `None` while at least half of the lease is left.
     pub fn wanted_bound_us(&self) -> Option<i64> {
         let now = self.clock.wall_us().max(self.last_us.load(Ordering::Acquire));
         let left = self.bound_us.load(Ordering::Acquire).saturating_sub(now);
         (left < LEASE_US / 2).then_some(now.saturating_add(LEASE_US))
     }
 
-    /// Takes in a bound that is on disk.
+    /// Raises the bound. The new bound must already be on disk.
     pub fn raise_bound(&self, bound_us: i64) {
         self.bound_us.fetch_max(bound_us, Ordering::AcqRel);
     }
 
-    /// Waits until the bound holds the clock back behind the wall clock.
+    /// Waits until the bound keeps a timestamp behind the wall clock.
     pub async fn is_held_back(&self) {
         self.held_back.notified().await;
     }
 }
 
-/// Where a node draws its randomness: identities, jitter, choices between equal peers.
+/// A node's source of randomness, for ids, jitter and choices between equivalent peers.
 #[derive(Clone)]
 pub struct Random(Arc<Mutex<StdRng>>);
 
@@ -145,12 +148,12 @@ impl fmt::Debug for Random {
 }
 
 impl Random {
-    /// Randomness from the operating system.
+    /// Creates a generator seeded by the operating system.
     pub fn system() -> Self {
         Self::from_rng(StdRng::from_rng(&mut rand::rng()))
     }
 
-    /// Randomness that a seed fixes.
+    /// Creates a deterministic generator from a seed.
     pub fn seeded(seed: u64) -> Self {
         Self::from_rng(StdRng::seed_from_u64(seed))
     }
@@ -170,13 +173,13 @@ impl Random {
         self.0.lock().expect("drawing a number does not panic").next_u64()
     }
 
-    /// A number below `bound`; 0 where that is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub fn below(&self, bound: usize) -> usize {
         let drawn = self.next_u64().checked_rem(bound as u64).unwrap_or(0);
-        usize::try_from(drawn).expect("what is below a length is a length")
+        usize::try_from(drawn).expect("a number below a usize fits in a usize")
     }
 
-    /// A duration between nothing and `most`, evenly spread.
+    /// Returns a uniformly distributed duration between zero and `most`.
     pub fn up_to(&self, most: Duration) -> Duration {
         let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
         Duration::from_nanos(if nanos == 0 { 0 } else { self.next_u64() % nanos })
@@ -206,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn write_times_rise_while_the_wall_clock_stands_or_lies_behind() {
+    fn timestamps_increase_while_the_wall_clock_is_stopped_or_behind() {
         let (_, hybrid) = clock(100, 500, LEASE_US);
         assert_eq!([hybrid.tick_us(), hybrid.tick_us(), hybrid.tick_us()], [501, 502, 503]);
         let (wall, hybrid) = clock(100, 0, LEASE_US);
@@ -224,7 +227,7 @@ mod tests {
         assert_eq!([hybrid.tick_us(), hybrid.tick_us()], [reach, reach + 1]);
         let bound = hybrid.wanted_bound_us().unwrap();
         assert_eq!(bound, 3_600_000_000 + LEASE_US);
-        assert_eq!(hybrid.tick_us(), reach + 2, "nobody waits");
+        assert_eq!(hybrid.tick_us(), reach + 2, "a tick does not wait for the renewal");
         hybrid.raise_bound(bound);
         assert_eq!((hybrid.tick_us(), hybrid.wanted_bound_us()), (3_600_000_000, None));
         hybrid.raise_bound(bound - 1);
@@ -253,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn times_given_to_several_threads_are_all_different() {
+    fn timestamps_are_unique_across_threads() {
         let (_, hybrid) = clock(100, 0, LEASE_US);
         let times: Vec<i64> = std::thread::scope(|scope| {
             let ticks = || (0..1_000).map(|_| hybrid.tick_us()).collect::<Vec<_>>();

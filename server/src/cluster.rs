@@ -1,8 +1,10 @@
-//! What this node knows of its cluster now: the newest chosen metadata, and who is alive.
+//! This node's current view of the cluster: the latest chosen metadata and the set of live nodes.
 //!
-//! Readers take an `Arc` and never wait. Law: the version only rises (the epoch does so within a
-//! generation), and what is installed here is on disk already; liveness orders and excludes
-//! replicas, it never changes who owns what.
+//! Readers of either get an `Arc` and never block.
+//!
+//! Invariant: the metadata version only increases (the metadata epoch increases within a
+//! generation), and installed metadata is already on disk. Liveness orders and excludes replicas,
+//! but never changes ownership.
 
 mod features;
 
@@ -32,38 +34,38 @@ pub struct Cluster {
     epoch: watch::Sender<u64>,
     liveness: watch::Sender<u64>,
     met: Mutex<BTreeMap<StoreId, SocketAddr>>,
-    /// Where the configured seeds were found last, by the names of the configuration.
+    /// The last resolved address of each seed, keyed by its name in the configuration.
     seeds: Mutex<BTreeMap<String, Seed>>,
     peer_metadata: ArcSwap<BTreeMap<HostId, PeerMetadata>>,
     clock_bounds: Mutex<BTreeMap<StoreId, i64>>,
-    /// `tables.default_conflict` of each node, as it is configured there.
+    /// Each node's setting of `tables.default_conflict`.
     default_conflicts: Mutex<BTreeMap<HostId, String>>,
     /// The features that each node has announced.
     features: Mutex<BTreeMap<HostId, Features>>,
-    /// Since when nodes that do not answer are known not to.
+    /// When each down node was first seen to be down.
     silent: Mutex<BTreeMap<HostId, Instant>>,
-    /// The nodes that were alive at some earlier time since this one started.
+    /// The nodes that were live at some earlier time since this node started.
     heard: Mutex<BTreeSet<HostId>>,
     deaths: AtomicU64,
 }
 
-/// Of how many stores it is remembered where they were last met, and how far their clocks had come.
+/// The maximum number of entries in each collection that is keyed by store id or host id.
 const MET_MAX: usize = 4_096;
 
 /// How long the first heartbeat of a live member may take to arrive.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_secs(3);
 
-/// A seed of this node's configuration, as it was found last.
+/// The last known location of a configured seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed {
-    /// Where its name has led.
+    /// The address that the seed's name resolved to.
     pub address: SocketAddr,
-    /// Who has answered there; none where nobody has since this node started.
+    /// The node that responded at that address. `None` if none has since this node started.
     pub host: Option<HostId>,
 }
 
 impl Cluster {
-    /// A node that knows nothing yet, and nobody but itself.
+    /// Creates a view without metadata, in which only this node is live.
     pub fn new(me: HostId) -> Self {
         Self {
             me,
@@ -84,29 +86,29 @@ impl Cluster {
         }
     }
 
-    /// This node.
+    /// Returns this node's host id.
     pub fn me(&self) -> HostId {
         self.me
     }
 
-    /// The newest metadata; none before the cluster is formed or joined.
+    /// Returns the latest metadata, or `None` before this node has formed or joined a cluster.
     pub fn snapshot(&self) -> Option<Arc<Snapshot>> {
         self.snapshot.load_full()
     }
 
-    /// The epoch of the newest metadata; 0 before there is any.
+    /// Returns the metadata epoch, or 0 if there is no metadata yet.
     pub fn epoch(&self) -> u64 {
         *self.epoch.borrow()
     }
 
-    /// Which chosen value the newest metadata are; none before there is any.
+    /// Returns the version of the latest metadata, or `None` if there is no metadata yet.
     pub fn version(&self) -> Option<Version> {
         self.snapshot.load().as_ref().map(|snapshot| snapshot.value.version())
     }
 
-    /// Makes a chosen value, which is on disk already, the one that requests read.
+    /// Publishes a chosen metadata value to requests. The value must already be on disk.
     ///
-    /// Returns whether it was newer than what was known.
+    /// Returns `false` and changes nothing if it is not newer than the installed value.
     pub fn install(&self, snapshot: Snapshot) -> bool {
         let snapshot = Arc::new(snapshot);
         self.epoch.send_if_modified(|epoch| {
@@ -121,53 +123,56 @@ impl Cluster {
         })
     }
 
-    /// Wakes whenever newer metadata are installed.
+    /// Returns a receiver that is notified whenever newer metadata is installed.
     pub fn watch_epoch(&self) -> watch::Receiver<u64> {
         self.epoch.subscribe()
     }
 
-    /// Remembers where a store was met: while a cluster is formed, its acceptors are not members yet.
+    /// Records the address that a store reported in a handshake. Cluster formation needs this,
+    /// because the acceptors are not members yet.
     pub fn note_met(&self, store: StoreId, address: SocketAddr) {
-        let mut met = self.met.lock().expect("nothing panics while it holds this lock");
+        let mut met = self.met.lock().expect("the lock is not poisoned");
         if met.len() < MET_MAX || met.contains_key(&store) {
             met.insert(store, address);
         }
     }
 
-    /// Where a store was met last.
+    /// Returns the address from a store's last handshake.
     pub fn met_at(&self, store: StoreId) -> Option<SocketAddr> {
-        self.met.lock().expect("nothing panics while it holds this lock").get(&store).copied()
+        self.met.lock().expect("the lock is not poisoned").get(&store).copied()
     }
 
-    /// Where a member may be found: where it registered, then where it was met last. It may have
-    /// moved, and not be able to register that before it is found.
+    /// Returns the addresses to try for a member: first the registered one, then the one from its
+    /// last handshake. A member that has moved may be unable to register its new address until
+    /// others reach it.
     pub fn addresses_of(&self, member: &Member) -> impl Iterator<Item = SocketAddr> + use<> {
         let met = self.met_at(member.store).filter(|met| *met != member.internode);
         [member.internode].into_iter().chain(met)
     }
 
-    /// Remembers where a configured seed is: a name may lead to another address after each start.
+    /// Records the address of a configured seed. Its name may resolve differently after each
+    /// restart.
     pub fn note_seed(&self, name: &str, address: SocketAddr) {
-        let mut seeds = self.seeds.lock().expect("nothing panics while it holds this lock");
+        let mut seeds = self.seeds.lock().expect("the lock is not poisoned");
         seeds.entry(name.to_owned()).or_insert(Seed { address, host: None }).address = address;
     }
 
-    /// Remembers who has answered there.
+    /// Records which node responded at a seed's address.
     pub fn note_seed_host(&self, name: &str, host: HostId) {
-        let mut seeds = self.seeds.lock().expect("nothing panics while it holds this lock");
+        let mut seeds = self.seeds.lock().expect("the lock is not poisoned");
         if let Some(seed) = seeds.get_mut(name) {
             seed.host = Some(host);
         }
     }
 
-    /// The configured seeds whose names have led somewhere.
+    /// Returns the configured seeds whose names have been resolved.
     pub fn seeds(&self) -> BTreeMap<String, Seed> {
-        self.seeds.lock().expect("nothing panics while it holds this lock").clone()
+        self.seeds.lock().expect("the lock is not poisoned").clone()
     }
 
-    /// Where somebody of the cluster may be found: its seeds and its members.
+    /// Returns the internode addresses of all seeds and members.
     pub fn contacts(&self) -> BTreeSet<SocketAddr> {
-        let seeds = self.seeds.lock().expect("nothing panics while it holds this lock");
+        let seeds = self.seeds.lock().expect("the lock is not poisoned");
         let snapshot = self.snapshot.load();
         let members = snapshot.iter().flat_map(|snapshot| &snapshot.value.members);
         seeds
@@ -177,13 +182,13 @@ impl Cluster {
             .collect()
     }
 
-    /// What other nodes told of their metadata last.
+    /// Returns the metadata version that each peer last reported.
     pub fn peer_metadata(&self) -> Arc<BTreeMap<HostId, PeerMetadata>> {
         self.peer_metadata.load_full()
     }
 
-    /// Takes note of what nodes tell; of those who are not named, and against older news, the last
-    /// word stands.
+    /// Records the metadata versions that peers report. An entry is replaced only by a newer
+    /// version. Peers that are missing from `news` keep their entries.
     pub fn note_peer_metadata(&self, news: &BTreeMap<HostId, PeerMetadata>) {
         self.peer_metadata.rcu(|known| {
             let is_new = |(host, told): &(&HostId, &PeerMetadata)| {
@@ -199,18 +204,19 @@ impl Cluster {
         });
     }
 
-    /// Remembers that a store has a bound of write times on disk, its own or that of another node.
+    /// Records a clock bound that a store has persisted. The store may belong to this node or to a
+    /// peer.
     pub fn note_clock_bound(&self, store: StoreId, bound_us: i64) {
-        let mut bounds = self.clock_bounds.lock().expect("nothing panics while it holds this lock");
+        let mut bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
         if bounds.len() < MET_MAX || bounds.contains_key(&store) {
             let known = bounds.entry(store).or_insert(bound_us);
             *known = bound_us.max(*known);
         }
     }
 
-    /// Remembers which conflict mode a node gives to tables that name none.
+    /// Records a node's `tables.default_conflict`.
     pub fn note_default_conflict(&self, host: HostId, conflict: &str) {
-        let mut known = self.default_conflicts.lock().expect("nothing panics with this lock");
+        let mut known = self.default_conflicts.lock().expect("the lock is not poisoned");
         if known.get(&host).is_none_or(|before| before != conflict)
             && (known.len() < MET_MAX || known.contains_key(&host))
         {
@@ -218,58 +224,60 @@ impl Cluster {
         }
     }
 
-    /// The conflict mode that a node gives to tables that name none, if it is known.
+    /// Returns a node's `tables.default_conflict`, if it is known.
     pub fn default_conflict_of(&self, host: HostId) -> Option<String> {
-        let known = self.default_conflicts.lock().expect("nothing panics with this lock");
+        let known = self.default_conflicts.lock().expect("the lock is not poisoned");
         known.get(&host).cloned()
     }
 
-    /// The highest bounds that stores are known to have had on disk.
+    /// Returns the highest known persisted clock bound of each store.
     pub fn clock_bounds(&self) -> Vec<(StoreId, i64)> {
-        let bounds = self.clock_bounds.lock().expect("nothing panics while it holds this lock");
+        let bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
         bounds.iter().map(|(store, bound_us)| (*store, *bound_us)).collect()
     }
 
-    /// The highest bound that a store is known to have had on disk.
+    /// Returns the highest known persisted clock bound of one store.
     pub fn clock_bound_of(&self, store: StoreId) -> Option<i64> {
-        let bounds = self.clock_bounds.lock().expect("nothing panics while it holds this lock");
+        let bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
         bounds.get(&store).copied()
     }
 
-    /// The nodes that answer, this one included.
+    /// Returns the live nodes, including this one.
     pub fn alive(&self) -> Arc<BTreeSet<HostId>> {
         self.alive.load_full()
     }
 
-    /// The newest metadata, once it is known which of their members are down: for commands that depend on that.
+    /// Like [`Self::snapshot`], but first waits until the liveness of all members is known.
     ///
-    /// A member that has just joined is not among the living yet, nor is any when this node has just started. Each
-    /// of these is waited for once, for `FIRST_HEARTBEAT_MAX` at most.
+    /// A member that has just joined is not marked live yet, and no member is when this node has
+    /// just started. The wait for such a member happens once and lasts at most
+    /// `FIRST_HEARTBEAT_MAX`.
     pub async fn snapshot_with_liveness(&self, clock: &dyn Clock) -> Option<Arc<Snapshot>> {
         let mut changes = self.watch_liveness();
         let snapshot = self.snapshot()?;
         let members = snapshot.value.members.iter().map(|member| member.host);
         let members: Vec<_> = members.filter(|host| !snapshot.value.is_lost(*host)).collect();
         while let Some(wait) = self.wait_for_unheard(&members, clock.now()) {
-            // News and the end of the wait both lead to another look.
+            // Check again after either a liveness change or the timeout.
             let _ = timeout(wait, changes.changed()).await;
         }
         Some(snapshot)
     }
 
-    /// How much longer a first heartbeat of one of these nodes may take; none if nobody is to be waited for.
+    /// Returns how much longer to wait for the first heartbeats of `hosts`, or `None` if there is
+    /// nothing to wait for.
     fn wait_for_unheard(&self, hosts: &[HostId], now: Instant) -> Option<Duration> {
-        let heard = self.heard.lock().expect("nothing panics while it holds this lock").clone();
+        let heard = self.heard.lock().expect("the lock is not poisoned").clone();
         let alive = self.alive();
         let unheard = hosts.iter().filter(|host| !heard.contains(host) && !alive.contains(host));
         let waits = unheard.map(|it| FIRST_HEARTBEAT_MAX.saturating_sub(self.silent_for(*it, now)));
         waits.max().filter(|wait| !wait.is_zero())
     }
 
-    /// For how long a node has not answered, as far as this node has watched: it begins to when it is
-    /// first asked this. Nothing for one that answers.
+    /// Returns how long a node has been down, or zero if it is live. The time counts from the first
+    /// call that finds the node down.
     pub fn silent_for(&self, host: HostId, now: Instant) -> Duration {
-        let mut silent = self.silent.lock().expect("nothing panics while it holds this lock");
+        let mut silent = self.silent.lock().expect("the lock is not poisoned");
         if self.alive.load().contains(&host) {
             silent.remove(&host);
             return Duration::ZERO;
@@ -277,15 +285,15 @@ impl Cluster {
         now.saturating_duration_since(*silent.entry(host).or_insert(now))
     }
 
-    /// Says who answers.
+    /// Replaces the set of live nodes. This node is always included.
     pub fn set_alive(&self, mut alive: BTreeSet<HostId>) {
         alive.insert(self.me);
-        let mut silent = self.silent.lock().expect("nothing panics while it holds this lock");
+        let mut silent = self.silent.lock().expect("the lock is not poisoned");
         silent.retain(|host, _| !alive.contains(host));
         drop(silent);
         if *self.alive.load_full() != alive {
             let before = self.alive.swap(Arc::new(alive));
-            let mut heard = self.heard.lock().expect("nothing panics while it holds this lock");
+            let mut heard = self.heard.lock().expect("the lock is not poisoned");
             if heard.len() < MET_MAX {
                 heard.extend(before.iter());
             }
@@ -294,22 +302,22 @@ impl Cluster {
         }
     }
 
-    /// How often a node was taken for dead.
+    /// Returns how many times this node has marked a peer down.
     pub fn deaths(&self) -> u64 {
         self.deaths.load(Ordering::Relaxed)
     }
 
-    /// A node is taken for dead.
+    /// Counts that a peer was marked down.
     pub fn note_death(&self) {
         self.deaths.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The other nodes that answer and have said since their start that they serve clients.
+    /// Returns the live peers that have announced, since they started, that they serve clients.
     pub fn serving(&self) -> BTreeSet<HostId> {
         self.serving.load().intersection(&self.alive.load()).copied().collect()
     }
 
-    /// Says which other nodes say that they serve clients.
+    /// Replaces the set of peers that announce that they serve clients.
     pub fn set_serving(&self, serving: BTreeSet<HostId>) {
         if **self.serving.load() != serving {
             self.serving.store(Arc::new(serving));
@@ -317,7 +325,8 @@ impl Cluster {
         }
     }
 
-    /// Wakes whenever a node comes or goes, or begins or ceases to serve clients.
+    /// Returns a receiver that is notified whenever a node goes up or down, or starts or stops
+    /// serving clients.
     pub fn watch_liveness(&self) -> watch::Receiver<u64> {
         self.liveness.subscribe()
     }
@@ -339,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_looked_for_where_it_registered_and_then_where_it_was_met() {
+    fn the_registered_address_is_tried_before_the_handshake_address() {
         let cluster = Cluster::new(host(1));
         let [old, new]: [SocketAddr; 2] =
             ["10.0.0.1:7000", "10.0.0.2:7000"].map(|it| it.parse().unwrap());
@@ -359,18 +368,18 @@ mod tests {
     }
 
     #[test]
-    fn the_last_word_of_a_silent_node_stands() {
+    fn peer_metadata_is_replaced_only_by_a_newer_version() {
         let cluster = Cluster::new(host(1));
         cluster.note_peer_metadata(&BTreeMap::from([(host(2), told(1)), (host(3), told(1))]));
         cluster.note_peer_metadata(&BTreeMap::from([(host(3), told(2))]));
         let expected = BTreeMap::from([(host(2), told(1)), (host(3), told(2))]);
         assert_eq!(*cluster.peer_metadata(), expected);
         cluster.note_peer_metadata(&BTreeMap::from([(host(3), told(1))]));
-        assert_eq!(*cluster.peer_metadata(), expected, "old news come late");
+        assert_eq!(*cluster.peer_metadata(), expected, "a stale report is ignored");
     }
 
     #[test]
-    fn a_member_that_was_never_heard_of_is_waited_for_once_and_one_that_died_not_at_all() {
+    fn only_the_first_heartbeat_of_a_member_is_waited_for() {
         let (cluster, now) = (Cluster::new(host(1)), crate::clock::SystemClock.now());
         let members = [host(1), host(2)];
         assert_eq!(cluster.wait_for_unheard(&members, now), Some(FIRST_HEARTBEAT_MAX));
@@ -382,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_does_not_answer_serves_nobody() {
+    fn a_down_node_does_not_count_as_serving() {
         let cluster = Cluster::new(host(1));
         let mut changes = cluster.watch_liveness();
         cluster.set_alive(BTreeSet::from([host(2)]));
@@ -395,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn liveness_wakes_only_when_it_changes_and_always_has_this_node() {
+    fn liveness_notifies_only_on_change_and_always_includes_this_node() {
         let cluster = Cluster::new(host(1));
         let mut changes = cluster.watch_liveness();
         cluster.set_alive(BTreeSet::from([host(2)]));

@@ -1,8 +1,9 @@
-//! The configuration of a node: one struct a section, defaults in code, unknown keys refused.
+//! The node configuration. Each section is a struct with its defaults in code. Unknown keys are
+//! rejected.
 //!
-//! Layers, later ones win: defaults, the TOML file, `STARLING_SECTION__KEY` environment variables,
-//! `--set section.key=value` flags. [`Config::load`] takes all of them as arguments and reads
-//! nothing itself. `conf/starling.toml` shows every key with its default; a test keeps it so.
+//! Later layers override earlier ones: defaults, the TOML file, `STARLING_SECTION__KEY` environment
+//! variables, `--set section.key=value` flags. [`Config::load`] takes the layers as arguments and
+//! does no I/O. `conf/starling.toml` lists every key with its default, which a test checks.
 
 mod advertise;
 mod layers;
@@ -24,49 +25,49 @@ pub use units::ByteSize;
 
 use crate::faults::Faults;
 
-/// Everything a node can be told.
+/// All settings of a node.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// What an acknowledgement means.
+    /// The durability of an acknowledged write.
     pub durability: Durability,
     /// The cluster this node belongs to.
     pub cluster: ClusterConfig,
-    /// This node.
+    /// This node's location and resources.
     pub node: NodeConfig,
-    /// The addresses it listens on.
+    /// The listen and advertised addresses.
     pub listen: ListenConfig,
-    /// The port of the drivers.
+    /// The CQL port for clients.
     pub cql: CqlConfig,
-    /// The port of the other nodes.
+    /// The internode port.
     pub internode: InternodeConfig,
-    /// The port of the operators.
+    /// The admin HTTP port.
     pub admin: AdminConfig,
-    /// How long an operation may take.
+    /// Operation timeouts.
     pub timeouts: TimeoutConfig,
-    /// Defaults of tables.
+    /// Table defaults.
     pub tables: TableConfig,
-    /// Limits on the versions of one row together.
+    /// Limits on the siblings of one row.
     pub siblings: SiblingConfig,
     /// Limits on what one statement may do.
     pub guardrails: GuardrailConfig,
-    /// Who is alive.
+    /// Gossip and failure detection.
     pub gossip: GossipConfig,
-    /// What is kept for replicas that are down.
+    /// Hinted handoff.
     pub hints: HintConfig,
-    /// What a node holds in the place of others.
+    /// Limits on rows stored as a stand-in (sloppy quorum).
     pub standin: StandInConfig,
-    /// How long the traces of deleted rows are kept.
+    /// Tombstone retention.
     pub gc: GcConfig,
-    /// How replicas find and mend what differs.
+    /// Anti-entropy repair.
     pub repair: RepairConfig,
-    /// How partitions move when nodes come and go.
+    /// Streaming of ring partitions when nodes join or leave.
     pub moves: MovesConfig,
-    /// Memory and files of the store.
+    /// The store's memory and disk limits.
     pub store: StoreConfig,
-    /// The clocks of the cluster.
+    /// Limits on clock skew.
     pub clock: ClockConfig,
-    /// What is kept of requests that clients trace.
+    /// Request tracing and the slow query log.
     pub traces: TraceConfig,
     /// Fault injection for tests.
     #[cfg(feature = "faults")]
@@ -84,7 +85,7 @@ impl Config {
     }
 }
 
-/// What an acknowledgement means.
+/// The durability of an acknowledged write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
@@ -99,13 +100,15 @@ pub enum Durability {
 pub struct ClusterConfig {
     /// Nodes of a cluster with another name are refused.
     pub name: String,
-    /// `host:port` of the internode ports of 1, 3 or 5 nodes, the same list on every node.
+    /// The internode `host:port` of 1, 3 or 5 nodes. The list must be the same on every node.
     pub seeds: Vec<String>,
-    /// How many equal partitions the ring is cut into; fixed at formation.
+    /// The number of equal ring partitions. Fixed when the cluster is formed.
     pub partitions: u32,
-    /// How many neighbouring partitions have different owners; fixed at formation.
+    /// The number of consecutive ring partitions that get distinct owners. Fixed when the cluster
+    /// is formed.
     pub claim_spread: u32,
-    /// How many nodes must have registered before the cluster serves; 0: as many as there are seeds.
+    /// The number of nodes that must register before the cluster serves clients. 0 means the number
+    /// of seeds.
     pub nodes_min: u32,
 }
 
@@ -122,29 +125,29 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// How many nodes must have registered before the cluster serves.
+    /// Returns the number of nodes that must register before the cluster serves clients.
     pub fn nodes_needed(&self) -> u32 {
         let seeds = u32::try_from(self.seeds.len()).unwrap_or(u32::MAX);
         if self.nodes_min == 0 { seeds.max(1) } else { self.nodes_min }
     }
 }
 
-/// This node.
+/// This node's location and resources.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// The data center it stands in.
+    /// The node's data center.
     pub datacenter: String,
-    /// The rack it stands in.
+    /// The node's rack.
     pub rack: String,
-    /// Where it keeps everything.
+    /// The directory for all of the node's data.
     pub data_dir: PathBuf,
-    /// How long it may take to hand its rows over and leave when it is told to stop; 0: it stays a member.
+    /// How long the node may take to decommission itself on SIGTERM. With 0 it stays a member.
     #[serde(with = "units::duration")]
     pub leave_on_stop: Duration,
-    /// How many threads serve requests; 0: one for each processor.
+    /// The number of request threads. 0 means one per CPU.
     pub threads: u16,
-    /// How much it owns beside others.
+    /// The node's share of the ring, relative to the other nodes of its data center.
     pub weight: u16,
 }
 
@@ -167,9 +170,10 @@ impl Default for NodeConfig {
 pub struct ListenConfig {
     /// An IP address without a port.
     pub address: IpAddr,
-    /// Where other nodes and clients connect to: an address, an interface or a host; empty: `address`.
+    /// The address, interface or host name that other nodes and clients connect to. Empty means
+    /// `address`.
     pub advertise: Advertise,
-    /// Whether an address other than loopback is allowed, although there is no authentication.
+    /// Allows a non-loopback address, although there is no authentication.
     pub insecure: bool,
 }
 
@@ -183,21 +187,22 @@ impl Default for ListenConfig {
     }
 }
 
-/// The port of the drivers.
+/// The CQL port for clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CqlConfig {
     /// The port of the native protocol.
     pub port: u16,
-    /// The longest body of a frame.
+    /// The maximum size of a frame body.
     pub frame_bytes_max: ByteSize,
-    /// How many clients may be connected at once.
+    /// The maximum number of client connections.
     pub connections_max: u32,
-    /// How many requests of one connection are processed at once; further ones wait in the socket.
+    /// The maximum number of concurrent requests per connection. Further requests wait in the
+    /// socket.
     pub in_flight_max: u32,
-    /// How many prepared statements are cached.
+    /// The maximum number of cached prepared statements.
     pub prepared_max: u32,
-    /// How much memory the requests and responses of all clients may use together. Beyond it large
+    /// The memory limit for the requests and responses of all clients together. Above it, large
     /// requests are refused, and the client that reads its responses most slowly is disconnected.
     pub memory_max: ByteSize,
 }
@@ -215,15 +220,15 @@ impl Default for CqlConfig {
     }
 }
 
-/// The port of the other nodes.
+/// The internode port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct InternodeConfig {
-    /// The port that nodes speak to each other on.
+    /// The port for connections between nodes.
     pub port: u16,
-    /// The longest frame.
+    /// The maximum size of an internode frame.
     pub frame_bytes_max: ByteSize,
-    /// How many messages may wait for one peer; further ones are refused.
+    /// The maximum number of queued messages per peer. Further messages are refused.
     pub queue_max: u32,
 }
 
@@ -233,16 +238,17 @@ impl Default for InternodeConfig {
     }
 }
 
-/// The port of the operators.
+/// The admin HTTP port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AdminConfig {
     /// The port of the admin HTTP server.
     pub port: u16,
-    /// Where it listens; empty: `listen.address`.
+    /// The address that the admin server binds. Empty means `listen.address`.
     #[serde(with = "units::optional_address")]
     pub address: Option<IpAddr>,
-    /// Further names by which browsers may open it; one that begins with a dot: all names that end so.
+    /// Additional host names under which browsers may open the admin port. An entry with a leading
+    /// dot matches all names with that suffix.
     pub hosts: Vec<String>,
 }
 
@@ -252,20 +258,20 @@ impl Default for AdminConfig {
     }
 }
 
-/// How long an operation may take.
+/// Operation timeouts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeoutConfig {
-    /// A read of one row or one page.
+    /// The timeout for reading one row or one page.
     #[serde(with = "units::duration")]
     pub read: Duration,
-    /// A write.
+    /// The timeout for a write.
     #[serde(with = "units::duration")]
     pub write: Duration,
-    /// A change of the schema or of the members.
+    /// The timeout for a schema or membership change.
     #[serde(with = "units::duration")]
     pub metadata: Duration,
-    /// Opening a connection to another node.
+    /// The timeout for connecting to another node.
     #[serde(with = "units::duration")]
     pub connect: Duration,
 }
@@ -281,14 +287,14 @@ impl Default for TimeoutConfig {
     }
 }
 
-/// Whether a seed names a port; an IPv6 address stands in brackets before it.
+/// Whether a seed has the form `host:port`. An IPv6 address must be in brackets.
 fn has_port(seed: &str) -> bool {
     let is_name = |host: &str| !host.is_empty() && !host.contains(':');
     let is_host = |(host, port): (&str, &str)| is_name(host) && port.parse::<u16>().is_ok();
     seed.parse::<SocketAddr>().is_ok() || seed.rsplit_once(':').is_some_and(is_host)
 }
 
-/// The conflict mode of tables that name none.
+/// The conflict mode of tables that do not set one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DefaultConflict {
@@ -300,7 +306,7 @@ pub enum DefaultConflict {
 }
 
 impl DefaultConflict {
-    /// As it is written in the configuration.
+    /// Returns the name used in the configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Siblings => "siblings",
@@ -309,7 +315,7 @@ impl DefaultConflict {
     }
 }
 
-/// Defaults of tables.
+/// Table defaults.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TableConfig {
@@ -325,8 +331,8 @@ pub struct SiblingConfig {
     pub warn: u32,
     /// A write that would leave more versions than this is refused.
     pub max: u32,
-    /// A write that would leave more bytes of columns than this is refused. A row travels as a whole, so this
-    /// should be well below `internode.frame_bytes_max`.
+    /// A write is refused if the column data of all versions of the row would exceed this size. A
+    /// row is sent whole, so this should be well below `internode.frame_bytes_max`.
     pub bytes_max: ByteSize,
 }
 
@@ -337,58 +343,61 @@ impl Default for SiblingConfig {
 }
 
 /// Limits on what one statement may do.
+///
+/// Exceeding a `_warn` limit produces a warning, and exceeding a `_max` limit fails the statement.
+/// From `in_max` on, 0 disables a limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GuardrailConfig {
-    /// How many rows one DELETE of a partition may remove.
+    /// The maximum number of rows that one DELETE of a CQL partition may remove.
     pub delete_rows_max: u32,
-    /// How many rows one page may hold, whatever the client asks for.
+    /// The maximum number of rows in a page, regardless of the client's page size.
     pub page_rows_max: u32,
-    /// How large a result may be if the client does not use paging.
+    /// The maximum size of an unpaged result.
     pub result_bytes_max: ByteSize,
-    /// How many statements one BATCH may have.
+    /// The maximum number of statements in a BATCH.
     pub batch_statements_max: u32,
-    /// How much one BATCH may write: keys and values.
+    /// The maximum size of the keys and values in a BATCH.
     pub batch_bytes_max: ByteSize,
-    /// How many rows, or ranges of rows, the IN relations of one statement may select.
+    /// The maximum number of rows or row ranges that the IN relations of one statement may select.
     pub in_max: u32,
-    /// More rows, or ranges of rows, that IN relations select are warned of. Here and below 0 switches a limit off.
+    /// The warning threshold for `in_max`.
     pub in_warn: u32,
-    /// How many tables the cluster may have without a warning.
+    /// The warning threshold for `tables_max`.
     pub tables_warn: u32,
-    /// How many tables the cluster may have at all.
+    /// The maximum number of tables in the cluster.
     pub tables_max: u32,
-    /// How many columns a table may have without a warning.
+    /// The warning threshold for `columns_max`.
     pub columns_warn: u32,
-    /// How many columns a table may have at all.
+    /// The maximum number of columns in a table.
     pub columns_max: u32,
-    /// How many elements one statement may write into a collection without a warning.
+    /// The warning threshold for `collection_items_max`.
     pub collection_items_warn: u32,
-    /// How many elements one statement may write into a collection at all.
+    /// The maximum number of elements that one statement may write to a collection.
     pub collection_items_max: u32,
-    /// How much one statement may write into a collection without a warning.
+    /// The warning threshold for `collection_bytes_max`.
     pub collection_bytes_warn: ByteSize,
-    /// How much one statement may write into a collection at all.
+    /// The maximum number of bytes that one statement may write to a collection.
     pub collection_bytes_max: ByteSize,
-    /// How long a partition key may be without a warning.
+    /// The warning threshold for `partition_key_bytes_max`.
     pub partition_key_bytes_warn: ByteSize,
-    /// How long a partition key may be at all.
+    /// The maximum size of a partition key.
     pub partition_key_bytes_max: ByteSize,
-    /// How long a value may be, or an element of a collection without a warning.
+    /// The warning threshold for `value_bytes_max`.
     pub value_bytes_warn: ByteSize,
-    /// How long a value may be, or an element of a collection at all.
+    /// The maximum size of a value or a collection element.
     pub value_bytes_max: ByteSize,
-    /// How many rows of one partition a request may read without a warning.
+    /// The warning threshold for `partition_rows_max`.
     pub partition_rows_warn: u32,
-    /// How many rows of one partition a request may read at all.
+    /// The maximum number of rows that one request may read from a CQL partition.
     pub partition_rows_max: u32,
-    /// How much of one partition a request may read without a warning.
+    /// The warning threshold for `partition_bytes_max`.
     pub partition_bytes_warn: ByteSize,
-    /// How much of one partition a request may read at all.
+    /// The maximum number of bytes that one request may read from a CQL partition.
     pub partition_bytes_max: ByteSize,
-    /// How many deleted rows a page may come across without a warning.
+    /// The warning threshold for `deleted_rows_max`.
     pub deleted_rows_warn: u32,
-    /// How many deleted rows a page may come across at all.
+    /// The maximum number of deleted rows that the read of one page may scan.
     pub deleted_rows_max: u32,
 }
 
@@ -424,11 +433,11 @@ impl Default for GuardrailConfig {
     }
 }
 
-/// Who is alive.
+/// Gossip and failure detection.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GossipConfig {
-    /// How often a node gossips with some others.
+    /// The time between gossip rounds.
     #[serde(with = "units::duration")]
     pub interval: Duration,
     /// The phi above which a node is suspected to be down.
@@ -441,15 +450,15 @@ impl Default for GossipConfig {
     }
 }
 
-/// What is kept for replicas that are down.
+/// Hinted handoff.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HintConfig {
-    /// No hints are stored for a node that has been down for longer; repair compares its partitions
-    /// first when it is back.
+    /// No hints are stored for a node that has been down for longer than this. When it returns,
+    /// anti-entropy repairs its ring partitions first.
     #[serde(with = "units::duration")]
     pub window: Duration,
-    /// How many bytes of rows one node sends to one other in a second while it delivers hints.
+    /// The rate limit for hinted handoff, in bytes of rows per second and target node.
     pub rate: ByteSize,
 }
 
@@ -459,11 +468,11 @@ impl Default for HintConfig {
     }
 }
 
-/// What a node holds in the place of others.
+/// Limits on rows stored as a stand-in (sloppy quorum).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StandInConfig {
-    /// A node that holds more for others stops standing in for them.
+    /// A node stops acting as a stand-in when it stores more than this for other nodes.
     pub bytes_max: ByteSize,
 }
 
@@ -473,11 +482,11 @@ impl Default for StandInConfig {
     }
 }
 
-/// How long the traces of deleted rows are kept.
+/// Tombstone retention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GcConfig {
-    /// How long tombstones are kept at least; contexts expire after half of this.
+    /// The minimum time for which tombstones are kept. Causal contexts expire after half of it.
     #[serde(with = "units::duration")]
     pub age: Duration,
 }
@@ -488,16 +497,16 @@ impl Default for GcConfig {
     }
 }
 
-/// How replicas find and mend what differs.
+/// Anti-entropy repair.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RepairConfig {
     /// The time between two rounds of repair.
     #[serde(with = "units::duration")]
     pub interval: Duration,
-    /// How many replicas a node compares itself with at the same time.
+    /// The number of replicas that a node repairs with concurrently.
     pub concurrency: u32,
-    /// How many bytes of rows a node moves in a second, both ways together.
+    /// The rate limit for repair, in bytes of rows sent plus received.
     pub bytes_per_second: ByteSize,
     /// Every row is read from disk this often, to find damage that cached digests hide.
     #[serde(with = "units::duration")]
@@ -515,13 +524,13 @@ impl Default for RepairConfig {
     }
 }
 
-/// How partitions move when nodes come and go.
+/// Streaming of ring partitions when nodes join or leave.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MovesConfig {
-    /// How many bytes of rows a node copies in a second.
+    /// The rate limit for streaming rows to this node.
     pub bytes_per_second: ByteSize,
-    /// How long no node must have come or gone before copying begins.
+    /// Streaming starts once the membership has not changed for this long.
     #[serde(with = "units::duration")]
     pub settle: Duration,
 }
@@ -532,18 +541,18 @@ impl Default for MovesConfig {
     }
 }
 
-/// Memory and files of the store.
+/// The store's memory and disk limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoreConfig {
-    /// Memory for the caches of the store: a quarter for rows, the rest for blocks of table files.
+    /// Cache memory: a quarter for the row cache, the rest for `SSTable` blocks.
     pub cache_bytes: ByteSize,
-    /// Memory for rows that are in the write-ahead log but not in a table file yet.
+    /// Memtable memory, for rows that are in the WAL but not yet in an `SSTable`.
     pub memtable_bytes: ByteSize,
-    /// Space that must be free on the disk; below it writes are refused, below a quarter of it
-    /// deletes too.
+    /// The disk space to keep free. Below it, writes are refused. Below a quarter of it, deletes
+    /// are refused too.
     pub reserve_bytes: ByteSize,
-    /// How many writes may wait for the commit loop; further ones are refused.
+    /// The maximum number of writes queued for the commit loop. Further writes are refused.
     pub queue_max: u32,
 }
 
@@ -558,14 +567,14 @@ impl Default for StoreConfig {
     }
 }
 
-/// The clocks of the cluster.
+/// Limits on clock skew.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClockConfig {
-    /// A clock that differs more than this from a peer's is logged and shown.
+    /// A larger clock skew to a peer is logged and shown by `starling status`.
     #[serde(with = "units::duration")]
     pub skew_warn: Duration,
-    /// A client's timestamp that is further ahead of this node's clock is refused.
+    /// A client timestamp that is more than this ahead of the node's clock is refused.
     #[serde(with = "units::duration")]
     pub future_max: Duration,
 }
@@ -576,18 +585,18 @@ impl Default for ClockConfig {
     }
 }
 
-/// What is kept of requests that clients trace.
+/// Request tracing and the slow query log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TraceConfig {
-    /// How many of them a node keeps that it has coordinated; the oldest go first.
+    /// The maximum number of traces that a coordinator keeps. The oldest are evicted first.
     pub sessions_max: u32,
-    /// How much memory they may use, approximately.
+    /// The approximate memory limit for all traces.
     pub bytes_max: ByteSize,
     /// How long each trace is kept.
     #[serde(with = "units::duration")]
     pub age_max: Duration,
-    /// Requests that take longer are remembered, whether or not they are traced.
+    /// Requests that take longer enter the slow query log, whether or not they are traced.
     #[serde(with = "units::duration")]
     pub slow: Duration,
 }
@@ -603,7 +612,7 @@ impl Default for TraceConfig {
     }
 }
 
-/// What a frame between nodes has to hold beside the longest row.
+/// The room that an internode frame needs in addition to the largest row.
 const FRAME_MARGIN: ByteSize = ByteSize::mib(4);
 
 impl Config {
@@ -622,8 +631,8 @@ impl Config {
         SocketAddr::new(self.admin.address.unwrap_or(self.listen.address), self.admin.port)
     }
 
-    /// The names in the configuration that are known to lead to nodes of this cluster, and those that an
-    /// operator allows beside them.
+    /// Returns the configured host names that browsers may use: the advertised name, the seeds'
+    /// names and `admin.hosts`.
     pub fn own_names(&self) -> impl Iterator<Item = &str> {
         let seeds = self.cluster.seeds.iter();
         let seeds = seeds.filter_map(|seed| Some(seed.rsplit_once(':')?.0));
@@ -631,7 +640,7 @@ impl Config {
         self.listen.advertise.name().into_iter().chain(seeds).chain(allowed)
     }
 
-    /// Refuses what cannot work, before anything is opened.
+    /// Validates the settings, before any file or port is opened.
     fn check(&self) -> Result<(), ConfigError> {
         let refuse = |key: &'static str, why: String| Err(ConfigError::Refused { key, why });
         if !matches!(self.cluster.seeds.len(), 0 | 1 | 3 | 5) {

@@ -1,16 +1,18 @@
-//! How long something takes, counted by size: what `/metrics` shows as a histogram, and quantiles.
+//! A lock-free log-linear histogram of durations, for `/metrics` and for quantiles.
 //!
-//! Counting costs two atomic additions and no lock. Octaves double, from 64 µs to over half a minute, and
-//! have four buckets each: a quantile is right to a fifth. Callers: `front` for requests, `store` for
-//! fsyncs, `admin` shows them. The time is handed in, but for a [`Stopwatch`](crate::clock::Stopwatch).
+//! Recording a duration costs two atomic additions. The upper bounds of the octaves double from 64
+//! µs to over 30 s. Each octave has four buckets, so a quantile is accurate to about 20 %.
+//!
+//! `front` records request latencies and `store` records fsync times. Callers measure the time,
+//! with the node's clock or a [`Stopwatch`](crate::clock::Stopwatch).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The upper end of the first octave is `1 << FIRST` µs.
+/// The upper bound of the first octave is `1 << FIRST` µs.
 const FIRST: u32 = 6;
 
-/// The last octave holds what takes longer than all others.
+/// The number of octaves. The last one also counts all longer durations.
 const OCTAVES: usize = 20;
 
 /// Each octave has `1 << PART_BITS` buckets of equal width.
@@ -19,14 +21,14 @@ const PARTS: usize = 1 << PART_BITS;
 
 const BUCKETS: usize = OCTAVES * PARTS;
 
-/// Durations since the start of the node.
+/// A histogram of the durations recorded since the node started.
 #[derive(Debug)]
 pub struct Durations {
     counts: [AtomicU64; BUCKETS],
     sum_us: AtomicU64,
 }
 
-/// What a [`Durations`] has counted at one moment, or between two.
+/// A snapshot of a [`Durations`], or the difference between two snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counted {
     counts: [u64; BUCKETS],
@@ -46,14 +48,14 @@ impl Default for Counted {
 }
 
 impl Durations {
-    /// Counts one.
+    /// Records one duration.
     pub fn note(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.counts[bucket_of(us)].fetch_add(1, Ordering::Relaxed);
         self.sum_us.fetch_add(us, Ordering::Relaxed);
     }
 
-    /// What was counted so far.
+    /// Returns a snapshot of the histogram.
     pub fn counted(&self) -> Counted {
         Counted {
             counts: std::array::from_fn(|bucket| self.counts[bucket].load(Ordering::Relaxed)),
@@ -63,17 +65,17 @@ impl Durations {
 }
 
 impl Counted {
-    /// How many there are.
+    /// Returns the number of durations.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// The sum of all, in seconds.
+    /// Returns the sum of all durations, in seconds.
     pub fn sum_s(&self) -> f64 {
         Duration::from_micros(self.sum_us).as_secs_f64()
     }
 
-    /// The upper end of each octave in seconds, and how many lie in it; the last one has no end.
+    /// Returns the upper bound in seconds and the count of each octave. The last bound is infinite.
     pub fn octaves(&self) -> Vec<(f64, u64)> {
         let octaves = self.counts.chunks(PARTS).map(|parts| parts.iter().sum()).enumerate();
         let end = |octave: usize| match octave {
@@ -83,7 +85,7 @@ impl Counted {
         octaves.map(|(octave, count)| (end(octave), count)).collect()
     }
 
-    /// Both together.
+    /// Returns the sum of both histograms.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         Self {
@@ -92,7 +94,7 @@ impl Counted {
         }
     }
 
-    /// What has come since an earlier moment.
+    /// Returns the durations recorded after the snapshot `earlier`.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let since = |bucket: usize| self.counts[bucket].saturating_sub(earlier.counts[bucket]);
@@ -102,7 +104,8 @@ impl Counted {
         }
     }
 
-    /// What this part of all took at most, between 0 and 1; none where nothing was counted.
+    /// Estimates the quantile `part`, which is between 0 and 1. Returns `None` if the histogram is
+    /// empty.
     #[expect(clippy::cast_precision_loss, reason = "a quantile needs no more digits")]
     pub fn quantile(&self, part: f64) -> Option<Duration> {
         let mut rest = part * self.count() as f64;
@@ -120,18 +123,18 @@ impl Counted {
     }
 }
 
-/// Where a duration is counted.
+/// Returns the index of the bucket for a duration.
 fn bucket_of(us: u64) -> usize {
     let bits = u64::BITS - us.leading_zeros();
     let octave = bits.saturating_sub(FIRST);
-    // The first octave begins at zero, each other one at half of its end.
+    // The first octave starts at zero. Every other one starts at half of its upper bound.
     let width_bits = if octave == 0 { FIRST - PART_BITS } else { bits - 1 - PART_BITS };
     let part = (us >> width_bits) % PARTS as u64;
     let bucket = u64::from(octave) * PARTS as u64 + part;
     usize::try_from(bucket).map_or(BUCKETS - 1, |bucket| bucket.min(BUCKETS - 1))
 }
 
-/// The shortest duration of a bucket.
+/// Returns the lower bound of a bucket.
 fn begin_us(bucket: usize) -> u64 {
     let (octave, part) = (bucket / PARTS, (bucket % PARTS) as u64);
     match octave {
@@ -168,14 +171,14 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_is_that_of_all() {
+    fn count_and_sum_cover_all_durations() {
         let counted = counted([1_000_000, 2_000_000, 3_000_000]);
         assert_eq!(counted.count(), 3);
         assert!((counted.sum_s() - 6.0).abs() < 1e-9);
     }
 
     #[test]
-    fn quantiles_are_right_to_a_fifth() {
+    fn quantiles_are_accurate_to_20_percent() {
         let all = counted((1..=10_000).map(|step| step * 10));
         for (part, us) in [(0.5, 50_000.0), (0.99, 99_000.0), (1.0, 100_000.0)] {
             let found = all.quantile(part).unwrap().as_secs_f64() * 1e6;
@@ -187,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_come_since_is_counted_apart() {
+    fn snapshots_can_be_subtracted_and_added() {
         let durations = Durations::default();
         durations.note(Duration::from_secs(1));
         let before = durations.counted();

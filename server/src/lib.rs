@@ -1,7 +1,9 @@
-//! One node of a Starling cluster: the only crate that stores, sends and runs loops.
+//! One node of a Starling cluster. This crate has the storage, networking and background tasks, and
+//! takes its rules from the pure crates.
 //!
-//! Inside it imports run one way: `front -> coord`; `coord, upkeep -> peer, replica`;
-//! `replica -> store`; `admin` reads all and writes none; `node` wires. Begin with `coord/write.rs`.
+//! Imports run one way: `front -> coord`; `coord, upkeep -> peer, replica`; `replica -> store`.
+//! `admin` may read any component, and `node` wires them together. Start reading at
+//! `coord/write.rs`.
 
 pub mod admin;
 pub mod backup;

@@ -1,9 +1,11 @@
-//! Connections to other processes, handed in like the clock.
+//! The network abstraction, which is injected into a node like the clock.
 //!
-//! `peer` and `front` speak over whatever a [`Network`] gives them: [`TcpNetwork`] is the operating
-//! system's, a simulation hands in one of its own, with delays and cuts that a seed decides. A
-//! connection is two boxed halves, so that a poll costs one indirect call. Law: a connection whose
-//! other end is gone for good ends some day; see [`Purpose`].
+//! `peer` and `front` get their connections from a [`Network`]. [`TcpNetwork`] uses the operating
+//! system. The simulation has an implementation whose delays and network partitions are determined
+//! by a seed. A connection is two boxed halves, so a poll costs one indirect call.
+//!
+//! Invariant: a connection eventually fails if the remote host is permanently gone. See
+//! [`Purpose`].
 
 use std::fmt;
 use std::io;
@@ -15,36 +17,36 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// A connection between nodes breaks when the peer's host takes nothing for so long. Without this
-/// bound one that was cut off stays until TCP gives up, a quarter of an hour, and a healed network
-/// is found late.
+/// An internode connection fails when the peer's host acknowledges nothing for this long. Otherwise
+/// a partitioned connection would last until TCP gives up after about 15 minutes, and the node
+/// would be slow to notice that the network has healed.
 pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// After so much silence a client's host is asked whether it is there.
+/// The idle time before TCP keepalive probes start on a client connection.
 const CLIENT_SILENCE: Duration = Duration::from_mins(1);
 
-/// What a connection is for, which decides how long a silent host is waited for.
+/// What a connection is used for. This determines the timeout for an unresponsive host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Messages between nodes: ends after [`PEER_SILENCE_MAX`].
+    /// An internode connection. It times out after [`PEER_SILENCE_MAX`].
     Peers,
-    /// Requests of clients: ends some minutes after the client's host is gone.
+    /// A client connection. It times out several minutes after the client's host disappears.
     Clients,
 }
 
-/// The half of a connection that is read from.
+/// The read half of a connection.
 pub type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
-/// The half of a connection that is written to.
+/// The write half of a connection.
 pub type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// A connection.
 pub struct Connection {
-    /// What the other end says.
+    /// The read half.
     pub reader: Reader,
-    /// What it is told.
+    /// The write half.
     pub writer: Writer,
-    /// Where the other end is.
+    /// The remote address.
     pub peer: SocketAddr,
 }
 
@@ -54,23 +56,23 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// Where connections come from.
+/// Opens outgoing connections and listening sockets.
 #[async_trait]
 pub trait Network: Send + Sync + fmt::Debug + 'static {
-    /// Connects to another node. `carries` names the messages, for those who watch.
+    /// Connects to another node. `carries` labels the kind of traffic, for the simulation.
     async fn connect(&self, to: SocketAddr, carries: &'static str) -> io::Result<Connection>;
 
-    /// Takes a port.
+    /// Binds a listening socket.
     async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn Listening>>;
 }
 
-/// A port that was taken; dropping it gives it back.
+/// A listening socket. Dropping it releases the port.
 #[async_trait]
 pub trait Listening: Send + Sync + fmt::Debug {
-    /// The next connection. Dropping the future loses none.
+    /// Accepts the next connection. The future is cancel-safe.
     async fn accept(&self) -> io::Result<Connection>;
 
-    /// Where it listens.
+    /// Returns the local address.
     fn address(&self) -> io::Result<SocketAddr>;
 }
 
@@ -81,13 +83,15 @@ pub struct TcpNetwork {
 }
 
 impl TcpNetwork {
-    /// Dials from the address that it listens on, so that the peer, and a firewall between,
-    /// sees who it is. One that listens everywhere dials from wherever the system likes.
+    /// Creates a network whose outgoing connections use the listen address as their source, so that
+    /// peers and firewalls can identify the node. With a wildcard address, the operating system
+    /// chooses the source.
     pub fn from_address(address: IpAddr) -> Self {
         Self { from: (!address.is_unspecified()).then_some(address) }
     }
 
-    /// Where a connection to `to` begins: an address that can reach it, and any port.
+    /// Returns the source address for a connection to `to`, or `None` if the listen address is a
+    /// wildcard or cannot reach `to`.
     fn origin(self, to: IpAddr) -> Option<SocketAddr> {
         let can_reach = |from: &IpAddr| {
             from.is_ipv4() == to.is_ipv4() && (to.is_loopback() || !from.is_loopback())
@@ -124,7 +128,7 @@ impl Listening for TcpPort {
     async fn accept(&self) -> io::Result<Connection> {
         loop {
             let (stream, _) = self.socket.accept().await?;
-            // One that takes no options has ended already.
+            // If the options cannot be set, the connection is already closed.
             if set_options(&stream, self.purpose).is_ok()
                 && let Ok(connection) = connection(stream)
             {
@@ -144,7 +148,7 @@ fn connection(stream: TcpStream) -> io::Result<Connection> {
     Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer })
 }
 
-/// Lets a connection carry small messages at once, and end when the other host is gone.
+/// Disables Nagle's algorithm, and sets the timeouts that detect a vanished host.
 fn set_options(stream: &TcpStream, purpose: Purpose) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
@@ -171,18 +175,18 @@ mod tests {
     }
 
     #[test]
-    fn a_node_dials_from_where_it_listens_unless_that_cannot_reach_the_other() {
+    fn the_source_is_the_listen_address_unless_it_cannot_reach_the_peer() {
         assert_eq!(origin("10.0.0.1", "10.0.0.2").as_deref(), Some("10.0.0.1"));
         assert_eq!(origin("127.0.0.1", "127.0.0.2").as_deref(), Some("127.0.0.1"));
         assert_eq!(origin("10.0.0.1", "127.0.0.1").as_deref(), Some("10.0.0.1"));
         for (from, to) in [("0.0.0.0", "10.0.0.2"), ("::", "10.0.0.2"), ("::1", "10.0.0.2")] {
             assert_eq!(origin(from, to), None, "{from} -> {to}");
         }
-        assert_eq!(origin("127.0.0.1", "10.0.0.2"), None, "loopback reaches nobody else");
+        assert_eq!(origin("127.0.0.1", "10.0.0.2"), None, "loopback cannot reach other hosts");
     }
 
     #[tokio::test]
-    async fn who_is_dialled_sees_the_address_that_the_dialler_listens_on() {
+    async fn the_peer_sees_the_listen_address_as_the_source() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let network = TcpNetwork::from_address([127, 0, 0, 9].into());
         let dialled = network.connect(listener.local_addr().unwrap(), "test");

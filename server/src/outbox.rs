@@ -1,12 +1,14 @@
-//! What a connection is to be told, from whatever thread has it ready.
+//! A connection's queue of responses, which any thread can fill.
 //!
 //! ```text
 //! links, commit loop ── put ──> Outbox ── take ──> the connection's task ──> one write
 //! ```
 //!
-//! A request that waits for another node or for the disk needs no future: the thread that ends it
-//! writes the answer here, and wakes the task once for all that is ready by then. Bound: the
-//! requests that the task has begun. Callers: connections of clients and of other nodes.
+//! A request that waits for another node or for the disk needs no future. The thread that completes
+//! it puts the response here and wakes the connection's task, which takes all ready responses at
+//! once. Both client and internode connections use an outbox.
+//!
+//! Invariant: the queue is bounded by the number of requests that the task has started.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -14,21 +16,22 @@ use std::task::{Context, Poll};
 use bytes::BytesMut;
 use futures::task::AtomicWaker;
 
-/// Answers that wait to be written. `T` is what the connection's task has to carry on with itself.
+/// Responses that wait to be written. `T` is a request that is returned to the connection's task
+/// for further processing.
 #[derive(Debug)]
 pub struct Outbox<T> {
     ready: Mutex<Ready<T>>,
     task: AtomicWaker,
 }
 
-/// What has come since the task looked last.
+/// Everything queued since the task last emptied the outbox.
 #[derive(Debug)]
 pub struct Ready<T> {
-    /// Whole frames.
+    /// Complete encoded frames.
     pub bytes: BytesMut,
-    /// How many requests have ended with them.
+    /// The number of requests that were answered or returned.
     pub ended: usize,
-    /// What is left of requests that could not be ended so.
+    /// The returned requests.
     pub rest: Vec<T>,
 }
 
@@ -40,7 +43,7 @@ impl<T> Default for Outbox<T> {
 }
 
 impl<T> Outbox<T> {
-    /// Ends a request with what `write` appends.
+    /// Completes a request with the response that `write` appends.
     pub fn answer(&self, write: impl FnOnce(&mut BytesMut)) {
         let mut ready = self.ready();
         write(&mut ready.bytes);
@@ -49,7 +52,7 @@ impl<T> Outbox<T> {
         self.task.wake();
     }
 
-    /// Gives a request back to the task.
+    /// Returns a request to the connection's task for further processing.
     pub fn give_back(&self, rest: T) {
         let mut ready = self.ready();
         ready.rest.push(rest);
@@ -58,7 +61,8 @@ impl<T> Outbox<T> {
         self.task.wake();
     }
 
-    /// Moves the frames behind `out`, and answers how many requests have ended, and what is left of some.
+    /// Appends the queued frames to `out`. Returns the number of requests that were answered or
+    /// returned, and the returned requests themselves.
     pub fn take(&self, out: &mut BytesMut) -> (usize, Vec<T>) {
         let mut ready = self.ready();
         if out.is_empty() {
@@ -70,20 +74,20 @@ impl<T> Outbox<T> {
         (std::mem::take(&mut ready.ended), std::mem::take(&mut ready.rest))
     }
 
-    /// Takes what is given back, where no frames are put in.
+    /// Takes the returned requests. This is for connections that never queue frames.
     pub fn take_back(&self) -> Vec<T> {
         let mut ready = self.ready();
         ready.ended = 0;
         std::mem::take(&mut ready.rest)
     }
 
-    /// Ready when there is something to take; wakes the task when there is.
+    /// Returns `Ready` if there is something to take. Otherwise registers the task's waker.
     pub fn poll(&self, cx: &Context<'_>) -> Poll<()> {
         if self.ready().ended > 0 {
             return Poll::Ready(());
         }
         self.task.register(cx.waker());
-        // It may have come in between.
+        // An entry may have arrived before the waker was registered.
         if self.ready().ended > 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 
@@ -100,8 +104,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    #[expect(clippy::disallowed_methods, reason = "the far end of the test")]
-    async fn what_another_thread_puts_in_wakes_the_task_and_comes_in_order() {
+    #[expect(clippy::disallowed_methods, reason = "the test needs a producer thread")]
+    async fn responses_from_another_thread_wake_the_task_and_arrive_in_order() {
         let outbox = Arc::new(Outbox::<u8>::default());
         let far = Arc::clone(&outbox);
         let putting = std::thread::spawn(move || {

@@ -1,19 +1,22 @@
-//! How one request was carried out, step by step, where its client asks for that.
+//! Request tracing: records the steps of a request when its client asks for a trace.
 //!
 //! ```text
-//! front ── parse ── coord ── place ── ask ──────────────── heard ── merge ── answer
-//!                                       \ another node's part /
+//! front ── parse ── coord ── plan replicas ── send ──────────── receive ── merge ── respond
+//!                                                  \ peer's part /
 //! ```
 //!
-//! A [`Trace`] goes with a request to every node that works on it. That of nearly all requests is
-//! none: then no text is made, no clock is read and nothing is allocated. Each node takes the time
-//! from the begin of its own part. What another node did comes with its answer, and is laid halfway
-//! between question and answer on the time of the node that asked: clocks of two nodes are never
-//! compared.
+//! A [`Trace`] accompanies a request to every node that works on it. For an untraced request it is
+//! empty, and formats no text, reads no clock and allocates nothing.
 //!
-//! Law: there is a bound on the events of a trace and on their bytes; what is beyond it is counted and
-//! not kept. Callers: `front` begins traces and keeps them in [`Traces`], `coord` and `node` note what
-//! they do, `peer` carries the parts.
+//! Each node measures time from the start of its own part. A peer returns its events with its
+//! response. The requesting node centers them between sending the request and receiving the
+//! response, so the clocks of two nodes are never compared.
+//!
+//! Invariant: the number and total size of a trace's events are bounded. Further events are counted
+//! and dropped.
+//!
+//! `front` starts traces and stores them in [`Traces`]. `coord` and `node` add events, and `peer`
+//! transports the parts.
 
 mod kept;
 #[cfg(test)]
@@ -31,16 +34,16 @@ pub use schema::traced::{Asked, Component, Event, Kept};
 
 use crate::clock::Clock;
 
-/// How many events one trace has at most.
+/// The maximum number of events in one trace.
 pub const EVENTS_MAX: usize = 1_000;
 
-/// How many bytes the texts of one trace have at most.
+/// The maximum total size of the events in one trace.
 pub const EVENT_BYTES_MAX: usize = 128 << 10;
 
-/// How long the text of one event is at most.
+/// The maximum length of one event's text.
 const ACTIVITY_BYTES_MAX: usize = 1 << 10;
 
-/// The trace of one request, or none.
+/// The trace of one request. Empty if the request is not traced.
 #[derive(Debug, Clone, Default)]
 pub struct Trace(Option<Arc<Recording>>);
 
@@ -56,20 +59,20 @@ struct Recording {
 struct Log {
     events: Vec<Event>,
     bytes: usize,
-    /// How many events were not kept.
+    /// The number of dropped events.
     beyond: u64,
 }
 
-/// What one node did of a request that another one traces, as it is sent.
+/// The wire form of the events that a peer recorded for a traced request.
 #[derive(Debug, Serialize, Deserialize)]
 struct Part {
-    /// How long it took, in microseconds.
+    /// The duration of the peer's part, in microseconds.
     took_us: u64,
     events: Vec<Event>,
 }
 
 impl Trace {
-    /// A trace, or this node's part of one, that begins now.
+    /// Starts a trace, or this node's part of one.
     pub fn begin(clock: Arc<dyn Clock>, source: SocketAddr) -> Self {
         let begun = clock.now();
         Self(Some(Arc::new(Recording { clock, begun, source, log: Mutex::default() })))
@@ -80,7 +83,7 @@ impl Trace {
         self.0.is_some()
     }
 
-    /// Notes a step; its text is made only where the request is traced.
+    /// Records an event. `activity` is called only if the request is traced.
     pub fn note(&self, component: Component, activity: impl FnOnce() -> String) {
         let Some(recording) = &self.0 else { return };
         let at_us = recording.elapsed_us();
@@ -94,21 +97,22 @@ impl Trace {
         recording.log().push(event);
     }
 
-    /// How long the request has taken so far, in microseconds; nothing where it is not traced.
+    /// Returns the microseconds since the trace started, or 0 if the request is not traced.
     pub fn elapsed_us(&self) -> u64 {
         self.0.as_ref().map_or(0, |recording| recording.elapsed_us())
     }
 
-    /// What was noted so far, as it is sent to the node that asked for it; none where nobody did.
+    /// Serializes the events so far for the requesting node. Returns `None` if the request is not
+    /// traced.
     pub fn part(&self) -> Option<Bytes> {
         let recording = self.0.as_ref()?;
         let events = recording.log().events.clone();
         let part = Part { took_us: recording.elapsed_us(), events };
-        Some(postcard::to_stdvec(&part).expect("events in memory can be written").into())
+        Some(postcard::to_stdvec(&part).expect("serializing events does not fail").into())
     }
 
-    /// Takes in what another node did for this request, which was asked at `asked_us`; what cannot be
-    /// read is left out.
+    /// Merges the events of a peer that was sent a request at `asked_us`. A malformed part is
+    /// ignored.
     pub fn absorb(&self, part: &[u8], asked_us: u64) {
         let Some(recording) = &self.0 else { return };
         let Ok(Part { took_us, events }) = postcard::from_bytes(part) else { return };
@@ -124,7 +128,7 @@ impl Trace {
         }
     }
 
-    /// The events so far, in the order of their times.
+    /// Returns the events so far, sorted by time.
     pub fn events(&self) -> Vec<Event> {
         let Some(recording) = &self.0 else { return Vec::new() };
         let log = recording.log();
@@ -140,7 +144,7 @@ impl Trace {
         events
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate memory use in bytes.
     pub fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |recording| recording.log().bytes)
     }
@@ -169,7 +173,7 @@ impl Log {
     }
 }
 
-/// A text, or its begin where it is longer than an event may be.
+/// Truncates a text that is too long for an event.
 fn shortened(mut text: String) -> String {
     if text.len() > ACTIVITY_BYTES_MAX {
         let end = text.floor_char_boundary(ACTIVITY_BYTES_MAX);

@@ -1,53 +1,53 @@
-//! What is kept of a traced request: as one node tells it another, and as `system_traces` shows it.
+//! The record of a traced request, which nodes send to each other and `system_traces` shows.
 //!
-//! Callers: the tracing of the server, and the planner. Pure.
+//! The server records these types, and the planner turns them into rows.
 
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// A traced request as it is shown, and as one node tells it another.
+/// The record of one traced request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// Its name.
+    /// The trace id.
     pub id: Uuid,
-    /// Where other nodes reach its coordinator.
+    /// The coordinator's internode address.
     pub coordinator: SocketAddr,
-    /// When it began, in microseconds since the Unix epoch, by the coordinator's clock.
+    /// The start time by the coordinator's clock, in microseconds since the Unix epoch.
     pub started_us: i64,
-    /// How long its client waited, in microseconds; none while it does.
+    /// The time until the response, in microseconds. `None` while the request is in progress.
     pub duration_us: Option<u64>,
-    /// What was asked; none before that is known.
+    /// The client's request. `None` until it has been recorded.
     pub asked: Option<Asked>,
-    /// What was done, in the order of the times.
+    /// The events, sorted by time.
     pub events: Vec<Event>,
 }
 
-/// What was asked, and by whom.
+/// A traced request and its client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asked {
-    /// Where the client sits.
+    /// The client's address.
     pub client: IpAddr,
-    /// What kind of request it is, in words.
+    /// A description of the kind of request.
     pub request: String,
-    /// The statement, level and page size, by name.
+    /// The statement, consistency level and page size, as name-value pairs.
     pub parameters: Vec<(String, String)>,
 }
 
-/// Which part of a node did something.
+/// The component of a node that recorded an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Component {
-    /// What speaks with clients.
+    /// The CQL front end.
     Front,
-    /// What carries out operations on replicas.
+    /// The coordinator.
     Coord,
-    /// What works on this node's own copy.
+    /// The local replica.
     Replica,
 }
 
 impl Component {
-    /// Its name in an event.
+    /// Returns the name shown in an event.
     pub fn name(self) -> &'static str {
         match self {
             Self::Front => "front",
@@ -60,14 +60,14 @@ impl Component {
 /// One step of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// When, in microseconds since the begin of the trace that it is in.
+    /// The time since the start of the enclosing trace, in microseconds.
     pub at_us: u64,
-    /// Where other nodes reach the node that did it.
+    /// The internode address of the node that recorded the event.
     pub source: SocketAddr,
-    /// When, in microseconds since that node's own part began.
+    /// The time since that node started its part, in microseconds.
     pub source_elapsed_us: u64,
-    /// Which part of it.
+    /// The component that recorded the event.
     pub component: Component,
-    /// What was done.
+    /// A description of the step.
     pub activity: String,
 }

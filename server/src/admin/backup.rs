@@ -1,8 +1,8 @@
-//! Taking backups, and taking in the rows of one.
+//! The backup and restore endpoints.
 //!
-//! What is asked for here writes to the disks of all nodes, and into all tables. So it is taken from this
-//! machine only, like all changes; a node writes into a new folder and nowhere else; and what is long is
-//! bounded before it is read.
+//! These requests can write to the disk of every node and into every table. Like all changes, they
+//! are therefore accepted from loopback only. A node writes its backup only into a new directory.
+//! The size of a request body is limited before the body is read.
 
 use std::net::SocketAddr;
 
@@ -20,10 +20,11 @@ use super::http::refuse_stranger;
 use super::status::AdminState;
 use crate::backup::{BackupRequest, RestoreError, Selection};
 
-/// A piece has about a megabyte, or one row, which may be as long as a frame between nodes.
+/// The limit on a request body. A chunk of restored rows is about 1 MiB, but a single row can be as
+/// large as an internode frame.
 const PIECE_BYTES_MAX: usize = 64 << 20;
 
-/// What this file answers.
+/// Returns the backup and restore routes.
 pub(super) fn routes() -> Router<AdminState> {
     Router::new()
         .route("/api/backup", post(take))
@@ -46,7 +47,8 @@ async fn take(
     }
 }
 
-/// Which tables of the backup whose metadata are the body.
+/// The query of `/api/restore/tables`, which selects the tables to restore. The request body is the
+/// backup's metadata.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Tables {
@@ -80,13 +82,13 @@ async fn begin(
     }
 }
 
-/// Into which table the rows go that are the body.
+/// The query of `/api/restore/rows`, which names the target table. The request body is the rows.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Rows {
     table: u32,
     epoch: u32,
-    /// When they were copied, where that was from the very same table.
+    /// When the backup was taken. Set only if the rows are restored into their original table.
     taken_us: Option<i64>,
 }
 

@@ -1,13 +1,15 @@
-//! What the admin port refuses to browsers: they carry out what any web page asks, with the access of whoever
-//! sits before them.
+//! Protects the admin port against cross-site request forgery and DNS rebinding.
 //!
-//! ```text
-//! a page of another origin sends a change        it comes with an Origin                        refused
-//! a page whose own name is made to lead here     is of this origin for the browser, and may     refused, unless the
-//! (DNS rebinding) reads what the port says       read; its name is in Host                      name is this node's
-//! ```
+//! A browser sends the requests of any web page with the network access of its user. The guard
+//! stops two attacks:
 //!
-//! Programs say nothing that only browsers say, and may call a node by any name.
+//! - A page sends a request that changes something. Such a request has an `Origin` header, and is
+//!   always refused.
+//! - A page makes its own host name resolve to this node (DNS rebinding). The browser then treats
+//!   the port as same-origin and lets the page read responses. Such a request has the page's name
+//!   in `Host`, and is refused unless that is a name of this node.
+//!
+//! Other programs send no browser-only headers, and may use any host name.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,16 +22,16 @@ use axum::response::{IntoResponse, Response};
 
 use crate::config::Config;
 
-/// No name of a host is longer.
+/// The maximum length of a DNS name.
 const NAME_MAX: usize = 253;
 
-/// The names by which browsers may open the admin port; addresses they may use in any case.
+/// The host names under which browsers may open the admin port. IP addresses are always allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnNames(Vec<String>);
 
 impl OwnNames {
-    /// Those that the configuration has and those of the machine: its `hostname`, and what the lines of its
-    /// `/etc/hosts` have beside that.
+    /// Collects `localhost`, the names in the configuration, the machine's `hostname`, and its
+    /// aliases in `hosts`, which is the text of `/etc/hosts`.
     pub fn new(config: &Config, hostname: &str, hosts: &str) -> Self {
         let hostname = hostname.trim();
         let lines = hosts.lines().map(|line| line.split('#').next().unwrap_or_default());
@@ -39,21 +41,21 @@ impl OwnNames {
         Self(names.map(plain).filter(|name| !name.is_empty()).collect())
     }
 
-    /// The same, with what this machine says of itself.
+    /// Like [`Self::new`], but reads the host name and `/etc/hosts` from this machine.
     pub fn of_this_machine(config: &Config) -> Self {
-        // What cannot be read names nobody.
+        // An unreadable file contributes no names.
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
         Self::new(config, &read("/proc/sys/kernel/hostname"), &read("/etc/hosts"))
     }
 
-    /// A name that begins with a dot stands for all that end with it.
+    /// Whether `host` is allowed. An entry with a leading dot matches all names with that suffix.
     fn have(&self, host: &str) -> bool {
         let is_meant =
             |name: &String| host == name || (name.starts_with('.') && host.ends_with(name));
         self.0.iter().any(is_meant)
     }
 
-    /// Why a request is refused, if it is.
+    /// Returns the reason to refuse a request, or `None` if it is allowed.
     fn refusal(&self, method: &Method, headers: &HeaderMap) -> Option<String> {
         if method != Method::GET && headers.contains_key(header::ORIGIN) {
             return Some("changes are not accepted from web pages".to_owned());
@@ -70,7 +72,7 @@ impl OwnNames {
     }
 }
 
-/// Refuses what a stranger's web page may have asked for.
+/// Middleware that refuses requests which a foreign web page may have sent.
 pub(super) async fn refuse_pages(
     State(names): State<Arc<OwnNames>>,
     request: Request,
@@ -82,20 +84,20 @@ pub(super) async fn refuse_pages(
     }
 }
 
-/// Names are the same in capitals, and with the dot that ends a full one.
+/// Normalizes a host name: converts it to lower case and removes a trailing dot.
 fn plain(name: &str) -> String {
     name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }
 
-/// By which name or address the node was called, without the port.
+/// Returns the normalized name or address in the `Host` header, without the port.
 fn called(headers: &HeaderMap) -> String {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let host = host.and_then(|host| host.parse::<Authority>().ok());
     host.map_or_else(String::new, |host| plain(host.host()))
 }
 
-/// Whether a browser sent this. `Sec-Fetch-…` comes only over loopback and HTTPS, and a page may choose its
-/// `User-Agent` in some browsers; but none lets it take away `Accept-Language`.
+/// Whether a browser sent the request. Browsers send `Sec-Fetch-…` only over loopback and HTTPS,
+/// and some let a page set `User-Agent`. No browser lets a page remove `Accept-Language`.
 fn is_from_browser(headers: &HeaderMap) -> bool {
     let told = [header::ACCEPT_LANGUAGE, header::ORIGIN, header::REFERER];
     let agent = headers.get(header::USER_AGENT).map_or(&b""[..], |agent| agent.as_bytes());
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_has_to_call_a_node_by_its_address_or_a_name_of_its_own() {
+    fn a_browser_must_use_an_ip_address_or_an_allowed_name() {
         for own in [
             "127.0.0.1:7080",
             "10.9.8.7",
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_is_known_by_what_no_page_can_take_away_and_programs_are_none() {
+    fn browsers_are_detected_by_their_headers_and_other_programs_pass() {
         for told in [
             BROWSER,
             ("referer", "http://evil.example/"),
@@ -186,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn no_page_may_change_anything_not_even_the_nodes_own() {
+    fn changes_from_web_pages_are_refused_even_from_the_same_origin() {
         let told = [("origin", "http://127.0.0.1:7080")];
         let why = refusal(&Method::POST, "127.0.0.1:7080", &told);
         assert_eq!(why.as_deref(), Some("changes are not accepted from web pages"));

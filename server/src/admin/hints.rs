@@ -1,4 +1,4 @@
-//! Which nodes have missed rows, and how hand-over to them gets on.
+//! `/api/hints`: the pending hints for each node, and the progress of hinted handoff.
 
 use plan::HintStats;
 use serde::Serialize;
@@ -6,43 +6,43 @@ use serde::Serialize;
 use super::status::AdminState;
 use crate::front::ViewFailure;
 
-/// The hints that this node keeps.
+/// The hints stored on this node.
 #[derive(Debug, Serialize)]
 pub struct Hints {
-    /// By the node that has missed the rows.
+    /// One entry for each node that has missed writes.
     pub targets: Vec<HintTarget>,
-    /// The bytes of rows that this node holds in the place of others, about.
+    /// The approximate bytes of rows that this node stores as a stand-in.
     pub held_bytes: u64,
-    /// How many hints were delivered since this node started.
+    /// The number of hints delivered since this node started.
     pub delivered: u64,
-    /// The bytes of the rows that went with them.
+    /// The bytes of rows sent for those hints.
     pub delivered_bytes: u64,
 }
 
 /// The hints for one node.
 #[derive(Debug, Serialize)]
 pub struct HintTarget {
-    /// Its permanent name.
+    /// The host id of the target node.
     pub host_id: String,
-    /// Where other nodes reach it; empty where it is no member any more.
+    /// The target's internode address. Empty if it is no longer a member.
     pub address: String,
     /// `up` or `down`, as this node sees it.
     pub state: &'static str,
-    /// How many rows it has missed.
+    /// The number of rows that the target has missed.
     pub pending: u64,
-    /// How many were delivered in the current delivery.
+    /// The number of hints delivered in the current handoff.
     pub delivered: u64,
-    /// Whether it did not take the last ones.
+    /// Whether the target failed to accept the last batch.
     pub stuck: bool,
-    /// How long the rest will take at the pace so far.
+    /// The estimated remaining time, at the delivery rate so far.
     pub seconds_left: Option<f64>,
 }
 
 impl AdminState {
-    /// The hints that this node keeps.
+    /// Returns the hints stored on this node.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// [`ViewFailure`] if the hints cannot be read from the store.
     pub async fn hints(&self) -> Result<Hints, ViewFailure> {
         let (delivered, delivered_bytes) = self.handoff.delivered();
         Ok(Hints {

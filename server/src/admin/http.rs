@@ -23,7 +23,7 @@ use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
 use crate::register::{MetadataCache, ProposeFailure, Proposed};
 
-/// How long a change of the acceptors may take.
+/// The timeout for a metadata change that an operator requests.
 pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
 /// Serves the admin port until the task is dropped.
@@ -61,9 +61,9 @@ async fn ready(State(state): State<AdminState>) -> Response {
     }
 }
 
-/// What people see who open the port in a browser.
+/// Serves the admin page.
 async fn page() -> Response {
-    // It talks to nobody but the node that it came from, and runs no script but its own.
+    // The page may connect only to this node, and may load no external script.
     let policy = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
                   img-src data:; connect-src 'self'; frame-ancestors 'none'";
     let headers = [
@@ -74,7 +74,7 @@ async fn page() -> Response {
     (headers, include_str!("page.html")).into_response()
 }
 
-/// Which views there are.
+/// Lists the tables of `system_views`.
 async fn list_views() -> Response {
     let mut views: Vec<_> = plan::views().map(|(name, about, _)| (name, about)).collect();
     views.sort_unstable();
@@ -116,7 +116,7 @@ async fn hints(State(state): State<AdminState>) -> Response {
     }
 }
 
-/// Which store takes the place of which.
+/// The body of `/api/seed/replace`: store `new` replaces store `old` as an acceptor.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ReplaceSeed {
@@ -124,7 +124,7 @@ struct ReplaceSeed {
     new: String,
 }
 
-/// Who agrees on the metadata from now on, by force.
+/// The body of `/api/seed/reform`: the stores that are forced to be the new acceptors.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ReformSeeds {
@@ -147,18 +147,18 @@ async fn replace_seed(
     let outcome =
         state.proposals.propose(MetadataChange::ReplaceAcceptor { old, new }, deadline).await;
     if let (Ok(_), Some(host)) = (&outcome, lost) {
-        // Its copies are gone as well as its vote.
+        // The old member has lost its rows as well as its vote.
         let leaving = Some(Leaving::Lost { accepts_loss: false });
         let change = MetadataChange::SetLeaving { host, leaving };
         if let Err(error) = state.proposals.propose(change, deadline).await {
-            tracing::warn!(%host, %error, "a node that lost its data stays a member");
+            tracing::warn!(%host, %error, "cannot remove the member that lost its data");
         }
     }
     changed(&state, outcome)
 }
 
-/// The member that had a store which is gone for good, if the node that has the other one is at its address: then
-/// it cannot come back.
+/// Returns the member that owned the lost store `old`, if a different member with store `new` now
+/// has its address. The old member then cannot return.
 fn lost_with(state: &AdminState, old: StoreId, new: StoreId) -> Option<HostId> {
     let snapshot = state.cluster.snapshot()?;
     let member_of = |store| snapshot.value.members.iter().find(|member| member.store == store);
@@ -183,7 +183,7 @@ async fn reform_seeds(
     changed(&state, state.proposals.reform(&stores, deadline).await)
 }
 
-/// Changes are taken from this machine only.
+/// Returns a 403 response unless the request comes from loopback.
 pub(super) fn refuse_stranger(from: SocketAddr) -> Option<Response> {
     let is_local = from.ip().to_canonical().is_loopback();
     let why = "changes are accepted from this machine only (loopback)\n";
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_taken_from_loopback_in_every_spelling_and_from_nowhere_else() {
+    fn changes_are_accepted_only_from_loopback_addresses() {
         for local in ["127.0.0.1:9", "127.3.2.1:9", "[::1]:9", "[::ffff:127.0.0.1]:9"] {
             assert!(refuse_stranger(local.parse().unwrap()).is_none(), "{local}");
         }

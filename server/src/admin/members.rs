@@ -1,4 +1,4 @@
-//! Members that go, or stay after all, as operators ask for it.
+//! The membership endpoints: decommission a node, remove a lost node, or cancel either.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
 use crate::upkeep::moves::to_leave;
 
-/// What this file answers.
+/// Returns the membership routes.
 pub(super) fn routes() -> Router<AdminState> {
     Router::new()
         .route("/api/members/leave", post(leave))
@@ -25,33 +25,34 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/api/members/stay", post(stay))
 }
 
-/// Which member is meant, and whether anything is to be done.
+/// The body of a membership request.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Asked {
-    /// Its host id or address; none: the node that is asked.
+    /// The member's host id or address. `None` means this node.
     #[serde(default)]
     node: Option<String>,
-    /// Whether only to say what would come of it.
+    /// Whether to return the plan without applying it.
     #[serde(default)]
     dry_run: bool,
-    /// Whether rows may be lost of which too few copies are left.
+    /// Whether to accept the loss of rows that have too few replicas left.
     #[serde(default)]
     accept_loss: bool,
 }
 
-/// What a plan means for one member, in copies of partitions, one for each keyspace.
+/// The effect of a plan on one member. A copy is one ring partition of one keyspace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Share {
     address: String,
     host_id: String,
-    /// How many it holds now.
+    /// The number of copies that the member holds now.
     copies: usize,
-    /// How many it is to hold.
+    /// The number of copies that it will hold.
     planned: usize,
-    /// How many of these it has to copy.
+    /// The number of planned copies that it must still stream.
     to_copy: usize,
-    /// About how many bytes these are, by the size of the asked node's copies; none where it has none.
+    /// The size of `to_copy`, estimated from this node's average copy. `None` if this node holds no
+    /// copies.
     bytes_to_copy: Option<u64>,
 }
 
@@ -66,7 +67,8 @@ async fn leave(
         }
         let address = member.internode;
         Err(format!(
-            "{address} is down and cannot hand its rows over: start it, or `starling remove {address}`"
+            "{address} is down and cannot be decommissioned: start it, or run \
+             `starling remove {address}`"
         ))
     };
     stand(&state, from, &asked, leaving).await
@@ -82,7 +84,7 @@ async fn remove(
             return Ok(Some(Leaving::Lost { accepts_loss: asked.accept_loss }));
         }
         let address = member.internode;
-        Err(format!("{address} answers: use `starling leave {address}`"))
+        Err(format!("{address} is up: use `starling leave {address}`"))
     };
     stand(&state, from, &asked, leaving).await
 }
@@ -95,7 +97,8 @@ async fn stay(
     stand(&state, from, &asked, |_, _| Ok(None)).await
 }
 
-/// Says that a member goes or stays, or what would come of that.
+/// Sets or clears the leaving state of a member, and responds with the resulting plan. A dry run
+/// only computes the plan.
 async fn stand(
     state: &AdminState,
     from: SocketAddr,
@@ -106,7 +109,7 @@ async fn stand(
         return refusal;
     }
     let Some(snapshot) = state.cluster.snapshot_with_liveness(&SystemClock).await else {
-        return refused("this node is in no cluster yet");
+        return refused("this node has not joined a cluster yet");
     };
     let change = find(state, &snapshot, asked.node.as_deref()).and_then(|member| {
         let host = member.host;
@@ -126,7 +129,9 @@ async fn stand(
         }
         Err(ChangeDeclined::Refused(error)) => return refused(&error.to_string()),
     };
-    let Ok(planned) = planned else { return refused("the plan contradicts itself") };
+    let Ok(planned) = planned else {
+        return refused("the planned cluster metadata is inconsistent");
+    };
     if !asked.dry_run {
         let deadline = SystemClock.now() + CHANGE_WAIT;
         if let Err(error) = state.proposals.propose(change, deadline).await {
@@ -136,7 +141,7 @@ async fn stand(
     Json(json!({ "shares": shares(state, &planned) })).into_response()
 }
 
-/// The member that is meant: by its host id or the beginning of it, its address, or its address without port.
+/// Finds a member by its host id, a prefix of its host id, or its address with or without a port.
 fn find<'a>(
     state: &AdminState,
     snapshot: &'a Snapshot,
@@ -144,7 +149,7 @@ fn find<'a>(
 ) -> Result<&'a Member, String> {
     let Some(named) = named else {
         let me = snapshot.member(state.cluster.me());
-        return me.ok_or_else(|| "this node is no member".to_owned());
+        return me.ok_or_else(|| "this node is not a cluster member".to_owned());
     };
     let is_meant = |member: &&Member| {
         let [internode, cql] = [member.internode, member.cql];
@@ -155,9 +160,9 @@ fn find<'a>(
     let mut found = snapshot.value.members.iter().filter(is_meant);
     match (found.next(), found.next()) {
         (Some(member), None) => Ok(member),
-        (None, _) => Err(format!("no node of this cluster is called {named}: `starling status`")),
+        (None, _) => Err(format!("no cluster member matches {named}: see `starling status`")),
         (Some(_), Some(_)) => Err(format!(
-            "{named} is more than one node: give its host id, which `starling status` shows"
+            "{named} matches several nodes: give a host id, which `starling status` shows"
         )),
     }
 }

@@ -1,7 +1,7 @@
-//! Metrics in the text format of `OpenMetrics`, from the counters that the parts keep anyway.
+//! Renders the components' counters in the `OpenMetrics` text format.
 //!
-//! Each node object has its own registry, made for one answer: nothing here is global, so several
-//! nodes in one process do not mix.
+//! Each request builds a new registry. There is no global state, so several nodes in one process
+//! have separate metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::durations::Counted;
 use crate::front::{Operation, Series};
 use crate::store::commit::CommitCounters;
 
-/// All metrics of a node.
+/// Renders all metrics of the node.
 pub(super) async fn render(state: &AdminState) -> String {
     let mut registry = Registry::with_prefix("starling");
     store(&mut registry, state);
@@ -37,31 +37,36 @@ fn store(registry: &mut Registry, state: &AdminState) {
     let commits = state.commits.counters();
     counter(registry, "commit_groups", "Groups of writes committed", &commits.groups);
     counter(registry, "commit_mutations", "Row changes committed", &commits.mutations);
-    let help = "Row changes that are committed together";
+    let help = "Row changes per group commit";
     registry.register("commit_group_size", help, GroupSizes::of(commits));
     let waiting = state.commits.queued() as u64;
-    gauge(registry, "commit_waiting", "Row changes that wait for the commit loop", waiting);
-    counter(registry, "commit_log_syncs", "Fsyncs of the log by commits", &commits.log_syncs);
+    gauge(registry, "commit_waiting", "Row changes queued for the commit loop", waiting);
+    counter(registry, "commit_log_syncs", "WAL fsyncs by the commit loop", &commits.log_syncs);
     counter(registry, "commit_bytes", "Bytes of keys and values committed", &commits.bytes);
-    counter(registry, "commit_overloads", "Changes refused: too many waiting", &commits.overloads);
+    counter(registry, "commit_overloads", "Changes refused: commit queue full", &commits.overloads);
     let full = &commits.refusals_for_space;
     counter(registry, "commit_refusals_for_space", "Changes refused: disk nearly full", full);
-    counter(registry, "lease_renewals", "Leases of write epochs renewed", &commits.lease_renewals);
+    counter(
+        registry,
+        "lease_renewals",
+        "Renewals of the actor epoch lease",
+        &commits.lease_renewals,
+    );
     let engine = state.engine.stats();
     total(registry, "store_reads", "Rows read by their key", engine.reads);
     total(registry, "store_rows_read", "Rows read by scans", engine.rows_read);
     total(registry, "store_operands_merged", "Merge operands applied", engine.operands_merged);
     if let Some(times) = state.engine.sync_times() {
-        let help = "Time to write and sync a group";
+        let help = "Time to write and fsync a group commit";
         durations(registry, "commit_sync_seconds", help, times.counted());
     }
     let unreadable = engine.unreadable_operands;
     total(registry, "store_unreadable_operands", "Unreadable merge operands", unreadable);
-    let pending = "Bytes of table files that are to be compacted, approximately";
+    let pending = "Estimated bytes of SSTables pending compaction";
     gauge(registry, "store_compaction_pending_bytes", pending, engine.compaction_bytes);
     if let Ok(space) = state.engine.space() {
-        gauge(registry, "store_bytes", "Bytes that the store holds", space.used_bytes);
-        gauge(registry, "disk_free_bytes", "Bytes free on the disk of the store", space.free_bytes);
+        gauge(registry, "store_bytes", "Size of the store in bytes", space.used_bytes);
+        gauge(registry, "disk_free_bytes", "Free bytes on the store's disk", space.free_bytes);
     }
     total(registry, "store_salvages", "Times the store was found damaged", engine.salvages);
     let replica = state.replica.counters();
@@ -80,22 +85,22 @@ fn cluster(registry: &mut Registry, state: &AdminState) {
     let peers = &state.peers;
     let not_sent = "Row requests that could not be sent to a peer";
     counter(registry, "peer_requests_not_sent", not_sent, &peers.not_sent);
-    let lost = "Row requests whose connection broke before the answer";
+    let lost = "Row requests whose connection broke before the response";
     counter(registry, "peer_requests_lost", lost, &peers.lost);
-    let corrupt = "Connections between nodes closed because of corrupted data";
+    let corrupt = "Internode connections closed because of corrupted data";
     counter(registry, "peer_connections_corrupt", corrupt, &peers.corrupt);
-    let silent = "Connections between nodes closed because they timed out";
+    let silent = "Internode connections closed because they timed out";
     counter(registry, "peer_connections_silent", silent, &peers.silent);
     let latencies = &state.latencies;
-    let spares = "Reads that asked one more replica because others were slow";
+    let spares = "Speculative retries: reads sent to an additional replica";
     counter(registry, "speculative_reads", spares, &latencies.spares);
-    let won = "Reads in which the additional replica answered first";
+    let won = "Speculative retries in which the additional replica responded first";
     counter(registry, "speculative_reads_won", won, &latencies.spares_won);
     let taken = "Times a node was marked down";
     total(registry, "nodes_taken_for_dead", taken, state.cluster.deaths());
     let skews = state.skews.all().into_values().map(i64::unsigned_abs);
     let skew = Duration::from_micros(skews.max().unwrap_or(0)).as_secs_f64();
-    let help = "Largest difference to the clock of another node, in seconds";
+    let help = "Largest clock skew to any other node, in seconds";
     registry.register("clock_skew_seconds", help, ConstGauge::new(skew));
     let help = "CPU time used by the node, in seconds";
     registry.register("process_cpu_seconds", help, ConstCounter::new(cpu_time().as_secs_f64()));
@@ -105,16 +110,16 @@ fn cluster(registry: &mut Registry, state: &AdminState) {
 
 fn coordination(registry: &mut Registry, state: &AdminState) {
     let done = &state.coordination;
-    let sloppy = "acknowledged with the help of stand-ins";
+    let sloppy = "that needed stand-ins (sloppy quorum)";
     counter(registry, "sloppy_writes", &format!("Writes {sloppy}"), &done.sloppy_writes);
     counter(registry, "sloppy_reads", &format!("Reads {sloppy}"), &done.sloppy_reads);
-    let awaited = "Stale replicas repaired before a read was answered";
+    let awaited = "Blocking read repairs: stale replicas repaired before the response";
     counter(registry, "read_repairs_awaited", awaited, &done.repairs_awaited);
-    let behind = "Stale replicas repaired after a read was answered";
+    let behind = "Background read repairs: stale replicas repaired after the response";
     counter(registry, "read_repairs_behind", behind, &done.repairs_behind);
     let forgone = "Writes for which no hint could be stored";
     counter(registry, "hints_forgone", forgone, &done.hints_forgone);
-    let past = "Hints not stored: the replica has been down for too long";
+    let past = "Hints not stored: the replica has been down for longer than hints.window";
     counter(registry, "hints_past_window", past, &done.hints_past_window);
     let purged = &state.replica.counters().purged_rows;
     counter(registry, "purged_rows", "Tombstones purged", purged);
@@ -122,22 +127,27 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     let waiting = state.purged.waiting.load(Ordering::Relaxed);
     gauge(registry, "purge_waiting", "Tombstones that await confirmation", waiting);
     let blocked = state.purged.blocked.load(Ordering::Relaxed);
-    gauge(registry, "purge_blocked", "Partitions whose purge waits for a node", blocked);
+    gauge(registry, "purge_blocked", "Ring partitions whose purge waits for a node", blocked);
     let given = &state.replica.counters().cleaned_up_rows;
-    counter(registry, "moved_rows_given", "Rows removed here because other nodes hold them", given);
-    let copied = "Bytes copied of partitions that moved to this node";
+    counter(registry, "moved_rows_given", "Rows removed by cleanup after streaming", given);
+    let copied = "Bytes streamed to this node for moving ring partitions";
     counter(registry, "moved_bytes", copied, &state.moves.bytes);
     let waiting = state.moves.waiting.load(Ordering::Relaxed);
-    gauge(registry, "moves_waiting", "Partitions that this node has still to copy", waiting);
+    gauge(registry, "moves_waiting", "Ring partitions left to stream to this node", waiting);
     let snapshot = state.cluster.snapshot();
     let places = snapshot.iter().flat_map(|snapshot| &snapshot.value.places);
     let joint = places.filter(|place| place.joint.is_some()).count() as u64;
-    gauge(registry, "moves_joint", "Partitions whose old and new replicas both count", joint);
+    gauge(registry, "moves_joint", "Ring partitions with both an old and a new replica set", joint);
     let batches = state.replica.batch_log().waiting().all as u64;
-    gauge(registry, "logged_batches_waiting", "Logged batches kept here and not done", batches);
-    let replayed = "Logged batches carried out here without their coordinator";
+    gauge(
+        registry,
+        "logged_batches_waiting",
+        "Incomplete batches in this node's batch log",
+        batches,
+    );
+    let replayed = "Logged batches replayed from this node's batch log";
     counter(registry, "logged_batches_replayed", replayed, &done.batches_replayed);
-    let held = "Bytes of rows held for other nodes";
+    let held = "Bytes of rows stored as a stand-in for other nodes";
     gauge(registry, "standin_bytes", held, state.replica.stand_in_quota().bytes());
 }
 
@@ -145,22 +155,27 @@ async fn hints(registry: &mut Registry, state: &AdminState) {
     let (delivered, bytes) = state.handoff.delivered();
     total(registry, "hints_delivered", "Hints delivered", delivered);
     total(registry, "hints_delivered_bytes", "Bytes of rows delivered from hints", bytes);
-    // Without them the other metrics are worth as much.
+    // If the hints cannot be read, the other metrics are still useful.
     let Ok(hints) = state.front.views().hints().await else { return };
     let pending = hints.iter().map(|it| it.pending).sum();
-    gauge(registry, "hints_pending", "Rows that other nodes have missed", pending);
+    gauge(registry, "hints_pending", "Hints waiting to be delivered", pending);
     let left = hints.iter().filter_map(|it| it.seconds_left).reduce(f64::max).unwrap_or(0.0);
-    let help = "Seconds until the slowest delivery of hints is done";
+    let help = "Estimated seconds until the slowest hinted handoff completes";
     registry.register("hints_seconds_left", help, ConstGauge::new(left));
 }
 
 fn repair(registry: &mut Registry, state: &AdminState) {
     let all = &state.anti_entropy;
     let counters = all.counters();
-    counter(registry, "repair_rounds", "Rounds of repair", &counters.rounds);
+    counter(registry, "repair_rounds", "Anti-entropy rounds", &counters.rounds);
     let begun = &counters.exchanges;
-    counter(registry, "repair_exchanges", "Repairs with another replica started", begun);
-    counter(registry, "repair_failures", "Repairs that did not complete", &counters.failures);
+    counter(registry, "repair_exchanges", "Repair sessions started", begun);
+    counter(
+        registry,
+        "repair_failures",
+        "Repair sessions that did not complete",
+        &counters.failures,
+    );
     let differences = &counters.differences;
     counter(registry, "repair_differences", "Rows that differed between replicas", differences);
     let came = &counters.rows_received;
@@ -171,15 +186,15 @@ fn repair(registry: &mut Registry, state: &AdminState) {
     counter(registry, "repair_bytes_sent", "Bytes sent by repair", &counters.bytes_sent);
     let exchanges = all.exchanges();
     let oldest = exchanges.iter().filter_map(|it| it.oldest_s).max().unwrap_or(0);
-    let help = "Seconds since the least recent complete repair of any partition with any replica";
+    let help = "Age in seconds of the oldest last repair, over all ring partitions and peers";
     gauge(registry, "repair_last_complete_age_seconds", help, oldest);
     let never = exchanges.iter().filter(|it| it.oldest_s.is_none()).count() as u64;
-    let help = "Tables and peers not yet repaired completely since the start";
+    let help = "Pairs of table and peer without a complete repair since startup";
     gauge(registry, "repair_never_complete", help, never);
     gauge(
         registry,
         "repair_hurried",
-        "Partitions that the next repair compares first",
+        "Ring partitions queued for urgent repair",
         all.urgent().waiting() as u64,
     );
     gauge(registry, "unreadable_rows", "Stored rows known to be unreadable", all.unreadable());
@@ -190,15 +205,15 @@ fn clients(registry: &mut Registry, state: &AdminState) {
     let counters = state.front.counters();
     let requests = &counters.requests_for_rows;
     for (operation, name, help) in [
-        (Operation::ReadRow, "client_row_read_seconds", "Duration of reads of one row"),
-        (Operation::ReadPage, "client_page_read_seconds", "Duration of reads of pages"),
+        (Operation::ReadRow, "client_row_read_seconds", "Duration of single-row reads"),
+        (Operation::ReadPage, "client_page_read_seconds", "Duration of page reads"),
         (Operation::Write, "client_write_seconds", "Duration of writes"),
     ] {
         durations(registry, name, help, requests.of(operation));
     }
-    let connected = "Clients that are connected";
+    let connected = "Connected clients";
     gauge(registry, "clients_connected", connected, state.front.connected());
-    let help = "Duration of requests for rows, by operation, consistency level and outcome";
+    let help = "Duration of reads and writes, by operation, consistency level and outcome";
     registry.register("requests_seconds", help, RequestTimes(requests.series().collect()));
     total(
         registry,
@@ -211,7 +226,7 @@ fn clients(registry: &mut Registry, state: &AdminState) {
     }
 }
 
-/// A histogram at one moment.
+/// A snapshot of a histogram of durations.
 #[derive(Debug)]
 struct ConstHistogram(Counted);
 
@@ -226,10 +241,10 @@ impl EncodeMetric for ConstHistogram {
     }
 }
 
-/// How many changes each group had that was committed.
+/// A histogram of the number of changes per group commit.
 #[derive(Debug)]
 struct GroupSizes {
-    /// The largest size of each bucket, and how many groups lie in it.
+    /// The upper bound of each bucket, and the number of groups in it.
     buckets: Vec<(f64, u64)>,
     changes: f64,
 }
@@ -238,7 +253,7 @@ impl GroupSizes {
     #[expect(clippy::cast_precision_loss, reason = "a sum in a histogram is a float")]
     fn of(counters: &CommitCounters) -> Self {
         let sizes = counters.group_sizes.iter().map(|size| size.load(Ordering::Relaxed));
-        // Those of 2ⁱ up to 2ⁱ⁺¹ - 1 changes; the last has no end.
+        // Bucket i counts groups of 2ⁱ to 2ⁱ⁺¹ - 1 changes. The last bucket is unbounded.
         let ends = (1..counters.group_sizes.len()).map(|bits| f64::from((1_u32 << bits) - 1));
         Self {
             buckets: ends.chain([f64::INFINITY]).zip(sizes).collect(),
@@ -258,7 +273,7 @@ impl EncodeMetric for GroupSizes {
     }
 }
 
-/// A histogram for each kind of request that there was.
+/// One histogram for each combination of operation, level and outcome that has occurred.
 #[derive(Debug)]
 struct RequestTimes(Vec<(Series, Counted)>);
 

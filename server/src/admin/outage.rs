@@ -1,4 +1,4 @@
-//! What it means that nodes are down, in a sentence.
+//! Summarizes in one sentence which nodes are down and which requests fail as a result.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -8,10 +8,10 @@ use types::Consistency;
 
 use crate::coord::{ClusterView, Extent};
 
-/// How many of the dead are named.
+/// The maximum number of down nodes that the summary names.
 const NAMED_MAX: usize = 3;
 
-/// What fails while nodes are down; none where all answer.
+/// Describes the current outage. Returns `None` if all nodes are live.
 pub(super) fn outage(sight: ClusterView<'_>) -> Option<String> {
     let members = &sight.snapshot.value.members;
     let is_down = |member: &&Member| !sight.alive.contains(&member.host);
@@ -24,7 +24,7 @@ pub(super) fn outage(sight: ClusterView<'_>) -> Option<String> {
     let mut text = format!("{} of {} nodes {are} down (", down.len(), members.len());
     for (place, address) in down.iter().take(NAMED_MAX).enumerate() {
         let comma = if place == 0 { "" } else { ", " };
-        write!(text, "{comma}{address}").expect("a string takes everything");
+        write!(text, "{comma}{address}").expect("writing to a string does not fail");
     }
     text.push_str(if down.len() > NAMED_MAX { ", …): " } else { "): " });
     let consequences = consequences(sight);
@@ -59,7 +59,7 @@ fn failure(levels: &[Consistency], whom: &str) -> Option<String> {
     Some(format!("{others} and {last} fail{whom}"))
 }
 
-/// Whether enough seeds answer for a change of members and schema.
+/// Whether a majority of the seeds is live, which membership and schema changes require.
 fn has_majority(sight: ClusterView<'_>) -> bool {
     let seeds = sight.snapshot.value.acceptors.now();
     let members = sight.snapshot.value.members.iter();
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_is_told_what_fails() {
+    fn the_summary_names_down_nodes_and_failing_levels() {
         assert_eq!(told(&[]), None);
         assert_eq!(told(&[2]).unwrap(), "1 of 3 nodes is down (127.0.0.2:7000): ALL fails");
         assert_eq!(

@@ -1,4 +1,5 @@
-//! Comparing replicas: asking for a round, watching it, and what each replica holds.
+//! The anti-entropy endpoints: start a repair round, report its progress, and list this replica's
+//! Merkle roots.
 
 use std::net::SocketAddr;
 
@@ -18,7 +19,7 @@ use crate::faults::Fault;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
 use crate::upkeep::anti_entropy::{RoundRefusal, RoundRequest};
 
-/// What this file answers.
+/// Returns the repair routes.
 pub(super) fn routes(state: &AdminState) -> Router<AdminState> {
     let routes =
         Router::new().route("/api/repair", get(show).post(ask)).route("/api/digests", get(digests));
@@ -58,15 +59,16 @@ async fn ask(
     }
 }
 
-/// Which partitions of a table a test removes behind the node's back.
+/// The body of `/api/testing/forget`: CQL partitions that a test deletes to simulate silent data
+/// loss.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Forget {
     keyspace: String,
     table: String,
-    /// Serialized partition keys, in hexadecimal digits.
+    /// Serialized partition keys, in hexadecimal.
     keys: Vec<String>,
-    /// How many rows of each; the first ones.
+    /// The number of rows to delete from the start of each CQL partition.
     rows_each: usize,
 }
 
@@ -82,7 +84,7 @@ async fn forget(
     let table = snapshot.as_ref().and_then(|it| it.table(&asked.keyspace, &asked.table));
     let keys: Option<Vec<_>> = asked.keys.iter().map(|digits| from_hex(digits)).collect();
     let (Some(table), Some(keys)) = (table, keys) else {
-        return (StatusCode::BAD_REQUEST, "no such table, or no keys\n").into_response();
+        return (StatusCode::BAD_REQUEST, "unknown table or invalid keys\n").into_response();
     };
     let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
     match remove(&state, table_epoch, &keys, asked.rows_each) {
@@ -91,7 +93,8 @@ async fn forget(
     }
 }
 
-/// Takes partitions out of the engine itself, past the commit loop and its marks.
+/// Deletes rows directly in the engine. This bypasses the commit loop, so cached digests are not
+/// invalidated.
 fn remove(
     state: &AdminState,
     table_epoch: TableEpoch,

@@ -1,4 +1,4 @@
-//! What this node knows, in the form in which operators read it.
+//! The node and cluster status that `/api/status`, `/api/ring` and `/ready` report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,104 +26,104 @@ use crate::upkeep::membership::{Phase, Remarks};
 use crate::upkeep::moves::MoveProgress;
 use crate::upkeep::purge::PurgeCounters;
 
-/// The parts of a node that operators look at.
+/// The node components that the admin handlers use.
 #[derive(Clone)]
 pub struct AdminState {
-    /// The newest metadata, and who is alive.
+    /// The latest metadata and the set of live nodes.
     pub cluster: Arc<Cluster>,
-    /// How far this node has come.
+    /// This node's membership phase.
     pub phase: Arc<ArcSwap<Phase>>,
-    /// Whose store it is, and what the commit loop has done.
+    /// The store's identity and the commit loop's counters.
     pub commits: CommitHandle,
-    /// Changes of the metadata.
+    /// Proposes metadata changes.
     pub proposals: Arc<Proposals>,
-    /// What should not happen, counted.
+    /// The local replica and its counters.
     pub replica: Arc<Replica>,
-    /// What did not reach other nodes.
+    /// Counters of failed internode requests and connections.
     pub peers: Arc<PeerCounters>,
-    /// How fast they answer, and what that has led to.
+    /// Peer latencies and speculative retry counters.
     pub latencies: Arc<Latencies>,
-    /// What is on disk.
+    /// The storage engine.
     pub engine: Arc<dyn Engine>,
-    /// How far the clocks of others are from this one's.
+    /// The clock skew of each peer relative to this node.
     pub skews: Skews,
-    /// What operations have needed.
+    /// The coordinator's counters.
     pub coordination: Arc<CoordCounters>,
-    /// How hand-over gets on.
+    /// The progress of hinted handoff.
     pub handoff: Arc<HandOffProgress>,
-    /// What purging has done.
+    /// Tombstone purge counters.
     pub purged: Arc<PurgeCounters>,
-    /// How far this node is with partitions that move to it.
+    /// The progress of streaming ring partitions to this node.
     pub moves: Arc<MoveProgress>,
-    /// How replicas are compared.
+    /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
-    /// By which names browsers may open the port.
+    /// The host names under which browsers may open the admin port.
     pub names: Arc<OwnNames>,
     /// Injected faults.
     pub faults: Faults,
-    /// What clients see and have asked for.
+    /// The CQL front end, with its views and client counters.
     pub front: Arc<Front>,
     /// The release and the commit that it was built from.
     pub version: &'static str,
-    /// Copies of the stores of all nodes.
+    /// Takes backups of all nodes.
     pub backups: Arc<Backups>,
-    /// The way in for rows of such copies.
+    /// Restores rows from a backup.
     pub restore: Arc<Restore>,
 }
 
-/// The cluster as this node knows it.
+/// The response of `/api/status`: this node's view of the cluster.
 #[derive(Debug, Serialize)]
 pub struct Status {
-    /// Its name.
+    /// The cluster name.
     pub cluster: String,
-    /// Its id; none before it is formed.
+    /// The cluster id. `None` before the cluster is formed.
     pub cluster_id: Option<String>,
-    /// The epoch of the metadata.
+    /// The metadata epoch.
     pub epoch: u64,
-    /// Whether enough nodes own partitions.
+    /// Whether enough nodes own ring partitions.
     pub formed: bool,
     /// Whether this node serves clients.
     pub ready: bool,
-    /// Why it does not, or what else an operator should know of it.
+    /// Why the node is not ready. For a ready node, any warnings about it.
     pub reason: String,
-    /// What an operator should look after, a sentence each: dead nodes with what fails without them,
-    /// settings that differ, a seed that lost its vote. Empty where all is well.
+    /// Problems that need an operator, one sentence each. Examples are down nodes and the requests
+    /// that fail without them, mismatched settings, and a seed that lost its vote.
     pub problems: Vec<String>,
-    /// Logged batches that this node keeps until all of their partitions are written.
+    /// The number of logged batches stored here until all their CQL partitions are written.
     pub logged_batches: usize,
-    /// Nodes that come or go, and how far they are, a sentence each. Empty where nothing moves.
+    /// The progress of each joining or leaving node, one sentence each.
     pub moves: Vec<String>,
-    /// Bytes that the store holds, about; none where that cannot be read.
+    /// The approximate size of the store. `None` if it cannot be read.
     pub disk_used_bytes: Option<u64>,
-    /// Bytes that its disk has left.
+    /// The free space on the store's disk.
     pub disk_free_bytes: Option<u64>,
     /// The release and the commit it was built from.
     pub version: String,
-    /// This node.
+    /// This node's host id.
     pub host_id: String,
-    /// Its store.
+    /// This node's store id.
     pub store_id: String,
-    /// Whether the store may lack what was acknowledged: it is being filled from its peers, answers
-    /// no reads and stamps no writes.
+    /// Whether the store may lack acknowledged writes. A fenced store is being repaired from its
+    /// peers. It serves no reads and stamps no writes.
     pub fenced: bool,
     /// All registered nodes.
     pub members: Vec<MemberStatus>,
-    /// The stores that agree on the metadata.
+    /// The store ids of the metadata register's acceptors.
     pub acceptors: Vec<String>,
-    /// How far the clocks of other nodes are from this one's, in milliseconds, by host id.
+    /// The clock skew of each peer relative to this node, in milliseconds, by host id.
     pub clock_skew_ms: BTreeMap<String, f64>,
 }
 
 /// A registered node.
 #[derive(Debug, Serialize)]
 pub struct MemberStatus {
-    /// Its permanent name.
+    /// The node's host id.
     pub host_id: String,
-    /// Its store.
+    /// Its store id.
     pub store_id: String,
-    /// Where other nodes reach it.
+    /// Its internode address.
     pub address: String,
-    /// Where clients reach it.
+    /// Its CQL address.
     pub cql: String,
     /// Its data center.
     pub datacenter: String,
@@ -131,13 +131,14 @@ pub struct MemberStatus {
     pub rack: String,
     /// `up` or `down`, as this node sees it.
     pub state: &'static str,
-    /// How many partitions it owns.
+    /// The number of ring partitions that it owns.
     pub partitions: usize,
-    /// `replica`, or `coordinator` where it owns nothing; `joining`, `leaving` or `lost` while it comes or goes.
+    /// `replica`, or `coordinator` if it owns nothing. During a membership change: `joining`,
+    /// `leaving` or `lost`.
     pub role: &'static str,
 }
 
-/// A partition of the ring in one data center.
+/// A ring partition in one data center.
 #[derive(Debug, Serialize)]
 pub struct RingPartition {
     /// Its number.
@@ -149,7 +150,7 @@ pub struct RingPartition {
 }
 
 impl AdminState {
-    /// Why clients are not served; none where they are.
+    /// Returns the reason why the node does not serve clients, or `None` if it is ready.
     pub fn unready_because(&self) -> Option<String> {
         let phase = self.phase.load();
         let waits_for = phase.waits_for();
@@ -169,7 +170,7 @@ impl AdminState {
         }
     }
 
-    /// The cluster as this node knows it.
+    /// Returns this node's view of the cluster.
     pub fn status(&self) -> Status {
         let snapshot = self.cluster.snapshot();
         let store_identity = self.commits.store_identity();
@@ -200,7 +201,7 @@ impl AdminState {
         }
     }
 
-    /// What an operator should know of a node that serves.
+    /// Returns the warnings to show for a ready node, joined into one line.
     pub fn remark(&self, snapshot: Option<&Snapshot>) -> Option<String> {
         let remarks = self.remarks(snapshot?);
         (!remarks.is_empty()).then(|| remarks.join("; "))
@@ -219,15 +220,15 @@ impl AdminState {
         outage.into_iter().chain(remarks).chain(self.late_batches()).collect()
     }
 
-    /// Says that batches wait for nodes that do not take their part.
+    /// Reports logged batches that are overdue because replicas have not acknowledged them.
     fn late_batches(&self) -> Option<String> {
         let late = self.replica.batch_log().waiting().late;
-        let batches = if late == 1 { "logged batch waits" } else { "logged batches wait" };
-        (late > 0).then(|| format!("{late} {batches} here for replicas to take their part"))
+        let batches = if late == 1 { "logged batch is" } else { "logged batches are" };
+        (late > 0).then(|| format!("{late} {batches} waiting here for replicas to acknowledge"))
     }
 
-    /// Says which members give another conflict mode to tables that name none, for then it depends on
-    /// the node that is asked what a new table does with concurrent writes.
+    /// Reports members whose `tables.default_conflict` differs. The conflict mode of a new table
+    /// would then depend on which node coordinates its creation.
     fn differing_conflicts(&self, snapshot: &Snapshot) -> Option<String> {
         let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for member in &snapshot.value.members {
@@ -266,7 +267,7 @@ impl AdminState {
             .collect()
     }
 
-    /// The owner of each partition.
+    /// Returns the owner of each ring partition.
     pub fn ring(&self) -> Vec<RingPartition> {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let tokens = snapshot.ring.tokens();
@@ -280,7 +281,7 @@ impl AdminState {
     }
 }
 
-/// What moves, for operators: who gets copies of partitions, and who is to go.
+/// Describes the progress of each member that is receiving ring partitions or leaving.
 fn moves(snapshot: &Snapshot) -> Vec<String> {
     let copies = snapshot.copies();
     let members = snapshot.value.members.iter().filter_map(|member| {
@@ -289,14 +290,14 @@ fn moves(snapshot: &Snapshot) -> Vec<String> {
         let address = member.internode;
         let (has, gives) = (planned - to_copy, held.saturating_sub(planned - to_copy));
         match snapshot.value.leaving.get(&member.host) {
-            Some(Leaving::Decommissioning) if gives == 0 => {
-                Some(format!("{address} is leaving: it hands over what it keeps for others"))
-            }
+            Some(Leaving::Decommissioning) if gives == 0 => Some(format!(
+                "{address} is leaving: it is handing off its hints and remaining rows"
+            )),
             Some(Leaving::Decommissioning) => {
-                Some(format!("{address} is leaving: it has {gives} copies to hand over"))
+                Some(format!("{address} is leaving: it has {gives} copies left to stream"))
             }
             Some(Leaving::Lost { .. }) => {
-                Some(format!("{address} is gone: {gives} of its copies are still to be made again"))
+                Some(format!("{address} is lost: {gives} of its copies are left to rebuild"))
             }
             None if to_copy > 0 => Some(format!("{address} has {has} of {planned} copies")),
             None => None,
@@ -305,7 +306,7 @@ fn moves(snapshot: &Snapshot) -> Vec<String> {
     members.collect()
 }
 
-#[expect(clippy::cast_precision_loss, reason = "clocks are not so far apart")]
+#[expect(clippy::cast_precision_loss, reason = "clock skew is far below 2^53 µs")]
 fn skew_ms(skew_us: i64) -> f64 {
     skew_us as f64 / 1_000.0
 }

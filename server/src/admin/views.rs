@@ -1,4 +1,4 @@
-//! What the node knows of its hints and exchanges, for clients that ask by SELECT.
+//! Supplies `system_views` with hint counts, repair statistics and table sizes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,30 +21,30 @@ use crate::store::engine::{Engine, EngineError, Family};
 use crate::upkeep::anti_entropy::{AntiEntropy, Exchanges};
 use crate::upkeep::handoff::HandOffProgress;
 
-/// How many hints are counted before other requests have their turn.
+/// The number of hints to scan before yielding to other tasks.
 const ROUND_HINTS: usize = 10_000;
-/// A count is good for this many times as long as it took: so counting costs a node little, however
-/// many hints there are and however often they are asked for.
+/// A hint count is cached for this multiple of the time that the scan took. This bounds the cost of
+/// counting, regardless of the number of hints and queries.
 const GOOD_FOR: u32 = 20;
 
-/// The parts of a node that `system_views` looks at.
+/// The node components that `system_views` reads.
 pub struct Views {
-    /// The newest metadata, and who is alive.
+    /// The latest metadata and the set of live nodes.
     pub cluster: Arc<Cluster>,
-    /// What is on disk.
+    /// The storage engine.
     pub engine: Arc<dyn Engine>,
-    /// How hand-over gets on.
+    /// The progress of hinted handoff.
     pub handoff: Arc<HandOffProgress>,
-    /// How replicas are compared.
+    /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
-    /// The pace of deliveries.
+    /// The clock for handoff estimates and for expiring the cached count.
     pub clock: Arc<dyn Clock>,
-    /// How many rows each node has missed, as they were counted last, and until when that is good.
+    /// The cached number of pending hints per node, and its expiry time.
     pub counted: Mutex<Option<(BTreeMap<HostId, u64>, Instant)>>,
 }
 
 impl Views {
-    /// How many rows each node has missed. Callers that ask meanwhile wait for the same count.
+    /// Returns the number of pending hints per node. Concurrent callers share one scan.
     async fn pending(&self) -> Result<BTreeMap<HostId, u64>, EngineError> {
         let mut counted = self.counted.lock().await;
         let begun = self.clock.now();
@@ -124,7 +124,7 @@ impl NodeViews for Views {
     }
 }
 
-/// Looks through all hints, in rounds.
+/// Counts the hints per node by scanning all of them, yielding after each chunk.
 async fn count(engine: &dyn Engine) -> Result<BTreeMap<HostId, u64>, EngineError> {
     let mut pending: BTreeMap<HostId, u64> = BTreeMap::new();
     let mut rest = KeyRange::all();

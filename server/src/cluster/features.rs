@@ -4,7 +4,7 @@
 //! that it cannot read. So each node announces its features by gossip, and code that would send or
 //! store something new first calls [`Cluster::require`].
 //!
-//! To add a feature, add a variant to [`Feature`] with a gossip key of its own.
+//! To add a feature, add a variant to [`Feature`] with a new gossip key.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_feature_is_refused_with_every_node_in_its_way_until_all_support_it() {
+    fn a_refusal_names_every_blocking_node_until_all_support_the_feature() {
         let members = [1, 2, 3, 4].map(member);
         let cluster = Cluster::new(members[0].host);
         let require = || cluster.require(Feature::BatchLog, &members).map_err(|it| it.to_string());

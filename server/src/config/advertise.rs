@@ -1,4 +1,4 @@
-//! `listen.advertise`: where other nodes and clients reach a node.
+//! `listen.advertise`: the address at which other nodes and clients reach this node.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -9,28 +9,28 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Config, ListenConfig};
 
-/// Where others reach a node.
+/// The value of `listen.advertise`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Advertise {
-    /// At `listen.address`.
+    /// Use `listen.address`.
     #[default]
     Listen,
-    /// At this address.
+    /// Use this address.
     Address(IpAddr),
-    /// At the address of a network interface or of a host: a container has another address after
-    /// each start, which nobody can write into a file.
+    /// Use the address of a network interface or host name. A container gets a new address on each
+    /// start, so its address cannot be written in a file.
     Name(String),
-    /// At this address, which was found by a name.
+    /// A name that has been resolved.
     Found {
-        /// The interface or the host.
+        /// The interface or host name.
         name: String,
-        /// Where it led when it was looked up.
+        /// The address that it resolved to.
         address: IpAddr,
     },
 }
 
 impl Advertise {
-    /// The interface or the host that is advertised, if it is one.
+    /// Returns the interface or host name, if one is configured.
     pub fn name(&self) -> Option<&str> {
         match self {
             Self::Listen | Self::Address(_) => None,
@@ -39,11 +39,11 @@ impl Advertise {
     }
 }
 
-/// Nobody knows where a name leads.
+/// The advertised name did not resolve to a usable address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "listen.advertise: {name:?} is no address, and no network interface or host with an address that \
-     others reach"
+    "listen.advertise: cannot resolve {name:?}: expected an IP address, or a network interface or \
+     host name with an address that other nodes can reach"
 )]
 pub struct NotFound {
     name: String,
@@ -92,9 +92,10 @@ impl ListenConfig {
         }
     }
 
-    /// Those of the addresses of this node at which others may reach it, of the kind that it listens on first.
+    /// Keeps the addresses that other hosts can reach. Those in the IP family of `listen.address`
+    /// come first.
     fn reachable(&self, mut found: Vec<IpAddr>) -> Vec<IpAddr> {
-        // The own name of a machine often leads to loopback, where nobody else reaches it.
+        // A machine's host name often resolves to loopback, which other hosts cannot reach.
         found.retain(|address| {
             let is_own = address.is_unspecified() || is_link_local(*address);
             !is_own && (self.address.is_loopback() || !address.is_loopback())
@@ -103,8 +104,8 @@ impl ListenConfig {
         found
     }
 
-    /// The new address of a node whose advertised name leads to `found` now; none where it still has the one
-    /// that others know, or no other one yet.
+    /// Returns the node's new address, given that its advertised name now resolves to `found`.
+    /// Returns `None` if the current address is still valid, or if there is no usable new one yet.
     pub fn moved_to(&self, found: Vec<IpAddr>) -> Option<IpAddr> {
         let found = self.reachable(found);
         if found.contains(&self.advertised()) { None } else { found.first().copied() }
@@ -112,11 +113,11 @@ impl ListenConfig {
 }
 
 impl Config {
-    /// Puts an address in the place of a name in `listen.advertise`. `find` has the addresses of an
-    /// interface or a host; one of the kind that the node listens on is taken first.
+    /// Resolves a name in `listen.advertise`. `find` returns the addresses of an interface or host.
+    /// An address in the IP family of `listen.address` is preferred.
     ///
     /// # Errors
-    /// There is none yet: a later start may find one.
+    /// [`NotFound`] if there is no usable address. A later start may find one.
     pub fn look_up_advertised(
         &mut self,
         find: impl FnOnce(&str) -> Vec<IpAddr>,
@@ -130,7 +131,7 @@ impl Config {
     }
 }
 
-/// An address that means another host on each network.
+/// Whether an address is link-local, and so identifies a different host on each network.
 fn is_link_local(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => address.is_link_local(),
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_becomes_an_address_of_the_kind_that_the_node_listens_on() {
+    fn a_name_resolves_to_an_address_in_the_listen_family() {
         let found = ["127.0.1.1", "fe80::1", "fd00::1", "172.18.0.2"]
             .map(|it| it.parse::<IpAddr>().unwrap());
         for (listens, advertised) in [("0.0.0.0", "172.18.0.2"), ("::", "fd00::1")] {
@@ -157,10 +158,10 @@ mod tests {
         let mut config = Config::default();
         config.listen.advertise = Advertise::Name("eth9".to_owned());
         let error = config.look_up_advertised(|_| found[1..2].to_vec()).unwrap_err();
-        assert!(error.to_string().contains("\"eth9\" is no address"), "{error}");
+        assert!(error.to_string().contains("cannot resolve \"eth9\""), "{error}");
     }
     #[test]
-    fn a_node_has_moved_when_its_name_leads_elsewhere_and_no_more_to_where_others_know_it() {
+    fn a_node_has_moved_when_its_name_resolves_only_to_other_usable_addresses() {
         let addresses = |all: &[&str]| all.iter().map(|it| it.parse().unwrap()).collect::<Vec<_>>();
         let mut config = Config::default();
         config.listen.address = "0.0.0.0".parse().unwrap();

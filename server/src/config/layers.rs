@@ -1,15 +1,15 @@
-//! Defaults, file, environment and flags laid over one another.
+//! Merges the configuration layers: defaults, file, environment and flags.
 
 use toml::{Table, Value};
 
 use super::Config;
 
-/// Where a configuration comes from, besides the defaults.
+/// The sources of a configuration, besides the defaults.
 #[derive(Debug, Clone, Default)]
 pub struct Layers {
     /// Name and text of the TOML file.
     pub file: Option<(String, String)>,
-    /// All environment variables; those that do not begin with `STARLING_` are passed over.
+    /// All environment variables. Those without the prefix `STARLING_` are ignored.
     pub environment: Vec<(String, String)>,
     /// `section.key` and value of each flag, in order.
     pub flags: Vec<(String, String)>,
@@ -18,7 +18,7 @@ pub struct Layers {
 /// Why a configuration is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// The file is no TOML, names an unknown key or gives a wrong value.
+    /// The file is not valid TOML, or has an unknown key or an invalid value.
     #[error("{file}: {why}")]
     File {
         /// The file's name.
@@ -26,7 +26,7 @@ pub enum ConfigError {
         /// What is wrong, with line and column.
         why: String,
     },
-    /// An environment variable or a flag names an unknown key or gives a wrong value.
+    /// An environment variable or a flag has an unknown key or an invalid value.
     #[error("{origin}: {why}")]
     Setting {
         /// The variable or the flag.
@@ -34,21 +34,21 @@ pub enum ConfigError {
         /// What is wrong.
         why: String,
     },
-    /// A value that can be read but cannot work.
+    /// A value is well-formed but fails validation.
     #[error("{key}: {why}")]
     Refused {
         /// The key.
         key: &'static str,
-        /// Why it cannot work.
+        /// Why the value is not allowed.
         why: String,
     },
 }
 
-/// The start of the names of environment variables that belong to the configuration.
+/// The prefix of the environment variables that set configuration keys.
 const PREFIX: &str = "STARLING_";
 
 impl Config {
-    /// Lays the layers over the defaults and checks the outcome.
+    /// Applies the layers to the defaults and validates the result.
     pub fn load(layers: &Layers) -> Result<Self, ConfigError> {
         let mut table = match &layers.file {
             Some((name, text)) => read_file(name, text)?,
@@ -83,7 +83,7 @@ fn read_file(name: &str, text: &str) -> Result<Table, ConfigError> {
     text.parse::<Table>().map_err(wrong)
 }
 
-/// Puts one setting into the table and checks that the table still reads as a configuration.
+/// Applies one setting to the table, and checks that the table is still a valid [`Config`].
 fn lay(table: &mut Table, origin: &str, key: &str, text: &str) -> Result<(), ConfigError> {
     let wrong = |why: String| ConfigError::Setting { origin: origin.to_owned(), why };
     for value in readings(text) {
@@ -102,7 +102,8 @@ fn lay(table: &mut Table, origin: &str, key: &str, text: &str) -> Result<(), Con
     }
 }
 
-/// What a setting's text may mean: TOML as it stands, a string, or a list of strings.
+/// Returns the possible interpretations of a setting's text: a TOML value, a string, or a
+/// comma-separated list of strings.
 fn readings(text: &str) -> Vec<Value> {
     let toml = format!("value = {text}").parse::<Table>().ok();
     let value = toml.and_then(|mut table| table.remove("value"));

@@ -1,4 +1,4 @@
-//! What the configuration allows one statement, as the planner is told it.
+//! Converts the configuration into the planner's per-statement limits.
 
 use plan::{Guardrail, Guardrails, Limits};
 use repair::version::SiblingLimits;
@@ -7,7 +7,7 @@ use schema::Conflict;
 use super::{ByteSize, Config, DefaultConflict, GuardrailConfig};
 
 impl Config {
-    /// What one statement may do.
+    /// Returns the limits for one statement.
     pub fn limits(&self) -> Limits {
         let sealed_age_max = self.gc.age / 2;
         Limits {
@@ -37,7 +37,7 @@ impl Config {
 }
 
 impl GuardrailConfig {
-    /// Those that warn before they refuse.
+    /// Returns the limits that have a warning threshold.
     fn guardrails(&self) -> Guardrails {
         let of = |name, warn: u64, max: u64| Guardrail { name, warn, max };
         let count = |name, warn: u32, max: u32| of(name, warn.into(), max.into());

@@ -1,13 +1,14 @@
-//! The configuration as names and values, for operators who want to know what a node runs with.
+//! Flattens the effective configuration into names and values, for `system_views.settings`.
 
 use toml::Value;
 
 use super::Config;
 
 impl Config {
-    /// Every key in its section, `cql.port`, and its value as the file writes it, texts without quotes.
+    /// Returns every key with its section, such as `cql.port`, and its value in TOML syntax.
+    /// Strings have no quotes.
     pub fn settings(&self) -> Vec<(String, String)> {
-        let table = Value::try_from(self).expect("a configuration in memory can be written");
+        let table = Value::try_from(self).expect("a configuration serializes to TOML");
         let mut settings = Vec::new();
         flatten("", &table, &mut settings);
         settings

@@ -1,4 +1,4 @@
-//! The configuration's laws.
+//! Tests of configuration loading and validation.
 
 use super::*;
 
@@ -42,7 +42,7 @@ fn later_layers_win() {
 }
 
 #[test]
-fn an_unknown_key_is_refused_where_it_stands() {
+fn an_unknown_key_is_refused_with_its_location() {
     let file = Some(("f.toml".to_owned(), "[cql]\nport = 1\nprot = 2".to_owned()));
     let error = Config::load(&Layers { file, ..Layers::default() }).unwrap_err().to_string();
     assert!(error.contains("line 3, column 1") && error.contains("prot"), "{error}");
@@ -72,7 +72,7 @@ fn seeds_are_given_as_a_list() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_by_key() {
+fn a_validation_error_names_the_key() {
     let cases = [
         (vec![("cluster.seeds", "a:1,b:1")], "cluster.seeds"),
         (vec![("cluster.seeds", "127.0.0.1")], "cluster.seeds"),

@@ -1,4 +1,4 @@
-//! Durations as "10s", sizes as "16MiB", addresses that may be left empty.
+//! Parsing and formatting of durations (`10s`), sizes (`16MiB`) and optional addresses.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,12 +13,12 @@ pub struct ByteSize(u64);
 const UNITS: [(&str, u64); 4] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 impl ByteSize {
-    /// This many MiB.
+    /// Returns `count` MiB.
     pub const fn mib(count: u32) -> Self {
         Self((count as u64) << 20)
     }
 
-    /// This many KiB.
+    /// Returns `count` KiB.
     pub const fn kib(count: u32) -> Self {
         Self((count as u64) << 10)
     }
@@ -28,7 +28,7 @@ impl ByteSize {
         self.0
     }
 
-    /// The number of bytes as a length in memory.
+    /// The number of bytes as a `usize`, saturating.
     pub fn as_len(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
@@ -50,7 +50,7 @@ impl FromStr for ByteSize {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || format!("{text:?} is not a size: write a number and B, KiB, MiB or GiB");
-        // Nothing is nothing in any unit.
+        // Zero needs no unit.
         if text == "0" {
             return Ok(Self(0));
         }
@@ -74,7 +74,7 @@ impl<'de> Deserialize<'de> for ByteSize {
     }
 }
 
-/// Durations as people write them.
+/// Serde adapter for human-readable durations.
 pub(super) mod duration {
     use std::time::Duration;
 
@@ -97,13 +97,13 @@ pub(super) mod duration {
     }
 }
 
-/// An address, or an empty string for none.
+/// Serde adapter for an optional IP address. The empty string means `None`.
 pub(super) mod optional_address {
     use std::net::IpAddr;
 
     use serde::{Deserialize, Deserializer, Serializer};
 
-    #[expect(clippy::ref_option, reason = "serde hands a reference to the field")]
+    #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
     pub(in crate::config) fn serialize<S: Serializer>(
         value: &Option<IpAddr>,
         serializer: S,

@@ -1,4 +1,4 @@
-//! The traces that this node keeps of requests that it has coordinated, for a while.
+//! The bounded in-memory store for the traces of requests that this node coordinated.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -12,15 +12,15 @@ use uuid::Uuid;
 
 use super::{Asked, Kept, Trace};
 
-/// What [`TracedSession::duration_us`] is while the request is being carried out.
+/// The value of [`TracedSession::duration_us`] while the request is in progress.
 const UNDER_WAY: u64 = u64::MAX;
 
 /// One traced request.
 #[derive(Debug)]
 pub struct TracedSession {
-    /// Its name, which the client is told.
+    /// The trace id, which is returned to the client.
     pub id: Uuid,
-    /// What it does.
+    /// The request's events.
     pub trace: Trace,
     coordinator: SocketAddr,
     started_us: i64,
@@ -30,12 +30,12 @@ pub struct TracedSession {
 }
 
 impl TracedSession {
-    /// Says what was asked.
+    /// Records the client's request.
     pub fn note_asked(&self, asked: Asked) {
         *self.asked() = Some(asked);
     }
 
-    /// The request as it is shown.
+    /// Returns a snapshot for `system_traces`.
     pub fn show(&self) -> Kept {
         let duration_us = self.duration_us.load(Ordering::Acquire);
         Kept {
@@ -60,28 +60,28 @@ impl TracedSession {
     }
 }
 
-/// A trace as one node tells it another.
+/// Serializes a trace for another node.
 pub fn encode_kept(kept: &Kept) -> Bytes {
-    postcard::to_stdvec(kept).expect("a trace in memory can be written").into()
+    postcard::to_stdvec(kept).expect("serializing a trace does not fail").into()
 }
 
-/// The trace that another node has told; none where there is none, or it cannot be read.
+/// Deserializes a trace from another node. Returns `None` if `body` is empty or malformed.
 pub fn decode_kept(body: &[u8]) -> Option<Kept> {
     postcard::from_bytes(body).ok()
 }
 
-/// How much is kept, and for how long.
+/// The retention limits for traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceLimits {
-    /// How many requests.
+    /// The maximum number of traces.
     pub sessions_max: usize,
-    /// How many bytes, about.
+    /// The approximate maximum size of all traces.
     pub bytes_max: usize,
-    /// How long each.
+    /// The maximum age of a trace.
     pub age_max: Duration,
 }
 
-/// The newest traces. Law: whenever a request is traced, the oldest that are beyond a bound go.
+/// The most recent traces. Every access evicts the oldest traces until all limits are met.
 #[derive(Debug)]
 pub struct Traces {
     limits: TraceLimits,
@@ -89,12 +89,12 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// None yet.
+    /// Creates an empty store.
     pub fn new(limits: TraceLimits) -> Self {
         Self { limits, sessions: Mutex::default() }
     }
 
-    /// Begins to keep the trace of a request.
+    /// Stores the trace of a request that has just started.
     pub fn begin(
         &self,
         id: Uuid,
@@ -118,18 +118,19 @@ impl Traces {
         session
     }
 
-    /// The client is answered. What other replicas still tell is added as it comes.
+    /// Records the request's duration when the client gets its response. Events from slower
+    /// replicas can still be added afterwards.
     pub fn finish(&self, session: &TracedSession, now: Instant) {
         session.duration_us.store(session.trace.elapsed_us(), Ordering::Release);
         self.forget(&mut self.sessions(), now);
     }
 
-    /// The trace of this name.
+    /// Returns the trace with this id.
     pub fn find(&self, id: Uuid, now: Instant) -> Option<Arc<TracedSession>> {
         self.all(now).into_iter().find(|session| session.id == id)
     }
 
-    /// All of them, the oldest first.
+    /// Returns all traces, oldest first.
     pub fn all(&self, now: Instant) -> Vec<Arc<TracedSession>> {
         let mut sessions = self.sessions();
         self.forget(&mut sessions, now);

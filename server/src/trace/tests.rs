@@ -1,4 +1,4 @@
-//! Traces, under a clock that stands still unless it is told to run.
+//! Tests of tracing. Those that check times use tokio's paused clock.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::*;
 use crate::clock::SystemClock;
 
-/// The runtime's clock, which tests stop and advance.
+/// Returns the runtime's clock, which tests can pause and advance.
 fn clock() -> Arc<dyn Clock> {
     Arc::new(SystemClock)
 }
@@ -35,16 +35,16 @@ fn ids(traces: &Traces) -> Vec<u128> {
 }
 
 #[test]
-fn a_request_that_is_not_traced_costs_no_text() {
+fn an_untraced_request_formats_no_text() {
     let trace = Trace::default();
-    trace.note(Component::Coord, || unreachable!("nobody wants it"));
+    trace.note(Component::Coord, || unreachable!("the request is not traced"));
     assert!(!trace.is_on());
     assert_eq!((trace.events(), trace.part(), trace.bytes()), (Vec::new(), None, 0));
-    assert_eq!(size_of::<Trace>(), size_of::<usize>(), "it is carried as one word");
+    assert_eq!(size_of::<Trace>(), size_of::<usize>(), "a trace is one pointer");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_another_node_did_lies_halfway_between_question_and_answer() {
+async fn peer_events_are_centered_between_request_and_response() {
     let trace = Trace::begin(clock(), node(1));
     tokio::time::advance(ms(10)).await;
     let asked_us = trace.elapsed_us();
@@ -73,7 +73,7 @@ async fn what_another_node_did_lies_halfway_between_question_and_answer() {
 }
 
 #[test]
-fn a_part_that_cannot_be_read_is_left_out() {
+fn a_malformed_part_is_ignored() {
     let trace = Trace::begin(clock(), node(1));
     trace.absorb(&[255; 7], 0);
     assert_eq!(trace.events(), []);
@@ -97,7 +97,7 @@ fn events_and_their_bytes_are_bounded_and_the_rest_is_counted() {
 }
 
 #[test]
-fn the_oldest_traces_go_first() {
+fn the_oldest_traces_are_evicted_first() {
     let traces = Traces::new(limits());
     for id in 1..=4 {
         begin(&traces, id);
@@ -115,7 +115,7 @@ fn the_oldest_traces_go_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_trace_is_kept_until_it_is_old() {
+async fn a_trace_expires_after_the_maximum_age() {
     let traces = Traces::new(limits());
     begin(&traces, 1);
     tokio::time::advance(ms(59_000)).await;
@@ -137,12 +137,12 @@ async fn a_session_has_a_duration_when_its_client_is_answered() {
     session.trace.note(Component::Coord, || "late".to_owned());
     let shown = traces.find(Uuid::from_u128(7), clock().now()).unwrap().show();
     assert_eq!((shown.duration_us, shown.asked, shown.started_us), (Some(12_000), Some(asked), 5));
-    assert_eq!(shown.events.len(), 1, "what comes late is added");
+    assert_eq!(shown.events.len(), 1, "a late event is added");
     assert!(traces.find(Uuid::from_u128(8), clock().now()).is_none());
 }
 
 #[test]
-fn traces_that_another_node_tells_come_back_and_rubbish_is_none() {
+fn a_trace_round_trips_and_garbage_decodes_to_none() {
     let traces = Traces::new(limits());
     let session = begin(&traces, 1);
     session.trace.note(Component::Replica, || "é".to_owned());
