@@ -1,15 +1,15 @@
-# Five nodes in two data centers, and as many more as you like.
+# Five nodes in two data centers, plus any number of extra nodes.
 #
 #   docker compose -f docker/compose.yaml up --detach        builds the image the first time
-#   docker compose -f docker/compose.yaml run --rm shell     a shell on them
+#   docker compose -f docker/compose.yaml run --rm shell     opens a CQL shell
 #   docker compose -f docker/compose.yaml up --detach --scale node=2
 #                                                            seven nodes; --scale node=0: five again
 #   docker compose -f docker/compose.yaml --profile observe up --detach
 #                                                            dashboards: http://127.0.0.1:3000
 #
-# The page of a node is http://127.0.0.1:7080, and drivers connect to 127.0.0.1:9042. There are no
-# passwords yet: ports are open on this machine alone, and --insecure says that the containers' own
-# network is trusted.
+# The admin page is at http://127.0.0.1:7080, and drivers connect to 127.0.0.1:9042. There is no
+# authentication yet. Ports are therefore published on loopback only, and --insecure declares that
+# the container network is trusted.
 x-node: &node
   image: ${STARLING_IMAGE:-starling:latest}
   build:
@@ -22,7 +22,7 @@ x-node: &node
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   mem_limit: 2g
-  # A node finishes the requests under way before it stops.
+  # A node drains its in-flight requests before it stops.
   stop_grace_period: 30s
 
 x-settings: &settings
@@ -77,9 +77,9 @@ services:
       STARLING_NODE__RACK: b
     volumes: ["south2:/data"]
 
-  # More nodes, by --scale. Each has a volume without a name, which nobody finds again when its container is gone.
-  # Nothing tells a container whether it is only stopped or goes for good, so these leave the cluster whenever
-  # they stop, and join as new nodes when they start again.
+  # Extra nodes, added with --scale. Each has an anonymous volume, which is not reused after its
+  # container is removed. A container cannot distinguish a stop from a scale-down. So these nodes
+  # decommission themselves on every stop, and join as new nodes when they start again.
   node:
     <<: *node
     scale: 0
@@ -89,10 +89,11 @@ services:
       STARLING_NODE__DATACENTER: north
       STARLING_NODE__RACK: d
       STARLING_NODE__LEAVE_ON_STOP: 9min
-      # By which name browsers on this network may open port 7080, besides that of the container.
+      # Lets browsers on this network open port 7080 by the service name as well as the container's
+      # host name.
       STARLING_ADMIN__HOSTS: node
     stop_grace_period: 10m
-    # Compose stops these first, while there is somebody who takes their rows.
+    # Compose stops these nodes first, while the others can still take over their rows.
     depends_on: [north1, north2, north3, south1, south2]
 
   shell:

@@ -1,11 +1,12 @@
-# Three nodes on Kubernetes, each with a volume of its own:
+# Three nodes on Kubernetes, each with a persistent volume:
 #
 #   kubectl apply -f docker/k8s/starling.yaml
 #   kubectl scale statefulset starling-extra --replicas 2      five nodes; --replicas 0: three again
 #
-# The image has to be where the cluster finds it: see docs/containers.md. There are no passwords yet, so
-# --insecure says that who reaches the pods is trusted; the network policy lets only this namespace in.
-# A Prometheus elsewhere needs a rule of its own there, for port 7080.
+# The Kubernetes cluster must be able to pull the image: see docs/containers.md. There is no
+# authentication yet, so --insecure declares that any client that can reach the pods is trusted. The
+# network policy admits only this namespace. A Prometheus in another namespace needs an additional
+# rule for port 7080.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +14,7 @@ metadata:
   labels: {app: starling}
 spec:
   clusterIP: None
-  # Nodes find each other before they are ready.
+  # Nodes must resolve each other before they are ready.
   publishNotReadyAddresses: true
   selector: {app: starling}
   ports:
@@ -26,7 +27,7 @@ kind: PodDisruptionBudget
 metadata:
   name: starling
 spec:
-  # With three copies of each row a quorum stays.
+  # Preserves a quorum at replication factor 3.
   maxUnavailable: 1
   selector:
     matchLabels: {app: starling}
@@ -50,7 +51,7 @@ metadata:
 spec:
   serviceName: starling
   replicas: 3
-  # All at once: each waits for the seeds, not for the pod before it.
+  # Start all pods at once, because a node cannot become ready without the seeds.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: starling, set: core}
@@ -61,9 +62,9 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7080"
     spec:
-      # Variables for other services named starling-… would be taken for settings.
+      # The variables of other services named starling-… would be parsed as settings.
       enableServiceLinks: false
-      # A node finishes the requests under way, and closes its store, within ten seconds. It stays a member.
+      # A node drains its requests and closes its store within ten seconds. It stays a member.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -90,15 +91,15 @@ spec:
             - name: STARLING_LISTEN__ADVERTISE
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
-            # By which names browsers may open port 7080, besides that of the pod.
+            # The names under which browsers may open port 7080, besides the pod's host name.
             - name: STARLING_ADMIN__HOSTS
               value: starling,.svc.cluster.local
           ports:
             - {name: cql, containerPort: 9042}
             - {name: internode, containerPort: 7000}
             - {name: admin, containerPort: 7080}
-          # No liveness probe: a node that cannot go on ends by itself, and one that recovers a damaged store
-          # answers nobody for a while and must not be killed over it.
+          # There is no liveness probe. A node exits by itself on a fatal error. A node that
+          # salvages a damaged store does not respond for a while, and must not be killed for that.
           readinessProbe:
             httpGet: {path: /ready, port: admin}
             periodSeconds: 5
@@ -123,9 +124,9 @@ spec:
         resources:
           requests: {storage: 100Gi}
 ---
-# More nodes, by `kubectl scale`. Nothing tells a pod whether it is scaled away or restarted, so these leave the
-# cluster whenever they stop, and join as new nodes when they start again. One that cannot leave keeps its rows in
-# its volume, and is back with them when it starts.
+# Extra nodes, added with `kubectl scale`. A pod cannot distinguish a scale-down from a restart. So
+# these nodes decommission themselves on every stop, and join as new nodes when they start again. A
+# node that fails to leave keeps its rows in its volume, and returns with them when it starts.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -144,7 +145,7 @@ spec:
         prometheus.io/port: "7080"
     spec:
       enableServiceLinks: false
-      # A minute more than a node may take to leave.
+      # One minute more than node.leave_on_stop.
       terminationGracePeriodSeconds: 3600
       securityContext:
         runAsNonRoot: true

@@ -1,4 +1,4 @@
-# What an operator should hear of; docs/operating.md says what to do.
+# Prometheus alerting rules. docs/operating.md explains how to respond.
 groups:
   - name: starling
     rules:
@@ -11,7 +11,7 @@ groups:
         expr: deriv(starling_hints_pending[10m]) > 0 and starling_hints_pending > 1000
         for: 15m
         annotations:
-          summary: "{{ $labels.instance }} keeps more and more rows for nodes that do not take them"
+          summary: "{{ $labels.instance }} has a growing backlog of undelivered hints"
       - alert: DiskFull
         expr: starling_disk_free_bytes / (starling_disk_free_bytes + starling_store_bytes) < 0.15
         for: 5m
@@ -30,12 +30,12 @@ groups:
         expr: starling_repair_last_complete_age_seconds > 86400
         for: 1h
         annotations:
-          summary: "{{ $labels.instance }} has not compared some rows with their replicas for a day"
+          summary: "{{ $labels.instance }} has not repaired some rows for more than a day"
       - alert: PurgeBlocked
         expr: starling_purge_blocked > 0
         for: 2d
         annotations:
-          summary: "deleted rows of {{ $labels.instance }} keep their room: a member is down for long"
+          summary: "{{ $labels.instance }} cannot purge tombstones: a member has been down for a long time"
       - alert: StoreDamaged
         expr: increase(starling_store_salvages_total[1h]) > 0
         annotations:
@@ -43,12 +43,12 @@ groups:
       - alert: NetworkDamaged
         expr: increase(starling_peer_connections_corrupt_total[10m]) > 0
         annotations:
-          summary: "the network changes bytes on the way to {{ $labels.instance }}"
+          summary: "the network corrupts data sent to {{ $labels.instance }}"
       - alert: WritesOverload
         expr: increase(starling_commit_overloads_total[5m]) > 0
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} gets more writes than its disk takes"
+          summary: "{{ $labels.instance }} receives more writes than its disk can handle"
       - alert: SiblingsPileUp
         expr: rate(starling_client_writes_leaving_siblings_total[10m]) > 1
         for: 30m

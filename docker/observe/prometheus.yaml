@@ -1,4 +1,4 @@
-# What Prometheus asks the nodes of docker/compose.yaml.
+# The Prometheus scrape configuration for the nodes of docker/compose.yaml.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s
@@ -12,6 +12,6 @@ scrape_configs:
           - north3:7080
           - south1:7080
           - south2:7080
-    # And those that --scale has started, as many as there are.
+    # Discovers the extra nodes that --scale has started.
     dns_sd_configs:
       - {names: [node], type: A, port: 7080, refresh_interval: 5s}
