@@ -1,18 +1,21 @@
-//! A cluster beside what it stands on, in one run: `make bench`.
+//! Compares a cluster with its building blocks in one run: `make bench`.
 //!
 //! ```text
-//! for each round:  raw echo · raw RocksDB · starling bench · [starling bench --plain against Cassandra]
+//! each round:  raw echo · raw RocksDB · starling bench · [starling bench --plain on Cassandra]
 //! ```
 //!
-//! A machine's speed changes from minute to minute, so whatever is compared takes its turn in every round, and
-//! medians are shown. Three nodes, three copies, QUORUM, values of 200 bytes, an fsync before each
-//! acknowledgement. `STARLING`: the program. `CASSANDRA`: a node of a running Cassandra, and `CASSANDRA_PIDS` the
-//! processes of all of them, with commas.
+//! A machine's speed varies from minute to minute, so every round runs every workload, and the
+//! medians are printed. The setup is three nodes, replication factor 3, QUORUM, 200-byte values,
+//! and an fsync before each acknowledgement.
+//!
+//! Environment variables: `STARLING` is the path of the binary. `CASSANDRA` is the address of a
+//! node of a running Cassandra cluster, and `CASSANDRA_PIDS` lists the process ids of all its
+//! nodes, separated by commas.
 
-#![allow(clippy::print_stdout, reason = "the figures are for whoever asked")]
+#![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 #![allow(
     clippy::disallowed_methods,
-    reason = "a program for people, with no clock or network to hand in"
+    reason = "a standalone benchmark uses the real clock and network"
 )]
 
 use std::collections::BTreeMap;
@@ -40,14 +43,14 @@ const BASELINE_WORKLOADS: [&str; 3] = ["baseline write", "baseline read", "basel
 /// How many rows are written with one fsync.
 const GROUP: u32 = 64;
 
-/// What an operation takes: CPU in microseconds, and how many there are in a second.
+/// The CPU time per operation in microseconds, and the throughput.
 #[derive(Debug, Clone, Copy)]
 struct Cost {
     cpu_us: f64,
     per_second: f64,
 }
 
-/// The costs of each thing in each round.
+/// The cost of each workload in each round.
 #[derive(Debug, Default)]
 struct Costs(BTreeMap<&'static str, Vec<Cost>>);
 
@@ -62,7 +65,7 @@ impl Costs {
         all.get(all.len() / 2).copied()
     }
 
-    /// What one takes beside another: the median of the rounds' ratios.
+    /// The CPU cost of one workload relative to another, as the median of the per-round ratios.
     fn ratio(&self, name: &str, other: &str) -> Option<f64> {
         let pairs = self.0.get(name)?.iter().zip(self.0.get(other)?);
         let mut ratios: Vec<f64> = pairs.map(|(one, other)| one.cpu_us / other.cpu_us).collect();
@@ -72,7 +75,8 @@ impl Costs {
 }
 
 fn main() -> Result<()> {
-    let starling = env::var("STARLING").context("STARLING must name the program")?;
+    let starling =
+        env::var("STARLING").context("set STARLING to the path of the starling binary")?;
     let home = tempfile::tempdir()?;
     let mut costs = Costs::default();
     let database = Database::open(&home.path().join("raw"))?;
@@ -133,7 +137,7 @@ fn show(costs: &Costs) {
     }
 }
 
-/// Three nodes that run until this is dropped.
+/// Starts three nodes, which run until their standard input is closed.
 struct Playground(Child);
 
 impl Playground {
@@ -163,7 +167,7 @@ impl Drop for Playground {
     }
 }
 
-/// One workload of `starling bench`.
+/// Runs one workload of `starling bench`.
 fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Cost> {
     let json = tempfile::NamedTempFile::new()?;
     let numbers = [("--seconds", SECONDS), ("--keys", KEYS), ("--in-flight", IN_FLIGHT)];
@@ -175,11 +179,11 @@ fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Co
     ensure!(ran.status.success(), "{workload}: {}", String::from_utf8_lossy(&ran.stderr));
     let report: Value = serde_json::from_slice(&std::fs::read(json.path())?)?;
     let figure = |name: &str| report["outcomes"][0][name].as_f64();
-    let per_second = figure("per_second").context("a report without a rate")?;
+    let per_second = figure("per_second").context("the report has no per_second field")?;
     Ok(Cost { cpu_us: figure("cpu_us").unwrap_or(f64::NAN), per_second })
 }
 
-/// Times this many operations of this process.
+/// Measures `count` operations in this process.
 fn timed(count: u32, operations: impl FnOnce() -> Result<()>) -> Result<Cost> {
     let (stopwatch, cpu) = (Stopwatch::start(), cpu_time());
     operations()?;
@@ -187,7 +191,7 @@ fn timed(count: u32, operations: impl FnOnce() -> Result<()>) -> Result<Cost> {
     Ok(Cost { cpu_us, per_second: f64::from(count) / stopwatch.elapsed().as_secs_f64() })
 }
 
-/// Messages of 200 bytes over loopback, 64 at a time; the CPU of both ends.
+/// Echoes 200-byte messages over loopback, 64 at a time. The CPU time covers both ends.
 fn echo() -> Result<Cost> {
     const BATCHES: u32 = 5_000;
     const BATCH: usize = 64 * 200;
@@ -217,7 +221,7 @@ fn echo() -> Result<Cost> {
     })
 }
 
-/// RocksDB with nothing before it.
+/// A plain RocksDB database.
 struct Database(DB);
 
 impl Database {
@@ -250,7 +254,7 @@ impl Database {
     }
 }
 
-/// Keys in no order.
+/// Returns a key for the row number, scattered over the key space.
 fn key(row: u32) -> [u8; 16] {
     let number = u128::from(row).wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835);
     number.to_be_bytes()

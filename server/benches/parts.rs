@@ -1,9 +1,9 @@
-//! What the parts of a request take, each by itself: `make bench-parts`, before a change and after it.
+//! Microbenchmarks of the steps of a request. Run `make bench-parts` before and after a change.
 //!
-//! Prints the median of some rounds, in nanoseconds for one operation. Pure code but for the last part, which
-//! commits to a disk.
+//! Prints the median of several rounds, in nanoseconds per operation. Only the last benchmark does
+//! I/O: it commits to a disk.
 
-#![allow(clippy::print_stdout, reason = "the figures are for whoever asked")]
+#![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -47,7 +47,7 @@ fn main() {
     commits();
 }
 
-/// Times an operation and prints what one of its `parts` takes.
+/// Times an operation and prints its duration divided by `parts`.
 fn measure(name: &str, parts: u32, mut operation: impl FnMut()) {
     let mut rounds: Vec<f64> = (0..ROUNDS).map(|_| round(&mut operation)).collect();
     rounds.sort_by(f64::total_cmp);
@@ -79,7 +79,7 @@ impl EpochSource for Epochs {
     }
 }
 
-/// A row that a store has stamped, with a version of 200 bytes.
+/// Returns `row` after a store has stamped a 200-byte version on it.
 fn stamped(store: u128, row: Option<&Siblings>) -> Siblings {
     let mut minter = Minter { store: StoreId(store), epochs: Epochs(0), rule: SafeRule };
     let column = VersionColumn { id: 1, value: &[7; 200], expiry: Expiry::Never };
@@ -87,7 +87,7 @@ fn stamped(store: u128, row: Option<&Siblings>) -> Siblings {
     let change = Change::Insert { columns, marker: Expiry::Never };
     let (context, limits) = (VersionVector::default(), SiblingLimits::default());
     let write = Write { context, change, now: 0, write_time: 1, limits };
-    stamp(row, &write, &mut minter).expect("an insert is always taken").row
+    stamp(row, &write, &mut minter).expect("an insert always succeeds").row
 }
 
 fn merges() {
@@ -115,7 +115,7 @@ fn merges() {
     });
 }
 
-/// EXECUTE of a statement with a key and, for a write, a value of 200 bytes.
+/// Encodes an EXECUTE frame with these bound values.
 fn execute(values: &[&[u8]]) -> Vec<u8> {
     let mut body = Vec::new();
     body.put_u16(16);
@@ -163,7 +163,7 @@ fn member() -> Member {
     }
 }
 
-/// Metadata, and what else a statement is bound with.
+/// The metadata and other context needed to bind a statement.
 struct Planner {
     snapshot: Snapshot,
     local: LocalNode,
@@ -189,7 +189,7 @@ impl Planner {
         let (listen, generation, version) = (cql.ip(), 1, String::new());
         let local =
             LocalNode { host, cql, internode, listen, datacenter, rack, generation, version };
-        let snapshot = Snapshot::new(value).expect("a value that was just founded");
+        let snapshot = Snapshot::new(value).expect("valid initial metadata");
         let mut planner = Self { snapshot, local, limits: Config::default().limits() };
         planner.define(
             "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', \
@@ -204,13 +204,16 @@ impl Planner {
         let planned = self.prepare(text).bind(&Values::default(), &self.context());
         let Ok(Plan::Schema(plan)) = planned else { panic!("{text}") };
         let value: &ClusterMetadata = &self.snapshot.value;
-        let value = plan.change.apply(value, ChangeId(value.epoch.into())).expect("a new one");
-        self.snapshot = Snapshot::new(value).expect("a value that follows another");
+        let value = plan
+            .change
+            .apply(value, ChangeId(value.epoch.into()))
+            .expect("the schema change applies");
+        self.snapshot = Snapshot::new(value).expect("valid metadata");
     }
 
     fn prepare(&self, text: &str) -> Prepared {
         let statement = sql::parse(text).expect("a statement");
-        plan::prepare(&statement, None, &self.snapshot).expect("a statement that fits")
+        plan::prepare(&statement, None, &self.snapshot).expect("the statement matches the schema")
     }
 
     fn context(&self) -> BindContext<'_> {

@@ -1,17 +1,21 @@
-//! What one copy of a row does when asked, by this node's coordinator or by another's.
+//! The operations of one replica on its local rows, for a local or a remote coordinator.
 //!
 //! ```text
-//! write   a client's write of one partition, in one commit
-//!           rows of siblings tables       read, stamped and put inside the commit loop
-//!           cells of last-write-wins ones merged without a read
-//! apply   rows of another copy, in one commit: merged, after a read or without one
-//! fetch   a row, a digest of one, or a range of keys, read inline from committed rows
-//! hints   which replicas have missed rows of this copy
+//! write   a client's write to one CQL partition, in one commit
+//!           rows of siblings tables   read, stamped and stored inside the commit loop
+//!           cells of LWW tables       merged without a read
+//! apply   rows from another replica, merged in one commit, with or without a read
+//! fetch   a row, its digest, or a key range, read inline from committed data
+//! hints   records of which replicas have missed local rows
 //! ```
 //!
-//! Law: a merged row or a dot leaves this node only after its fsync; a row that cannot be read is a
-//! failure, never a row that is not there. Repair, handoff and bootstrap have no private door: they
-//! arrive at [`Replica::apply`] like any write.
+//! Invariant: no write is acknowledged before its fsync. Stamped rows may be sent to the other
+//! replicas while the fsync runs, so after a crash each row gets a fresh actor epoch.
+//!
+//! Invariant: an unreadable row is an error, never a missing row.
+//!
+//! Repair, hinted handoff and streaming have no write path of their own. Their rows are merged by
+//! [`Apply`], like any replicated write.
 
 mod apply;
 mod batch_log;
@@ -57,7 +61,7 @@ use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::store::identity::StoreIdentity;
 
-/// This node's copies.
+/// The rows that this node stores, and the operations on them.
 pub struct Replica {
     engine: Arc<dyn Engine>,
     commits: CommitHandle,
@@ -66,25 +70,25 @@ pub struct Replica {
     missed_unhinted: MissedUnhinted,
     fence: Option<Arc<Fence>>,
     batch_log: BatchLog,
-    /// How many rows of bulk work go into one commit; none: that follows from the disk.
+    /// The rows per commit of bulk work. If `None`, the number is derived from the fsync latency.
     piece_rows: Option<usize>,
     faults: Faults,
 }
 
-/// What should not happen, counted.
+/// Counters of anomalies, and of rows that were repaired or removed.
 #[derive(Debug, Default)]
 pub struct ReplicaCounters {
-    /// Dots that came twice with different contents; both are kept.
+    /// Dots that were received twice with different contents. Both versions are kept.
     pub duplicate_dots: AtomicU64,
-    /// Times that a stored row could not be read.
+    /// Failed reads of stored rows.
     pub damaged_rows: AtomicU64,
-    /// Rows that could not be read and were mended from another copy.
+    /// Unreadable rows that were repaired from another replica.
     pub repaired_rows: AtomicU64,
-    /// Removed rows whose last traces were taken away.
+    /// Tombstones that were purged.
     pub purged_rows: AtomicU64,
-    /// Rows that went when other nodes held them.
+    /// Rows that cleanup removed because other nodes own them now.
     pub cleaned_up_rows: AtomicU64,
-    /// Rows whose vector has more actors than it should.
+    /// Writes of rows whose version vector has more actors than it should.
     pub long_vectors: AtomicU64,
 }
 
@@ -95,8 +99,8 @@ impl std::fmt::Debug for Replica {
 }
 
 impl Replica {
-    /// The copies in `engine`, which change by way of `commits` only; of rows of other nodes at most
-    /// `held` are taken in.
+    /// Creates a replica that reads from `engine` and writes only through `commits`.
+    /// `stand_in_quota` limits the rows that it accepts as a stand-in for other nodes.
     pub fn new(
         engine: Arc<dyn Engine>,
         commits: CommitHandle,
@@ -117,22 +121,22 @@ impl Replica {
         }
     }
 
-    /// Who has missed writes of which no hint was kept.
+    /// The replicas that have missed writes for which no hint was stored.
     pub fn missed_unhinted(&self) -> &MissedUnhinted {
         &self.missed_unhinted
     }
 
-    /// What this node holds for others.
+    /// The quota for rows that this node holds as a stand-in.
     pub fn stand_in_quota(&self) -> &StandInQuota {
         &self.stand_in_quota
     }
 
-    /// The logged batches that this node keeps.
+    /// The logged batches that this node stores.
     pub fn batch_log(&self) -> &BatchLog {
         &self.batch_log
     }
 
-    /// The same copies behind `fence`: while it is up they are neither read nor stamped.
+    /// Attaches a fence. While it is up, the replica rejects reads and does not stamp writes.
     #[must_use]
     pub fn behind(self, fence: Arc<Fence>) -> Self {
         Self { fence: Some(fence), ..self }
@@ -144,27 +148,27 @@ impl Replica {
         Self { faults, ..self }
     }
 
-    /// Whose store holds them, now.
+    /// The current identity of the store.
     pub fn store_identity(&self) -> StoreIdentity {
         self.commits.store_identity()
     }
 
-    /// Tells when it is another store.
+    /// Returns a receiver that is notified when the store identity changes.
     pub fn watch_store_identity(&self) -> watch::Receiver<StoreIdentity> {
         self.commits.watch_store_identity()
     }
 
-    /// Whether they may lack what was acknowledged; see [`Fence`].
+    /// Whether the store may lack acknowledged writes. See [`Fence`].
     pub fn is_fenced(&self) -> bool {
         self.fence.as_ref().is_some_and(|fence| fence.is_up())
     }
 
-    /// The store that holds them.
+    /// The storage engine.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         &self.engine
     }
 
-    /// What should not happen, counted.
+    /// The replica's counters.
     pub fn counters(&self) -> &Arc<ReplicaCounters> {
         &self.counters
     }

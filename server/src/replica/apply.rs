@@ -1,4 +1,4 @@
-//! Rows of other copies, merged into this one.
+//! Merges rows from other replicas into the local store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,33 +20,33 @@ use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
 
-/// What another copy holds under one key.
+/// Another replica's value for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Incoming {
     /// A row of a siblings table, to be merged after a read.
     Siblings {
-        /// Its key.
+        /// The row's key.
         key: RowKey,
-        /// The other copy.
+        /// The other replica's row.
         row: Siblings,
     },
-    /// A row of a last-write-wins table or range tombstones, to be merged blindly.
+    /// A row of a last-write-wins table, or range tombstones, to be merged without a read.
     Cells {
-        /// The key of the row, or the partition's prefix.
+        /// The row's key, or the CQL partition's prefix.
         key: Bytes,
-        /// The value as it is stored.
+        /// The value in its stored encoding.
         operand: Bytes,
     },
 }
 
-/// Rows of another copy, merged by the commit loop: all or none of them.
+/// A mutation that atomically merges rows from another replica.
 #[derive(Debug)]
 pub struct Apply<R = SafeRule> {
     /// The rows.
     pub rows: Vec<Incoming>,
-    /// Who has missed them.
+    /// The replicas that have missed the rows and need hints.
     pub missed: Missed,
-    /// The actor rule; tests plant unsafe ones here.
+    /// The actor rule. Tests substitute unsafe rules.
     pub rule: R,
     /// Where damage and duplicates are counted.
     pub counters: Arc<ReplicaCounters>,
@@ -82,7 +82,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
                     };
                     let mut changed = merge(view, &local, &row, &rule, &counters)?;
                     if changed.is_none() && !merged.contains_key(&key) {
-                        // What a cache remembers may be gone from the disk.
+                        // The row cache may hold a row that is no longer on disk.
                         let stored = stored_row(view, &key, &counters)?;
                         if stored.row != local.row {
                             changed = merge(view, &stored, &row, &rule, &counters)?;
@@ -94,7 +94,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
                 }
             }
         }
-        // Nothing fails from here on.
+        // Nothing can fail after this point, so the mutation is atomic.
         for (key, row) in &merged {
             put_row(view, key, row, &counters);
         }
@@ -106,7 +106,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
     }
 }
 
-/// The local copy with the incoming one merged in, unless that changes nothing.
+/// Merges `incoming` into the local row. Returns `None` if that changes nothing.
 fn merge<R: ActorRule>(
     view: &mut View<'_>,
     local: &Local,
@@ -131,10 +131,10 @@ fn merge<R: ActorRule>(
 }
 
 impl Incoming {
-    /// Reads what another copy has sent under `key`: its first byte tells what it is.
+    /// Decodes a value that another replica sent for `key`. The first byte identifies its kind.
     ///
     /// # Errors
-    /// [`WriteFailure::Damaged`] where it cannot be read: a copy spreads nothing of that sort.
+    /// [`WriteFailure::Damaged`] if it cannot be decoded. This keeps corruption from spreading.
     pub fn read(key: Bytes, value: Bytes) -> Result<Self, WriteFailure> {
         let damaged = WriteFailure::Damaged;
         match kind_of(&value) {
@@ -153,7 +153,7 @@ impl Incoming {
         }
     }
 
-    /// The key under which it is stored.
+    /// The storage key.
     fn key(&self) -> &Bytes {
         match self {
             Self::Siblings { key, .. } => key.as_bytes(),
@@ -181,9 +181,9 @@ impl Incoming {
 }
 
 impl Replica {
-    /// Merges rows and range tombstones of another copy, as they are stored there, into this one;
-    /// the answer comes after their fsync. All are merged, or none. Hints of those who have `missed`
-    /// them are kept in the same batch.
+    /// Atomically merges another replica's rows and range tombstones, given in their stored
+    /// encoding, and returns after the fsync. Hints for the `missed` replicas are stored in the
+    /// same batch.
     ///
     /// # Errors
     /// [`WriteFailure`].
@@ -197,8 +197,8 @@ impl Replica {
         receiver.await.unwrap_or(Err(WriteFailure::Store))
     }
 
-    /// The same for one who does not wait: `then` hears the outcome, on the thread of the commit loop or, where
-    /// nothing can be merged, at once.
+    /// Like [`Self::apply`], but passes the outcome to `then`. The callback runs on the commit
+    /// loop's thread, or immediately if the rows are rejected before they are queued.
     pub fn apply_with_callback(
         &self,
         rows: Vec<(Bytes, Bytes)>,
@@ -216,7 +216,8 @@ impl Replica {
         }
     }
 
-    /// What the commit loop has to do; nothing where a planted bug forgets it.
+    /// Builds the mutation for the commit loop. Returns `None` if an injected fault drops the
+    /// write.
     fn to_apply(
         &self,
         mut rows: Vec<(Bytes, Bytes)>,

@@ -1,18 +1,20 @@
-//! Logged batches that this node keeps for their coordinators: on disk until every partition has
-//! its part.
+//! The batch log: logged batches that this node stores for their coordinators until every CQL
+//! partition has been written.
 //!
 //! ```text
 //! local: "batch-log/" id 16 bytes -> version 1 (u8), store 16 bytes, the batch (repair::logged)
 //! ```
 //!
-//! The store is that of this node when it took the batch: rows of a batch that came with an older
-//! directory may have been purged since. Which batches wait is known in memory too, so that nobody
-//! reads the disk to find that there are none. Time passes in rounds, which the replay counts. Law:
-//! a batch that was withdrawn is not taken any more, for its message may come later than the word
-//! that it is not to be carried out. And memory knows every batch that is on disk: else purging would
-//! not wait for it, and the next start would replay rows that were deleted since.
+//! The record holds this node's store id at the time when it accepted the batch. A batch with
+//! another store id came from an older data directory, and its rows may have been purged since. An
+//! in-memory index of pending batches avoids disk reads when there are none. Time is measured in
+//! rounds of the replay loop.
 //!
-//! Callers: `coord/drive`, and `node` on behalf of other nodes.
+//! Invariant: a withdrawn batch is not accepted afterwards. The request to store it may arrive
+//! after the request to withdraw it.
+//!
+//! Invariant: the index contains every batch on disk. Otherwise purging would not wait for the
+//! batch, and the next start would replay rows that have been deleted since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -31,26 +33,25 @@ use crate::store::engine::{Engine, EngineError, Family};
 
 const PREFIX: &[u8] = b"batch-log/";
 const VERSION: u8 = 1;
-/// What stands before the batch.
+/// The length of the header before the batch: version and store id.
 const HEAD_BYTES: usize = 1 + 16;
 
-/// No more bytes of batches are kept: whoever logs more asks another node.
+/// The maximum total size of stored batches. Beyond it, coordinators must use another node.
 const BYTES_MAX: usize = 64 << 20;
 
-/// This many names of withdrawn batches are remembered, the latest.
+/// How many ids of withdrawn batches are remembered. The oldest are dropped first.
 const WITHDRAWN_MAX: usize = 16_384;
 
-/// A batch that has been here for this many rounds is late: its coordinator is not about to finish
-/// it.
+/// A batch is late after this many rounds: its coordinator is unlikely to finish it soon.
 const LATE_ROUNDS: u64 = 2;
 
-/// After how many rounds a batch is replayed; the second holder waits twice as long, and so on.
+/// The rounds before the first holder replays a batch. The second waits twice as long, and so on.
 const REPLAY_ROUNDS: u64 = 5;
 
-/// A replay that did not come to its end is tried again after so many rounds at most.
+/// The maximum backoff, in rounds, before an incomplete replay is retried.
 const PAUSE_ROUNDS_MAX: u64 = 16;
 
-/// The batches that this node keeps.
+/// The logged batches that this node stores.
 pub struct BatchLog {
     engine: Arc<dyn Engine>,
     commits: CommitHandle,
@@ -60,7 +61,7 @@ pub struct BatchLog {
 #[derive(Default)]
 struct Shared {
     kept: Mutex<Kept>,
-    /// Wakes when there is a batch again.
+    /// Notified when a batch is added.
     came: Notify,
 }
 
@@ -70,26 +71,26 @@ struct Kept {
     withdrawn: BTreeSet<BatchId>,
     bytes: usize,
     round: u64,
-    /// The disk could not be read: there may be more than is known.
+    /// Whether loading from disk failed, so that the index may be incomplete.
     is_unread: bool,
 }
 
-/// A batch that waits for its end, or for its replay.
+/// A batch that waits to be completed by its coordinator, or to be replayed.
 struct Waiting {
     bytes: usize,
     since: u64,
     due: u64,
     pause: u64,
-    /// Alive while it may be on its way to the disk.
+    /// Has a strong reference while the batch's commit may be in progress.
     committing: Weak<()>,
 }
 
-/// How much waits, for operators.
+/// The numbers of pending batches, for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BatchesWaiting {
-    /// All batches that are kept here.
+    /// All batches that this node stores.
     pub all: usize,
-    /// Those of them that their coordinators have not finished in time.
+    /// The batches that their coordinators have not finished in time.
     pub late: usize,
 }
 
@@ -100,7 +101,7 @@ impl Shared {
 }
 
 impl Kept {
-    /// The batch counts as on its way to the disk until the answer is dropped.
+    /// Adds a batch to the index. It counts as being committed until the returned guard is dropped.
     fn insert(&mut self, id: BatchId, bytes: usize, turn: u64) -> Arc<()> {
         let on_its_way = Arc::new(());
         let committing = Arc::downgrade(&on_its_way);
@@ -125,7 +126,7 @@ impl Kept {
     }
 }
 
-/// Puts a batch on disk.
+/// A mutation that stores a batch.
 struct Keep {
     id: BatchId,
     batch: Bytes,
@@ -134,7 +135,7 @@ struct Keep {
 }
 
 impl Mutation for Keep {
-    /// None where it was not taken. The commit loop holds an answer until the commit has ended.
+    /// `None` if the batch was rejected. The commit loop holds the guard until the commit ends.
     type Answer = Option<Arc<()>>;
 
     fn size(&self) -> usize {
@@ -154,7 +155,7 @@ impl Mutation for Keep {
     }
 }
 
-/// Takes a batch away.
+/// A mutation that deletes a batch.
 struct Forget {
     id: BatchId,
     is_withdrawn: bool,
@@ -187,7 +188,7 @@ impl Mutation for Forget {
 }
 
 impl BatchLog {
-    /// Those that are on disk, to be replayed soon.
+    /// Loads the batches on disk and schedules them for replay.
     pub(super) fn load(engine: Arc<dyn Engine>, commits: CommitHandle, me: HostId) -> Self {
         let mut kept = Kept { round: LATE_ROUNDS, ..Kept::default() };
         let range = KeyRange::prefix(PREFIX);
@@ -208,10 +209,10 @@ impl BatchLog {
         Self { engine, commits, state }
     }
 
-    /// Keeps a batch of another node, or of this one; the answer comes after its fsync.
+    /// Stores a batch for a local or remote coordinator, and returns after the fsync.
     ///
     /// # Errors
-    /// Nothing is kept, unless the store failed.
+    /// The batch was not stored. After a store failure, it may have been.
     pub async fn keep(&self, me: HostId, id: BatchId, batch: Bytes) -> Result<(), WriteFailure> {
         let read = LoggedBatch::decode(&batch).map_err(|_| WriteFailure::Damaged)?;
         if self.state.kept().bytes + batch.len() > BYTES_MAX {
@@ -220,30 +221,33 @@ impl BatchLog {
         let (turn, state) = (turn_of(me, &read), Arc::clone(&self.state));
         match self.commits.commit(Keep { id, batch, turn, state }).await {
             Ok(Some(_)) => Ok(()),
-            // Its coordinator has told its client that nothing was done, or this node is about to leave.
+            // The coordinator has withdrawn the batch, or this node is about to leave the cluster.
             Ok(None) => Err(WriteFailure::Overloaded),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Forgets a batch: all partitions have their part, or it was `is_withdrawn` before any had.
+    /// Deletes a batch, either because all its CQL partitions were written or, with `is_withdrawn`,
+    /// because it was cancelled before any was.
     ///
     /// # Errors
-    /// It may still be here.
+    /// The batch may still be stored.
     pub async fn forget(&self, id: BatchId, is_withdrawn: bool) -> Result<(), WriteFailure> {
         let forget = Forget { id, is_withdrawn, state: Arc::clone(&self.state) };
         self.commits.commit(forget).await?;
-        // It may have come once more meanwhile: then it is replayed and forgotten later.
+        // The read updates the index. If the batch was stored again meanwhile, it stays, and is
+        // replayed and deleted later.
         self.read(id).map(drop).map_err(|_| WriteFailure::Store)
     }
 
-    /// The batch of this name with the store that took it; none where it is gone or cannot be read.
+    /// Returns a batch and the id of the store that accepted it, or `None` if the batch is missing
+    /// or its record is malformed. A missing batch is removed from the index.
     ///
     /// # Errors
     /// The disk cannot be read.
     pub fn read(&self, id: BatchId) -> Result<Option<(StoreId, Bytes)>, EngineError> {
         let mut kept = self.state.kept();
-        // Asked before the disk is: a commit may end between the two.
+        // Check this before reading the disk, because a commit may end between the two steps.
         let is_coming = kept.waiting.get(&id).is_some_and(|it| it.committing.strong_count() > 0);
         let stored = self.engine.get(Family::Local, &key(id))?;
         if stored.is_none() && !is_coming {
@@ -259,7 +263,7 @@ impl BatchLog {
         }
     }
 
-    /// Begins the next round; answers which batches are to be replayed, the oldest first.
+    /// Starts the next round and returns the batches that are due for replay, oldest first.
     pub fn next_round(&self) -> Vec<BatchId> {
         let mut kept = self.state.kept();
         kept.round += 1;
@@ -268,8 +272,7 @@ impl BatchLog {
         kept.waiting.iter().filter(is_due).map(|(id, _)| *id).collect()
     }
 
-    /// A replay did not come to its end: the next one comes later, and the one after that later
-    /// still.
+    /// Reschedules a batch after an incomplete replay, with exponential backoff.
     pub fn put_off(&self, id: BatchId) {
         let mut kept = self.state.kept();
         let round = kept.round;
@@ -279,25 +282,25 @@ impl BatchLog {
         }
     }
 
-    /// Whether none is kept.
+    /// Whether no batch is pending.
     pub fn is_empty(&self) -> bool {
         self.state.kept().waiting.is_empty()
     }
 
-    /// How many wait.
+    /// Counts the pending batches.
     pub fn waiting(&self) -> BatchesWaiting {
         let kept = self.state.kept();
         BatchesWaiting { all: kept.waiting.len(), late: kept.late() }
     }
 
-    /// Whether a replay may bring rows that were read long ago: nothing may be purged meanwhile.
+    /// Whether a replay may write rows that were read long ago. Nothing may be purged meanwhile.
     pub(super) fn has_late(&self) -> bool {
         let kept = self.state.kept();
         kept.is_unread || kept.late() > 0
     }
 }
 
-/// How many others replay the batch before this node does.
+/// The number of holders that replay the batch before this node does.
 fn turn_of(me: HostId, batch: &LoggedBatch) -> u64 {
     let before = batch.holders.iter().take_while(|holder| **holder != me);
     before.count() as u64

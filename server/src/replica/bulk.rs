@@ -1,12 +1,12 @@
-//! Work on many rows at once, cut so that no client waits long behind it.
+//! Splits bulk work into small pieces, so that client requests do not wait long behind it.
 //!
 //! ```text
-//! reading   offers its processor to other threads every few dozen rows
-//! writing   goes through the commit loop in pieces, each about as long as one fsync
+//! reading   yields the CPU to other threads every few dozen rows
+//! writing   goes through the commit loop in pieces that each take about as long as one fsync
 //! ```
 //!
-//! Law: bulk work never starves, for nodes are added when a cluster is busiest. That is why its threads have no lower
-//! priority.
+//! Invariant: bulk work never starves, because nodes are added when a cluster is busiest. Its
+//! threads therefore run at normal priority.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -14,56 +14,58 @@ use std::time::Duration;
 use super::Replica;
 use crate::clock::Stopwatch;
 
-/// What merging a row of another copy takes in the commit loop, about.
+/// The approximate time that the commit loop needs to merge one row from another replica.
 pub(super) const MERGE_COST: Duration = Duration::from_micros(3);
 
-/// What removing a row takes there: it is read from its table file and digested first.
+/// The approximate time to remove one row, including reading it from its SSTable and hashing it.
 pub(super) const REMOVE_COST: Duration = Duration::from_micros(12);
 
-/// How long a piece holds the commit loop, on the fastest disks and on the slowest.
+/// How long one piece occupies the commit loop, on the fastest and on the slowest disks.
 const PIECE_MIN: Duration = Duration::from_micros(400);
 const PIECE_MAX: Duration = Duration::from_millis(10);
 
-/// A scan offers its processor after this many rows: some 60 µs, where the kernel would leave it milliseconds.
+/// A scan yields after this many rows. That is about 60 µs; a kernel time slice is milliseconds.
 const ROWS_PER_TURN: u32 = 32;
 
-/// A thread stands back for two thirds of its time at most, and saves up no more of that than this.
+/// A thread gives up at most two thirds of its time, and may overdraw that share by this much.
 const CREDIT_MAX: Duration = Duration::from_millis(100);
 
 thread_local! {
-    /// Of the thread, like its place in the kernel's queue: one scan is too short to be fair over.
+    /// Kept per thread, like the kernel's scheduling state. One scan is too short to be fair over.
     static TURNS: RefCell<Turns> =
         RefCell::new(Turns { rows: 0, begun: Stopwatch::start(), paid_at: Duration::ZERO });
 }
 
 impl Replica {
-    /// The same copies, with bulk work in pieces of this many rows whatever the disk is like.
+    /// Sets a fixed number of rows per commit of bulk work, regardless of the fsync latency.
     #[must_use]
     pub fn in_pieces_of(self, piece_rows: Option<usize>) -> Self {
         Self { piece_rows, ..self }
     }
 
-    /// How many rows of this cost go into one commit.
+    /// Returns the number of rows per commit, given the `cost` of one row.
     pub(super) fn piece_rows(&self, cost: Duration) -> usize {
         let sync = || self.engine.sync_times()?.counted().quantile(0.5);
         self.piece_rows.unwrap_or_else(|| rows_in(sync().unwrap_or(PIECE_MAX), cost))
     }
 }
 
-/// Shorter pieces would spend the disk's time on fsyncs, and longer ones the time of clients.
+/// Sizes a piece to take as long as one fsync. Shorter pieces would waste disk time on fsyncs, and
+/// longer ones would delay clients.
 fn rows_in(sync: Duration, cost: Duration) -> usize {
     (sync.clamp(PIECE_MIN, PIECE_MAX).subsec_micros() / cost.subsec_micros()) as usize
 }
 
-/// How much a thread has left its processor to others.
+/// Tracks how much CPU time a thread has yielded.
 struct Turns {
     rows: u32,
     begun: Stopwatch,
-    /// When it has made up for that, counted from `begun`.
+    /// When the thread will have made up for the yielded time, measured from `begun`.
     paid_at: Duration,
 }
 
-/// Lets other threads run now and then, called for each row of a scan. Where none waits that costs next to nothing.
+/// Periodically yields to other threads. Call it for each row of a scan. It costs almost nothing if
+/// no other thread is runnable.
 pub(crate) fn yield_between_rows() {
     TURNS.with_borrow_mut(|turns| {
         turns.rows = (turns.rows + 1) % ROWS_PER_TURN;

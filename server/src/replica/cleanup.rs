@@ -1,12 +1,14 @@
-//! Rows that other nodes hold now, and their end here.
+//! Cleanup: removes rows that other nodes own now.
 //!
 //! ```text
-//! many rows, no hints    note their mark ─> the owners get what they lack ─> all go at once, if the mark is the same
-//! else                   digest each     ─> the owners get what they lack ─> each goes, if its digest is the same
+//! many rows, no hints   read the write mark ─> send missing rows to the owners
+//!                       ─> delete the whole range if the mark is unchanged
+//! otherwise             digest each row ─> send missing rows to the owners
+//!                       ─> delete each row whose digest is unchanged
 //! ```
 //!
-//! Law: what was written since the owners were asked stays, and so does what is kept for one of them by a hint.
-//! Caller: `upkeep/moves`.
+//! Invariant: cleanup keeps any row that was written after the comparison with the owners, and any
+//! row that has a hint for an owner. `upkeep/moves` drives the steps.
 
 use std::ops::{ControlFlow, RangeInclusive};
 
@@ -21,18 +23,19 @@ use super::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Removal};
 use crate::store::engine::{EngineError, Family};
 
-/// Fewer rows than this go one by one: reads pay for each removed range until it is compacted.
+/// Fewer rows than this are deleted one by one, because a range deletion slows reads until it is
+/// compacted.
 const AT_ONCE_MIN: u64 = 1_000;
 
-/// The same on a simulated host, which has few rows and is to take both ways.
+/// The threshold in the simulation, which has few rows and must exercise both paths.
 const AT_ONCE_MIN_SIMULATED: u64 = 2;
 
-/// Keys and digests of rows that other nodes hold now.
+/// Keys and digests of rows that other nodes own now.
 pub type UnownedRows = Vec<(Bytes, Digest)>;
 
 impl Replica {
-    /// The removal of all rows of some tokens, of which there are `count`, for when `owners` have them; none where
-    /// they are to go one by one.
+    /// Prepares a range deletion of the `count` rows in `tokens`, to be committed once `owners`
+    /// have them. Returns `None` if the rows must be deleted one by one.
     ///
     /// # Errors
     /// Hints cannot be read.
@@ -46,7 +49,7 @@ impl Replica {
         if count < self.piece_rows.map_or(AT_ONCE_MIN, |_| AT_ONCE_MIN_SIMULATED) {
             return Ok(None);
         }
-        // Read first: a row that comes with its hint after the look for hints raises it.
+        // Read the mark first: a row and hint that are written after the hint check will raise it.
         let mark = self.commits.marks().newest(table_epoch, tokens);
         for owner in owners {
             if self.has_hints_for(*owner, &table_epoch.range_of_tokens(tokens))? {
@@ -56,11 +59,11 @@ impl Replica {
         Ok(Some(Removal { table_epoch, tokens: tokens.clone(), mark }))
     }
 
-    /// Takes these `count` rows away, which other nodes hold now and have; whether they went. None does where
-    /// one has changed since they were given.
+    /// Commits a range deletion of `count` rows that their new owners have received. Returns
+    /// `false`, and deletes nothing, if any row has changed since the deletion was prepared.
     ///
     /// # Errors
-    /// The store failed: they may be gone all the same.
+    /// The store failed. The rows may have been deleted anyway.
     pub async fn drop_at_once(&self, removal: Removal, count: u64) -> Result<bool, CommitError> {
         let are_gone = self.commits.commit(removal).await?;
         if are_gone {
@@ -70,8 +73,9 @@ impl Replica {
         Ok(are_gone)
     }
 
-    /// The next rows of a range that other nodes hold now, with their digests, and what is left of the range; without
-    /// those that this node keeps for one of these `owners`. At most `TOGETHER_MAX` rows, but for the last ones.
+    /// Returns the next unowned rows of `range` with their digests, and the rest of the range.
+    /// Skips rows that have a hint for one of `owners`. Stops after the piece that reaches
+    /// `TOGETHER_MAX` rows or `TOGETHER_BYTES_MAX` bytes of keys.
     ///
     /// # Errors
     /// Rows or hints cannot be read.
@@ -91,7 +95,8 @@ impl Replica {
                 if piece.len() < PIECE { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
             rest = piece.last().filter(|_| piece.len() == PIECE).map(|(last, _)| range.after(last));
-            // Mostly there are no hints: that takes one look for each owner, not one for each row.
+            // There are usually no hints, and this finds that out with one lookup per owner instead
+            // of one per row.
             let mut hinted = Vec::new();
             for owner in owners.iter().filter(|_| !piece.is_empty()) {
                 hinted.extend(self.has_hints_for(*owner, &range)?.then_some(*owner));
@@ -107,11 +112,11 @@ impl Replica {
         Ok((rows, rest))
     }
 
-    /// Takes these rows away, which other nodes hold now and have; answers how many went. What has changed since
-    /// it was given stays. A copy that `serves_clients` takes its time.
+    /// Deletes rows that their new owners have received, and returns how many were deleted. Rows
+    /// whose digest has changed are kept. With `serves_clients`, the deletion is throttled.
     ///
     /// # Errors
-    /// The store failed, or a row cannot be read: some may be gone all the same.
+    /// The store failed, or a row cannot be read. Some rows may have been deleted anyway.
     pub async fn drop_given(
         &self,
         rows: &UnownedRows,

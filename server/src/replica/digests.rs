@@ -1,14 +1,17 @@
-//! Digests of what this copy holds: one for each bucket, kept as long as it can be trusted.
+//! The cache of Merkle trees for anti-entropy: one tree per table and ring partition, with one
+//! digest per bucket.
 //!
-//! A digest is always computed from disk. Law: it is trusted while nothing was written to its slice
-//! since before its scan began (see [`store::marks`](crate::store::marks)), and no longer than
-//! [`DigestOptions::trusted_for`], for rows may vanish without a write. A row that cannot be read has
-//! no digest, so that copies which can read it differ; a bucket that cannot be scanned to its end has
-//! one that no other node's is equal to. The tree over a partition's buckets is kept as well: where
-//! nothing was written since, a comparison costs no look at them.
+//! Digests are always computed from disk. An unreadable row is left out of its bucket's digest, so
+//! the bucket differs from that of a replica that can read the row. A bucket whose scan fails gets
+//! a digest that equals no other node's. The tree above the buckets is cached too, so comparing an
+//! unchanged ring partition does not visit its buckets.
 //!
-//! Scans go in short pieces and let other threads go first, one scan at a time: foreground work never waits
-//! for them. Callers: `upkeep/anti_entropy`.
+//! Invariant: a digest is trusted only if its slice has not been written since before its scan
+//! began (see [`store::marks`](crate::store::marks)). It also expires after
+//! [`DigestOptions::trusted_for`], because rows can be lost without a write.
+//!
+//! Only one digest scan runs at a time. It reads in short pieces and yields to other threads, so
+//! that foreground work does not wait for it.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -31,79 +34,79 @@ use crate::faults::{Fault, Faults};
 use crate::store::engine::{Engine, EngineError, Family};
 use crate::store::marks::Marks;
 
-/// This many rows are read between two rests, or buckets that have none.
+/// A scan pauses after this many rows, or after empty buckets of the same cost.
 const PIECE: usize = 1_000;
 
-/// What opening a bucket costs, in rows.
+/// The cost of seeking to a bucket, in rows.
 const BUCKET_COST: usize = 10;
 
-/// An answer with rows ends with the one that takes it over this size.
+/// A response ends with the row that takes it over this size.
 const PULL_BYTES_MAX: usize = 512 << 10;
 
-/// How digests are kept.
+/// Options of the digest cache.
 #[derive(Debug, Clone)]
 pub struct DigestOptions {
-    /// No digest is trusted for longer. Buckets differ in this, by up to a quarter of it, so that they
-    /// do not all have to be read at the same time.
+    /// The maximum lifetime of a digest. Each bucket's lifetime is shortened by up to a quarter, so
+    /// that the buckets do not all expire at once.
     pub trusted_for: Duration,
-    /// This node, whose unreadable buckets are like nobody else's.
+    /// This node's host id, which makes the digest of an unreadable bucket unique.
     pub host: HostId,
-    /// Rows longer than this are not answered.
+    /// For rows longer than this, only the key is returned.
     pub row_bytes_max: usize,
     /// Injected faults.
     pub faults: Faults,
 }
 
-/// What this copy holds of a partition. Clones share it.
+/// A summary of this replica's rows in one ring partition. Clones share the tree.
 #[derive(Debug, Clone)]
 pub struct Holding {
-    /// The tree over its buckets.
+    /// The Merkle tree over the buckets.
     pub tree: Tree,
-    /// How many of its rows can be read.
+    /// The number of readable rows.
     pub rows: u64,
 }
 
-/// What a bucket holds.
+/// A summary of one bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Leaf {
     /// The digest of its rows.
     digest: Digest,
-    /// How many can be read.
+    /// The number of readable rows.
     rows: u64,
-    /// How many cannot.
+    /// The number of unreadable rows.
     unreadable: u64,
 }
 
-/// The digests of this copy.
+/// The digest cache of this replica.
 pub struct Digests {
     engine: Arc<dyn Engine>,
     marks: Arc<Marks>,
     clock: Arc<dyn Clock>,
     options: DigestOptions,
     known: Mutex<BTreeMap<(TableEpoch, u16), Known>>,
-    /// Known by the one scan that runs.
+    /// Held by the running digest scan.
     lane: tokio::sync::Mutex<()>,
-    /// How many who are in a hurry wait for that.
+    /// The number of urgent callers that wait for `lane`.
     hurried: Hurried,
-    /// For how many microseconds rows have been read.
+    /// The total time spent reading rows, in microseconds.
     worked_us: AtomicU64,
 }
 
-/// What is known of a partition.
+/// The cache entry of a ring partition.
 struct Known {
     holding: Holding,
-    /// The newest mark of its slices before its digests were looked through.
+    /// The newest write mark of its slices, read before the digests were refreshed.
     mark: u64,
-    /// None of them is older.
+    /// The age of its oldest digest.
     oldest: Option<Age>,
-    /// One for each bucket; none where it has no rows.
+    /// One entry per bucket, or no entries if the ring partition has no rows.
     buckets: Vec<CachedLeaf>,
-    /// How many rows cannot be read.
+    /// The number of unreadable rows.
     unreadable: u64,
 }
 
 impl Known {
-    /// Of a partition with these buckets.
+    /// Builds the entry from its buckets.
     fn new(mark: u64, buckets: Vec<CachedLeaf>) -> Self {
         let leaves: Vec<_> = buckets.iter().map(|(leaf, _)| leaf.digest).collect();
         let rows = buckets.iter().map(|(leaf, _)| leaf.rows).sum();
@@ -120,14 +123,14 @@ impl Known {
         }
     }
 
-    /// Of one with this many buckets and no row.
+    /// Builds the entry of a ring partition with `len` buckets and no rows.
     fn empty(mark: u64, len: usize, age: Age) -> Self {
         let holding = Holding { tree: Tree::empty(len), rows: 0 };
         Self { holding, mark, oldest: Some(age), buckets: Vec::new(), unreadable: 0 }
     }
 }
 
-/// The digest of a bucket; one without an age was never computed.
+/// The digest of a bucket and its age. Without an age, the digest has never been computed.
 type CachedLeaf = (Leaf, Option<Age>);
 
 /// When a digest was computed.
@@ -138,31 +141,31 @@ struct Age {
     at: Instant,
 }
 
-/// A range of a partition without rows.
+/// A part of a ring partition that has no rows.
 #[derive(Clone, Copy)]
 struct Gap {
-    /// The slice of the next row; none where there is none before the end of the partition.
+    /// The slice of the next row, or `None` if the gap reaches the end of the ring partition.
     until: Option<Slice>,
     age: Age,
 }
 
-/// Digests of rows in the order of their keys.
+/// A page of row digests, in key order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RowDigests {
     /// Keys and digests.
     pub rows: Vec<(Bytes, Digest)>,
-    /// The last key where there may be more behind it.
+    /// The last key of the page, if more rows may follow.
     pub until: Option<Bytes>,
 }
 
-/// Rows that were asked for by their digests.
+/// A page of rows that were requested by digest.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FoundRows {
-    /// Keys and stored values, of long rows none.
+    /// Keys and stored values. The value of a row over the size limit is empty.
     pub rows: Vec<(Bytes, Bytes)>,
-    /// The keys of the long ones.
+    /// The keys of the rows over the size limit.
     pub long: Vec<Bytes>,
-    /// The last key that was looked at where there may be more behind it.
+    /// The last key of the page, if more rows may follow.
     pub until: Option<Bytes>,
 }
 
@@ -173,7 +176,7 @@ impl std::fmt::Debug for Digests {
 }
 
 impl Digests {
-    /// No digests yet of what `engine` holds.
+    /// Creates an empty cache over `engine`.
     pub fn new(
         engine: Arc<dyn Engine>,
         marks: Arc<Marks>,
@@ -184,8 +187,9 @@ impl Digests {
         Self { engine, marks, clock, options, known, lane, hurried, worked_us }
     }
 
-    /// What there is of a partition of an epoch of a table, whose number and tokens these are.
-    /// Buckets whose digests cannot be trusted, or are older than `age_max`, are read from disk.
+    /// Returns the Merkle tree and row count of a table epoch in the ring partition with this
+    /// number and these tokens. Buckets whose digests are untrusted or older than `age_max` are
+    /// rescanned.
     pub async fn of(
         &self,
         table_epoch: TableEpoch,
@@ -199,7 +203,7 @@ impl Digests {
         let in_a_hurry = (age_max < Duration::MAX).then(|| self.hurried.one_more());
         let _lane = self.lane.lock().await;
         drop(in_a_hurry);
-        // Read first: what is written from now on raises it.
+        // Read the mark first, so that any write during the scan raises it.
         let mark = self.marks.newest(table_epoch, tokens);
         let count = slices_of(tokens).len();
         let known = self.known().remove(&(table_epoch, partition));
@@ -207,7 +211,8 @@ impl Digests {
             Some(Known { buckets, .. }) if !buckets.is_empty() => {
                 Known::new(mark, self.renew(table_epoch, tokens, buckets, None, age_max).await)
             }
-            // Most partitions of most tables are empty: that takes one look, not one for each bucket.
+            // Most ring partitions of most tables are empty. One seek finds that out, instead of
+            // one per bucket.
             known => match self.gap(table_epoch, tokens.clone()) {
                 Some(Gap { until: None, age }) => Known::empty(mark, count, age),
                 gap => {
@@ -222,7 +227,7 @@ impl Digests {
         holding
     }
 
-    /// Reads the buckets again whose digests cannot be trusted; there are no rows in `gap`.
+    /// Rescans the buckets whose digests are untrusted. `gap` is already known to have no rows.
     async fn renew(
         &self,
         table_epoch: TableEpoch,
@@ -236,8 +241,8 @@ impl Digests {
             digested.for_each(|(slice, _)| self.marks.clear(table_epoch, slice));
         }
         let trusted = self.are_trusted(table_epoch, tokens, &held, age_max);
-        // What is written all the time is out of date again at once, so there is no hurry with it.
-        // A caller that asks for what was never digested would not wait for so long.
+        // Throttle routine rescans: under constant writes the digests are outdated again at once. A
+        // first scan is not throttled, because its caller would time out.
         let is_churn = age_max == Duration::MAX && held.iter().all(|(_, age)| age.is_some());
         let rest = if is_churn { CHURN_REST } else { NO_REST };
         let mut pause = Pause::new(self, rest);
@@ -270,19 +275,19 @@ impl Digests {
         held
     }
 
-    /// For how long rows have been read for digests, all in all.
+    /// The total time spent reading rows for digests.
     pub fn worked(&self) -> Duration {
         Duration::from_micros(self.worked_us.load(Ordering::Relaxed))
     }
 
-    /// How many rows are known that cannot be read.
+    /// The number of rows that are known to be unreadable.
     pub fn unreadable(&self) -> u64 {
         let held = self.known();
         let buckets = held.values().flat_map(|known| &known.buckets);
         buckets.map(|(leaf, _)| leaf.unreadable).sum()
     }
 
-    /// Whether no row of these partitions is known that cannot be read.
+    /// Whether these ring partitions have no row that is known to be unreadable.
     pub fn are_readable(&self, table_epoch: TableEpoch, partitions: &[u16]) -> bool {
         let held = self.known();
         partitions.iter().all(|partition| {
@@ -291,13 +296,13 @@ impl Digests {
         })
     }
 
-    /// Forgets tables that are gone.
+    /// Drops the digests and write marks of table epochs that have ended.
     pub fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
         self.known().retain(|(table_epoch, _), _| is_kept(*table_epoch));
         self.marks.retain(is_kept);
     }
 
-    /// The digests of the first rows that can be read in these ranges, which ascend.
+    /// Returns the first page of digests of the readable rows in `ranges`, which must be ascending.
     pub async fn rows(&self, ranges: &[KeyRange]) -> RowDigests {
         let mut page = RowDigests::default();
         self.visit(ranges, |key, value| {
@@ -314,7 +319,7 @@ impl Digests {
         page
     }
 
-    /// The first rows in these ranges, which ascend, that are wanted.
+    /// Returns the first page of `wanted` rows in `ranges`, which must be ascending.
     pub async fn find(&self, ranges: &[KeyRange], wanted: &Wanted, keys_only: bool) -> FoundRows {
         let mut found = FoundRows::default();
         let mut bytes = 0;
@@ -342,12 +347,12 @@ impl Digests {
         found
     }
 
-    /// The row under a key as it is stored; none where it cannot be read.
+    /// Returns the stored value of a row, or `None` if it is missing or unreadable.
     pub fn row(&self, key: &[u8]) -> Option<Bytes> {
         self.engine.get_stored(Family::Rows, key).ok().flatten().filter(|value| is_sound(value))
     }
 
-    /// Whether each of the digests that are known of a partition can be trusted now.
+    /// Returns, for each bucket of a ring partition, whether its cached digest can be trusted now.
     fn are_trusted(
         &self,
         table_epoch: TableEpoch,
@@ -367,15 +372,15 @@ impl Digests {
         trusted.collect()
     }
 
-    /// Between three quarters of the option and all of it, always the same for one slice.
+    /// The lifetime of a slice's digest: a fixed 75 % to 100 % of [`DigestOptions::trusted_for`].
     fn trusted_for(&self, slice: Slice) -> Duration {
         let longest = self.options.trusted_for;
-        // Neighbours lie far from each other.
+        // The multiplier gives neighbouring slices very different lifetimes.
         let part = u32::from(slice.number().wrapping_mul(40_503)) % 1_024;
         longest.saturating_sub(longest / 4 * part / 1_024)
     }
 
-    /// Up to where these tokens have no rows; none if that cannot be read.
+    /// Finds the empty range at the start of `tokens`. Returns `None` on a read error.
     fn gap(&self, table_epoch: TableEpoch, tokens: RangeInclusive<Token>) -> Option<Gap> {
         let age = self.age();
         let range = table_epoch.range_of_tokens(&tokens);
@@ -425,7 +430,7 @@ impl Digests {
         Leaf { digest, rows: 0, unreadable: 1 }
     }
 
-    /// Shows the rows of ranges in pieces. A range that cannot be read to its end ends there.
+    /// Calls `visit` for the rows of `ranges`, in pieces. A read error skips the rest of its range.
     async fn visit(
         &self,
         ranges: &[KeyRange],
@@ -460,7 +465,8 @@ impl Digests {
         }
     }
 
-    /// What is known of a partition, if all of it can be trusted at a glance.
+    /// Returns the cached tree of a ring partition if it can be trusted without checking each
+    /// bucket.
     fn unchanged(
         &self,
         table_epoch: TableEpoch,
@@ -482,12 +488,12 @@ impl Digests {
     }
 }
 
-/// How many wait who are in a hurry.
+/// The number of urgent callers that are waiting.
 #[derive(Default)]
 struct Hurried(AtomicUsize);
 
 impl Hurried {
-    /// Counts one for as long as the answer exists.
+    /// Counts one more caller until the returned guard is dropped.
     fn one_more(&self) -> impl Drop + '_ {
         struct One<'a>(&'a AtomicUsize);
         impl Drop for One<'_> {
@@ -500,14 +506,14 @@ impl Hurried {
     }
 }
 
-/// Rests between pieces of a scan, each this many times as long as the piece took, but not while
-/// somebody waits who is in a hurry.
+/// Throttles a scan: after each piece it sleeps `rest` times as long as the piece took. It does not
+/// sleep while an urgent caller is waiting.
 struct Pause<'a> {
     digests: &'a Digests,
     rest: u32,
     since: Instant,
     cost: usize,
-    /// How long pieces took for which no rest was long enough yet.
+    /// The work time accumulated since the last sleep.
     worked: Duration,
 }
 
@@ -541,18 +547,18 @@ impl<'a> Pause<'a> {
     }
 }
 
-/// A scan that somebody waits for only lets other threads go first.
+/// A scan that a caller waits for never sleeps. It only yields.
 const NO_REST: u32 = 0;
 
-/// A scan of what was written since the last one rests this many times as long as it works: it takes 2 % of a
-/// core at most, where it would take a fifth of all that a node under constant writes does.
+/// A routine rescan sleeps this many times as long as it works, so it uses at most 2 % of a core.
+/// Unthrottled, it would use a fifth of the CPU time of a node under constant writes.
 const CHURN_REST: u32 = 50;
 
-/// Timers know no shorter one.
+/// The shortest sleep, which is the timer's resolution.
 const REST_MIN: Duration = Duration::from_millis(1);
 
-/// No rest is longer for each part, however long a busy machine or a pause of the process made the
-/// work look.
+/// Caps the work time that one sleep is based on. A busy machine or a paused process can inflate
+/// the measurement.
 const REST_MAX: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

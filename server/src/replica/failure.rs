@@ -1,4 +1,4 @@
-//! Why a copy did not take a write.
+//! The error type of a replica's writes.
 
 use repair::version::StampError;
 
@@ -6,22 +6,23 @@ use super::FetchFailure;
 use crate::store::commit::CommitError;
 use crate::store::identity::EpochError;
 
-/// Why this copy did not take a write. Nothing was written, unless the variant says so.
+/// Why the replica did not accept a write. Nothing was written, unless the variant says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteFailure {
-    /// The row refuses the statement, or the replica must learn more first.
+    /// The write is invalid for this row, or the replica must fetch more of its history first.
     Row(StampError),
-    /// This store may mint no dot now, or deal out no epoch that a merged row needs.
+    /// The store may not mint a dot now, or may not issue the actor epoch that a merged row needs.
     Epoch(EpochError),
     /// Too many writes are waiting.
     Overloaded,
     /// The disk is nearly full.
     NoSpace,
-    /// The disk filled up under the commit. The write is not here, but may be in rows that were sent meanwhile.
+    /// The disk filled up during the commit. The write is not stored here, but it may be in rows
+    /// that were already sent to other replicas.
     NoSpaceAfterSending,
-    /// A stored row, or what should be merged into one, cannot be read.
+    /// A stored row or an incoming value cannot be read.
     Damaged,
-    /// The store failed; whether the write is logged is unknown.
+    /// The store failed. The write may or may not be in the WAL.
     Store,
 }
 

@@ -69,7 +69,7 @@ impl EpochSource for IgnoringCrashes<'_> {
     }
 }
 
-/// The row with one of each set of versions that read the same, and the history of all.
+/// Keeps only one of each set of versions with equal columns. The version vector is unchanged.
 fn collapse(row: &Siblings) -> Siblings {
     let mut kept: Vec<_> = Vec::new();
     for version in row.versions() {
@@ -78,5 +78,5 @@ fn collapse(row: &Siblings) -> Siblings {
         }
     }
     let parts = Siblings::from_parts(row.vector().clone(), kept, row.removed_at());
-    parts.expect("some versions of a row, in their order, are those of a row")
+    parts.expect("an ordered subset of the versions of a row is a valid row")
 }

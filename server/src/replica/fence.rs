@@ -1,12 +1,16 @@
-//! The fence of a store that may lack what was acknowledged: it gives nothing before it has all.
+//! The fence: keeps a store that may lack acknowledged writes from serving data.
 //!
-//! A store with a new id was lost, damaged, restored or rolled back. Law: until it has been exchanged
-//! with its peers it takes rows in and acknowledges them, but answers no read, stamps nothing and
-//! spreads nothing. Which store was exchanged is on disk; the fence is up while that is not the one
-//! that this node has now. A store that was merely away needs no fence. But whether it was can only its peers
-//! say: after a start it is up until they were asked, or until nobody has answered.
+//! A store gets a new id after it was lost, damaged, restored or rolled back. The id of the last
+//! store that recovered its rows through anti-entropy is on disk. The fence is up while that id
+//! differs from the current one.
 //!
-//! Callers: the replica asks; `upkeep/anti_entropy` lowers, `upkeep/membership` asks the peers.
+//! Invariant: while the fence is up, the replica accepts and acknowledges rows, but it serves no
+//! reads, stamps no writes and does not propagate its rows.
+//!
+//! A store that was only offline needs no recovery, but only its peers can tell whether it was
+//! rolled back. The fence is therefore also up after a start, until the peers have been queried,
+//! even if none responds. `upkeep/membership` queries them, and `upkeep/anti_entropy` lowers the
+//! fence.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,20 +26,20 @@ use crate::store::suspect_ranges;
 const KEY: &[u8] = b"exchanged";
 const VERSION: u8 = 1;
 
-/// Whether this node's store has been exchanged with its peers.
+/// Tracks whether this node's store has recovered its rows from its peers.
 #[derive(Debug)]
 pub struct Fence {
     commits: CommitHandle,
     exchanged: ArcSwapOption<StoreId>,
-    /// Whether peers were asked since the start what they know of this store.
+    /// Whether the peers have been queried about this store since the start.
     has_asked: AtomicBool,
 }
 
 impl Fence {
-    /// The fence as the disk has it.
+    /// Loads the fence from disk.
     ///
     /// # Errors
-    /// Where the disk cannot be read. A record that is damaged leaves the fence up.
+    /// The disk cannot be read. A damaged record is not an error, and leaves the fence up.
     pub fn load(engine: &dyn Engine, commits: CommitHandle) -> Result<Self, EngineError> {
         let record = engine.get(Family::Local, KEY)?;
         let exchanged = record.as_deref().and_then(decode).map(Arc::new);
@@ -43,31 +47,32 @@ impl Fence {
         Ok(Self { commits, exchanged, has_asked })
     }
 
-    /// Whether this copy may lack what was acknowledged.
+    /// Whether the store may lack acknowledged writes.
     pub fn is_up(&self) -> bool {
         !self.is_exchanged() || self.is_unasked()
     }
 
-    /// Whether the store was exchanged with its peers since it was new.
+    /// Whether the store has recovered its rows from its peers since it got its id.
     pub fn is_exchanged(&self) -> bool {
         let store = self.commits.store_identity().store;
         self.exchanged.load().as_deref() == Some(&store)
     }
 
-    /// Whether the store is from before this start, and no peer was asked yet whether it was rolled back.
+    /// Whether the store predates this start and the peers have not been queried about a rollback.
     pub fn is_unasked(&self) -> bool {
         !self.has_asked.load(Ordering::Acquire) && !self.commits.store_identity().is_confirmed
     }
 
-    /// Notes that the peers were asked, whether or not one has answered.
+    /// Records that the peers were queried, whether or not any responded.
     pub fn note_asked(&self) {
         self.has_asked.store(true, Ordering::Release);
     }
 
-    /// Notes that `store` has been exchanged; the fence stays up if this node has another one by now.
+    /// Records that `store` has recovered. The fence stays up if the store id has changed
+    /// meanwhile.
     ///
     /// # Errors
-    /// [`CommitError`]: the fence is as it was.
+    /// [`CommitError`]. The fence is unchanged.
     pub async fn lower(&self, store: StoreId) -> Result<(), CommitError> {
         self.commits.commit(NoteExchanged(store)).await?;
         self.exchanged.store(Some(Arc::new(store)));
@@ -89,7 +94,7 @@ impl Mutation for NoteExchanged {
     }
 
     fn run(self, view: &mut View<'_>) {
-        // Of another store, which may have taken its place, nothing is known.
+        // If the store id has changed meanwhile, the recovery says nothing about the new store.
         if view.store() == self.0 {
             view.put(Family::Local, KEY, encode(self.0));
             suspect_ranges::forget(view);
@@ -115,7 +120,8 @@ mod tests {
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
 
-    /// The fence of the store on a disk, beside its commit loop. New ids count up from `drawn`.
+    /// Opens the store on `disk` and returns its fence and commit loop. New ids start after
+    /// `drawn`.
     fn opened(disk: &MemoryDisk, drawn: u128) -> (Fence, CommitLoop) {
         let mut drawn = drawn;
         let opened = open_in_memory(disk, &mut || {
@@ -129,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fence_that_was_lowered_stays_so_for_that_store_alone() {
+    async fn a_lowered_fence_stays_down_only_for_the_same_store_id() {
         let disk = MemoryDisk::new();
         let (fence, commit_loop) = opened(&disk, 10);
         assert!(fence.is_up(), "a new store");
@@ -138,16 +144,16 @@ mod tests {
             fence.lower(store).await.unwrap();
             assert!(!fence.is_up());
             fence.commits.renew(StoreId(99)).await.unwrap();
-            assert!(fence.is_up(), "the store is another one now");
+            assert!(fence.is_up(), "the store id has changed");
             fence.lower(store).await.unwrap();
-            assert!(fence.is_up(), "what was exchanged is not this store");
+            assert!(fence.is_up(), "a different store has recovered");
             fence.lower(StoreId(99)).await.unwrap();
             fence.commits.stop().await;
         };
         let (ended, ()) = tokio::join!(commit_loop.run(), lowering);
         ended.unwrap();
         let (fence, _) = opened(&disk, 20);
-        assert!(fence.is_exchanged() && fence.is_up(), "who knows what it lacks");
+        assert!(fence.is_exchanged() && fence.is_up(), "the peers were not queried yet");
         fence.note_asked();
         assert!(!fence.is_up(), "a restart changes nothing else");
         disk.remove_file("identity");
@@ -155,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn record_has_its_bytes_for_ever_and_no_other_is_read() {
+    fn the_record_format_is_stable_and_other_formats_are_rejected() {
         let record = encode(StoreId(0x0102));
         assert_eq!(record.as_ref(), [&[1][..], &[0; 14], &[1, 2]].concat());
         assert_eq!(decode(&record), Some(StoreId(0x0102)));

@@ -1,4 +1,4 @@
-//! Reading this copy: inline, from committed rows.
+//! Local reads. They run on the caller's thread and see only committed rows.
 
 use std::ops::ControlFlow;
 
@@ -12,26 +12,26 @@ use crate::store::engine::Family;
 /// A page ends with the row that takes it over this size.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 
-/// The copy cannot be read, or may lack what was acknowledged. It is not "no such row".
+/// A row is unreadable, or the replica is fenced. This never means that the row does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the stored row cannot be read")]
 pub struct FetchFailure;
 
-/// What one replica has in a range of keys, in the order of the read.
+/// A page of one replica's rows in a key range, in read order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplicaPage {
-    /// Of last-write-wins tables: the range tombstones of every partition that the page touches,
-    /// under the partition's prefix, also of one in whose middle it begins or ends; in the order of
-    /// the read. They are not folded into the rows.
+    /// For last-write-wins tables, the range tombstones of every CQL partition that the page
+    /// touches, even partly. They are keyed by partition prefix, in read order, and are not applied
+    /// to the rows.
     pub heads: Vec<(Bytes, Ranges)>,
     /// Keys and rows.
     pub rows: Vec<(Bytes, RowCopy)>,
-    /// Whether there may be more behind the last row; of a page without rows, behind the last head.
+    /// Whether more may follow the last row or, if the page has no rows, the last head.
     pub has_more: bool,
 }
 
 impl ReplicaPage {
-    /// A digest of the whole page: equal pages have equal ones.
+    /// Returns a digest of the whole page. Equal pages have equal digests.
     pub fn digest(&self) -> ReadDigest {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&[u8::from(self.has_more)]);
@@ -41,7 +41,7 @@ impl ReplicaPage {
                 hasher.update(part);
             }
         };
-        // A range tombstone is never stored as a row is, so they need no mark between them.
+        // Range tombstones and rows have distinct encodings, so the hash needs no separator.
         self.heads.iter().for_each(|(prefix, ranges)| add(prefix, ranges.encode()));
         self.rows.iter().for_each(|(key, row)| add(key, row.encode()));
         hasher.finalize().into()
@@ -49,13 +49,13 @@ impl ReplicaPage {
 }
 
 impl Replica {
-    /// This copy of a row; none where there is none.
+    /// Reads the local copy of a row. Returns `None` if there is none.
     ///
-    /// The range tombstone that covers a row of a last-write-wins table is folded in as a deletion
-    /// of the row, also where nothing else is known of it.
+    /// In a last-write-wins table, a range tombstone that covers the key is applied as a row
+    /// deletion, even if the row itself is not stored.
     ///
     /// # Errors
-    /// [`FetchFailure`] where there is one that cannot be read, and behind the fence.
+    /// [`FetchFailure`] if the row is unreadable or the replica is fenced.
     pub fn fetch(&self, conflict: Conflict, key: &RowKey) -> Result<Option<RowCopy>, FetchFailure> {
         if self.is_fenced() {
             return Err(FetchFailure);
@@ -73,7 +73,7 @@ impl Replica {
         Ok(Some(RowCopy::Cells(row)))
     }
 
-    /// This copy of a row, an empty one where there is none, and its digest.
+    /// Reads the local copy of a row and its digest. A missing row is returned as an empty row.
     ///
     /// # Errors
     /// As [`Replica::fetch`].
@@ -102,7 +102,7 @@ impl Replica {
         }))
     }
 
-    /// A digest of this copy of a row; that of an empty row where there is none.
+    /// Returns the digest of the local copy of a row. A missing row has the digest of an empty row.
     ///
     /// # Errors
     /// As [`Replica::fetch`].
@@ -119,11 +119,11 @@ impl Replica {
         Ok(digest.unwrap_or_else(|| RowCopy::new(conflict).digest()))
     }
 
-    /// The first rows of `range` in `order`: as many as asked for, fewer where the range ends or
-    /// where they are large, but at least one row or head if there is one.
+    /// Reads up to `rows_max` rows of `range` in `order`. The page is shorter if the range ends or
+    /// the rows are large, but it has at least one row or head unless the range is empty.
     ///
     /// # Errors
-    /// [`FetchFailure`] where one of them cannot be read, and behind the fence.
+    /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
     pub fn fetch_range(
         &self,
         conflict: Conflict,
@@ -158,8 +158,8 @@ impl Replica {
         Ok(page)
     }
 
-    /// Adds the range tombstones of a partition that the scan has touched without coming over its
-    /// prefix: the one in whose middle the range begins, or in which a reverse page ends.
+    /// Adds the range tombstones of a CQL partition whose rows the scan touched without passing its
+    /// prefix. That happens if the range starts, or a reverse page ends, inside the partition.
     fn add_hidden_head(
         &self,
         range: &KeyRange,
@@ -170,7 +170,7 @@ impl Replica {
             (Order::Reverse, Some((last, _))) if page.has_more => last,
             _ => range.start(),
         };
-        // A range that begins at a token, or at a whole partition, begins in the middle of none.
+        // A range that starts at a token or a partition prefix does not start inside a partition.
         let Ok(lowest) = RowKey::read(lowest.clone()) else { return Ok(()) };
         let prefix = lowest.partition();
         let prefix = prefix.as_bytes();
@@ -184,7 +184,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The range tombstones under a partition's prefix, where no row lies there.
+    /// Reads the range tombstones under a partition prefix. Returns `None` if that key holds a row.
     fn read_head(&self, prefix: &Bytes) -> Result<Option<Ranges>, FetchFailure> {
         let decode = |value: &Bytes| match kind_of(value) {
             Some(Kind::Row) => Ok(None),
@@ -214,7 +214,7 @@ struct Scan {
 }
 
 impl Scan {
-    /// Takes what lies under the next key, or ends the page before it.
+    /// Adds the next entry to the page, or ends the page if it is full.
     fn take(&mut self, key: &[u8], value: &[u8]) -> Result<ControlFlow<()>, CopyError> {
         let is_head = self.conflict == Conflict::Lww && kind_of(value) == Some(Kind::Ranges);
         let is_full = !is_head && self.page.rows.len() >= self.rows_max;

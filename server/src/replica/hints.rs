@@ -1,9 +1,9 @@
-//! Hints beside the rows of this copy: kept in the batch of the row itself or after it, and forgotten
-//! once they are delivered.
+//! Stores and deletes hints for hinted handoff. [`repair::hint`] defines their format and rules.
 //!
-//! The rule is [`repair::hint`]. Law: a hint, and a row that was held for another node, are forgotten
-//! only if what is there is what was delivered; what came since stays, and is delivered again.
-//! Callers: `apply` and `stamp`, the coordinator after its answer, hand-over, and the fall of a fence.
+//! A hint is written in the same batch as its row, or later, and is deleted after delivery.
+//!
+//! Invariant: a hint, or a row held as a stand-in, is deleted only if it is unchanged since it was
+//! delivered (compare-and-delete). A newer write stays and is delivered again.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::faults::{Fault, Faults};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
-/// This many rows are looked through for missing hints at a time.
+/// The number of rows that one call checks for missing hints.
 const PIECE: usize = 1_000;
 
 /// The replicas that have missed a write.
 pub type Missed = SmallVec<[HostId; 2]>;
 
-/// Keeps, beside each row, hints for those who have missed it.
+/// Stores a hint for each row and each `missed` replica.
 pub(super) fn put_hints<'a>(
     view: &mut View<'_>,
     rows: impl IntoIterator<Item = &'a [u8]>,
@@ -43,7 +43,7 @@ pub(super) fn put_hints<'a>(
     }
 }
 
-/// Hints of a write that is done.
+/// A mutation that stores hints for rows that are already committed.
 #[derive(Debug)]
 struct KeepHints {
     rows: Vec<Bytes>,
@@ -67,15 +67,15 @@ impl Mutation for KeepHints {
 pub struct Delivered {
     /// The key of the hint.
     pub hint: Bytes,
-    /// The hint's value as it was read, before the row was.
+    /// The hint's value, which was read before the row.
     pub hint_value: Bytes,
     /// The key of the row.
     pub row: Bytes,
-    /// The row as it was delivered, where this node only held it for others and may forget it now.
+    /// The delivered value, if this node held the row only as a stand-in and may delete it now.
     pub held: Option<Bytes>,
 }
 
-/// What was delivered, to be forgotten.
+/// A mutation that deletes delivered hints and stand-in rows.
 #[derive(Debug)]
 struct Forget {
     delivered: Vec<Delivered>,
@@ -84,7 +84,7 @@ struct Forget {
 }
 
 impl Mutation for Forget {
-    /// How many hints were forgotten.
+    /// The number of deleted hints.
     type Answer = Result<usize, FetchFailure>;
 
     fn size(&self) -> usize {
@@ -114,7 +114,7 @@ impl Mutation for Forget {
                 }
                 None => true,
             };
-            // A hint of a row that was written again since stays with it.
+            // If a stand-in row has been written again since the delivery, its hint must stay too.
             if forgets_row {
                 let removed = view.delete_if(Family::Hints, hint.clone(), &hint_value);
                 forgotten += usize::from(removed.map_err(|error| damaged(&hint, error))?);
@@ -125,11 +125,10 @@ impl Mutation for Forget {
 }
 
 impl Replica {
-    /// Keeps hints that these replicas have missed rows of this copy; the answer comes after their
-    /// fsync.
+    /// Stores hints that the `missed` replicas lack these rows, and returns after the fsync.
     ///
     /// # Errors
-    /// The store took them not, or may have lost them.
+    /// The store rejected the hints, or may have lost them.
     pub async fn keep_hints(&self, rows: Vec<Bytes>, missed: &[HostId]) -> Result<(), CommitError> {
         if missed.is_empty() {
             return Ok(());
@@ -137,7 +136,7 @@ impl Replica {
         self.commits.commit(KeepHints { rows, missed: missed.into() }).await
     }
 
-    /// Whether a hint is kept that one of these hosts has missed the row.
+    /// Whether the row has a hint for any of `hosts`.
     ///
     /// # Errors
     /// Hints cannot be read.
@@ -145,8 +144,8 @@ impl Replica {
         has_hint(self.engine().as_ref(), row, hosts)
     }
 
-    /// The rows among the next ones of `range` of which no hint for any of `owners` is kept, and what is
-    /// left of the range. A row that this node holds for others is given back only by its hint.
+    /// Scans the next piece of `range`. Returns the rows that have no hint for any of `owners`, and
+    /// the rest of the range. A stand-in row without a hint would never be handed off.
     ///
     /// # Errors
     /// Rows or hints cannot be read.
@@ -171,11 +170,11 @@ impl Replica {
         Ok((without, rest))
     }
 
-    /// Forgets hints that were delivered, and rows that were only held for others; of what has
-    /// changed since nothing. Answers how many hints went.
+    /// Deletes delivered hints and stand-in rows, unless they have changed since the delivery.
+    /// Returns the number of deleted hints.
     ///
     /// # Errors
-    /// The store failed, or one of the rows cannot be read: some may be forgotten all the same.
+    /// The store failed, or a row cannot be read. Some hints may have been deleted anyway.
     pub async fn forget(&self, delivered: Vec<Delivered>) -> Result<usize, CommitError> {
         let (counters, faults) = (Arc::clone(&self.counters), self.faults);
         let forget = Forget { delivered, counters, faults };
@@ -183,7 +182,7 @@ impl Replica {
     }
 }
 
-/// Whether a hint is kept that one of these hosts has missed the row.
+/// Whether the row has a hint for any of `hosts`.
 fn has_hint(engine: &dyn Engine, row: &[u8], hosts: &[HostId]) -> Result<bool, EngineError> {
     for host in hosts {
         let key = Hint { host: *host, row, sequence: 0 }.key();
@@ -232,7 +231,7 @@ mod tests {
         }
     }
 
-    /// What lies under the row's key, and under that of its hint.
+    /// Reads the stored row and its hint.
     struct Look;
 
     impl Mutation for Look {
@@ -248,7 +247,7 @@ mod tests {
         }
     }
 
-    /// The delivery of what is there now, by a node that only held the row or by one that owns it.
+    /// Describes a delivery of the current row, by a stand-in (`is_held`) or by a replica.
     fn delivered(committer: &mut Committer, is_held: bool) -> Delivered {
         let (row, hint_value) = committer.run(Look).unwrap();
         Delivered {
@@ -266,21 +265,21 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_is_written_again_and_again_has_one_hint() {
+    fn a_repeatedly_written_row_has_one_hint() {
         let mut committer = committer();
         let mut values = std::collections::BTreeSet::new();
         for _ in 0..100 {
             committer.run(Missing(b"a")).unwrap();
             values.insert(committer.run(Look).unwrap().1.unwrap());
         }
-        assert_eq!(values.len(), 100, "it tells of the last write each time");
+        assert_eq!(values.len(), 100, "each write changes the value of the hint");
         let delivered = delivered(&mut committer, false);
         assert_eq!(forget(&mut committer, delivered), 1);
         assert_eq!(committer.run(Look).unwrap(), (Some(Bytes::from("a")), None));
     }
 
     #[test]
-    fn what_was_delivered_is_forgotten_with_its_hint() {
+    fn a_delivered_stand_in_row_is_deleted_with_its_hint() {
         let mut committer = committer();
         committer.run(Missing(b"a")).unwrap();
         let delivered = delivered(&mut committer, true);
@@ -288,11 +287,11 @@ mod tests {
         assert_eq!(committer.run(Look).unwrap(), (None, None));
     }
 
-    /// D holds {1} and a hint for C; it delivers {1}; {1, 2} comes, with the same hint; the answer to the
-    /// delivery comes. Without the comparison the second write would be gone, although it was
-    /// acknowledged.
+    /// Stand-in D holds {1} and a hint for C, and delivers {1}. Then {1, 2} arrives with the same
+    /// hint, before C acknowledges the delivery. Without compare-and-delete, the second write would
+    /// be lost although it was acknowledged.
     #[test]
-    fn a_write_between_the_delivery_and_its_answer_stays_and_so_does_its_hint() {
+    fn a_write_during_a_delivery_keeps_its_row_and_hint() {
         for is_held in [true, false] {
             for again in [&b"a"[..], b"b"] {
                 let mut committer = committer();

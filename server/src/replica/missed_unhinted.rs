@@ -1,29 +1,30 @@
-//! Replicas that have missed writes of which no hint was kept: anti-entropy takes them first.
+//! Tracks replicas that have missed writes without a hint, so that anti-entropy repairs them first.
 //!
-//! Callers: the coordinator, where a replica is down for longer than the window of hints; anti-entropy,
-//! as soon as it is back. In memory: after a start every bucket is compared anyway.
+//! The coordinator adds a replica that has been down for longer than the hint window. Anti-entropy
+//! removes it as soon as it is live again. The set is not persisted, because every bucket is
+//! compared after a start anyway.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ring::HostId;
 
-/// Who has missed writes without a hint. Bound: the members that were ever seen down.
+/// The replicas that have missed writes without a hint. Bounded by the members ever seen down.
 #[derive(Debug, Default)]
 pub struct MissedUnhinted(Mutex<BTreeSet<HostId>>);
 
 impl MissedUnhinted {
-    /// A write that `host` has missed is not hinted.
+    /// Records that `host` has missed a write for which no hint is stored.
     pub fn note(&self, host: HostId) {
         self.hosts().insert(host);
     }
 
-    /// Whether one of these has missed writes.
+    /// Whether any of the `alive` hosts has missed writes.
     pub fn is_any_of(&self, alive: &BTreeSet<HostId>) -> bool {
         !self.hosts().is_disjoint(alive)
     }
 
-    /// Takes out those that are alive.
+    /// Removes and returns the hosts that are in `alive`.
     pub fn take(&self, alive: &BTreeSet<HostId>) -> BTreeSet<HostId> {
         let mut hosts = self.hosts();
         let taken = hosts.intersection(alive).copied().collect();

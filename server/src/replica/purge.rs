@@ -1,8 +1,10 @@
-//! Removed rows of this copy: which there are, which of them others hold too, and their end.
+//! The storage side of tombstone purging: finds tombstones, confirms them for other replicas, and
+//! deletes them.
 //!
-//! The rule is [`repair::tombstone`]. Law: a row goes only if it is still the one that all replicas were
-//! found to hold (compare and delete, inside the commit loop). Callers: `upkeep/purge`, here and on
-//! behalf of other nodes.
+//! [`repair::tombstone`] defines the rule, and `upkeep/purge` drives it.
+//!
+//! Invariant: a row is purged only if it still equals the row that all replicas confirmed
+//! (compare-and-delete inside the commit loop).
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -24,50 +26,51 @@ use super::{FetchFailure, Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
-/// This many rows are read between two rests, and at most this many go or are noted in one commit.
+/// The number of rows read between two yields, and the maximum number of confirmations or
+/// unthrottled deletions in one commit.
 pub(super) const PIECE: usize = 1_000;
 
-/// The commit loop is left to clients for this long between two pieces of rows that go: until the next tick of the
-/// timers, which is a millisecond or so.
+/// The pause between two commits of deletions, which leaves the commit loop to clients. It lasts
+/// until the next timer tick, about a millisecond.
 const REST: Duration = Duration::from_micros(1);
 
-/// This many removed rows of a partition are looked after in one round; those that only wait for
-/// their second confirmation do not count. And so many are given to other nodes before they go here, for
-/// the partition is compared once for all of them.
+/// The maximum number of tombstones of a ring partition that one round processes, not counting
+/// those that wait for their second confirmation. Cleanup hands over this many rows at a time too,
+/// because it compares the ring partition once for all of them.
 pub(super) const TOGETHER_MAX: usize = 16_384;
 
-/// No more bytes of keys are taken together in one round, but for the last ones.
+/// A round stops collecting once its keys reach this many bytes.
 pub(super) const TOGETHER_BYTES_MAX: usize = 4 << 20;
 
-/// What of a partition is removed, and has to be looked after.
+/// The tombstones of a ring partition that need work, grouped by their next step.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Removed {
-    /// Rows and range tombstones of which nothing is to be seen and no confirmation is noted, with their
-    /// digests; of range tombstones only those that cover no row which does not bear the deletion itself.
+    /// Keys and digests of deleted rows and range tombstones that have no confirmation yet. Range
+    /// tombstones are listed only if every row that they cover carries the deletion itself.
     pub new: Vec<(Bytes, Digest)>,
-    /// The same with a confirmation that is old enough: after another one they may go.
+    /// Like `new`, but with a first confirmation that is old enough. A second one allows the purge.
     pub ripe: Vec<(Bytes, Digest)>,
-    /// Rows that a range tombstone covers, and the deletion that they do not bear yet.
+    /// Rows under a range tombstone that do not carry its deletion yet, with its timestamp.
     pub covered: Vec<(Bytes, i64)>,
-    /// Keys whose confirmation means nothing any more: what it was of is gone or another one now.
+    /// Keys whose confirmation is obsolete, because the row is gone or has changed.
     pub stale: Vec<Bytes>,
-    /// How many have a confirmation that is not old enough.
+    /// The number of tombstones whose confirmation is not old enough yet.
     pub waiting: usize,
 }
 
-/// The range tombstones of a partition while its rows pass by.
+/// The range tombstones of the CQL partition that is being scanned.
 struct Head {
     prefix: Bytes,
     digest: Digest,
     ranges: Ranges,
-    /// The confirmation that is noted of them.
+    /// Their stored confirmation.
     known: Option<PurgeConfirmation>,
-    /// Whether some row under them does not bear its deletion.
+    /// Whether any covered row does not carry the deletion itself.
     covers: bool,
 }
 
 impl Head {
-    /// The range tombstones that lie under a key; none where something else does.
+    /// Decodes the range tombstones under a key. Returns `None` if the value is anything else.
     fn read(key: &[u8], value: &Bytes, known: Option<PurgeConfirmation>) -> Option<Self> {
         if kind_of(value) != Some(Kind::Ranges) {
             return None;
@@ -77,12 +80,12 @@ impl Head {
         Some(Self { prefix, digest, ranges, known, covers: false })
     }
 
-    /// Whether the partition ends before this key.
+    /// Whether the CQL partition ends before this key.
     fn ends_before(&self, key: &[u8]) -> bool {
         !key.starts_with(&self.prefix)
     }
 
-    /// The deletion that a row of the partition should bear and does not.
+    /// Returns the timestamp of the deletion that covers a row, if the row does not carry it yet.
     fn lacking(&mut self, key: &[u8], value: &Bytes) -> Option<i64> {
         let deletion = self.ranges.at(&key[self.prefix.len()..])?;
         let bears = cells::Row::decode(value).is_ok_and(|row| row.deletion() >= Some(deletion));
@@ -91,13 +94,13 @@ impl Head {
     }
 }
 
-/// Confirmations as they are noted, in the order of their rows.
+/// Stored confirmations, in key order.
 type Noted = Peekable<IntoIter<(Bytes, Bytes)>>;
 
-/// A walk over the rows of a range, beside the confirmations that are noted of them.
+/// A merge join of the rows of a range with their stored confirmations.
 struct Walk {
     removed: Removed,
-    /// The bytes of all keys in `removed`.
+    /// The total size of the keys in `removed`.
     bytes: usize,
     head: Option<Head>,
     now: i64,
@@ -109,14 +112,14 @@ impl Walk {
         Self { removed: Removed::default(), bytes: 0, head: None, now, age }
     }
 
-    /// Looks at the next rows of a range; answers what is left of it.
+    /// Processes the next piece of `range` and returns the rest.
     fn piece(
         &mut self,
         engine: &dyn Engine,
         range: &KeyRange,
     ) -> Result<Option<KeyRange>, EngineError> {
         let noted = engine.rows(Family::Marks, range, Order::Forward, PIECE)?;
-        // Where there may be more of them, the rows behind the last one wait until those are read.
+        // If more confirmations may follow, the rows after the last one wait for the next piece.
         let rest = noted.last().filter(|_| noted.len() == PIECE).map(|(last, _)| range.after(last));
         let here = rest.as_ref().map_or_else(|| range.clone(), |rest| range.before(rest.start()));
         let mut noted = noted.into_iter().peekable();
@@ -138,7 +141,7 @@ impl Walk {
         Ok(rest)
     }
 
-    /// The confirmation of the row that comes now. Those before it are of rows that are gone.
+    /// Returns the confirmation for `key`. Confirmations before it belong to rows that are gone.
     fn known(&mut self, key: &[u8], noted: &mut Noted) -> Option<PurgeConfirmation> {
         while let Some((gone, _)) = noted.next_if(|(noted, _)| noted.as_ref() < key) {
             self.forget(gone);
@@ -174,7 +177,7 @@ impl Walk {
         }
     }
 
-    /// All rows of a partition have passed by its range tombstones.
+    /// Classifies the range tombstones of a CQL partition after all its rows have been scanned.
     fn end_head(&mut self) {
         match self.head.take() {
             Some(head) if !head.covers => self.judge(&head.prefix, head.digest, head.known),
@@ -183,7 +186,7 @@ impl Walk {
         }
     }
 
-    /// Sorts something of which nothing is to be seen by what is known of it.
+    /// Classifies a tombstone as new, waiting or ripe, according to its confirmation.
     fn judge(&mut self, key: &[u8], digest: Digest, known: Option<PurgeConfirmation>) {
         let verdict = PurgeConfirmation::verdict(known, digest, self.now, self.age);
         if verdict == Verdict::Wait {
@@ -196,7 +199,7 @@ impl Walk {
             self.removed.ripe.push((key, digest));
             return;
         }
-        // What was confirmed was another state.
+        // The stored confirmation was for another state of the row.
         if known.is_some() {
             self.forget(key.clone());
         }
@@ -215,7 +218,7 @@ impl Walk {
     }
 }
 
-/// Confirmations to be noted; what is noted under a key that has none here is forgotten.
+/// A mutation that stores confirmations. `None` deletes the key's confirmation.
 struct Notes(Vec<(Bytes, Option<PurgeConfirmation>)>);
 
 impl Mutation for Notes {
@@ -239,16 +242,16 @@ impl Mutation for Notes {
     }
 }
 
-/// Rows that may go, each with the digest under which all replicas hold it.
+/// A mutation that deletes each row if it still has the given digest.
 struct Purge {
     rows: Vec<(Bytes, Digest)>,
-    /// Whether they are none of this node's any more, rather than removed.
+    /// Whether this is a cleanup of unowned rows rather than a purge of tombstones.
     are_given: bool,
     counters: Arc<ReplicaCounters>,
 }
 
 impl Mutation for Purge {
-    /// How many went.
+    /// The number of deleted rows.
     type Answer = Result<usize, FetchFailure>;
 
     fn size(&self) -> usize {
@@ -277,9 +280,9 @@ impl Mutation for Purge {
 }
 
 impl Replica {
-    /// What is removed at `now` of a range of tokens of an epoch of a table and has to be looked
-    /// after, where confirmations are old enough after `age`; both in microseconds. At most
-    /// `TOGETHER_MAX` rows at a time: what lies behind them comes when these have been seen to.
+    /// Finds the tombstones in `tokens` of a table epoch that need work at `now`. A confirmation is
+    /// old enough after `age`. Both are in microseconds. Returns about `TOGETHER_MAX` entries at
+    /// most; a later call finds the rest once these have been processed.
     ///
     /// # Errors
     /// The range cannot be read.
@@ -294,7 +297,7 @@ impl Replica {
         let mut rest = Some(table_epoch.range_of_tokens(tokens));
         while let Some(range) = rest {
             rest = walk.piece(self.engine().as_ref(), &range)?;
-            // What the rest of the last partition looks like is not known: its range tombstones wait.
+            // The last CQL partition was not scanned to its end, so its range tombstones must wait.
             if rest.is_some() && walk.is_full() {
                 return Ok(walk.removed);
             }
@@ -304,8 +307,9 @@ impl Replica {
         Ok(walk.removed)
     }
 
-    /// Which of these digests rows of the range have. Range tombstones are left out while they
-    /// cover a row here that does not bear the deletion: without them it would rise again.
+    /// Returns those `wanted` digests that match a local row in the range. Range tombstones are
+    /// left out while they cover a local row that does not carry the deletion, because purging them
+    /// would resurrect that row.
     ///
     /// # Errors
     /// The range cannot be read to its end.
@@ -334,12 +338,14 @@ impl Replica {
         Ok(found)
     }
 
-    /// Whether this node keeps a hint, and so perhaps a copy for others, of a row of the range.
-    /// Behind its fence it may: hints that damage took are made good only when the fence falls. A
-    /// logged batch that waits for its replay may have rows of any range.
+    /// Whether this node may hold a hint, and so possibly a stand-in row, for a row in the range.
+    ///
+    /// Returns `true` while the replica is fenced, because hints lost to damage are recreated only
+    /// when the fence is lowered. Also returns `true` while a logged batch is late, because its
+    /// replay may write rows in any range.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// Hints cannot be read.
     pub fn has_hints(
         &self,
         table_epoch: TableEpoch,
@@ -353,7 +359,7 @@ impl Replica {
         while let Some((key, value)) =
             engine.rows(Family::Hints, &rest, Order::Forward, 1)?.into_iter().next()
         {
-            // A hint that cannot be read may be of any row.
+            // An unreadable hint could be for any row.
             let Ok(hint) = Hint::read(&key, &value) else { return Ok(true) };
             if self.has_hints_for(hint.host, &rows)? {
                 return Ok(true);
@@ -365,7 +371,7 @@ impl Replica {
         Ok(false)
     }
 
-    /// Whether a hint is kept that a host has missed any of these rows.
+    /// Whether `host` has a hint for any row in the range.
     pub(super) fn has_hints_for(&self, host: HostId, rows: &KeyRange) -> Result<bool, EngineError> {
         let prefix = Hint::prefix(host);
         let first = Bytes::from([&prefix[..], rows.start()].concat());
@@ -376,10 +382,10 @@ impl Replica {
         Ok(!self.engine().rows(Family::Hints, &range, Order::Forward, 1)?.is_empty())
     }
 
-    /// Whether there is any row of the range.
+    /// Whether the range contains any row.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The range cannot be read.
     pub fn has_rows(
         &self,
         table_epoch: TableEpoch,
@@ -389,10 +395,10 @@ impl Replica {
         Ok(!self.engine().rows(Family::Rows, &range, Order::Forward, 1)?.is_empty())
     }
 
-    /// Notes confirmations of rows; where there is none, what is noted is forgotten.
+    /// Stores purge confirmations. `None` deletes the key's confirmation.
     ///
     /// # Errors
-    /// The store took them not, or may have lost them; some may be noted all the same.
+    /// The store rejected the changes, or may have lost them. Some may have been stored anyway.
     pub async fn note_confirmed(
         &self,
         notes: Vec<(Bytes, Option<PurgeConfirmation>)>,
@@ -403,10 +409,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Takes rows away that are still those which all replicas hold; answers how many.
+    /// Deletes the rows that still have the confirmed digest, and returns how many were deleted.
     ///
     /// # Errors
-    /// The store failed, or a row cannot be read: some may be gone all the same.
+    /// The store failed, or a row cannot be read. Some rows may have been deleted anyway.
     pub async fn purge(&self, rows: Vec<(Bytes, Digest)>) -> Result<usize, CommitError> {
         self.drop_unchanged(&rows, false, true).await
     }
@@ -431,7 +437,7 @@ impl Replica {
     }
 }
 
-/// Shows the rows of a range in pieces, with rests between them.
+/// Calls `visit` for each row of a range, and yields between pieces.
 async fn visit(
     engine: &dyn Engine,
     range: &KeyRange,

@@ -1,10 +1,12 @@
-//! Rows of this copy that cannot be read, mended with what another copy holds.
+//! Repairs unreadable local rows with data from another replica.
 //!
-//! Law: what came is merged into what can still be read, never put over it; a mended row of a siblings
-//! table gets an entry of a fresh epoch, for nobody knows which own dots the lost bytes had. A failing
-//! disk is no damage: nothing is mended while it fails.
+//! [`Apply`] repairs rows of siblings tables, which it reads anyway. Anti-entropy uses
+//! [`RepairRows`], which also reads and repairs cells.
 //!
-//! Callers: [`Apply`] for rows that it reads anyway, and exchanges, which read cells for this.
+//! Invariant: incoming data is merged with whatever is still readable, and never overwrites it. A
+//! repaired row of a siblings table gets a fresh actor epoch in its version vector, because the
+//! lost bytes may have held unknown dots of this store. An I/O error does not count as corruption,
+//! so nothing is repaired while the disk fails.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -22,18 +24,18 @@ use crate::faults::Fault;
 use crate::store::commit::{Mutation, View};
 use crate::store::engine::{EngineError, Family};
 
-/// What this copy holds of a row that another copy is merged into.
+/// The local state of a row that another replica's row is merged into.
 pub(super) struct Local {
-    /// What can be read of it.
+    /// The readable part of the row.
     pub(super) row: Option<Siblings>,
-    /// Whether there is more that cannot.
+    /// Whether the stored row is corrupt.
     pub(super) is_damaged: bool,
 }
 
-/// The local copy under the batch being built, as a cache may remember it.
+/// Reads the local row through the pending batch and the row cache.
 ///
 /// # Errors
-/// [`FetchFailure`] where the disk fails.
+/// [`FetchFailure`] on an I/O error.
 pub(super) fn local_row(
     view: &View<'_>,
     key: &RowKey,
@@ -42,10 +44,10 @@ pub(super) fn local_row(
     local(view.get(Family::Rows, key.as_ref()), key, counters)
 }
 
-/// The same as it is stored.
+/// Like [`local_row`], but bypasses the row cache.
 ///
 /// # Errors
-/// [`FetchFailure`] where the disk fails.
+/// [`FetchFailure`] on an I/O error.
 pub(super) fn stored_row(
     view: &View<'_>,
     key: &RowKey,
@@ -79,8 +81,8 @@ fn note(counters: &ReplicaCounters, key: &[u8], why: &dyn std::fmt::Display) {
     tracing::warn!(key_len = key.len(), %why, "repaired a stored row that could not be read");
 }
 
-/// Rows of another copy, merged like those of [`Apply`], but that cells are read first. So they are mended where
-/// they have to be, and a row that is new here is stored as a value, which no reader has to join.
+/// Like [`Apply`], but reads the stored cells first. Damaged cells are repaired, and a row that is
+/// new to this replica is stored as a plain value, which readers do not have to merge.
 #[derive(Debug)]
 pub struct RepairRows<R = SafeRule> {
     /// The rows.
@@ -107,7 +109,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
                 continue;
             };
             match values.entry(key) {
-                // A long row comes in pieces.
+                // A long row arrives in pieces.
                 Entry::Occupied(mut value) => {
                     value.insert(cells::merge_encoded(Some(value.get()), [&operand[..]]).into());
                 }
@@ -127,7 +129,8 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
     }
 }
 
-/// The value to put under a key that has none, or one that cannot be read; none where the operand can be merged.
+/// Returns the value to store if the key is missing or its value is unreadable. Returns `None` if
+/// the operand can be merged normally.
 fn value_to_put(
     view: &View<'_>,
     key: &Bytes,
@@ -149,8 +152,8 @@ fn value_to_put(
     }
 }
 
-/// What can be read of `value`, with `operand` merged in: of the kind that the operand is of, for two
-/// kinds never lie under one key.
+/// Merges `operand` into the readable part of `value`. Only the part of the operand's kind is kept,
+/// because one key never holds both a row and range tombstones.
 fn salvaged(value: &[u8], operand: &Bytes) -> Bytes {
     let readable = cells::salvage(value);
     let readable = match kind_of(operand) {
@@ -161,11 +164,11 @@ fn salvaged(value: &[u8], operand: &Bytes) -> Bytes {
 }
 
 impl Replica {
-    /// Merges rows of another copy as [`Replica::apply`] does, and mends those of this copy that
-    /// cannot be read: for exchanges, which are about rows that differ.
+    /// Like [`Replica::apply`], but also repairs unreadable local rows, and commits in pieces.
+    /// Anti-entropy uses it for rows that differ.
     ///
     /// # Errors
-    /// [`WriteFailure`]: the first of them may be merged all the same.
+    /// [`WriteFailure`]. The earlier pieces may have been merged anyway.
     pub async fn repair_rows(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), WriteFailure> {
         let rows = rows.into_iter().map(|(key, value)| {
             yield_between_rows();
@@ -174,7 +177,7 @@ impl Replica {
         self.repair_decoded_rows(rows.collect::<Result<_, _>>()?).await
     }
 
-    /// The same for rows that were read already.
+    /// Like [`Replica::repair_rows`], for rows that are already decoded.
     ///
     /// # Errors
     /// As [`Replica::repair_rows`].

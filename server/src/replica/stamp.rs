@@ -1,4 +1,5 @@
-//! A client's write of one partition: rows stamped by this copy, cells merged as they are.
+//! Executes a client's write to one CQL partition: stamps rows of siblings tables with new dots,
+//! and merges cells unchanged.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -18,35 +19,35 @@ use crate::store::commit::{CommitError, Listener, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
 
-/// A client's write of rows of one partition, carried out by the commit loop: all or none of it.
+/// A mutation that atomically executes a client's write to one CQL partition.
 #[derive(Debug)]
 pub struct Stamp<R = SafeRule> {
-    /// What it does, in this order: a later change of a row has seen the earlier ones.
+    /// The changes, in order. A later change to a row has the earlier ones in its causal context.
     pub changes: Vec<ReplicaMutation>,
-    /// Who has missed it already.
+    /// The replicas that are already known to miss the write and need hints.
     pub missed: Missed,
-    /// Under which actor; tests plant unsafe rules here.
+    /// The actor rule. Tests substitute unsafe rules.
     pub rule: R,
     /// Where damage is counted.
     pub counters: Arc<ReplicaCounters>,
 }
 
-/// A write as this copy has made it.
+/// The result of a write on the replica that stamped it.
 #[derive(Debug, PartialEq)]
 pub struct StampedRows {
-    /// What became of the versioned changes, in order.
+    /// The results of the versioned changes, in order.
     pub stamped: Vec<Stamped>,
-    /// What other copies have to merge, as it is stored: of a row that was stamped more than once the last state,
-    /// which has all of it.
+    /// The keys and encoded values that the other replicas must merge. A row that was stamped more
+    /// than once appears only in its final state, which includes all changes.
     pub rows: Vec<(Bytes, Bytes)>,
 }
 
-/// Who hears of a write where it is made, so that it must be quick.
+/// Callbacks for the progress of a write. They run in the commit loop, so they must be fast.
 pub trait StampListener: Send + 'static {
-    /// The rows may go to other copies now, while they are being synced here. Not always called.
+    /// The rows are stamped, and may be sent to other replicas during the fsync. Not always called.
     fn on_made(&mut self, made: &Arc<StampedRows>);
 
-    /// They are on disk, or it is known why not.
+    /// The rows are on disk, or the write has failed.
     fn on_ended(self, outcome: Result<Arc<StampedRows>, WriteFailure>);
 }
 
@@ -92,7 +93,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
                 }
             }
         }
-        // Nothing fails from here on.
+        // Nothing can fail after this point, so the mutation is atomic.
         let mut rows = Vec::with_capacity(stamping.rows.len() + operands.len());
         for (key, StampedRow { row, changed, .. }) in stamping.rows {
             let row = row.unwrap_or_default();
@@ -109,7 +110,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
     }
 }
 
-/// The keys of the rows that are to be hinted; none where nobody has missed them.
+/// Returns the keys that need hints, which is none if no replica has missed the write.
 fn hinted_keys(changes: &[ReplicaMutation], missed: &[HostId]) -> Vec<Bytes> {
     if missed.is_empty() {
         return Vec::new();
@@ -117,9 +118,9 @@ fn hinted_keys(changes: &[ReplicaMutation], missed: &[HostId]) -> Vec<Bytes> {
     changes.iter().map(ReplicaMutation::key).cloned().collect()
 }
 
-/// The versioned changes of a write, so far.
+/// The versioned changes of a write that have been stamped so far.
 struct Stamping {
-    /// The rows that it changes; ordered, so that a batch is the same each time.
+    /// The changed rows. The map is ordered so that the batch is deterministic.
     rows: BTreeMap<RowKey, StampedRow>,
     stamped: Vec<Stamped>,
 }
@@ -168,8 +169,8 @@ impl Stamping {
 }
 
 impl Replica {
-    /// Carries out a client's write of rows of one partition on this copy, all of it or none; the
-    /// answer comes after its fsync. Hints of those who have `missed` it already are kept in the same batch.
+    /// Atomically executes a client's write to one CQL partition, and returns after the fsync.
+    /// Hints for the `missed` replicas are stored in the same batch.
     ///
     /// # Errors
     /// [`WriteFailure`].
@@ -182,8 +183,8 @@ impl Replica {
         self.commits.commit(stamp).await.unwrap_or_else(|error| Err(error.into()))
     }
 
-    /// The same for one who does not wait: `writer` hears of it on the thread of the commit loop or, where
-    /// nothing can be stamped, at once.
+    /// Like [`Self::write`], but reports to `writer`. The callbacks run on the commit loop's
+    /// thread, or immediately if the write is rejected before it is queued.
     pub fn write_with_callback(
         &self,
         changes: Vec<ReplicaMutation>,
@@ -196,7 +197,7 @@ impl Replica {
         }
     }
 
-    /// What the commit loop has to do.
+    /// Validates the write and builds the mutation for the commit loop.
     fn to_stamp(
         &self,
         changes: Vec<ReplicaMutation>,
@@ -215,10 +216,10 @@ impl Replica {
     }
 }
 
-/// The local copy under the batch being built; none where there is no row.
+/// Reads the local row through the pending batch. Returns `None` if there is no row.
 ///
 /// # Errors
-/// [`FetchFailure`] where there is one that cannot be read.
+/// [`FetchFailure`] if the row is unreadable.
 pub(super) fn read_row(
     view: &View<'_>,
     key: &RowKey,
@@ -230,7 +231,7 @@ pub(super) fn read_row(
     decoded.map_err(|error| counters.damaged(key.as_ref(), &error))
 }
 
-/// Puts a row, and remembers which epochs of other stores were seen with it. Answers its bytes.
+/// Stores a row, records the actor epochs in its version vector, and returns its encoding.
 pub(super) fn put_row(
     view: &mut View<'_>,
     key: &RowKey,
@@ -248,7 +249,7 @@ pub(super) fn put_row(
     stored
 }
 
-/// The epochs of the store, with the first failure to get one.
+/// An [`EpochSource`] backed by the store, which records a failure to issue an actor epoch.
 pub(super) struct Epochs<'a, 'v> {
     view: &'a mut View<'v>,
     pub(super) failure: Option<EpochError>,
@@ -261,7 +262,7 @@ impl<'a, 'v> Epochs<'a, 'v> {
 }
 
 impl EpochSource for Epochs<'_, '_> {
-    /// After a failure the number means nothing: the caller looks for it and drops the outcome.
+    /// Returns 0 on a failure. The caller must check `failure` and discard the result.
     fn next_epoch(&mut self) -> u64 {
         match self.view.next_epoch() {
             Ok(epoch) => epoch,

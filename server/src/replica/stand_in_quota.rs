@@ -1,8 +1,8 @@
-//! How much this node holds for others, and how much it may.
+//! Limits the data that this node holds as a stand-in for replicas that are down.
 //!
-//! A node stands in for dead replicas only while what it holds for them stays below a bound: past it
-//! it refuses, and is not counted. The sum is kept from the rows' sizes as they come and go, and
-//! taken again from disk by hand-over; in between a row that is written again counts again.
+//! Above the limit, the node rejects stand-in writes and does not count towards their consistency
+//! level. The total is an estimate: each accepted write adds its size, even if it rewrites a row,
+//! and hinted handoff recomputes the total from disk.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,23 +14,23 @@ pub struct StandInQuota {
 }
 
 impl StandInQuota {
-    /// Nothing is held yet, and at most this may be.
+    /// Creates an unused quota of `bytes_max`.
     pub fn up_to(bytes_max: u64) -> Self {
         Self { bytes: AtomicU64::new(0), bytes_max }
     }
 
-    /// Takes this many bytes more, if there is room.
+    /// Reserves `bytes`. Returns `false` if that would exceed the quota.
     pub fn admit(&self, bytes: usize) -> bool {
         let more = |held: u64| held.checked_add(bytes as u64).filter(|sum| *sum <= self.bytes_max);
         self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
 
-    /// Says how many there are.
+    /// Replaces the estimate with a measured total.
     pub fn set(&self, bytes: u64) {
         self.bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// How many there are, about.
+    /// The estimated total.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn past_its_bound_a_node_stands_in_no_more_until_rows_have_gone() {
+    fn a_full_quota_rejects_rows_until_space_is_freed() {
         let quota = StandInQuota::up_to(10);
         assert!(quota.admit(6));
         assert!(!quota.admit(5));

@@ -1,6 +1,8 @@
-//! Old rows of a store that went back, here or there: some of them may have been purged since.
+//! Finds old rows in a store that was damaged or rolled back, and answers the peers' queries about
+//! such rows. The other replicas may have purged them since.
 //!
-//! The rule is [`repair::tombstone::Recall`], the loop `upkeep/anti_entropy/suspect_ranges`.
+//! [`repair::tombstone::Recall`] defines the rule, and `upkeep/anti_entropy/suspect_ranges` drives
+//! it.
 
 use std::ops::ControlFlow;
 
@@ -19,34 +21,34 @@ use crate::store::suspect_ranges::suspect_ranges;
 /// This many rows are read at a time.
 const PIECE: usize = 1_000;
 
-/// No more bytes of rows are read at a time, but for the last one.
+/// A piece ends with the row that takes it to this size.
 const PIECE_BYTES_MAX: usize = 1 << 20;
 
 /// A row that may have been purged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OldRow {
-    /// Its key.
+    /// The row's key.
     pub key: Bytes,
-    /// It as it was found.
+    /// The digest of the row when it was scanned.
     pub digest: Digest,
-    /// When the newest of it was written, in microseconds since the Unix epoch.
+    /// The time of its latest write, in microseconds since the Unix epoch.
     pub written_us: i64,
 }
 
 impl Replica {
-    /// The ranges in which such rows may lie.
+    /// Returns the key ranges that may contain rows that other replicas have purged.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The store cannot be read.
     pub fn suspect_ranges(&self) -> Result<Vec<KeyRange>, EngineError> {
         suspect_ranges(self.engine().as_ref())
     }
 
-    /// Which of the next rows of `range` are to be seen at `now` and were written before `time`, both in
-    /// microseconds; and what is left of the range.
+    /// Scans the next piece of `range`. Returns the rows that are live at `now` and were written
+    /// before `time`, both in microseconds, and the rest of the range.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The rows cannot be read.
     pub fn old_rows(
         &self,
         range: &KeyRange,
@@ -72,21 +74,22 @@ impl Replica {
         Ok((old, last.map(|last| range.after(&last))))
     }
 
-    /// What this copy knows of a row that another one has read from beneath damage. `had_it` says whether
-    /// this copy held all that the other held at some time after the row was written.
+    /// Reports the local state of a row that another replica has recovered from a damaged store.
+    /// `had_it` says whether this replica held all of that replica's rows at some time after the
+    /// row was written.
     pub fn recall(&self, key: &RowKey, had_it: bool) -> Recall {
         match self.engine().get(Family::Rows, key.as_ref()) {
             Ok(None) if had_it => Recall::Purged,
             Ok(None) => Recall::Unsure,
-            // What cannot be read is there.
+            // An unreadable row counts as present.
             Ok(Some(_)) | Err(_) => Recall::Held,
         }
     }
 
-    /// Keeps on disk when tables were exchanged with peers.
+    /// Stores when each table was last synchronized with each peer by anti-entropy.
     ///
     /// # Errors
-    /// The store took them not, or may have lost them.
+    /// The store rejected the times, or may have lost them.
     pub async fn note_exchange_times(
         &self,
         times: Vec<(TableEpoch, HostId, Option<i64>)>,

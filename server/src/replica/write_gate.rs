@@ -1,13 +1,13 @@
-//! Whether this copy takes rows: not while its node is about to leave the cluster.
+//! Makes the replica reject writes while its node is about to leave the cluster.
 //!
-//! Law: what is asked for after the answer to [`Replica::set_accepting_writes`] with `false` is refused, and all that was
-//! acknowledged before is on disk: so who looks then sees everything that this node has acknowledged. The commit
-//! loop keeps the order. Caller: `upkeep/moves`.
+//! Invariant: after [`Replica::set_accepting_writes`] returns for `false`, every later write is
+//! rejected and every acknowledged write is on disk. A scan from then on sees everything that this
+//! node has acknowledged. The commit loop guarantees this order.
 
 use super::Replica;
 use crate::store::commit::{CommitError, Mutation, View};
 
-/// Opens or closes the store for rows.
+/// A mutation that opens or closes the store for row writes.
 struct WriteGate {
     is_open: bool,
 }
@@ -29,10 +29,11 @@ impl Mutation for WriteGate {
 }
 
 impl Replica {
-    /// Takes rows from now on, or none until this is said again or the node starts anew. Others are asked instead.
+    /// Starts or stops accepting writes, until the next call or a restart. Coordinators turn to
+    /// other nodes while this one rejects writes.
     ///
     /// # Errors
-    /// The store took no more commits: nothing has changed.
+    /// The store no longer accepts commits. Nothing has changed.
     pub async fn set_accepting_writes(&self, is_open: bool) -> Result<(), CommitError> {
         self.commits.commit(WriteGate { is_open }).await
     }
@@ -53,7 +54,7 @@ mod tests {
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
 
-    /// What becomes of rows of another copy, and of a client's write.
+    /// Submits a replicated write and a client's write, and returns both results.
     fn take(committer: &mut Committer) -> [Result<(), WriteFailure>; 2] {
         let apply =
             Apply { rows: vec![], missed: Missed::new(), rule: SafeRule, counters: Arc::default() };
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_about_to_leave_takes_nothing_until_it_stays_after_all() {
+    fn a_closed_gate_rejects_writes_until_it_is_reopened() {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         assert_eq!(take(&mut committer), [Ok(()), Ok(())]);

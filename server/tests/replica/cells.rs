@@ -1,5 +1,5 @@
-//! Copies of last-write-wins tables: cells merged without a read, range tombstones beside the rows,
-//! and batches that are one commit, also over tables of both kinds.
+//! Replica tests for last-write-wins tables: merging cells without a read, range tombstones, and
+//! atomic batches, including batches over both kinds of table.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -90,7 +90,7 @@ fn a_thousand_blind_writes_read_nothing() {
 }
 
 #[test]
-fn a_store_that_may_mint_nothing_takes_cells() {
+fn a_store_that_may_not_mint_dots_accepts_cells() {
     let mut store = Store::new(1).restarted();
     let row = partition(1).row(b"a");
     store.stamp_all(vec![cell(&row, 1, "x")], SafeRule).unwrap();
@@ -102,7 +102,7 @@ fn a_store_that_may_mint_nothing_takes_cells() {
 }
 
 #[test]
-fn a_batch_over_tables_of_both_kinds_is_one_commit_whole_or_not_at_all() {
+fn a_batch_over_both_kinds_of_table_is_one_atomic_commit() {
     let rows = [partition(1).row(b"a"), partition(1).row(b"b")];
     let batch = || {
         vec![
@@ -143,7 +143,7 @@ fn a_batch_over_tables_of_both_kinds_is_one_commit_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_batch_of_which_one_statement_is_refused_writes_nothing() {
+fn a_batch_with_a_rejected_statement_writes_nothing() {
     let mut store = Store::new(1);
     let crowded = Write {
         limits: SiblingLimits { max: 1, warn: 1, ..SiblingLimits::default() },
@@ -161,7 +161,7 @@ fn a_batch_of_which_one_statement_is_refused_writes_nothing() {
 }
 
 #[test]
-fn a_later_statement_of_a_batch_has_seen_the_earlier_ones_and_nobody_elses() {
+fn a_batch_statement_replaces_only_earlier_versions_from_the_same_batch() {
     let mut store = Store::new(1);
     store.stamp_all(vec![versioned(1, insert("of somebody else"))], SafeRule).unwrap();
     let batch = ["one", "two", "three"].map(|text| versioned(1, insert(text)));
@@ -175,7 +175,7 @@ fn a_later_statement_of_a_batch_has_seen_the_earlier_ones_and_nobody_elses() {
     let row = store.row(&key(1)).unwrap();
     assert_eq!(texts(&row), [&b"of somebody else"[..], b"three"]);
     assert_eq!(stamped[2].row, row);
-    // Another batch, and it removes what it made itself only.
+    // A delete without a context removes only the version that its own batch created.
     let remove = write(&VersionVector::default(), version::Change::Remove);
     let batch = vec![versioned(1, insert("four")), versioned(1, remove)];
     store.stamp_all(batch, SafeRule).unwrap();
@@ -183,7 +183,7 @@ fn a_later_statement_of_a_batch_has_seen_the_earlier_ones_and_nobody_elses() {
 }
 
 #[test]
-fn a_range_tombstone_covers_rows_that_came_before_and_come_after_it() {
+fn a_range_tombstone_covers_rows_regardless_of_arrival_order() {
     let rows = [partition(1).row(b"a"), partition(1).row(b"b"), partition(1).row(b"c")];
     let changes = [
         cell(&rows[0], 5, "old"),
@@ -215,7 +215,7 @@ fn a_range_tombstone_covers_rows_that_came_before_and_come_after_it() {
 }
 
 #[test]
-fn a_row_without_clustering_is_one_read_another_one_two() {
+fn a_fetch_takes_one_read_without_a_clustering_key_and_two_with_one() {
     let mut store = Store::new(1);
     let (alone, within) = (partition(1).row(b""), partition(2).row(b"a"));
     let mut deleted = row(3, Some("x"));
@@ -232,7 +232,7 @@ fn a_row_without_clustering_is_one_read_another_one_two() {
 }
 
 #[test]
-fn heads_are_no_rows_and_come_with_every_page_that_touches_their_partition() {
+fn range_tombstones_come_with_every_page_of_their_partition_and_do_not_count_as_rows() {
     let mut store = Store::new(1);
     let head = covered(b"b", None, 5);
     let keys = ["a", "b", "c"].map(|name| partition(1).row(name.as_bytes()));
@@ -259,7 +259,7 @@ fn heads_are_no_rows_and_come_with_every_page_that_touches_their_partition() {
 }
 
 #[test]
-fn a_damaged_row_or_head_is_never_served_and_counted() {
+fn a_damaged_row_or_range_tombstone_is_counted_and_never_served() {
     let mut store = Store::new(1);
     let rows = [partition(1).row(b"a"), partition(1).row(b"b")];
     store.stamp_all(rows.iter().map(|row| cell(row, 1, "x")).collect(), SafeRule).unwrap();
@@ -271,7 +271,7 @@ fn a_damaged_row_or_head_is_never_served_and_counted() {
     let page = replica.fetch_range(Lww, &partition(1).range(), Order::Forward, 9);
     assert_eq!(page, Err(FetchFailure));
     assert_eq!(replica.counters().damaged_rows.load(Ordering::Relaxed), 2);
-    // What was merged into a poisoned row since is kept, and so is the row's poison.
+    // A later merge into a poisoned row is kept, and the row stays poisoned.
     let mut store = store.restarted();
     store.stamp_all(vec![cell(&rows[0], 2, "later")], SafeRule).unwrap();
     let kept = cells::salvage(&stored(&store, &rows[0]).unwrap());
@@ -287,7 +287,7 @@ fn a_damaged_row_or_head_is_never_served_and_counted() {
 }
 
 #[test]
-fn what_cannot_be_read_is_taken_in_from_nobody() {
+fn undecodable_values_are_rejected() {
     let store = Store::new(1);
     let replica = reader(&store.disk);
     let key = partition(1).row(b"a").as_bytes().clone();
@@ -319,9 +319,9 @@ fn cells_are_deleted_when_only_the_reserve_of_the_disk_is_left() {
     assert_eq!(stored(&store, &row_key), Some(row(2, None).encode().into()));
 }
 
-/// A write of cells reaches every replica this way, that of its coordinator too.
+/// A write of cells reaches every replica through `Apply`, including the coordinator's own.
 #[test]
-fn deletes_of_other_copies_are_taken_when_only_the_reserve_of_the_disk_is_left() {
+fn replicated_deletes_are_accepted_when_only_the_disk_reserve_is_left() {
     let mut store = Store::new(1);
     let row_key = partition(1).row(b"a");
     let cells = |row: cells::Row| Incoming::Cells {
@@ -336,7 +336,7 @@ fn deletes_of_other_copies_are_taken_when_only_the_reserve_of_the_disk_is_left()
     assert_eq!(stored(&store, &row_key), Some(row(2, None).encode().into()));
 }
 
-/// What lies in one partition of the model: its head's deletion, and its rows.
+/// The model: for each CQL partition, the timestamp of its range tombstone and its rows.
 type Model = BTreeMap<u8, (Option<i64>, Vec<u8>)>;
 
 fn model() -> impl Strategy<Value = Model> {
@@ -346,7 +346,7 @@ fn model() -> impl Strategy<Value = Model> {
     prop::collection::btree_map(0..5_u8, partition, 0..5)
 }
 
-/// A bound of a range: of the table, before or behind a row, or at a partition.
+/// Generates a range bound: the table's edge, before or after a row, or the start of a partition.
 fn bound() -> impl Strategy<Value = Option<Bytes>> {
     prop_oneof![
         1 => Just(None),
@@ -361,7 +361,7 @@ fn bound() -> impl Strategy<Value = Option<Bytes>> {
 
 proptest! {
     #[test]
-    fn pages_hold_the_rows_and_all_heads_that_concern_them(
+    fn pages_hold_their_rows_and_all_relevant_range_tombstones(
         model in model(), start in bound(), end in bound(), is_reverse: bool, rows_max in 1..8_u32,
     ) {
         let mut store = Store::new(1);
@@ -392,7 +392,8 @@ proptest! {
         let keys = |rows: Vec<(u8, Bytes)>| rows.into_iter().map(|(_, key)| key).collect::<Vec<_>>();
         prop_assert_eq!(found.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), keys(rows.clone()));
         prop_assert_eq!(more_found, has_more);
-        // Every place of the range up to the last row may hold a row at another replica.
+        // Another replica may have a row at any key up to the page's last row, so the page needs
+        // the range tombstones of all those keys.
         let heads: BTreeMap<Bytes, Ranges> = heads.into_iter().collect();
         for (number, (head, _)) in &model {
             let prefix = partition(*number).as_bytes().clone();
@@ -415,7 +416,7 @@ proptest! {
 }
 
 #[test]
-fn pages_of_siblings_tables_have_no_heads() {
+fn pages_of_siblings_tables_have_no_range_tombstones() {
     let mut store = Store::new(1);
     store.stamp_all(vec![versioned(1, insert("x"))], SafeRule).unwrap();
     let replica = reader(&store.disk);

@@ -1,4 +1,4 @@
-//! One copy of a row, in its store.
+//! Replica tests for rows of siblings tables in a single store.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn stamped(store: &mut Store, number: u64, write: Write) -> Stamped {
     store.stamp(key(number), write, SafeRule).expect("there is room")
 }
 
-/// The bytes of a row with one bit that is not as it was.
+/// Encodes a row and flips one bit.
 fn damaged(row: &Siblings) -> Bytes {
     let mut bytes = row.encode();
     bytes[3] ^= 1;
@@ -64,7 +64,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
 }
 
 #[test]
-fn a_stamped_row_is_on_disk_when_it_is_answered() {
+fn a_stamped_row_is_on_disk_when_it_is_acknowledged() {
     let mut store = Store::new(1);
     let row = stamped(&mut store, 1, insert("x")).row;
     store.disk.crash(0);
@@ -79,7 +79,7 @@ fn a_stamped_row_is_on_disk_when_it_is_answered() {
 }
 
 #[test]
-fn a_write_whose_sync_fails_is_not_answered_with_a_dot() {
+fn a_write_whose_fsync_fails_is_not_acknowledged() {
     let mut store = Store::new(1);
     store.disk.set_syncs_fail(true);
     let failed = store.stamp(key(1), insert("x"), SafeRule);
@@ -87,7 +87,7 @@ fn a_write_whose_sync_fails_is_not_answered_with_a_dot() {
 }
 
 #[test]
-fn a_row_that_cannot_be_read_is_never_taken_for_one_that_is_not_there() {
+fn an_unreadable_row_is_never_treated_as_missing() {
     let mut store = Store::new(1);
     let row = stamped(&mut store, 1, insert("x")).row;
     store.plant(&key(1), Some(damaged(&row)));
@@ -102,7 +102,7 @@ fn a_row_that_cannot_be_read_is_never_taken_for_one_that_is_not_there() {
 }
 
 #[test]
-fn epochs_of_other_stores_are_on_disk_with_the_rows_that_show_them() {
+fn actor_epochs_of_other_stores_are_stored_with_their_rows() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
     let row = stamped(&mut theirs, 1, insert("x")).row;
     let epoch = row.vector().actors().next().unwrap().epoch;
@@ -113,7 +113,7 @@ fn epochs_of_other_stores_are_on_disk_with_the_rows_that_show_them() {
 }
 
 #[test]
-fn a_row_that_brings_nothing_new_is_not_written() {
+fn a_merge_that_changes_nothing_is_not_written() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
     let row = stamped(&mut theirs, 1, insert("x")).row;
     mine.apply(key(1), row.clone(), SafeRule).unwrap();
@@ -126,7 +126,7 @@ fn a_row_that_brings_nothing_new_is_not_written() {
 }
 
 #[test]
-fn a_dot_that_comes_with_another_content_is_counted() {
+fn a_duplicate_dot_with_different_contents_is_counted() {
     let mut store = Store::new(1);
     let row = stamped(&mut store, 1, insert("x")).row;
     let mut version = row.versions()[0].clone();
@@ -150,7 +150,7 @@ fn rows_are_removed_when_only_the_reserve_of_the_disk_is_left() {
 }
 
 #[test]
-fn a_store_that_nobody_has_confirmed_mints_nothing() {
+fn an_unconfirmed_store_mints_no_dots() {
     let mut store = Store::new(1);
     let lost = stamped(&mut store, 1, insert("x")).row;
     let theirs = stamped(&mut Store::new(2), 2, insert("y")).row;
@@ -166,7 +166,7 @@ fn a_store_that_nobody_has_confirmed_mints_nothing() {
         let refused = store.stamp(key(2), write, SafeRule);
         assert_eq!(refused, Err(Refused::Copy(WriteFailure::Epoch(unconfirmed))));
     }
-    // Its own entry in a row may be older than dots that it does not remember.
+    // The store's own entry in a version vector may be older than dots that it has lost.
     let refused = store.stamp(key(3), write(own.vector(), Change::Remove), SafeRule);
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Epoch(unconfirmed))));
     assert_eq!((store.row(&key(1)), store.row(&key(2))), (None, Some(theirs.clone())));
@@ -176,7 +176,7 @@ fn a_store_that_nobody_has_confirmed_mints_nothing() {
     assert!(stamped(&mut store, 2, removal()).row.is_tombstone());
 }
 
-/// A replica whose commit loop does not run: what is read needs none.
+/// A replica without a running commit loop, which reads do not need.
 pub(crate) fn reader(disk: &MemoryDisk) -> Replica {
     let mut drawn = 100;
     let opened = open_in_memory(disk, &mut || {
@@ -190,7 +190,7 @@ pub(crate) fn reader(disk: &MemoryDisk) -> Replica {
 }
 
 #[test]
-fn pages_hold_as_many_rows_as_were_asked_for_and_say_whether_there_are_more() {
+fn pages_respect_the_row_limit_and_report_whether_more_rows_follow() {
     let mut store = Store::new(1);
     for number in 1..=5 {
         stamped(&mut store, number, insert("x"));

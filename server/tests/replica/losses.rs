@@ -1,6 +1,7 @@
-//! What each rule loses in a network of stores, each stamping and merging in its commit loop.
+//! Checks which actor rules lose writes in a network of stores that stamp and merge in their commit
+//! loops.
 //!
-//! The runs of one test share their stores, each with a row of its own.
+//! The runs of one test share the stores, and each run uses its own row.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,7 +13,7 @@ use super::network::{CALM, Loss, PLACES, Place, Setting, Verdict, first_failure,
 use super::rules::{CAUGHT, Rule};
 use super::store::{Store, key};
 
-/// How many rows a store takes before it is replaced by an empty one.
+/// A store is replaced by an empty one after this many rows.
 const ROWS_MAX: u64 = 1_000;
 
 /// The row of one run in one store.
@@ -47,7 +48,7 @@ impl Place for Stored {
     }
 }
 
-/// Gives every run a row of its own in the same stores.
+/// Gives every run its own row in the shared stores.
 fn places(rule: Rule) -> impl FnMut() -> [Stored; PLACES] {
     let mut row = 0;
     let mut stores = Vec::new();
@@ -75,13 +76,13 @@ fn the_safe_rule_loses_nothing_where_a_row_is_lost() {
 }
 
 #[test]
-fn the_safe_rule_loses_and_raises_nothing_where_rows_are_removed() {
+fn the_safe_rule_loses_and_resurrects_nothing_when_rows_are_deleted() {
     let removes = Setting { removes: true, delays: true, keeps_ids: true, ..CALM };
     assert_nothing_lost(40_000, Setting { loss: Loss::Row, ..removes });
 }
 
 #[test]
-fn the_safe_rule_loses_and_raises_nothing_where_tombstones_are_purged() {
+fn the_safe_rule_loses_and_resurrects_nothing_when_tombstones_are_purged() {
     let purges = Setting { removes: true, purges: true, ..CALM };
     assert_nothing_lost(20_000, Setting { loss: Loss::RowNoticed, ..purges });
 }
@@ -120,7 +121,7 @@ fn every_other_rule_loses_and_overlooks_writes_where_rows_are_removed() {
 }
 
 #[test]
-fn a_store_that_falls_back_to_an_earlier_state_needs_a_new_id() {
+fn a_rolled_back_store_needs_a_new_id() {
     let unnoticed = Setting { loss: Loss::Updates, ..CALM };
     assert_ne!(verdict(17, &SafeRule, unnoticed).lost, 0);
     assert_nothing_lost(20_000, Setting { loss: Loss::UpdatesNoticed, ..CALM });

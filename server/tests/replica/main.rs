@@ -1,5 +1,5 @@
-//! Copies of rows in a store that models its log: the rules of `repair::version` where they meet
-//! the commit loop.
+//! Tests the rules of `repair::version` together with the commit loop, on an in-memory store that
+//! models its WAL.
 
 mod cells;
 mod copies;
@@ -9,7 +9,7 @@ mod removals;
 mod repair_rows;
 mod store;
 
-// The networks in which `repair` proves its rules, over real stores.
+// The simulated networks from the tests of `repair`, run here over real stores.
 #[path = "../../../repair/tests/version/network.rs"]
 mod network;
 #[path = "../../../repair/tests/version/random.rs"]

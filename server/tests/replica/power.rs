@@ -1,5 +1,5 @@
-//! 64 writers and a power that fails 20 times: what was acknowledged is there afterwards, and a
-//! loop that acknowledges before the fsync is found out.
+//! Runs 64 writers through 20 power cuts. Acknowledged writes must survive, and the test must
+//! detect a commit loop that acknowledges before the fsync.
 
 use std::sync::Arc;
 
@@ -13,14 +13,13 @@ use super::store::{Store, key, write};
 const WRITERS: u64 = 64;
 const CUTS: u64 = 20;
 
-/// Lets the writers write a row each, in groups of `group` as they happen to meet; gives the rows
-/// that were acknowledged.
+/// Writes one row per writer, in group commits of `group` rows. Returns the acknowledged rows.
 fn one_round(store: &mut Store, round: u64, group: usize) -> Vec<u64> {
     let rows: Vec<u64> = (0..WRITERS).map(|writer| round * WRITERS + writer).collect();
     let mut acknowledged = Vec::new();
     for rows in rows.chunks(group) {
         let (jobs, answers): (Vec<_>, Vec<_>) = rows.iter().map(|row| job(store, *row)).unzip();
-        store.committer.run_group(jobs).expect("the disk takes it");
+        store.committer.run_group(jobs).expect("the commit succeeds");
         for (row, answer) in rows.iter().zip(answers) {
             if matches!(answer.wait(), Ok(Ok(_))) {
                 acknowledged.push(*row);
@@ -38,19 +37,19 @@ fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
     Job::new(Stamp { changes, missed: Missed::new(), rule: SafeRule, counters })
 }
 
-/// How many acknowledged rows are gone after all cuts, of how many.
+/// Returns the number of acknowledged rows that were lost, and the total acknowledged.
 fn lost(faults: Faults) -> (usize, usize) {
     let mut store = Store::with_faults(1, faults);
     let mut acknowledged = Vec::new();
     for round in 0..CUTS {
         let group = usize::try_from(1 + round * 7 % WRITERS).expect("a small number");
         acknowledged.extend(one_round(&mut store, round, group));
-        // Sometimes a part of what was not synced survives, in the middle of a record too.
+        // Sometimes part of the unsynced data survives, and it may end in the middle of a record.
         let unsynced = store.disk.unsynced_bytes();
         store.disk.crash(unsynced * usize::try_from(round % 3).expect("a small number") / 4);
         store = store.restarted();
         let id = store.id();
-        store.committer.confirm(id, None, id).expect("the disk takes it");
+        store.committer.confirm(id, None, id).expect("the commit succeeds");
     }
     let gone = acknowledged.iter().filter(|row| store.row(&key(**row)).is_none()).count();
     (gone, acknowledged.len())

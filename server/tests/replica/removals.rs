@@ -1,5 +1,5 @@
-//! A DELETE that one of three copies missed: what that copy may still do for clients that know of
-//! it.
+//! One of three replicas has missed a DELETE. It must not use its stale row for a client whose
+//! causal context includes the DELETE.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ use uuid::Uuid;
 
 use super::store::{Refused, Store, key, write};
 
-/// Three copies of one row of two columns. It was deleted at the first, and the second heard of
-/// it; the third missed it and has the row still.
+/// Three replicas of a row with two columns. The first stamped a DELETE and the second received it.
+/// The third missed it and still has the row.
 struct Removed {
     first: Store,
     second: Store,
     third: Store,
-    /// What the client of the DELETE has seen.
+    /// The causal context of the client after its DELETE.
     context: VersionVector,
 }
 
@@ -49,7 +49,7 @@ fn copy(store: &Store) -> Option<RowCopy> {
 }
 
 #[test]
-fn an_update_that_knows_of_a_delete_never_starts_from_the_row_of_a_replica_that_missed_it() {
+fn an_update_after_a_delete_never_builds_on_the_row_of_a_replica_that_missed_it() {
     let Removed { first, mut third, context, .. } = removed_at_two_of_three();
     let value = Bytes::from_static(b"new");
     let set = BTreeMap::from([(1, ColumnChange::Set { value, expiry: Expiry::Never })]);

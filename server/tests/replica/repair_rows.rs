@@ -1,4 +1,4 @@
-//! Rows of this copy that cannot be read, mended with what another copy holds.
+//! Tests the repair of unreadable rows with data from another replica.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,7 @@ fn mended(store: &Store) -> u64 {
 }
 
 #[test]
-fn a_siblings_row_that_cannot_be_read_takes_what_comes_and_a_fresh_epoch() {
+fn an_unreadable_siblings_row_is_repaired_with_a_fresh_actor_epoch() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
     let lost =
         mine.stamp(key(1), write(&VersionVector::default(), insert()), SafeRule).unwrap().row;
@@ -35,14 +35,14 @@ fn a_siblings_row_that_cannot_be_read_takes_what_comes_and_a_fresh_epoch() {
     let found = mine.row(&key(1)).unwrap();
     assert_eq!(found.versions(), row.versions());
     let own = |row: &Siblings| row.vector().actors().filter(|it| it.store == mine.id()).count();
-    assert_eq!((own(&row), own(&found)), (1, 2), "what the lost bytes had is not known");
+    assert_eq!((own(&row), own(&found)), (1, 2), "the repair takes a fresh actor epoch");
     assert_eq!(mended(&mine), 1);
     mine.apply(key(1), row, SafeRule).unwrap();
-    assert_eq!((mine.row(&key(1)), mended(&mine)), (Some(found), 1), "it is as good as any now");
+    assert_eq!((mine.row(&key(1)), mended(&mine)), (Some(found), 1), "the row is healthy now");
 }
 
 #[test]
-fn a_disk_that_fails_is_no_damage() {
+fn an_io_error_does_not_trigger_a_repair() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
     let row =
         theirs.stamp(key(1), write(&VersionVector::default(), insert()), SafeRule).unwrap().row;
@@ -78,7 +78,7 @@ fn stored(store: &Store, key: &Bytes) -> Bytes {
 }
 
 #[test]
-fn poisoned_cells_keep_what_can_be_read_of_them() {
+fn repairing_poisoned_cells_keeps_their_readable_part() {
     let mut store = Store::new(1);
     let (readable, incoming) = (cell(1, 5), cell(2, 3));
     let poisoned = merge_encoded(Some(&readable.encode()), [&b"\x11 no operand"[..]]);
@@ -91,11 +91,11 @@ fn poisoned_cells_keep_what_can_be_read_of_them() {
     repair_rows(&mut store, key(1).as_bytes(), cell(3, 4).encode());
     both.merge(&cell(3, 4));
     assert_eq!(stored(&store, key(1).as_bytes()), both.encode());
-    assert_eq!(mended(&store), 1, "sound cells are merged without more ado");
+    assert_eq!(mended(&store), 1, "healthy cells need no repair");
 }
 
 #[test]
-fn damaged_cells_and_range_tombstones_are_mended() {
+fn damaged_cells_and_range_tombstones_are_repaired() {
     let mut store = Store::new(1);
     let mut damaged = cell(1, 5).encode();
     damaged[7] ^= 1;

@@ -1,4 +1,4 @@
-//! A store in memory, and the copies in it.
+//! An in-memory store for the replica tests.
 
 use std::sync::Arc;
 
@@ -18,31 +18,31 @@ pub(crate) fn key(number: u64) -> RowKey {
     RowKey::new(TableEpoch { table: 1, epoch: 1 }, Token::new(0), &number.to_be_bytes(), &[])
 }
 
-/// A write by a client who has seen `context`, at no particular time.
+/// A write with this causal context, at time 0.
 pub(crate) fn write(context: &VersionVector, change: version::Change) -> Write {
     let context = context.clone();
     Write { context, change, now: 0, write_time: 0, limits: SiblingLimits::default() }
 }
 
-/// A store with its commit loop, which runs when it is asked to.
+/// A store whose commit loop the test runs step by step.
 pub(crate) struct Store {
     pub(crate) disk: MemoryDisk,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) committer: Committer,
     pub(crate) counters: Arc<ReplicaCounters>,
-    /// The last store id that was drawn.
+    /// The last store id that was generated.
     drawn: u128,
-    /// When answers leave.
+    /// The injected faults.
     faults: Faults,
 }
 
 impl Store {
-    /// An empty store; stores of different numbers never have the same id.
+    /// Creates an empty store. Stores with different numbers never have the same id.
     pub(crate) fn new(number: u128) -> Self {
         Self::with_faults(number, Faults::NONE)
     }
 
-    /// An empty store whose answers leave when `promise` says.
+    /// Creates an empty store with injected faults.
     pub(crate) fn with_faults(number: u128, faults: Faults) -> Self {
         Self::open(MemoryDisk::new(), number << 64, faults)
     }
@@ -105,20 +105,20 @@ impl Store {
         Ok(self.committer.run(apply)??)
     }
 
-    /// Puts bytes in the place of a row, or takes it away, behind the back of everybody.
+    /// Overwrites a row with raw bytes or deletes it, bypassing all replica logic.
     pub(crate) fn plant(&mut self, key: &RowKey, row: Option<Bytes>) {
         let plant = Plant { key: key.as_bytes().clone(), row };
-        self.committer.run(plant).expect("the disk takes it");
+        self.committer.run(plant).expect("the commit succeeds");
     }
 
     /// Takes a new store id.
     pub(crate) fn renew(&mut self) {
         self.drawn += 1;
-        self.committer.renew(StoreId(self.drawn)).expect("the disk takes it");
+        self.committer.renew(StoreId(self.drawn)).expect("the commit succeeds");
     }
 }
 
-/// Why nothing was done: the commit loop, or the copy itself.
+/// Why a write failed: the commit loop or the replica rejected it.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Refused<F> {
     Loop(CommitError),

@@ -1,4 +1,4 @@
-//! What is kept over restarts, when it is due, and what is not taken any more.
+//! Tests of the batch log: durability, the replay schedule and withdrawal.
 
 use super::*;
 use crate::faults::Faults;
@@ -14,7 +14,7 @@ fn id(number: i64) -> BatchId {
     BatchId::new(number, 7)
 }
 
-/// A batch that these are asked to keep.
+/// An empty batch with these holders.
 fn batch(holders: &[u128]) -> Bytes {
     let holders = holders.iter().copied().map(host).collect();
     LoggedBatch { holders, writes: Vec::new() }.encode().into()
@@ -29,13 +29,13 @@ fn log(disk: &MemoryDisk) -> BatchLog {
     BatchLog::load(engine, handle, host(1))
 }
 
-/// The rounds in which the batches are due, up to the 40th.
+/// Runs 40 rounds and returns the batches that are due in each.
 fn due(log: &BatchLog) -> Vec<(u64, BatchId)> {
     (1..=40).flat_map(|round| log.next_round().into_iter().map(move |id| (round, id))).collect()
 }
 
 #[tokio::test]
-async fn the_first_holder_replays_first_and_what_fails_comes_again_later() {
+async fn the_first_holder_replays_first_and_failed_replays_back_off() {
     let log = log(&MemoryDisk::new());
     log.keep(host(1), id(1), batch(&[1, 2])).await.unwrap();
     log.keep(host(1), id(2), batch(&[2, 1])).await.unwrap();
@@ -47,7 +47,7 @@ async fn the_first_holder_replays_first_and_what_fails_comes_again_later() {
 }
 
 #[tokio::test]
-async fn a_batch_that_stays_is_late_and_then_nothing_may_be_purged() {
+async fn a_pending_batch_becomes_late_and_blocks_purging() {
     let log = log(&MemoryDisk::new());
     log.keep(host(1), id(1), batch(&[1])).await.unwrap();
     log.next_round();
@@ -60,7 +60,7 @@ async fn a_batch_that_stays_is_late_and_then_nothing_may_be_purged() {
 }
 
 #[tokio::test]
-async fn a_batch_outlives_the_process_and_is_late_at_once() {
+async fn a_batch_survives_a_crash_and_is_late_immediately() {
     let disk = MemoryDisk::new();
     let kept = batch(&[1]);
     log(&disk).keep(host(1), id(1), kept.clone()).await.unwrap();
@@ -72,7 +72,7 @@ async fn a_batch_outlives_the_process_and_is_late_at_once() {
 }
 
 #[tokio::test]
-async fn what_was_withdrawn_is_not_taken_when_it_comes_late() {
+async fn a_withdrawn_batch_is_rejected_when_it_arrives_late() {
     let log = log(&MemoryDisk::new());
     log.forget(id(1), true).await.unwrap();
     assert_eq!(log.keep(host(1), id(1), batch(&[1])).await, Err(WriteFailure::Overloaded));
@@ -82,7 +82,7 @@ async fn what_was_withdrawn_is_not_taken_when_it_comes_late() {
 }
 
 #[tokio::test]
-async fn a_batch_that_comes_just_behind_the_word_to_forget_it_is_known_to_be_on_disk() {
+async fn a_batch_stored_right_after_its_deletion_stays_in_the_index() {
     let log = log(&MemoryDisk::new());
     let (forget, keep) = (log.forget(id(1), false), log.keep(host(1), id(1), batch(&[1])));
     assert_eq!(futures::future::join(forget, keep).await, (Ok(()), Ok(())));
@@ -91,7 +91,7 @@ async fn a_batch_that_comes_just_behind_the_word_to_forget_it_is_known_to_be_on_
 }
 
 #[test]
-fn a_kept_batch_has_its_bytes() {
+fn the_record_format_is_stable() {
     assert_eq!(key(id(1)).len(), PREFIX.len() + 16);
     assert_eq!(read_key(&key(id(1))), Some(id(1)));
     let value = stored(StoreId(7), b"batch");

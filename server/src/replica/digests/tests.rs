@@ -1,4 +1,5 @@
-//! A partition is read bucket by bucket and gap by gap: both give what its rows say.
+//! Checks that cached digests match the stored rows, whether buckets are scanned or skipped as
+//! gaps.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +17,13 @@ use crate::store::open_in_memory;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 
-/// A partition of 64 buckets.
+/// A ring partition of 64 buckets.
 fn tokens() -> RangeInclusive<Token> {
     let partitions = Partitions::new(256).unwrap();
     partitions.tokens_of(partitions.numbered(7).unwrap())
 }
 
-/// Rows by their tokens, and whether they can be read: few in most buckets, some at their edges.
+/// Generates rows as a map from token to readability. They are sparse, and lie at bucket edges.
 fn rows() -> impl Strategy<Value = BTreeMap<i64, bool>> {
     let buckets: Vec<_> = buckets_of(&tokens()).collect();
     let token = (proptest::sample::select(buckets), -1..=2_i64).prop_map(|(bucket, place)| {
@@ -40,7 +41,7 @@ fn value(is_readable: bool) -> Vec<u8> {
     if is_readable { RowCopy::new(Conflict::Siblings).encode() } else { vec![0] }
 }
 
-/// The digests of the buckets, each looked at alone, and how many rows can be read and cannot.
+/// The oracle: each bucket's digest, and the numbers of readable and unreadable rows.
 fn expected(rows: &BTreeMap<i64, bool>) -> (Vec<Digest>, u64, u64) {
     let digest = |bucket: RangeInclusive<Token>| {
         let mut digest = BucketDigest::default();
@@ -54,7 +55,7 @@ fn expected(rows: &BTreeMap<i64, bool>) -> (Vec<Digest>, u64, u64) {
     (buckets_of(&tokens()).map(digest).collect(), readable, rows.len() as u64 - readable)
 }
 
-/// Rows that come, by their tokens, and rows that go.
+/// Rows to write or delete, by token.
 struct Change(Vec<(i64, Option<bool>)>);
 
 impl Change {
@@ -65,7 +66,7 @@ impl Change {
         Self(gone.map(|token| (*token, None)).chain(here).collect())
     }
 
-    /// All of it at once, past the commit loop and its marks.
+    /// The change as one batch that bypasses the commit loop and its write marks.
     fn batch(&self) -> Batch {
         let mut batch = Batch::default();
         for (token, row) in &self.0 {
@@ -97,7 +98,7 @@ impl Mutation for Change {
 
 proptest! {
     #[test]
-    fn digests_are_of_the_rows_that_are_there(
+    fn digests_match_the_stored_rows(
         states in vec((rows(), proptest::bool::weighted(0.8)), 1..6),
     ) {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
@@ -115,7 +116,7 @@ proptest! {
         let (tokens, mut before) = (tokens(), BTreeMap::new());
         for (rows, is_marked) in states {
             let change = Change::between(&before, &rows);
-            // Behind the marks' back only what was read just now can be trusted.
+            // After a change that bypassed the write marks, only a fresh scan is correct.
             let age_max = if is_marked { Duration::MAX } else { Duration::ZERO };
             if is_marked {
                 committer.run(change).unwrap();

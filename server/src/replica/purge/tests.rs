@@ -1,4 +1,4 @@
-//! What is looked after, what waits, and which range tombstones are confirmed.
+//! Tests of how tombstones are classified, and of when range tombstones are confirmed.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ const TABLE_EPOCH: TableEpoch = TableEpoch { table: 3, epoch: 0 };
 const ALL: RangeInclusive<Token> = Token::MIN..=Token::MAX;
 const AGE: i64 = 1_000;
 
-/// Copies in a store of their own.
+/// A replica with its own in-memory store.
 #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
 fn replica() -> Replica {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
@@ -28,7 +28,7 @@ fn replica() -> Replica {
     Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
 }
 
-/// The row with this clustering key in the one partition that there is.
+/// The key of the row with this clustering key in the test's only CQL partition.
 fn key(clustering: &[u8]) -> Bytes {
     RowKey::new(TABLE_EPOCH, Token::new(7), b"partition", clustering).into()
 }
@@ -50,7 +50,7 @@ fn living(timestamp: i64) -> Bytes {
     row.encode().into()
 }
 
-/// The tombstone of all of a partition.
+/// A range tombstone that covers a whole CQL partition.
 fn covering(timestamp: i64) -> Bytes {
     let mut ranges = Ranges::default();
     ranges.cover(Bytes::new(), None, timestamp);
@@ -74,7 +74,7 @@ impl Replica {
         self.removed(TABLE_EPOCH, &ALL, now, AGE).await.unwrap()
     }
 
-    /// All replicas hold these rows.
+    /// Stores confirmations that all replicas hold these rows.
     async fn confirm(&self, rows: &[(Bytes, Digest)], since: i64) {
         let note = |(key, digest): &(Bytes, Digest)| {
             (key.clone(), Some(PurgeConfirmation { digest: *digest, since }))
@@ -89,7 +89,7 @@ impl Replica {
 }
 
 #[tokio::test]
-async fn rows_that_wait_for_their_age_hold_up_none_behind_them() {
+async fn waiting_tombstones_do_not_block_later_ones() {
     let replica = replica();
     let count = 2 * TOGETHER_MAX + 10;
     replica.put((0..count).map(|number| (numbered(number), deleted(1))));
@@ -118,7 +118,7 @@ async fn rows_that_wait_for_their_age_hold_up_none_behind_them() {
 }
 
 #[tokio::test]
-async fn confirmations_of_what_is_gone_or_another_row_now_are_stale() {
+async fn confirmations_of_missing_or_changed_rows_are_stale() {
     let replica = replica();
     replica.put((0..6).map(|number| (numbered(number), deleted(1))));
     replica.confirm(&replica.removed_at(0).await.new, 0).await;
@@ -133,7 +133,7 @@ async fn confirmations_of_what_is_gone_or_another_row_now_are_stale() {
 }
 
 #[tokio::test]
-async fn a_confirmation_behind_the_place_where_the_walk_stopped_is_kept() {
+async fn a_confirmation_past_the_end_of_a_partial_scan_is_kept() {
     let replica = replica();
     let last = (numbered(TOGETHER_MAX + 5), deleted(1));
     replica.put([last.clone()]);
@@ -145,7 +145,7 @@ async fn a_confirmation_behind_the_place_where_the_walk_stopped_is_kept() {
 }
 
 #[tokio::test]
-async fn a_walk_reads_many_confirmations_beside_few_rows_and_few_beside_many() {
+async fn a_scan_handles_unequal_numbers_of_rows_and_confirmations() {
     let replica = replica();
     replica.put((0..3 * PIECE).map(|number| (numbered(number), deleted(1))));
     replica.confirm(&replica.removed_at(0).await.new, 0).await;
@@ -162,7 +162,7 @@ async fn a_walk_reads_many_confirmations_beside_few_rows_and_few_beside_many() {
 }
 
 #[tokio::test]
-async fn a_range_tombstone_is_confirmed_only_while_all_rows_under_it_bear_its_deletion() {
+async fn a_range_tombstone_is_confirmed_only_if_all_covered_rows_carry_its_deletion() {
     let (replica, tombstone) = (replica(), (key(b""), covering(5)));
     let digest = Digest::of_row(&tombstone.0, &tombstone.1);
     let other = Digest::of_row(&key(b"b"), &deleted(5));
@@ -180,7 +180,7 @@ async fn a_range_tombstone_is_confirmed_only_while_all_rows_under_it_bear_its_de
             (vec![(key(b"b"), other)], vec![(key(b"a"), 5)])
         );
     }
-    // A row of the next partition lies under no tombstone of this one.
+    // This CQL partition's tombstone does not cover a row of the next one.
     replica.take_away(key(b"a"));
     let next = RowKey::new(TABLE_EPOCH, Token::new(8), b"next", b"a");
     replica.put([(next.into(), living(3))]);
@@ -188,7 +188,7 @@ async fn a_range_tombstone_is_confirmed_only_while_all_rows_under_it_bear_its_de
 }
 
 #[tokio::test]
-async fn behind_its_fence_a_node_may_keep_hints_that_it_does_not_know() {
+async fn a_fenced_node_reports_that_it_may_have_hints() {
     let replica = replica();
     assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
     let fence = Arc::new(Fence::load(replica.engine().as_ref(), replica.commits.clone()).unwrap());
