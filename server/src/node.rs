@@ -1,10 +1,10 @@
-//! One node: the only file that knows all parts, and how they hang together.
+//! Assembles and runs one node. This is the only module that knows all components.
 //!
 //! ```text
 //! store <- replica <- coord <- front <- drivers
 //!            ^          |
 //!            +-- handler <- peer <- other nodes
-//! upkeep: gossip (a thread of its own), membership, proposals     admin: reads all
+//! upkeep: gossip (on its own thread), membership, proposals     admin: reads all components
 //! ```
 
 mod departure;

@@ -1,12 +1,13 @@
-//! Node to node: messages, framing, connections.
+//! The internode protocol: messages, framing and connections.
 //!
 //! ```text
 //! caller -> Pool::call -> Link (queue, one connection per peer and class) ~> listen -> Handler
 //! ```
 //!
-//! Law: a message is carried at most once; a caller is told whether its request was never sent
-//! ([`CallError::NotSent`]) or may have been carried out ([`CallError::Lost`]). This module knows
-//! messages, not their handlers: those come in through [`Handler`].
+//! Invariant: a message is delivered at most once. On a failure, the caller learns whether its
+//! request was never sent ([`CallError::NotSent`]) or may have been executed ([`CallError::Lost`]).
+//!
+//! This module only transports messages. The node supplies a [`Handler`] that executes them.
 
 mod codec;
 mod counters;

@@ -1,8 +1,8 @@
-//! Leaving the cluster because the node is told to stop: `node.leave_on_stop`.
+//! Decommissions the node when it is asked to stop, if `node.leave_on_stop` is set.
 //!
-//! A container that is scaled away goes with its volume, and nobody tells it so: it gets the same signal as one
-//! that is only stopped. So nodes that come and go leave whenever they stop, and join again as new ones. One that
-//! cannot leave stops like any other, and stays a member.
+//! A container that is scaled down loses its volume, but it gets the same signal as one that is
+//! only stopped. With this option a node leaves the cluster whenever it stops, and joins again as a
+//! new node. A node that cannot leave stops normally and remains a member.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,37 +17,38 @@ use crate::cluster::Cluster;
 use crate::register::Proposals;
 use crate::upkeep::moves::{Gone, to_leave};
 
-/// How often it is looked whether all rows are handed over.
+/// How often the node checks whether the decommission has finished.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long the others may take to agree that this node leaves.
+/// The timeout for proposing that this node leaves.
 const PROPOSE_WAIT: Duration = Duration::from_secs(10);
 
-/// How long they may take to agree that it stays after all: it is about to stop.
+/// The timeout for cancelling the decommission. It is short because the node is about to stop.
 const STAY_WAIT: Duration = Duration::from_secs(2);
 
-/// How long another node may be down until this one gives up: a restart takes less.
+/// How long another node may be down before the decommission is abandoned. A restart takes less.
 const DOWN_MAX: Duration = Duration::from_secs(30);
 
-/// Has this node leave its cluster.
+/// Decommissions this node.
 pub(super) struct Departure {
     pub(super) cluster: Arc<Cluster>,
     pub(super) proposals: Arc<Proposals>,
     pub(super) clock: Arc<dyn Clock>,
-    /// How long it may take.
+    /// The time limit for the decommission.
     pub(super) limit: Duration,
-    /// What holds it up.
+    /// The state of the decommission, including whether it is blocked.
     pub(super) gone: Arc<Gone>,
 }
 
 impl Departure {
-    /// Waits until the node is told, and then has it leave if it can.
+    /// Waits for `told`, then tries to leave the cluster.
     pub(super) async fn begin_when(&self, told: impl Future<Output = ()>) -> Ended {
         told.await;
         if self.execute().await { Ended::Left } else { Ended::Stopped }
     }
 
-    /// Hands over all rows and leaves; whether that is done, and the log says why if it cannot be.
+    /// Streams all rows to other nodes and leaves. Logs the reason and returns `false` on a
+    /// failure.
     async fn execute(&self) -> bool {
         let me = self.cluster.me();
         let snapshot = self.cluster.snapshot();
@@ -55,17 +56,17 @@ impl Departure {
         let Some(address) = member.map(|member| member.internode.ip()) else { return false };
         tracing::info!(
             limit = ?self.limit,
-            "handing all rows over to leave the cluster, as node.leave_on_stop says; a second signal stops this \
-             node as it is"
+            "streaming all rows to other nodes to leave the cluster (node.leave_on_stop); a \
+             second signal stops this node without leaving"
         );
         let Err(why) = self.leave().await else { return true };
         tracing::warn!(
-            "stopping without leaving the cluster: {why}. If this node does not come back, run `starling remove \
-             {address}` on another one"
+            "stopping without leaving the cluster: {why}. If this node does not come back, run \
+             `starling remove {address}` on another node"
         );
         let stays = MetadataChange::SetLeaving { host: me, leaving: None };
         if let Err(error) = self.proposals.propose(stays, self.clock.now() + STAY_WAIT).await {
-            tracing::info!(%error, "the others still take this node for one that leaves");
+            tracing::info!(%error, "could not cancel the decommission: this node is still leaving");
         }
         false
     }
@@ -82,9 +83,9 @@ impl Departure {
             if snapshot.member(me).is_none() {
                 return Ok(());
             }
-            // Who leaves before a dead node has taken its place goes as if it were lost.
+            // A node whose successor is down leaves as a lost member. That is not a failure.
             if snapshot.value.is_lost(me) && !self.gone.has_told.load(Ordering::Relaxed) {
-                return Err("the others have given this node up".to_owned());
+                return Err("this node was removed from the cluster as lost".to_owned());
             }
             if self.gone.is_held_up.load(Ordering::Relaxed)
                 && let Some(down) = self.down(&snapshot, self.clock.now())
@@ -92,13 +93,13 @@ impl Departure {
                 return Err(format!("{down} is down"));
             }
             if self.clock.now().saturating_duration_since(begun) >= self.limit {
-                return Err(format!("some rows are not handed over after {:?}", self.limit));
+                return Err(format!("streaming did not finish within {:?}", self.limit));
             }
             sleep(PAUSE).await;
         }
     }
 
-    /// Another member that has been down for too long, unless it is given up.
+    /// Returns the address of a member that has been down for too long and is not declared lost.
     fn down(&self, snapshot: &Snapshot, now: Instant) -> Option<String> {
         let is_down = |host| self.cluster.silent_for(host, now) >= DOWN_MAX;
         let mut members = snapshot.value.members.iter();

@@ -1,7 +1,8 @@
-//! What a node stands on, and what alone differs between a process and a simulated host.
+//! A node's external dependencies, which are all that differs between a process and a simulated
+//! host.
 //!
-//! All else is wired by the same code. On a simulated host everything runs as tasks of the host's
-//! one runtime, so that a seed fixes the order of all that happens.
+//! The same code assembles everything else. On a simulated host, all work runs as tasks on the
+//! host's single runtime, so that the seed determines the order of events.
 
 use std::fmt;
 use std::io;
@@ -23,18 +24,19 @@ use crate::store::engine::EngineError;
 /// Time, randomness, network and threads.
 #[derive(Debug)]
 pub struct Environment {
-    /// Where time is read.
+    /// The source of time.
     pub clock: Arc<dyn Clock>,
-    /// Where randomness is drawn.
+    /// The source of randomness.
     pub random: Random,
-    /// Where connections come from.
+    /// Opens and accepts connections.
     pub network: Arc<dyn Network>,
-    /// What runs beside the runtime that the node was started on.
+    /// The threads that the node uses in addition to the runtime that it was started on.
     pub threads: Threads,
 }
 
 impl Environment {
-    /// The operating system's, for a node that listens on this address and does its bulk work on `upkeep`.
+    /// The operating system's environment, for a node that listens on `listen` and runs its bulk
+    /// work on `upkeep`.
     pub fn system(listen: IpAddr, upkeep: Handle) -> Self {
         Self {
             clock: Arc::new(SystemClock),
@@ -45,32 +47,33 @@ impl Environment {
     }
 }
 
-/// What runs beside the runtime that a node was started on.
+/// The threads that a node uses in addition to the runtime that it was started on.
 #[derive(Debug, Clone)]
 pub enum Threads {
-    /// Commits and heartbeats have a thread each, and there is an admin port. A store that fails
-    /// ends the process, one that is damaged the node.
+    /// The commit loop and gossip have a thread each, and the admin port is open. A store failure
+    /// exits the process, and a damaged store stops the node.
     Own {
-        /// Where whole partitions are read, compared and copied, so that no request waits behind that.
+        /// The runtime that scans, compares and streams ring partitions, so that requests do not
+        /// wait behind that work.
         upkeep: Handle,
     },
-    /// Nothing: all are tasks, and there is no admin port.
+    /// No extra threads: everything runs as a task, and there is no admin port.
     None {
-        /// How long the disk takes for a group of commits.
+        /// The simulated latency of a group commit.
         pace: Pace,
-        /// What operators ask for, there being no admin port.
+        /// Operator commands, which replace the admin port.
         orders: Orders,
     },
 }
 
 impl Threads {
-    /// How many rows of bulk work go into one commit, where no disk decides that: a simulated host has so few rows
-    /// that only tiny pieces let a fault come between two.
+    /// The fixed number of rows per commit of bulk work, in the simulation only. A simulated host
+    /// has so few rows that only tiny pieces let a fault occur between two of them.
     pub(super) fn piece_rows(&self) -> Option<usize> {
         matches!(self, Self::None { .. }).then_some(3)
     }
 
-    /// The runtime for work on whole partitions.
+    /// The runtime for work on whole ring partitions.
     pub(super) fn upkeep(&self) -> Handle {
         match self {
             Self::Own { upkeep } => upkeep.clone(),
@@ -79,15 +82,15 @@ impl Threads {
     }
 }
 
-/// Changes of the metadata that operators ask for; each new one is proposed once.
+/// Metadata changes that operators request. Each new value is proposed once.
 pub type Orders = watch::Receiver<Option<MetadataChange>>;
 
-/// How long a simulated disk takes, asked once a group.
+/// The latency of a simulated disk, sampled once per group commit.
 #[derive(Clone)]
 pub struct Pace(Arc<dyn Fn() -> Duration + Send + Sync>);
 
 impl Pace {
-    /// As long as `wait` says.
+    /// Creates a latency that is sampled from `wait`.
     pub fn new(wait: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
         Self(Arc::new(wait))
     }
@@ -99,7 +102,7 @@ impl fmt::Debug for Pace {
     }
 }
 
-/// The commit loop at work.
+/// The handle of the running commit loop.
 pub(super) enum Committing {
     /// On a thread of its own.
     Thread(thread::JoinHandle<()>),
@@ -113,7 +116,7 @@ impl Committing {
         match threads {
             Threads::Own { .. } => {
                 let thread = commit_loop.spawn(|failure| match failure {
-                    // The engine has told everybody already.
+                    // The engine has already reported the damage to its watchers.
                     CommitFailure::Log(EngineError::Corrupt { reason }) => {
                         tracing::error!(
                             reason,
@@ -134,7 +137,7 @@ impl Committing {
         }
     }
 
-    /// Waits until the store fails; on a thread of its own that ends the process instead.
+    /// Waits until the store fails. With a commit thread this never returns, as the process exits.
     pub(super) async fn failed(&mut self) -> CommitFailure {
         match self {
             Self::Thread(_) => std::future::pending().await,
@@ -145,9 +148,9 @@ impl Committing {
         }
     }
 
-    /// Waits until it has ended, because it was told to.
+    /// Waits until the commit loop has ended after a stop request.
     pub(super) async fn ended(self) {
-        // That it has ended is all that there is to know.
+        // The result is ignored, because only the end matters here.
         match self {
             Self::Thread(thread) => {
                 let _ = tokio::task::spawn_blocking(move || thread.join()).await;

@@ -1,33 +1,33 @@
-//! How many files the process may have open, and who gets them.
+//! Divides the process's limit of open files between the store and client connections.
 //!
-//! Each connection is one, and so is each table of the store. A process that runs out of them while
-//! the store writes one loses the store until the next start. So the store has its part, and
-//! clients have what is left.
+//! Each connection and each SSTable needs a file descriptor. If the process runs out of them while
+//! the store writes an SSTable, the store is unusable until the next start. The store therefore has
+//! a reserved share, and clients get the rest.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;
 
-/// More are of no use to a node.
+/// A node has no use for more file descriptors than this.
 const FILES_MAX: u64 = 1 << 20;
 
-/// As many tables are open as a terabyte has.
+/// The maximum number of open SSTables, which is enough for a terabyte.
 const TABLES_MAX: u64 = 16_384;
 
-/// Logs, other nodes, the admin port, and files that are open for a moment.
+/// The reserve for logs, internode connections, the admin port and briefly opened files.
 const OTHERS: u64 = 128;
 
-/// What each may have open.
+/// The file descriptor budgets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Files {
-    /// Tables of the store.
+    /// The maximum number of open SSTables.
     pub(super) tables: u16,
-    /// Connections of clients.
+    /// The maximum number of client connections.
     pub(super) clients: u32,
 }
 
 impl Files {
-    /// Takes as many as the process may have at all, and divides them.
+    /// Raises the soft limit of open files to the hard limit, and divides it.
     pub(super) fn take(config: &Config) -> Self {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let wanted = maximum.unwrap_or(FILES_MAX).min(FILES_MAX);

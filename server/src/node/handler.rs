@@ -1,8 +1,8 @@
-//! What other nodes ask, carried out.
+//! Executes requests from other nodes.
 //!
-//! A request about rows of a newer epoch is carried out only after this node has fetched that epoch
-//! from the sender: an unknown table is never treated as an empty one, and one who owns no part of a
-//! row does not answer for it.
+//! Invariant: a row request with a newer metadata epoch is executed only after this node has
+//! fetched that metadata from the sender. An unknown table is never treated as empty, and a node
+//! serves a row only as its replica or as a stand-in.
 
 mod batches;
 mod rows;
@@ -37,7 +37,7 @@ use crate::trace::{Component, Trace, Traces, encode_kept};
 use crate::upkeep::anti_entropy::{AntiEntropy, Asked};
 use crate::upkeep::gossip::Heartbeat;
 
-/// Carries out requests of other nodes.
+/// Executes requests from other nodes.
 pub(crate) struct PeerHandler {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
@@ -50,13 +50,13 @@ pub(crate) struct PeerHandler {
     pub(crate) anti_entropy: Arc<AntiEntropy>,
     pub(crate) heartbeats: mpsc::Sender<Heartbeat>,
     pub(crate) limits: SiblingLimits,
-    /// A row that was made longer ago than this is refused.
+    /// Rows that were read or created longer ago than this are rejected.
     pub(crate) age_max: Duration,
-    /// Where other nodes reach this one.
+    /// This node's advertised internode address.
     pub(crate) internode: SocketAddr,
-    /// What clients of this node have traced.
+    /// The traces of this node's client requests.
     pub(crate) traces: Arc<Traces>,
-    /// Copies of this node's store.
+    /// Creates backup copies of this node's store.
     pub(crate) backups: Arc<Backups>,
     pub(crate) faults: Faults,
 }
@@ -87,7 +87,7 @@ impl Handler for PeerHandler {
 
     async fn handle(&self, from: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
         if received.request == PeerRequest::Gossip {
-            // A full inbox drops heartbeats; the next ones say the same.
+            // A full inbox drops heartbeats. Later ones carry the same state.
             let _ = self.heartbeats.try_send((from.internode, received.body));
             return None;
         }
@@ -95,7 +95,7 @@ impl Handler for PeerHandler {
         trace.note(Component::Replica, || {
             format!("Asked by {}: {}", from.internode, work(&received))
         });
-        // A greeting is answered after that too: the node that made the change waits for it.
+        // Pings wait for the catch-up too: the node that changed the metadata relies on that.
         if received.request != PeerRequest::Register {
             self.catch_up(&from, &received).await;
         }
@@ -130,7 +130,7 @@ impl PeerHandler {
             || self.cluster.snapshot().is_some_and(is_current_member)
     }
 
-    /// Fetches the sender's metadata if they are newer. [`Self::may_serve`] notices a failure.
+    /// Fetches the sender's metadata if it is newer. [`Self::may_serve`] detects a failure.
     async fn catch_up(&self, from: &Hello, received: &Received) {
         if received.epoch > self.cluster.epoch() {
             let deadline = self.clock.now() + Duration::from_millis(received.wait_ms.into());
@@ -206,18 +206,18 @@ impl PeerHandler {
         }
     }
 
-    /// The trace of this name, if this node keeps it.
+    /// Returns the encoded trace with this session id, or an empty body if it is not stored.
     fn trace_of(&self, session: Uuid) -> Body {
         let kept = self.traces.find(session, self.clock.now());
         Body::from_iter(kept.map(|session| encode_kept(&session.show())))
     }
 
-    /// Asks a member on behalf of a node that it does not answer.
+    /// Pings a member on behalf of a node that gets no response from it.
     async fn probe(&self, host: HostId, wait: Duration) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
         let member = snapshot.member(host).ok_or(Refusal::NotReady)?;
         let target = Target { address: member.internode, host: Some(host) };
-        // What is left is for the way back.
+        // Leave a quarter of the sender's timeout for the response.
         let deadline = self.clock.now() + wait / 4 * 3;
         let (class, body) = (Class::Control, Body::new());
         let asked = self.pool.call(target, class, 0, PeerRequest::Ping, body, deadline).await;
@@ -227,7 +227,7 @@ impl PeerHandler {
 
     async fn vote(&self, request: Bytes) -> Outcome {
         let answer = self.proposals.vote(request).await.ok_or(Refusal::StoreFailed)?;
-        let answer = postcard::to_stdvec(&answer).expect("an answer in memory can be written");
+        let answer = postcard::to_stdvec(&answer).expect("encoding to memory does not fail");
         Ok((PeerAnswer::Register, Body::from_iter([Bytes::from(answer)])))
     }
 }
@@ -265,7 +265,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
     }
 }
 
-/// What another node asks for, in the words of a trace.
+/// Describes a request for a trace event.
 fn work(received: &Received) -> String {
     let bytes = received.body.len();
     match &received.request {
@@ -284,12 +284,12 @@ fn work(received: &Received) -> String {
     }
 }
 
-/// What it is answered.
+/// Describes a response for a trace event.
 fn done(answer: &PeerAnswer, body: &Body) -> String {
     let bytes: usize = body.iter().map(Bytes::len).sum();
     match answer {
         PeerAnswer::Applied => "Merged, and on disk here".to_owned(),
-        PeerAnswer::Written => "The write is carried out".to_owned(),
+        PeerAnswer::Written => "Executed the forwarded write".to_owned(),
         PeerAnswer::Row if bytes == 0 => "There is no such row here".to_owned(),
         PeerAnswer::Row => format!("Read the row here: {bytes} bytes"),
         PeerAnswer::Digest(_) => "Read a digest here".to_owned(),

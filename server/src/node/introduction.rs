@@ -1,4 +1,4 @@
-//! How this node introduces itself to others, and what it learns from their introductions.
+//! This node's side of the internode handshake: what it sends, and what it records about peers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::peer::{Class, Hello, Introduce, PROTOCOL};
 use crate::store::commit::CommitHandle;
 
-/// Who this node is, for handshakes.
+/// This node's identity, for handshakes.
 #[derive(Debug)]
 pub(crate) struct Introduction {
     pub(crate) cluster: Arc<Cluster>,
@@ -24,13 +24,13 @@ pub(crate) struct Introduction {
     pub(crate) skews: Skews,
 }
 
-/// How far the clocks of other nodes were from this one's when they last introduced themselves, in
-/// microseconds; positive where theirs is ahead. The time of travel is part of it.
+/// Each peer's clock skew at its last handshake, in microseconds. It is positive if the peer's
+/// clock is ahead, and is not corrected for network latency.
 #[derive(Debug, Clone, Default)]
 pub struct Skews(Arc<Mutex<BTreeMap<HostId, i64>>>);
 
 impl Skews {
-    /// By host id.
+    /// Returns the skews by host id.
     pub fn all(&self) -> BTreeMap<HostId, i64> {
         self.0.lock().expect("nothing panics while it holds this lock").clone()
     }

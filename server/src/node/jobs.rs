@@ -1,7 +1,8 @@
-//! What a node does by itself, watched: a job that ends takes the node with it.
+//! Supervises the node's background jobs. If any job ends, the node stops.
 //!
-//! Without one of them a node looks alive and is not: deleted rows stay, copies are not repaired, nobody
-//! hears of it. So it stops and says why, and the supervisor of the process starts it again.
+//! A node that has lost a job would look healthy while, for example, it no longer purges tombstones
+//! or repairs replicas. It therefore logs the reason and stops, and the process supervisor restarts
+//! it.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -18,12 +19,12 @@ pub(super) struct JobEnded {
     why: String,
 }
 
-/// The jobs of a node, which run until it stops. Dropping them ends them.
+/// The background jobs of a node, which run until it stops. Dropping this value aborts them.
 #[derive(Debug, Default)]
 pub(super) struct Jobs(JoinSet<JobEnded>);
 
 impl Jobs {
-    /// Starts one that never ends by itself.
+    /// Starts a job that should never return.
     pub(super) fn start(
         &mut self,
         name: &'static str,
@@ -35,7 +36,7 @@ impl Jobs {
         });
     }
 
-    /// The same on another runtime.
+    /// Like [`Self::start`], but on another runtime.
     pub(super) fn start_on(
         &mut self,
         runtime: &Handle,
@@ -46,7 +47,7 @@ impl Jobs {
         self.start(name, job);
     }
 
-    /// Starts one that ends only where something fails.
+    /// Starts a job that returns only on an error.
     pub(super) fn start_fallible(
         &mut self,
         name: &'static str,
@@ -54,7 +55,7 @@ impl Jobs {
     ) {
         self.0.spawn(async move {
             let why = match AssertUnwindSafe(job).catch_unwind().await {
-                Ok(Ok(())) => "nothing left to do".to_owned(),
+                Ok(Ok(())) => "returned unexpectedly".to_owned(),
                 Ok(Err(error)) => format!("{error:#}"),
                 Err(panic) => format!("panicked: {}", message(panic.as_ref())),
             };
@@ -62,17 +63,17 @@ impl Jobs {
         });
     }
 
-    /// Waits until one ends.
+    /// Waits until a job ends.
     pub(super) async fn ended(&mut self) -> JobEnded {
         match self.0.join_next().await {
             Some(Ok(ended)) => ended,
-            // Nobody else stops them, and their panics are caught.
+            // Should not happen: nothing else aborts the jobs, and their panics are caught.
             Some(Err(error)) => JobEnded { name: "unknown", why: error.to_string() },
             None => std::future::pending().await,
         }
     }
 
-    /// Ends all of them.
+    /// Aborts all jobs and waits for them to end.
     pub(super) async fn stop(mut self) {
         self.0.shutdown().await;
     }
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn whichever_job_ends_is_named_with_its_reason() {
+    async fn an_ended_job_is_reported_with_its_name_and_reason() {
         let mut jobs = Jobs::default();
         jobs.start("purge", std::future::pending());
         jobs.start("handoff", async { panic!("no {}", "hints") });

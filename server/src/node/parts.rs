@@ -1,4 +1,4 @@
-//! The parts of a node, made from its configuration, its store and its environment.
+//! Builds the components of a node from its configuration, store and environment.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,20 +39,20 @@ use crate::upkeep::moves::{Gone, MoveProgress, Moves, PastReports};
 use crate::upkeep::purge::{PurgeCounters, PurgeWorker};
 use crate::upkeep::scrub::Scrub;
 
-/// How often a connection to another node looks whether anything comes back; after five seconds of
-/// silence it is given up.
+/// The interval of an internode connection's liveness check. The connection is closed after ten
+/// checks, or five seconds, without input.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
-/// This part of the store's cache is for rows, the rest for blocks of tables.
+/// The row cache gets one part in this many of the store's cache. The block cache gets the rest.
 pub(super) const ROW_CACHE_PART: usize = 4;
 
-/// The parts of a node.
+/// The components of a node.
 pub(super) struct Parts {
     pub(super) config: Config,
     pub(super) version: &'static str,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) write_clock: Arc<HybridClock>,
-    /// The highest bound of write times of which others may have been told before this start.
+    /// The highest write time bound that peers may have learned before this start.
     told_bound_us: i64,
     pub(super) random: Random,
     pub(super) threads: Threads,
@@ -71,7 +71,7 @@ pub(super) struct Parts {
     pub(super) purged: Arc<PurgeCounters>,
     pub(super) traces: Arc<Traces>,
     pub(super) moves: Arc<MoveProgress>,
-    /// Told when this node is no member any more.
+    /// Notified when this node is no longer a member.
     pub(super) gone: Arc<Gone>,
 }
 
@@ -198,7 +198,7 @@ impl Parts {
         }))
     }
 
-    /// What clients may read of the node itself.
+    /// The source of the `system_views` tables.
     fn views(&self) -> Views {
         Views {
             cluster: Arc::clone(&self.cluster),
@@ -210,7 +210,7 @@ impl Parts {
         }
     }
 
-    /// What the system tables say of this node.
+    /// This node's entry in the system tables.
     fn local_node(&self) -> LocalNode {
         let generation_s = self.clock.wall_us() / 1_000_000;
         LocalNode {
@@ -254,7 +254,7 @@ impl Parts {
         })
     }
 
-    /// Copies this node's store, and has others copy theirs.
+    /// Creates backups of this node's store, and requests them from other nodes.
     pub(super) fn backups(&self) -> Arc<Backups> {
         Arc::new(Backups::new(BackupParts {
             cluster: Arc::clone(&self.cluster),
@@ -267,7 +267,7 @@ impl Parts {
         }))
     }
 
-    /// Takes in rows of backups.
+    /// Restores rows from backups.
     fn restore(&self) -> Restore {
         Restore::new(RestoreParts {
             cluster: Arc::clone(&self.cluster),
@@ -387,7 +387,7 @@ impl Parts {
     }
 }
 
-/// Puts a cache of rows before the store.
+/// Wraps the storage engine in a row cache.
 fn cached(config: &Config, opened: &mut Opened) -> Arc<dyn Engine> {
     let bytes_max = config.store.cache_bytes.as_len() / ROW_CACHE_PART;
     let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, config.faults());
@@ -429,7 +429,7 @@ fn introduction(
     })
 }
 
-/// What this node knows of its cluster before it has heard of any other.
+/// The initial cluster state, before this node has heard from any peer.
 fn view_of_cluster(config: &Config, commits: &CommitHandle) -> Arc<Cluster> {
     let me = commits.store_identity().host;
     let cluster = Cluster::new(me);
@@ -437,7 +437,7 @@ fn view_of_cluster(config: &Config, commits: &CommitHandle) -> Arc<Cluster> {
     Arc::new(cluster)
 }
 
-/// How this node compares its rows with others'.
+/// The anti-entropy options.
 fn exchanges(config: &Config) -> AntiEntropyOptions {
     AntiEntropyOptions {
         interval: config.repair.interval,
@@ -461,7 +461,7 @@ fn scrub(
     Scrub::new(Arc::clone(engine), Arc::clone(clock), interval, has_threads)
 }
 
-/// What is kept of requests that clients trace.
+/// The limits on stored request traces.
 fn trace_limits(config: &Config) -> TraceLimits {
     TraceLimits {
         sessions_max: config.traces.sessions_max as usize,
@@ -478,7 +478,7 @@ pub(super) fn advertised(config: &Config, port: u16) -> SocketAddr {
     SocketAddr::new(config.listen.advertised(), port)
 }
 
-/// The configured seeds; a node without any is the only seed of a cluster of its own.
+/// The configured seeds. A node without seeds is the only seed of its own cluster.
 fn seeds(config: &Config) -> anyhow::Result<SeedList> {
     let mut seeds = config.cluster.seeds.clone();
     if seeds.is_empty() {

@@ -1,4 +1,4 @@
-//! Starting a node, and stopping it.
+//! Starts and stops a node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,42 +29,43 @@ use crate::upkeep::dropped_rows::DroppedRows;
 use crate::upkeep::gossip::{self, Ahead, GossipOptions, Heartbeat, INBOX_MAX};
 use crate::upkeep::moves::Clients;
 
-/// How long a stopping node waits for the requests that it has begun.
+/// How long a stopping node waits for its in-flight requests.
 const DRAIN_MAX: Duration = Duration::from_secs(6);
 
-/// How long it waits then, within that time, for other nodes to read what it has for them.
+/// How long it then waits for peers to read its queued requests. This counts towards `DRAIN_MAX`.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
 
-/// How long its store may take then; together they stay below the ten seconds that supervisors give.
+/// How long the store may then take to stop. The total stays below the ten seconds that process
+/// supervisors allow.
 const STORE_STOP_MAX: Duration = Duration::from_secs(3);
 
 /// How long a fetch of newer metadata may take.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
-/// How long a change may take that operators ask for.
+/// The timeout for a metadata change that an operator requests.
 const ORDER_MAX: Duration = Duration::from_secs(10);
 
-/// Why a node has ended.
+/// Why a node has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// It was told to.
+    /// It was asked to stop.
     Stopped,
-    /// It has left its cluster, and all its rows are with the others.
+    /// It has left the cluster, and other nodes have all its rows.
     Left,
-    /// Its store is damaged, and the process must restart: the next start salvages what can be
-    /// read.
+    /// Its store is damaged, and the process must restart. The next start salvages the readable
+    /// data.
     Damaged,
 }
 
-/// Serves a node until `stop` is done, then finishes what was begun and returns; or until its store is
-/// found damaged, and then returns at once. When `leave` is done it leaves its cluster first, if it can
-/// within `node.leave_on_stop`.
+/// Runs a node until `stop` completes, then finishes the in-flight requests and returns. Returns
+/// immediately if the store is found damaged. If `leave` completes, the node first tries to leave
+/// the cluster within `node.leave_on_stop`.
 ///
-/// `version`: the release and the commit that it was built from. `upkeep`: the runtime for repair, moves and
-/// purging, beside the one that serves requests.
+/// `version` names the release and the commit of this build. `upkeep` is the runtime for repair,
+/// streaming and purging, separate from the one that serves requests.
 ///
 /// # Errors
-/// Where the configuration, the data directory or a port does not allow a start.
+/// The configuration, the data directory or a port prevents the start, or a background job ends.
 pub async fn run(
     mut config: Config,
     version: &'static str,
@@ -80,7 +81,7 @@ pub async fn run(
     };
     let damage = opened.engine.watch_damage();
     let ended = serve(config, version, opened, environment, stop, leave).await;
-    // Damage may be met before anybody watches, and whatever fails afterwards follows from it.
+    // Damage may be detected before `serve` watches for it. It is the cause of any later error.
     match ended {
         Err(_) if damage.borrow().is_some() => Ok(restart()),
         ended => ended,
@@ -92,12 +93,12 @@ fn restart() -> Ended {
     Ended::Damaged
 }
 
-/// Serves a node from a store that is open, with the time, the randomness and the network of
-/// `environment`: a process or a simulated host.
+/// Runs a node on an open store, with the time, randomness and network of `environment`, which is
+/// that of a process or of a simulated host.
 ///
 /// # Errors
-/// As [`run`], and when the store is found damaged; over [`Threads::None`] also when the store fails,
-/// where a process would end at once.
+/// As [`run`], and also if the store is found damaged. With [`Threads::None`], a store failure is
+/// returned as an error instead of exiting the process.
 pub async fn run_on(
     config: Config,
     version: &'static str,
@@ -152,7 +153,7 @@ async fn serve(
         committing.ended().await;
     };
     if tokio::time::timeout(STORE_STOP_MAX, stop_store).await.is_err() {
-        tracing::warn!("the store did not stop in time: ending without it");
+        tracing::warn!("the store did not stop in time: exiting without waiting for it");
     }
     Ok(outcome?)
 }
@@ -173,18 +174,18 @@ async fn damaged(engine: &dyn Engine) -> String {
     let found = damage.wait_for(Option::is_some).await.map(|reason| reason.clone());
     match found {
         Ok(reason) => reason.unwrap_or_default(),
-        Err(_) => std::future::pending().await, // Nobody can find any.
+        Err(_) => std::future::pending().await, // No damage can be reported any more.
     }
 }
 
-/// Opens the store; none where it is damaged and must be opened again.
+/// Opens the store. Returns `None` if it is damaged and must be salvaged by a restart.
 async fn open(config: &Config, files: Files, random: Random) -> anyhow::Result<Option<Opened>> {
     let path = config.node.data_dir.clone();
     let options = RocksOptions {
         cache_bytes: config.store.cache_bytes.as_len() / ROW_CACHE_PART * (ROW_CACHE_PART - 1),
         memtable_bytes: config.store.memtable_bytes.as_len(),
         reserve_bytes: config.store.reserve_bytes.bytes(),
-        // Three quarters of the reserve are for deletes and the register, the rest for nobody.
+        // Deletes and the register may use three quarters of the reserve. The rest stays free.
         floor_bytes: config.store.reserve_bytes.bytes() / 4,
         open_files_max: files.tables,
         ..RocksOptions::default()
@@ -201,11 +202,11 @@ async fn open(config: &Config, files: Files, random: Random) -> anyhow::Result<O
     opened.map(Some)
 }
 
-/// The ports of a node.
+/// The listening sockets of a node.
 struct Listeners {
     cql: Box<dyn Listening>,
     internode: Listener,
-    /// None where there is nobody to ask.
+    /// `None` in the simulation.
     admin: Option<TcpListener>,
 }
 
@@ -233,7 +234,7 @@ impl Listeners {
 }
 
 impl Parts {
-    /// Starts everything that runs by itself.
+    /// Starts all listeners and background jobs.
     fn start(
         &self,
         front: &Arc<Front>,
@@ -289,8 +290,9 @@ impl Parts {
         jobs.start("request rates", requests.keep_samples(Arc::clone(&self.clock)));
         let front = Arc::clone(front);
         let (cluster, clock) = (Arc::clone(&self.cluster), Arc::clone(&self.clock));
-        // A node that has heard of nobody yet could only say that too few replicas are alive. Nothing else depends on
-        // this wait, so a simulated host does without it, and meets clients at its most fragile.
+        // Until the node has heard from its peers, it could only fail requests as unavailable.
+        // Correctness does not depend on this wait, so the simulation skips it to test the node in
+        // its most fragile state.
         let waits = matches!(self.threads, Threads::Own { .. });
         jobs.start("clients", async move {
             if waits {
@@ -302,7 +304,7 @@ impl Parts {
         Ok(jobs)
     }
 
-    /// Starts the heartbeats. Their thread ends with the process: nothing of it is on disk.
+    /// Starts gossip. Its thread has no state on disk, so it simply ends with the process.
     fn gossip(
         &self,
         jobs: &mut Jobs,
@@ -328,7 +330,7 @@ impl Parts {
             Threads::Own { .. } => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
                 let thread = std::thread::Builder::new().name("gossip".to_owned());
-                // Dropped by a panic too.
+                // A panic drops the sender, which also ends the job.
                 let (ended, end) = oneshot::channel();
                 thread.spawn(move || drop(ended.send(runtime.block_on(gossiping))))?;
                 jobs.start_fallible("heartbeats", async move { end.await? });
@@ -339,7 +341,7 @@ impl Parts {
     }
 }
 
-/// Proposes what operators ask for.
+/// Proposes the metadata changes that operators request.
 async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: Orders) {
     orders.mark_unchanged();
     while orders.changed().await.is_ok() {
@@ -347,13 +349,13 @@ async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: O
         if let Some(change) = order
             && let Err(error) = proposals.propose(change, clock.now() + ORDER_MAX).await
         {
-            tracing::info!(%error, "an order was not carried out");
+            tracing::info!(%error, "an operator command failed");
         }
     }
     std::future::pending::<()>().await;
 }
 
-/// Fetches newer metadata whenever a heartbeat tells of some.
+/// Fetches newer metadata whenever a heartbeat announces it.
 async fn follow(
     metadata_cache: Arc<MetadataCache>,
     clock: Arc<dyn Clock>,

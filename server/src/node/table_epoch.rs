@@ -1,9 +1,10 @@
-//! Which epoch of a table a request is about, and whether that table epoch still lasts.
+//! Checks that the table epoch of a request is still current.
 //!
-//! TRUNCATE and DROP end an epoch of a table, and the key of every row names the table epoch that
-//! it belongs to. Law: a request about an ended table epoch is never acknowledged. So a replica
-//! looks twice, before it carries a request out and before it answers: newer metadata may have come
-//! meanwhile. The node that asked takes the newer metadata and asks again. Pure.
+//! TRUNCATE and DROP end a table epoch, and every row key contains its table epoch.
+//!
+//! Invariant: a request for an ended table epoch is never acknowledged. A replica therefore checks
+//! both before it executes a write and before it responds, because newer metadata may arrive in
+//! between. After a refusal, the sender fetches the newer metadata and retries.
 
 use std::sync::Arc;
 
@@ -11,11 +12,11 @@ use schema::{EpochState, Snapshot, Table, TableEpoch, TableId};
 
 use crate::peer::Refusal;
 
-/// The table whose current rows `table_epoch` names.
+/// Returns the table if `table_epoch` is its current epoch.
 ///
 /// # Errors
-/// [`Refusal::TableEnded`] where that table epoch has ended, [`Refusal::UnknownTable`] where it
-/// begins in metadata that this node does not have.
+/// [`Refusal::TableEnded`] if that table epoch has ended, or [`Refusal::UnknownTable`] if it begins
+/// in metadata that this node does not have yet.
 pub(super) fn current_table(
     snapshot: &Snapshot,
     table_epoch: TableEpoch,
@@ -54,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_lasts_until_the_table_is_truncated_or_dropped() {
+    fn a_table_epoch_ends_when_the_table_is_truncated_or_dropped() {
         let value = with_table();
         let before = Snapshot::new(value.clone()).unwrap();
         let table_epoch = table_epoch_of(&before);
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_of_newer_metadata_is_unknown_and_not_over() {
+    fn a_table_epoch_from_newer_metadata_is_unknown_and_not_ended() {
         let value = with_table();
         let before = Snapshot::new(value.clone()).unwrap();
         let truncate =

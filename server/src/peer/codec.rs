@@ -1,42 +1,42 @@
-//! One frame: length, checksum, head, body.
+//! Encodes and decodes internode frames.
 //!
 //! ```text
-//! [length u32][crc32 of it][crc32 u32][head length u32][head: postcard][body]      big endian
+//! [length u32][crc32 of length][crc32 u32][head length u32][head: postcard][body]      big endian
 //! ```
-//! `length` counts everything after itself, `crc32` covers everything after itself. The length has a
-//! checksum of its own, or a flipped bit in it would make its reader wait for bytes that nobody sends.
-//! Memory grows as bytes arrive, never by what a length claims.
+//! `length` counts everything after itself, and `crc32` covers everything after itself. The length
+//! has its own checksum, because a flipped bit in it could make the reader wait for bytes that
+//! never come. The buffer grows as bytes arrive, and is never allocated from the declared length.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 
 use super::message::{Body, Head};
 
-/// A frame as it was received.
+/// A received frame.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {
-    /// Who asks or answers what.
+    /// The kind of message and its fields.
     pub head: Head,
-    /// Keys and rows: a slice of the bytes that were received.
+    /// Keys and rows, as a slice of the receive buffer.
     pub body: Bytes,
 }
 
-/// Why a connection's bytes are no frames. The connection ends.
+/// Why a frame cannot be read. Any such error closes the connection.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// The other side announced more than is allowed.
-    #[error("a frame of {len} bytes, at most {max} are allowed")]
+    /// The declared length exceeds the limit.
+    #[error("frame of {len} bytes exceeds internode.frame_bytes_max ({max} bytes)")]
     TooLong {
-        /// What it announced.
+        /// The declared length.
         len: usize,
-        /// The bound.
+        /// The limit.
         max: usize,
     },
-    /// The checksum does not fit the bytes.
-    #[error("a frame with a wrong checksum")]
+    /// A checksum does not match.
+    #[error("frame checksum mismatch")]
     Checksum,
-    /// The head cannot be read.
-    #[error("a frame with a malformed head")]
+    /// The head cannot be decoded.
+    #[error("malformed frame head")]
     Malformed,
     /// The connection broke.
     #[error(transparent)]
@@ -44,7 +44,7 @@ pub enum CodecError {
 }
 
 impl CodecError {
-    /// Whether the bytes are not those that were sent.
+    /// Whether the error indicates corrupted bytes rather than an I/O failure.
     pub fn is_corruption(&self) -> bool {
         matches!(self, Self::TooLong { .. } | Self::Checksum | Self::Malformed)
     }
@@ -107,10 +107,10 @@ fn read(mut frame: Bytes) -> Result<Frame, CodecError> {
     if rest.is_empty() { Ok(Frame { head, body: frame }) } else { Err(CodecError::Malformed) }
 }
 
-/// More than any head needs.
+/// An upper bound on the encoded size of a head.
 const HEAD_BYTES_MAX: usize = 1 << 10;
 
-/// How many bytes a body has.
+/// The total length of a body in bytes.
 pub(super) fn body_len(body: &Body) -> usize {
     body.iter().map(Bytes::len).sum()
 }
@@ -120,7 +120,7 @@ pub(super) fn fits(body: &Body, bytes_max: usize) -> bool {
     body_len(body).saturating_add(HEAD_BYTES_MAX) <= bytes_max
 }
 
-/// Appends a frame to `out`; the caller has seen that the body [`fits`].
+/// Appends a frame to `out`. The caller must have checked that the body [`fits`].
 pub(super) fn write(head: &Head, body: &Body, out: &mut BytesMut) {
     let start = out.len();
     out.put_bytes(0, LENGTH + CHECKSUM + CHECKSUM + HEAD_LENGTH);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_keeps_its_bytes() {
+    fn a_response_frame_keeps_its_bytes() {
         let head = Head::Answer { id: 1, epoch: 2, answer: PeerAnswer::Applied };
         let mut out = BytesMut::new();
         write(&head, &Body::new(), &mut out);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_the_bound_ends_the_connection() {
+    fn a_length_over_the_limit_is_rejected() {
         let len = [255; 4];
         let bytes = [len, crc32fast::hash(&len).to_be_bytes()].concat();
         let mut bytes = BytesMut::from(&bytes[..]);
@@ -195,7 +195,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_come_back_however_they_are_cut(
+        fn frames_round_trip_with_any_fragmentation(
             ids in prop::collection::vec(any::<u64>(), 1..5),
             body in prop::collection::vec(any::<u8>(), 0..50),
             cut in 1_usize..40,

@@ -1,27 +1,29 @@
-//! What did not reach other nodes, and what was wrong with connections, counted.
+//! Counters of failed internode requests and connections.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::codec::CodecError;
 
-/// Requests about rows that other nodes did not answer, and connections that ended badly.
+/// Counts row requests that got no response, and connections that failed.
 ///
-/// Of the requests nobody waits for many any more: the client had its answer from other replicas.
+/// Many of these requests affect no client, because other replicas have already met the consistency
+/// level.
 #[derive(Debug, Default)]
 pub struct PeerCounters {
-    /// Requests that the peer never got: unreachable, too late, or too many waited.
+    /// Requests that were never sent: the peer was unreachable, the deadline had passed, or the
+    /// queue was full.
     pub not_sent: AtomicU64,
-    /// Requests whose connection broke before the answer that somebody waited for.
+    /// Requests whose connection broke while a caller was waiting for the response.
     pub lost: AtomicU64,
-    /// Connections of all kinds that ended because their bytes were not those that were sent.
+    /// Connections of any class that were closed because of corrupted bytes.
     pub corrupt: AtomicU64,
-    /// Connections of all kinds that were given up: open, and nothing came back.
+    /// Connections of any class that were closed because the peer stopped responding.
     pub silent: AtomicU64,
 }
 
 impl PeerCounters {
-    /// The bytes of a connection were not those that were sent: it ends.
+    /// Counts and logs a connection that is being closed because of corrupted bytes.
     pub(super) fn note_corrupt(&self, peer: SocketAddr, error: &CodecError) {
         Self::count(&self.corrupt);
         tracing::warn!(%peer, %error, "corrupted message from a peer: closing the connection");

@@ -1,15 +1,18 @@
-//! One connection to one peer for one class of messages, and what waits before it.
+//! An outgoing connection to one peer for one class of messages, and its send queue.
 //!
 //! ```text
-//! no connection    requests wait ── dial ──> they are written, one after the other
-//! a connection     each request is written where it is made, and leaves with all others that are ready
+//! disconnected   requests are queued ── dial ──> they are encoded in order
+//! connected      the calling thread encodes each request; one write sends all that are ready
 //! ```
 //!
-//! Answers find their callers by number. Where something was written and nothing comes back the link asks
-//! for a word, and gives the connection up without one: the other end may have forgotten it. Law: every
-//! call ends: with its answer, at its deadline (the caller's), when the connection breaks, or at once when
-//! there is none to be had. Bound: [`PoolOptions::queue_max`] requests and [`QUEUE_BYTES_MAX`] that were
-//! not written yet.
+//! Responses are matched to callers by request id. If nothing comes back after a write, the link
+//! sends a ping. If that gets no response either, it closes the connection, which may be half-open.
+//!
+//! Invariant: every call ends, either with its response, at the caller's deadline, when the
+//! connection breaks, or immediately if the peer is unreachable.
+//!
+//! The queue holds at most [`PoolOptions::queue_max`] unsent requests and [`QUEUE_BYTES_MAX`]
+//! bytes.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -33,53 +36,54 @@ use super::pool::{Introduce, PoolOptions, check_welcome};
 use super::silence::{Exchange, Hearing};
 use crate::network::{self, Reader, Writer};
 
-/// A buffer that has grown larger is not kept.
+/// A write buffer that has grown beyond this size is freed instead of reused.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
-/// How many bytes may wait before one connection; twice the longest frame by default.
+/// The maximum number of bytes queued for one connection: twice the default frame size limit.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
 
-/// How long a failed dial answers for those who come after it.
+/// After a failed dial, requests fail immediately with the same error for this long.
 const REDIAL_AFTER: Duration = Duration::from_millis(100);
 
-/// The number of the request for a word, whose answer no caller waits for.
+/// The request id of keepalive pings. No caller waits for their responses.
 const WORD: u64 = 0;
 
-/// How often a link that is being flushed looks whether its queue has room.
+/// How often a flush checks whether the queue has room.
 const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 
-/// Why a call has no answer.
+/// Why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The peer never got the request.
+    /// The peer never received the request.
     #[error("not sent: {why}")]
     NotSent {
-        /// What stood in the way.
+        /// The reason.
         why: Arc<str>,
-        /// Whether the peer's host answers, and says that nobody listens there.
+        /// Whether the peer's host refused or reset the connection, so no process is listening.
         nobody_listens: bool,
     },
-    /// The connection broke or the deadline passed: the peer may have done it.
+    /// The connection broke or the deadline passed. The peer may have executed the request.
     #[error("no answer")]
     Lost,
 }
 
-/// An answer with what came with it.
+/// A response with its body and metadata.
 #[derive(Debug, Clone)]
 pub struct PeerReply {
-    /// What is answered.
+    /// The response.
     pub answer: PeerAnswer,
     /// Keys and rows.
     pub body: Bytes,
-    /// What the peer did, where that was asked for; see [`Trace::part`](crate::trace::Trace::part).
+    /// The peer's trace events for a traced request. See
+    /// [`Trace::part`](crate::trace::Trace::part).
     pub part: Option<Bytes>,
-    /// The epoch of the peer's metadata.
+    /// The peer's metadata epoch.
     pub epoch: u64,
-    /// Who answers.
+    /// The peer's handshake.
     pub from: Arc<Hello>,
 }
 
-/// What stands in the way of a request.
+/// Why a request cannot be sent.
 #[derive(Debug, Clone)]
 struct Obstacle {
     why: Arc<str>,
@@ -87,7 +91,7 @@ struct Obstacle {
 }
 
 impl Obstacle {
-    /// What became of a connection that was being opened.
+    /// Converts an I/O error that occurred while connecting.
     fn broken(error: &std::io::Error) -> Self {
         use std::io::ErrorKind::{ConnectionRefused, ConnectionReset};
         let nobody_listens = matches!(error.kind(), ConnectionRefused | ConnectionReset);
@@ -107,20 +111,20 @@ impl From<Obstacle> for CallError {
     }
 }
 
-/// Hears the answer to a request without waiting for it in a future.
+/// A callback that receives a response, as an alternative to a future.
 pub trait OnReply: Send + Sync + 'static {
-    /// What became of the request that `of` was sent. Called once, where the connection is read or, if the
-    /// request cannot be sent, where it is made: it must be quick, and may not block.
+    /// Receives the outcome of the request to host `of`. Called once, on the connection's task or,
+    /// if the request cannot be queued, on the sender's thread. It must be fast and must not block.
     fn on_reply(self: Arc<Self>, of: HostId, outcome: Result<PeerReply, CallError>);
 }
 
-/// Who wants to know the answer to a request.
+/// The recipient of a response.
 pub(super) enum Caller {
-    /// Nobody, or nobody any more.
+    /// No caller is waiting.
     Nobody,
     /// A future.
     Waits(oneshot::Sender<Result<PeerReply, CallError>>),
-    /// An operation, until the deadline.
+    /// A callback, which waits until the deadline.
     Hears { operation: Arc<dyn OnReply>, of: HostId, deadline: Instant },
 }
 
@@ -137,7 +141,7 @@ impl Caller {
         match self {
             Self::Nobody => {}
             Self::Waits(answer) => {
-                // The caller may have gone; then nobody wants to know.
+                // The caller may have dropped its future.
                 let _ = answer.send(outcome);
             }
             Self::Hears { operation, of, .. } => operation.on_reply(of, outcome),
@@ -145,9 +149,9 @@ impl Caller {
     }
 }
 
-/// A request on its way to the connection.
+/// A request that has not been encoded yet.
 pub(super) struct Outgoing {
-    /// Who must answer there.
+    /// The host id that the peer must have.
     pub(super) expected: Option<HostId>,
     pub(super) epoch: u64,
     pub(super) deadline: Instant,
@@ -157,18 +161,18 @@ pub(super) struct Outgoing {
     pub(super) caller: Caller,
 }
 
-/// Callers in the order of the numbers of their requests, which rise by one: so each is found by its
-/// place, and what is done with leaves at the front.
+/// The callers of in-flight requests. Request ids are consecutive, so an id gives an index into the
+/// queue. Finished entries are removed from the front.
 struct Callers {
-    /// The number of the first one.
+    /// The request id of the first entry.
     first: u64,
     callers: VecDeque<Caller>,
 }
 
 impl Callers {
-    /// Enters the next request and gives it its number.
+    /// Registers a caller and returns its request id.
     fn enter(&mut self, caller: Caller, now: Instant) -> u64 {
-        // A caller that has gone waits no more, also where the peer never answers.
+        // Drop callers that have stopped waiting, even if the peer never responds.
         while self.callers.front().is_some_and(|caller| !caller.is_waiting(now)) {
             self.callers.pop_front();
             self.first += 1;
@@ -183,28 +187,28 @@ impl Callers {
         caller.map_or(Caller::Nobody, |caller| std::mem::replace(caller, Caller::Nobody))
     }
 
-    /// The number of the next request.
+    /// The id of the next request.
     fn next(&self) -> u64 {
         self.first + self.callers.len() as u64
     }
 }
 
-/// What waits before a connection.
+/// The send queue and connection state of a link.
 struct Line {
     /// Requests that wait for a connection.
     waiting: Vec<Outgoing>,
     waiting_bytes: usize,
-    /// Who is at the other end; none while there is no connection.
+    /// The peer's host id, or `None` while disconnected.
     connected: Option<HostId>,
-    /// Why there is none, for a while after a dial has failed.
+    /// The error of the last dial, kept for [`REDIAL_AFTER`].
     refusal: Option<Obstacle>,
-    /// Requests that leave with the next write.
+    /// The encoded requests for the next write.
     out: BytesMut,
     out_count: usize,
-    /// How many bytes are being written.
+    /// The size of the write in progress.
     writing_bytes: usize,
     callers: Callers,
-    /// Nobody will ask for anything any more.
+    /// Whether the [`Link`] was dropped, so that no more requests will come.
     is_closed: bool,
 }
 
@@ -215,7 +219,7 @@ impl Line {
             && queued.saturating_add(bytes) <= QUEUE_BYTES_MAX
     }
 
-    /// Takes a request in, or says what stands in its way.
+    /// Queues a request, or returns why it cannot be sent.
     fn take(
         &mut self,
         outgoing: Outgoing,
@@ -235,7 +239,7 @@ impl Line {
         Ok(())
     }
 
-    /// Writes a request behind those that leave next.
+    /// Encodes a request into the buffer for the next write.
     fn append(
         &mut self,
         outgoing: Outgoing,
@@ -246,7 +250,7 @@ impl Line {
         let now = options.clock.now();
         let wait = deadline.saturating_duration_since(now);
         let obstacle = if expected.is_some_and(|host| host != peer) {
-            "another node answers at the peer's address"
+            "a different node is listening at the peer's address"
         } else if wait.is_zero() {
             "timed out in the queue to the peer"
         } else if !codec::fits(&body, options.frame_bytes_max) {
@@ -266,7 +270,7 @@ impl Line {
         Err((caller, obstacle.into()))
     }
 
-    /// The connection has begun: what has waited for it is written.
+    /// Encodes the queued requests once the link is connected. Returns those that cannot be sent.
     fn connect(&mut self, peer: HostId, options: &PoolOptions) -> Vec<(Caller, Obstacle)> {
         self.connected = Some(peer);
         self.waiting_bytes = 0;
@@ -274,7 +278,7 @@ impl Line {
         waiting.into_iter().filter_map(|it| self.append(it, peer, options).err()).collect()
     }
 
-    /// The connection has ended: the callers whose requests were written, and those whose were not.
+    /// Resets the state after a disconnect. Returns the callers of sent and of unsent requests.
     fn disconnect(&mut self) -> (Vec<Caller>, Vec<Caller>) {
         let unsent = self.callers.callers.len().saturating_sub(self.out_count);
         self.callers.first = self.callers.next();
@@ -286,7 +290,7 @@ impl Line {
     }
 }
 
-/// What both ends of a line know.
+/// The state that a [`Link`] shares with its task.
 struct Shared {
     line: Mutex<Line>,
     /// Wakes the connection's task.
@@ -308,7 +312,7 @@ impl Shared {
     }
 }
 
-/// The near end of a connection.
+/// The handle for sending requests over a connection.
 pub(super) struct Link(Arc<Shared>);
 
 impl Drop for Link {
@@ -319,7 +323,7 @@ impl Drop for Link {
 }
 
 impl Link {
-    /// A link to `address` and the task that serves it, for the caller to spawn.
+    /// Returns a link to `address` and the task that serves it. The caller must spawn the task.
     pub(super) fn new(
         address: SocketAddr,
         class: Class,
@@ -336,7 +340,7 @@ impl Link {
             out: BytesMut::new(),
             out_count: 0,
             writing_bytes: 0,
-            // The number 0 is that of the request for a word.
+            // Id 0 is reserved for keepalive pings.
             callers: Callers { first: WORD + 1, callers: VecDeque::new() },
             is_closed: false,
         };
@@ -346,7 +350,7 @@ impl Link {
         (Self(shared), dialler.run())
     }
 
-    /// Hands a request in; its caller is told at once where it cannot be sent.
+    /// Queues a request. If it cannot be queued, its caller gets the error immediately.
     pub(super) fn send(&self, outgoing: Outgoing) {
         let taken = self.0.line().take(outgoing, &self.0.options);
         match taken {
@@ -355,8 +359,8 @@ impl Link {
         }
     }
 
-    /// Waits until the peer has read all that was handed in, or cannot be reached: requests are read in
-    /// order, so the answer to one that comes last shows it.
+    /// Waits until the peer has read all queued requests or is found unreachable. The peer reads
+    /// requests in order, so the response to a final ping proves that it has read the others.
     pub(super) async fn flush(&self, deadline: Instant) {
         loop {
             let (answer, answered) = oneshot::channel();
@@ -384,13 +388,13 @@ impl Link {
     }
 }
 
-/// The task behind a link.
+/// The task that connects a link and serves its connection.
 struct Dialler {
     address: SocketAddr,
     class: Class,
     local: Arc<dyn Introduce>,
     shared: Arc<Shared>,
-    /// Where connections that end badly are counted, whatever they are for.
+    /// Counts failed connections of all classes.
     faults: Arc<PeerCounters>,
 }
 
@@ -404,7 +408,7 @@ impl Dialler {
         }
     }
 
-    /// Waits for a request; whether there is one.
+    /// Waits for a request. Returns `false` if the link was dropped instead.
     async fn is_wanted(&self) -> bool {
         loop {
             let (has_request, is_closed) = {
@@ -477,7 +481,7 @@ impl Dialler {
         self.shared.refuse(unsent.into_iter().map(|caller| (caller, why.clone())));
     }
 
-    /// Whether anybody waits for an answer.
+    /// Whether any caller is waiting for a response.
     fn is_awaited(&self) -> bool {
         let now = self.shared.options.clock.now();
         self.shared.line().callers.callers.iter().any(|caller| caller.is_waiting(now))
@@ -530,7 +534,7 @@ impl Dialler {
             }
             tokio::select! {
                 biased;
-                // Who is at work now may have more to send: it leaves in the same write.
+                // Yield first, so that requests from other runnable tasks join the same write.
                 () = self.shared.news.notified() => yield_now().await,
                 () = exchange.word_due.notified() => {
                     let (id, wait_ms) = (WORD, 1);
@@ -564,7 +568,7 @@ struct Connection {
     peer: Arc<Hello>,
 }
 
-/// Frames from the reading half of a connection.
+/// Decodes frames from the read half of a connection.
 pub(super) fn frames<R: AsyncRead>(reader: R, bytes_max: usize) -> FramedRead<R, FrameDecoder> {
     FramedRead::new(reader, FrameDecoder { bytes_max })
 }

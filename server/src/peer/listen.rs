@@ -1,10 +1,11 @@
-//! The far end: accepts connections of other nodes and runs their requests.
+//! The internode server: accepts connections from other nodes and executes their requests.
 //!
-//! One task a connection takes all requests of it. What there is most of needs no future: a row is read at
-//! once, and rows that were merged are acknowledged by the commit loop. All else runs side by side in the
-//! same task. Answers that are ready at the same time leave in one write. Law: requests in flight are
-//! finished although the connection is gone, for a write that was stamped has still to be sent to the other
-//! replicas.
+//! One task per connection handles all its requests. The most common ones need no future: a row is
+//! read inline, and merged rows are acknowledged from the commit loop. All other requests run
+//! concurrently as futures in that task. Responses that are ready together are sent in one write.
+//!
+//! Invariant: in-flight requests run to completion even if their connection closes, because a
+//! stamped write must still be sent to the other replicas.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -36,68 +37,69 @@ use crate::trace::Trace;
 /// How long a handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// How many requests of one connection run at once.
+/// The maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 4_096;
 
-/// How many bytes of requests of one connection run at once.
+/// The maximum total size of in-flight requests per connection.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 
-/// While this many bytes of answers wait to be written, no request is read.
+/// Reading pauses while this many bytes of responses wait to be written.
 const OUT_BYTES_MAX: usize = 4 << 20;
 
-/// How many requests that have arrived together are read before any of them runs.
+/// The maximum number of already received requests that are started in one batch.
 const READ_BATCH_MAX: usize = 256;
 
-/// How many connections of other nodes are served at once.
+/// The maximum number of incoming connections.
 const CONNECTIONS_MAX: usize = 4_096;
 
-/// How many forwarded writes of a connection are remembered with their answers.
+/// How many forwarded writes a connection remembers, with their responses, to detect duplicates.
 const WRITES_REMEMBERED_MAX: usize = 4_096;
 
-/// How many bytes of answers are remembered.
+/// The maximum total size of the remembered responses.
 const REMEMBERED_BYTES_MAX: usize = 4 << 20;
 
-/// The answers to requests of one connection that are carried out without a future.
+/// The outbox for responses to a connection's requests that run without a future.
 #[derive(Debug, Default)]
 pub struct Answers(Outbox<Infallible>);
 
 impl Answers {
-    /// Answers a request of which [`HandlerStart::UnderWay`] was said, once.
+    /// Sends the response to a request that returned [`HandlerStart::UnderWay`]. Call it exactly
+    /// once.
     pub fn put(&self, id: u64, epoch: u64, answer: PeerAnswer) {
         let head = Head::Answer { id, epoch, answer };
         self.0.answer(|out| codec::write(&head, &Body::new(), out));
     }
 }
 
-/// How far a request has come at once.
+/// The result of [`Handler::begin`].
 #[derive(Debug)]
 pub enum HandlerStart {
-    /// It is carried out.
+    /// The request is complete.
     Done(PeerAnswer, Body),
-    /// Its answer comes by way of [`Answers`].
+    /// The response will arrive through [`Answers`].
     UnderWay,
-    /// It has to wait for something: [`Handler::handle`] carries it out.
+    /// The request needs a future, so [`Handler::handle`] must execute it.
     Later(Received),
 }
 
-/// Who carries out what other nodes ask.
+/// Executes requests from other nodes.
 pub trait Handler: Send + Sync + 'static {
-    /// Begins what needs no future.
+    /// Starts a request if it needs no future.
     fn begin(&self, _from: &Hello, received: Received, _answers: &Arc<Answers>) -> HandlerStart {
         HandlerStart::Later(received)
     }
 
-    /// Carries out one request; none where it has no answer.
+    /// Executes one request. Returns `None` if it has no response.
     fn handle(
         &self,
         from: Arc<Hello>,
         received: Received,
     ) -> impl Future<Output = Option<(PeerAnswer, Body)>> + Send;
 
-    /// The epoch that answers carry.
+    /// The metadata epoch to send with responses.
     fn epoch(&self) -> u64;
 
-    /// Where a request is noted whose sender wants to know how it is carried out.
+    /// Creates the trace for a traced request.
     fn trace(&self) -> Trace {
         Trace::default()
     }
@@ -108,12 +110,12 @@ pub trait Handler: Send + Sync + 'static {
 pub struct Listener {
     port: Box<dyn Listening>,
     frame_bytes_max: usize,
-    /// Where connections of [`Class::Upkeep`] are served.
+    /// The runtime that serves connections of [`Class::Upkeep`].
     upkeep: Handle,
 }
 
 impl Listener {
-    /// Takes the port.
+    /// Binds the port.
     pub async fn bind(
         network: &dyn Network,
         address: SocketAddr,
@@ -123,19 +125,19 @@ impl Listener {
         Ok(Self { port, frame_bytes_max, upkeep: Handle::current() })
     }
 
-    /// Serves repair, moves and purging on this runtime: their requests read whole partitions.
+    /// Serves repair, streaming and purge requests on `upkeep`, as they scan whole ring partitions.
     #[must_use]
     pub fn with_upkeep_on(self, upkeep: Handle) -> Self {
         Self { upkeep, ..self }
     }
 
-    /// Where it listens.
+    /// The bound address.
     pub fn address(&self) -> std::io::Result<SocketAddr> {
         self.port.address()
     }
 
-    /// Accepts connections until the task is dropped; those that end badly are counted.
-    #[expect(clippy::disallowed_methods, reason = "one task a connection")]
+    /// Accepts connections until the task is dropped. Corrupted connections are counted.
+    #[expect(clippy::disallowed_methods, reason = "one task per connection")]
     pub async fn serve<H: Handler>(
         self,
         local: Arc<dyn Introduce>,
@@ -146,7 +148,7 @@ impl Listener {
         loop {
             let place = Arc::clone(&places).acquire_owned().await;
             let Ok(connection) = self.port.accept().await else {
-                // Out of file descriptors, or the like: connections that end make room.
+                // Probably out of file descriptors. Wait for other connections to close.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
@@ -181,7 +183,7 @@ async fn welcome(
     let mut frames = frames(reader, bytes_max);
     let theirs = match frames.next().await? {
         Ok(Frame { head: Head::Hello(theirs), .. }) => theirs,
-        // The other end may be no node at all, so nothing is logged.
+        // The remote end may not be a Starling node at all, so this is not logged.
         Err(error) if error.is_corruption() => {
             PeerCounters::count(&counters.corrupt);
             return None;
@@ -199,19 +201,19 @@ async fn welcome(
     Some((theirs, frames, writer))
 }
 
-/// A request that is being carried out.
+/// An in-flight request.
 type Running = Pin<Box<dyn Future<Output = Done> + Send>>;
 
-/// A request that was carried out.
+/// A completed request.
 struct Done {
     id: u64,
-    /// How many bytes the request had.
+    /// The size of the request's body.
     len: usize,
     answer: Option<(PeerAnswer, Body)>,
     trace: Trace,
 }
 
-/// The requests of one connection.
+/// The server-side state of one connection.
 struct Conversation<H> {
     from: Arc<Hello>,
     handler: Arc<H>,
@@ -220,7 +222,7 @@ struct Conversation<H> {
     running: FuturesUnordered<Running>,
     running_bytes: usize,
     answers: Arc<Answers>,
-    /// How many requests are answered there.
+    /// The number of requests whose responses will arrive through `answers`.
     under_way: usize,
     writes: RememberedWrites,
     out: BytesMut,
@@ -258,7 +260,8 @@ impl<H: Handler> Conversation<H> {
         while self.has_work() {
             self.take_finished();
             if !self.out.is_empty() && self.in_flight() > 0 {
-                // One fsync finishes many requests: a moment later their answers leave in one write.
+                // One fsync completes many requests. Yield, so that their responses share one
+                // write.
                 yield_now().await;
                 self.take_finished();
             }
@@ -286,7 +289,7 @@ impl<H: Handler> Conversation<H> {
         }
     }
 
-    /// Whether anything is to be waited for.
+    /// Whether there is anything left to read, execute or write.
     fn has_work(&self) -> bool {
         self.is_reading || self.in_flight() > 0 || !self.out.is_empty()
     }
@@ -313,7 +316,7 @@ impl<H: Handler> Conversation<H> {
             && self.out.len() < OUT_BYTES_MAX
     }
 
-    /// Begins what else has arrived, so that answers which need no waiting leave together.
+    /// Starts the requests that have already arrived, so that immediate responses share one write.
     fn begin_arrived<R: AsyncRead + Unpin>(&mut self, frames: &mut FramedRead<R, FrameDecoder>) {
         for _ in 1..READ_BATCH_MAX {
             if !self.is_reading || !self.has_room() {
@@ -386,7 +389,7 @@ impl<H: Handler> Conversation<H> {
             None => Head::Answer { id, epoch, answer },
             Some(part) => {
                 body.insert(0, part);
-                // What is told of an answer must not keep it from its way.
+                // Drop the trace events if they would make the response too long to send.
                 if !codec::fits(&body, self.frame_bytes_max) {
                     body[0].clear();
                 }
@@ -395,7 +398,7 @@ impl<H: Handler> Conversation<H> {
             }
         };
         if !codec::fits(&body, self.frame_bytes_max) {
-            // A refusal would say that nothing was done. So the caller waits in vain.
+            // A refusal would claim that nothing was done, so let the caller time out instead.
             tracing::error!(
                 len = codec::body_len(&body),
                 "dropped a response longer than internode.frame_bytes_max"
@@ -407,7 +410,7 @@ impl<H: Handler> Conversation<H> {
 
     fn after_write(&mut self, is_alive: bool) {
         if !is_alive {
-            // Nobody hears any more: finish what runs, and say nothing.
+            // The peer is gone. Finish the in-flight requests and discard their responses.
             self.is_reading = false;
             self.out.clear();
         }
@@ -417,8 +420,8 @@ impl<H: Handler> Conversation<H> {
     }
 }
 
-/// The forwarded writes of one connection: each is carried out once, and a message that comes twice
-/// gets the first one's answer. The memory ends with the connection, as the numbers do.
+/// Deduplicates the forwarded writes of one connection. Each is executed once, and a duplicate gets
+/// the response of the original. Request ids are per connection, so this state is too.
 #[derive(Default)]
 struct RememberedWrites {
     writes: BTreeMap<u64, Option<(PeerAnswer, Body)>>,
@@ -426,13 +429,13 @@ struct RememberedWrites {
     forgotten: u64,
 }
 
-/// What is known of a forwarded write.
+/// The state of a forwarded write's request id.
 enum Met {
-    /// It was never seen.
+    /// The id is new.
     First,
-    /// It is being carried out, or is so old that its answer is forgotten.
+    /// The write is in flight, or is so old that its response was evicted.
     Running,
-    /// It was carried out.
+    /// The write has completed with this response.
     Answered((PeerAnswer, Body)),
 }
 
@@ -476,7 +479,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_that_comes_twice_runs_once_and_gets_one_answer() {
+    fn a_duplicate_write_runs_once_and_gets_the_same_response() {
         let mut writes = RememberedWrites::default();
         assert!(matches!(writes.meet(7), Met::First));
         assert!(matches!(writes.meet(7), Met::Running));
@@ -485,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_never_run_again_when_its_answer_is_forgotten() {
+    fn a_write_is_not_run_again_after_its_response_is_evicted() {
         let mut writes = RememberedWrites::default();
         for id in 1..=WRITES_REMEMBERED_MAX as u64 + 1 {
             assert!(matches!(writes.meet(id), Met::First));
@@ -494,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn long_answers_are_forgotten_sooner() {
+    fn long_responses_are_evicted_sooner() {
         let mut writes = RememberedWrites::default();
         let long = Body::from_iter([Bytes::from(vec![0; REMEMBERED_BYTES_MAX / 2])]);
         for id in 1..=3 {

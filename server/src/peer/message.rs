@@ -1,8 +1,8 @@
-//! What nodes say to each other: a small postcard head, then rows as they are stored.
+//! Internode messages: a small postcard head, followed by a body.
 //!
-//! Rows and keys travel in the body, never in the head: they are sent as they lie in the store and
-//! are received as slices of the frame. Enums are only ever appended to; [`PROTOCOL`] rises when
-//! that is not enough.
+//! Rows and keys are always in the body. They are sent in their stored encoding and received as
+//! slices of the frame. Enum variants may only be appended. Any other change must raise
+//! [`PROTOCOL`].
 
 use std::net::SocketAddr;
 
@@ -18,7 +18,7 @@ use crate::trace::Trace;
 /// The version of the internode protocol.
 pub const PROTOCOL: u16 = 6;
 
-/// Which of a peer's connections a message takes, so that a long answer never delays gossip.
+/// Selects one of the connections to a peer, so that a long response never delays gossip.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Class {
     /// Reads and writes of rows.
@@ -27,12 +27,12 @@ pub enum Class {
     Control,
     /// Heartbeats.
     Gossip,
-    /// What replicas exchange by themselves.
+    /// Background work between replicas: repair, streaming and purging.
     Upkeep,
 }
 
 impl Class {
-    /// Its name, for those who watch the network.
+    /// The name that labels the connection for the network layer and in logs.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Rows => "rows",
@@ -48,250 +48,250 @@ impl Class {
 pub struct Hello {
     /// [`PROTOCOL`] of the sender.
     pub protocol: u16,
-    /// The name of its cluster.
+    /// The sender's cluster name.
     pub cluster_name: String,
-    /// The id of its cluster, once it knows one.
+    /// The sender's cluster id, once it is known.
     pub cluster_id: Option<Uuid>,
-    /// Its permanent name.
+    /// The sender's permanent host id.
     pub host: HostId,
-    /// The store it writes to now.
+    /// The sender's current store id.
     pub store: StoreId,
-    /// Where it listens for other nodes.
+    /// The sender's internode address.
     pub internode: SocketAddr,
-    /// The epoch of its metadata; 0 before it knows any.
+    /// The sender's metadata epoch, or 0 if it has no metadata yet.
     pub epoch: u64,
-    /// Its wall clock, in microseconds since the Unix epoch.
+    /// The sender's wall clock, in microseconds since the Unix epoch.
     pub wall_us: i64,
     /// What the connection is for.
     pub class: Class,
 }
 
-/// What one node asks of another.
+/// A request from one node to another.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// Are you there?
+    /// Checks that the node is live.
     Ping,
-    /// Your metadata, please.
+    /// Fetches the node's cluster metadata.
     Metadata,
-    /// A message for the acceptor of the register; the body is the message.
+    /// A message for the register's acceptor. Body: the message.
     Register,
-    /// Put this change to the register; the body is change id and change.
+    /// Proposes a metadata change to the register. Body: the change id and the change.
     Propose,
-    /// The highest epoch that you saw an actor of this store mint under, and the highest bound of write
-    /// times that it had on disk.
+    /// Fetches the highest actor epoch that the node has seen for a store, and the highest write
+    /// time bound that the store is known to have had on disk.
     HighestEpoch {
-        /// The asking node's store.
+        /// The sender's store id.
         store: StoreId,
     },
-    /// A heartbeat; the body is gossip. It has no answer.
+    /// A heartbeat, which has no response. Body: the gossip message.
     Gossip,
-    /// Coordinate this write of one partition: you are a replica. Body: keys and what is done to
-    /// each, as a [`RowList`].
+    /// Forwards a write to one CQL partition to a replica, which coordinates it. Body: a
+    /// [`RowList`] of keys and their changes.
     Write {
-        /// How many replicas the client waits for.
+        /// The client's consistency level.
         level: Consistency,
-        /// You are the first who stands in for replicas that are all dead.
+        /// Whether all replicas are down and the receiver is their first stand-in.
         as_stand_in: bool,
     },
-    /// Merge these rows of one partition, all or none. Body: a [`RowList`]; a row of a
-    /// last-write-wins table may lack what was known of it before.
+    /// Atomically merges rows of one CQL partition. Body: a [`RowList`]. A row of a last-write-wins
+    /// table may contain only the new cells.
     Apply {
-        /// When the sender read or made the rows, by its wall clock, in microseconds.
+        /// When the sender read or created the rows, by its wall clock, in microseconds.
         made_us: i64,
-        /// Keep hints, beside the rows, that these replicas have missed them.
+        /// The replicas for which the receiver should store hints with the rows.
         missed: Vec<HostId>,
-        /// You stand in for a dead replica.
+        /// Whether the receiver is a stand-in for a replica that is down.
         as_stand_in: bool,
     },
-    /// The row under this key, which is the body.
+    /// Reads one row. Body: its key.
     ReadRow {
-        /// You may hold it for another node.
+        /// Whether the receiver is read as a stand-in.
         as_stand_in: bool,
-        /// A digest of it will do.
+        /// Whether to return only a digest.
         digest: bool,
     },
-    /// Rows of a range of keys in their order. Body: the first key of the range, then the first
-    /// behind it; nothing where it has no end but that of its tokens.
+    /// Reads the rows of a key range in order. Body: the inclusive start key, then the exclusive
+    /// end key. The end key is empty if only `last` bounds the range.
     ReadRange {
-        /// The number of the table.
+        /// The table id.
         table: u32,
-        /// The table's epoch.
+        /// The table epoch.
         table_epoch: u32,
-        /// The first token; what lies before it is not read.
+        /// The first token to read.
         first: i64,
-        /// The last token; what lies behind it is not read.
+        /// The last token to read, inclusive.
         last: i64,
-        /// How many bytes of the body are the first key.
+        /// The length of the start key in the body.
         start_len: u32,
-        /// How many rows at most.
+        /// The maximum number of rows.
         rows_max: u32,
         /// Whether to read from the last row to the first.
         is_reverse: bool,
-        /// You may hold rows for another node.
+        /// Whether the receiver is read as a stand-in.
         as_stand_in: bool,
-        /// A digest of them will do.
+        /// Whether to return only a digest.
         digest: bool,
     },
-    /// Does this member answer you?
+    /// An indirect probe: the receiver pings a member on the sender's behalf.
     Probe {
-        /// Who is silent towards the asking node.
+        /// The member that does not respond to the sender.
         host: HostId,
     },
-    /// Keep hints that these replicas have missed rows that you have. Body: the rows' keys, as a
-    /// [`RowList`] without rows.
+    /// Stores hints for rows that the receiver already has. Body: the rows' keys, as a [`RowList`]
+    /// with empty values.
     Hint {
-        /// The replicas.
+        /// The replicas that have missed the rows.
         missed: Vec<HostId>,
     },
-    /// A question of an exchange between replicas, in the body.
+    /// An anti-entropy request. Body: the request.
     Exchange {
-        /// The number of the table.
+        /// The table id.
         table: u32,
-        /// The table's epoch.
+        /// The table epoch.
         table_epoch: u32,
-        /// Whether the asking node is behind its fence.
+        /// Whether the sender is fenced.
         is_fenced: bool,
-        /// When it asked, by its wall clock, in microseconds.
+        /// When the request was sent, by the sender's wall clock, in microseconds.
         made_us: i64,
     },
-    /// Do you keep hints, and so perhaps copies for others, of rows of this partition?
+    /// Asks whether the node holds hints, and so possibly stand-in rows, in a ring partition.
     HasHints {
-        /// The number of the table.
+        /// The table id.
         table: u32,
-        /// The table's epoch.
+        /// The table epoch.
         table_epoch: u32,
-        /// The number of the partition.
+        /// The number of the ring partition.
         partition: u16,
     },
-    /// Which of the rows with these digests, in the body, do you hold?
+    /// Asks which of a set of rows the node holds. Body: the rows' digests.
     Holding {
-        /// The number of the table.
+        /// The table id.
         table: u32,
-        /// The table's epoch.
+        /// The table epoch.
         table_epoch: u32,
-        /// The number of the partition.
+        /// The number of the ring partition.
         partition: u16,
     },
-    /// Take away these rows if they are yours as well. Body: a [`RowList`] of keys and digests.
+    /// Purges the rows whose local digests match. Body: a [`RowList`] of keys and digests.
     Purge {
-        /// When all replicas were found to hold them, by the sender's wall clock, in microseconds.
+        /// When all replicas confirmed the rows, by the sender's wall clock, in microseconds.
         made_us: i64,
     },
-    /// What do you know of these rows, which I have read from beneath damage? Body: a [`RowList`] of keys and
-    /// of the times of their newest writes, in microseconds since the Unix epoch, big endian.
+    /// Asks whether rows that the sender recovered from a damaged store have been purged. Body: a
+    /// [`RowList`] of keys and their latest write times, in microseconds since the Unix epoch, big
+    /// endian.
     Recall,
-    /// Merge these rows of one table, all or none, and mend what cannot be read of yours. Body: a
-    /// [`RowList`].
+    /// Merges rows of one table and repairs unreadable local rows. The rows are committed in
+    /// pieces, not atomically. Body: a [`RowList`].
     RepairRows {
         /// When the sender read the rows, by its wall clock, in microseconds.
         made_us: i64,
     },
-    /// The trace of this name, if you keep it.
+    /// Fetches a stored trace.
     Trace {
-        /// Its name.
+        /// The trace's session id.
         session: Uuid,
     },
-    /// Copy your store into a new folder of your disk, for a backup. Body: the order.
+    /// Copies the node's store into a new local directory, for a backup. Body: the copy request.
     Copy,
-    /// Keep this logged batch, and carry it out if I do not say soon that it is done. Body: the
+    /// Stores a logged batch, and replays it unless the sender soon reports it complete. Body: the
     /// batch.
     KeepBatch {
-        /// Its name.
+        /// The batch id.
         id: Uuid,
     },
-    /// Forget a logged batch, if you keep it.
+    /// Deletes a logged batch, if it is stored.
     ForgetBatch {
-        /// Its name.
+        /// The batch id.
         id: Uuid,
-        /// Nothing of it was done, and nothing may be: do not take it later either.
+        /// Whether the batch was cancelled before any write. If so, it must not be stored later.
         is_withdrawn: bool,
     },
 }
 
-/// What the other node answers.
+/// The response to a [`PeerRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PeerAnswer {
-    /// I am here.
+    /// The node, or the probed member, is live.
     Pong,
-    /// My metadata; the body is its stored form, empty before there is any.
+    /// Body: the cluster metadata in its stored encoding, or nothing if the node has none yet.
     Metadata,
-    /// The acceptor's answer, in the body.
+    /// Body: the acceptor's response.
     Register,
-    /// What became of the change, in the body.
+    /// Body: the outcome of the proposal.
     Proposed,
-    /// How far the store had come.
+    /// What the node knows about the sender's store.
     HighestEpoch {
-        /// The highest epoch seen; 0 for none.
+        /// The highest actor epoch seen, or 0 if none was.
         epoch: u64,
-        /// The bound that it is known to have had on disk, in microseconds since the Unix epoch.
+        /// The highest write time bound that the store is known to have had on disk, in
+        /// microseconds since the Unix epoch.
         bound_us: Option<i64>,
     },
-    /// The row is merged and fsynced.
+    /// The change is committed and fsynced.
     Applied,
-    /// The row, in the body; empty where there is none.
+    /// Body: the row, or nothing if it does not exist.
     Row,
-    /// Rows of the range, in the body as a [`RowList`], behind the range tombstones of its
-    /// partitions.
+    /// Body: a [`RowList`] with the range tombstones of the page's CQL partitions, then its rows.
     Rows {
-        /// How many of the list are range tombstones, each under the prefix of its partition.
+        /// How many leading entries are range tombstones, each keyed by its partition prefix.
         heads: u32,
-        /// Whether there may be more after the last.
+        /// Whether more rows may follow.
         more: bool,
     },
-    /// What became of the forwarded write, in the body.
+    /// Body: the outcome of the forwarded write.
     Written,
-    /// Nothing was done.
+    /// The request was rejected.
     Refused(Refusal),
-    /// The member that you asked about does not answer me either.
+    /// The probed member does not respond to this node either.
     Silent,
-    /// A digest of the row, or of what [`PeerAnswer::Rows`] would say.
+    /// A digest of the row, or of the page that [`PeerAnswer::Rows`] would return.
     Digest([u8; 16]),
     /// Whether there are hints.
     Hints(bool),
-    /// The digests of the rows that are held, in the body.
+    /// Body: the digests of the rows that the node holds.
     Holding,
-    /// What is known of the rows, in their order, in the body: a byte each, see
-    /// [`Recall`](repair::tombstone::Recall).
+    /// Body: one byte per row, in request order. See [`Recall`](repair::tombstone::Recall).
     Recall,
-    /// The answer of an exchange, in the body.
+    /// Body: the anti-entropy response.
     Exchanged {
-        /// Whether the answering node is behind its fence.
+        /// Whether the responding node is fenced.
         is_fenced: bool,
     },
-    /// The trace, in the body; an empty one where it is not kept.
+    /// Body: the trace, or nothing if it is not stored.
     Trace,
-    /// What became of the copy, in the body.
+    /// Body: the outcome of the backup copy.
     Copied,
 }
 
-/// Why a node did not do what it was asked. Nothing was done.
+/// Why a node rejected a request. Nothing was done.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// I own no part of this row in the epoch that I know.
+    /// The node is not a replica of the row in its metadata epoch.
     #[error("not a replica of the row in epoch {epoch}")]
     NotReplica {
-        /// The epoch that the refusing node knows.
+        /// The rejecting node's metadata epoch.
         epoch: u64,
     },
-    /// I do not know the table, also not after asking for newer metadata.
+    /// The node does not know the table, even after fetching the sender's metadata.
     #[error("unknown table {table}")]
     UnknownTable {
-        /// The number of the table.
+        /// The table id.
         table: u32,
     },
-    /// The state was read or made too long ago.
+    /// The row state was read or created too long ago.
     #[error("the request is too old: the row was read {age_us} microseconds ago")]
     Stale {
         /// Its age.
         age_us: i64,
     },
-    /// Too much is waiting already.
+    /// Too many requests are queued.
     #[error("overloaded")]
     Overloaded,
     /// The disk is nearly full.
     #[error("disk nearly full")]
     NoSpace,
-    /// I am not ready to serve.
+    /// The node is not ready to serve.
     #[error("not ready")]
     NotReady,
     /// The row or the message cannot be read.
@@ -300,17 +300,16 @@ pub enum Refusal {
     /// The store failed.
     #[error("store failed")]
     StoreFailed,
-    /// The table was truncated or dropped: the rows that the request is about are gone, whatever of
-    /// them was written.
+    /// The table was truncated or dropped. The request's rows are gone, even if some were written.
     #[error("the table was truncated or dropped in epoch {epoch}")]
     TableEnded {
-        /// The epoch that the refusing node knows.
+        /// The rejecting node's metadata epoch.
         epoch: u64,
     },
-    /// I hold as much for other nodes as I may.
+    /// The node's stand-in quota is used up.
     #[error("no space left for rows of other nodes")]
     NoStandIn,
-    /// My store may lack what was acknowledged: it is being filled from its peers.
+    /// The store may lack acknowledged writes, and is recovering them from its peers.
     #[error("still recovering rows from the other replicas")]
     Fenced,
 }
@@ -320,48 +319,48 @@ pub enum Refusal {
 pub enum Head {
     /// The first frame of a connection.
     Hello(Hello),
-    /// The answer to a [`Hello`] that cannot be accepted; the connection ends.
+    /// Rejects a [`Hello`] with a reason. The connection then closes.
     Unwelcome(String),
     /// A request.
     Request {
-        /// Rises with each request of a connection; never used again on it.
+        /// The request id. It increases with each request and is never reused on a connection.
         id: u64,
-        /// The epoch of the sender's metadata.
+        /// The sender's metadata epoch.
         epoch: u64,
         /// How long the sender waits, in milliseconds.
         wait_ms: u32,
-        /// What is asked.
+        /// The request.
         request: PeerRequest,
     },
-    /// An answer.
+    /// A response.
     Answer {
         /// The id of the request.
         id: u64,
-        /// The epoch of the sender's metadata.
+        /// The sender's metadata epoch.
         epoch: u64,
-        /// What is answered.
+        /// The response.
         answer: PeerAnswer,
     },
-    /// A request, like [`Head::Request`], whose sender wants to know how it is carried out.
+    /// Like [`Head::Request`], but the receiver also records a trace.
     Traced {
-        /// Rises with each request of a connection; never used again on it.
+        /// The request id. It increases with each request and is never reused on a connection.
         id: u64,
-        /// The epoch of the sender's metadata.
+        /// The sender's metadata epoch.
         epoch: u64,
         /// How long the sender waits, in milliseconds.
         wait_ms: u32,
-        /// What is asked.
+        /// The request.
         request: PeerRequest,
     },
-    /// The answer to [`Head::Traced`]. Its body begins with this node's part of the trace.
+    /// The response to [`Head::Traced`]. Its body begins with the responder's trace events.
     TracedAnswer {
         /// The id of the request.
         id: u64,
-        /// The epoch of the sender's metadata.
+        /// The sender's metadata epoch.
         epoch: u64,
-        /// What is answered.
+        /// The response.
         answer: PeerAnswer,
-        /// How many bytes of the body are the part.
+        /// The length of the trace events at the start of the body.
         part_len: u32,
     },
 }
@@ -369,25 +368,25 @@ pub enum Head {
 /// The pieces of a body, sent one after the other.
 pub type Body = SmallVec<[Bytes; 2]>;
 
-/// A request as its handler gets it.
+/// A received request, as passed to the handler.
 #[derive(Clone, Debug)]
 pub struct Received {
-    /// Its number on its connection.
+    /// The request id on its connection.
     pub id: u64,
-    /// The epoch of the sender's metadata.
+    /// The sender's metadata epoch.
     pub epoch: u64,
     /// How long the sender waits, in milliseconds.
     pub wait_ms: u32,
-    /// What is asked.
+    /// The request.
     pub request: PeerRequest,
     /// The body: one slice of the frame.
     pub body: Bytes,
-    /// Where this node notes what it does, if the sender wants to know.
+    /// Records this node's events if the request is traced.
     pub trace: Trace,
 }
 
 impl Refusal {
-    /// The epoch that the refusing node knows, where newer metadata may make it agree.
+    /// The rejecting node's metadata epoch, if newer metadata may resolve the refusal.
     pub fn epoch(&self) -> Option<u64> {
         match self {
             Self::NotReplica { epoch } | Self::TableEnded { epoch } => Some(*epoch),
@@ -397,7 +396,7 @@ impl Refusal {
 }
 
 impl Received {
-    /// Cuts the body after `head_len` bytes; none where it is shorter.
+    /// Splits the body after `head_len` bytes. Returns `None` if it is shorter.
     pub fn split_body(&self, head_len: u32) -> Option<(Bytes, Bytes)> {
         let at = head_len as usize;
         (at <= self.body.len()).then(|| (self.body.slice(..at), self.body.slice(at..)))
@@ -406,7 +405,7 @@ impl Received {
 
 /// Keys and rows in one body.
 ///
-/// Shape: per row `key length u32, row length u32, key, row`, big endian.
+/// Each entry is `key length u32, row length u32, key, row`, big endian.
 #[derive(Debug, Default)]
 pub struct RowList {
     bytes: BytesMut,
@@ -424,7 +423,7 @@ impl RowList {
         self.bytes.put_slice(row);
     }
 
-    /// How many bytes the body has so far.
+    /// The length of the body so far, in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -434,12 +433,12 @@ impl RowList {
         self.bytes.is_empty()
     }
 
-    /// The body.
+    /// Returns the encoded body.
     pub fn into_body(self) -> Bytes {
         self.bytes.freeze()
     }
 
-    /// The keys and rows of a body, as slices of it; none where it is malformed.
+    /// Decodes the keys and rows of a body as slices of it. Returns `None` if it is malformed.
     pub fn read(mut body: Bytes) -> Option<Vec<(Bytes, Bytes)>> {
         let mut rows = Vec::new();
         while body.has_remaining() {
@@ -462,7 +461,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn row_lists_come_back_and_lies_about_lengths_do_not() {
+    fn row_lists_round_trip_and_wrong_lengths_are_rejected() {
         let mut list = RowList::default();
         list.push(b"k1", b"row");
         list.push(b"", b"");

@@ -1,4 +1,4 @@
-//! The links to all peers, dialled when first used.
+//! The connection pool: one link per peer and class, dialled on first use.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,41 +19,41 @@ use super::message::{Body, Class, Hello, PROTOCOL, PeerRequest};
 use crate::clock::Clock;
 use crate::network::Network;
 
-/// What connections need to know of the node they belong to.
+/// The local node's side of the handshake.
 pub trait Introduce: Send + Sync + 'static {
-    /// How this node introduces itself now.
+    /// Returns this node's current [`Hello`].
     fn hello(&self, class: Class) -> Hello;
 
-    /// Another node has introduced itself, on a connection in either direction.
+    /// Called with the peer's [`Hello`] after an incoming or outgoing handshake.
     fn met(&self, peer: &Hello);
 }
 
-/// Bounds of connections.
+/// Limits and dependencies of outgoing connections.
 #[derive(Debug, Clone)]
 pub struct PoolOptions {
     /// How long a dial and its handshake may take.
     pub connect_timeout: Duration,
-    /// The longest frame.
+    /// The maximum frame size.
     pub frame_bytes_max: usize,
-    /// How many messages may wait before one connection.
+    /// The maximum number of messages queued for one connection.
     pub queue_max: usize,
-    /// How often a connection looks whether anything comes back; in vain ten times, it is given up.
+    /// The interval of a connection's liveness check. Ten checks in a row without input close it.
     pub look_pause: Duration,
-    /// Where deadlines are read.
+    /// The clock for deadlines.
     pub clock: Arc<dyn Clock>,
-    /// Where connections come from.
+    /// Opens connections.
     pub network: Arc<dyn Network>,
 }
 
-/// What a frame holds beside the longest row in it: its head, and the rows that were gathered before.
+/// The room that a frame needs in addition to its longest row, for its head and the earlier rows.
 const ROW_MARGIN: usize = 2 << 20;
 
-/// Whom to send to.
+/// The destination of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Target {
-    /// Where the peer listens.
+    /// The peer's internode address.
     pub address: SocketAddr,
-    /// Who must answer there; none where that is what the caller wants to find out.
+    /// The host id that the peer must have, or `None` if the caller does not know it yet.
     pub host: Option<HostId>,
 }
 
@@ -63,9 +63,9 @@ pub struct Pool {
     options: PoolOptions,
     counters: Arc<PeerCounters>,
     links: ArcSwap<BTreeMap<(SocketAddr, Class), Arc<Link>>>,
-    /// Held while one more is made.
+    /// Held while a new link is created.
     linking: Mutex<()>,
-    /// The runtime that serves requests: the one on which the pool was made.
+    /// The runtime on which the pool was created, which is the one that serves client requests.
     runtime: Option<Handle>,
 }
 
@@ -76,7 +76,7 @@ impl fmt::Debug for Pool {
 }
 
 impl Pool {
-    /// No connections yet.
+    /// Creates a pool without connections.
     pub fn new(local: Arc<dyn Introduce>, options: PoolOptions) -> Self {
         Self {
             local,
@@ -93,13 +93,13 @@ impl Pool {
         self.options.frame_bytes_max.saturating_sub(ROW_MARGIN)
     }
 
-    /// What did not reach other nodes.
+    /// The counters of failed requests and connections.
     pub fn counters(&self) -> &Arc<PeerCounters> {
         &self.counters
     }
 
-    /// Waits until every peer has read the requests about rows that wait for it, or until
-    /// `deadline`. For a node that stops: clients may have their answers already.
+    /// Waits until every peer has read its queued row requests, or until `deadline`. A stopping
+    /// node calls this, because it may have acknowledged those writes to clients already.
     pub async fn flush(&self, deadline: Instant) {
         let links: Vec<_> = {
             let links = self.links.load();
@@ -107,16 +107,16 @@ impl Pool {
             of_rows.map(|(_, link)| Arc::clone(link)).collect()
         };
         let flushed = join_all(links.iter().map(|link| link.flush(deadline)));
-        // At the deadline peers that have not read them are given up.
+        // At the deadline, give up on the peers that have not read them.
         let _ = timeout_at(deadline, flushed).await;
     }
 
-    /// Hands a request in at once; the future waits for its answer until `deadline`. Dropping the future
-    /// does not take the request back.
+    /// Queues a request immediately, and returns a future that waits for the response until
+    /// `deadline`. Dropping the future does not cancel the request.
     ///
     /// # Errors
-    /// [`CallError::NotSent`] where the peer cannot have got the request, [`CallError::Lost`] where
-    /// it may have.
+    /// [`CallError::NotSent`] if the peer cannot have received the request, or [`CallError::Lost`]
+    /// if it may have.
     pub fn call(
         &self,
         to: Target,
@@ -130,8 +130,8 @@ impl Pool {
         async move { timeout_at(deadline, asked).await.unwrap_or(Err(CallError::Lost)) }
     }
 
-    /// Hands a request about rows in at once, to be sent until `deadline`; the future waits for its
-    /// answer as long as its caller does. Dropping it does not take the request back.
+    /// Like [`Pool::call`] for a row request, but `deadline` limits only the sending. The future
+    /// has no timeout of its own.
     ///
     /// # Errors
     /// As [`Pool::call`].
@@ -146,7 +146,7 @@ impl Pool {
         self.hand_in(to, Class::Rows, epoch, request, body, deadline, false)
     }
 
-    /// The same for a request about rows of which the peer is to tell how it carries it out.
+    /// Like [`Pool::call`] for a row request, but the peer also returns its trace events.
     pub fn call_traced(
         &self,
         to: Target,
@@ -159,7 +159,7 @@ impl Pool {
         async move { timeout_at(deadline, asked).await.unwrap_or(Err(CallError::Lost)) }
     }
 
-    /// Hands a request about rows in whose answer `operation` hears, without a future that waits for it.
+    /// Queues a row request and passes the response to `operation` instead of a future.
     pub fn ask_for(
         &self,
         operation: Arc<dyn OnReply>,
@@ -175,7 +175,7 @@ impl Pool {
         link.send(Outgoing { expected, epoch, deadline, request, body, is_traced, caller });
     }
 
-    /// Sends a message that has no answer, or drops it where too many wait.
+    /// Sends a message that has no response. The message is dropped if the queue is full.
     pub fn cast(
         &self,
         to: SocketAddr,
@@ -185,7 +185,7 @@ impl Pool {
         wait: Duration,
     ) {
         let deadline = self.options.clock.now() + wait;
-        // Gossip repeats itself, so a lost heartbeat needs no word.
+        // Gossip is periodic, so a lost heartbeat needs no error report.
         let (expected, epoch, is_traced, caller) = (None, 0, false, Caller::Nobody);
         let outgoing = Outgoing { expected, epoch, deadline, request, body, is_traced, caller };
         self.link(to, class).send(outgoing);
@@ -224,7 +224,7 @@ impl Pool {
             return Arc::clone(link);
         }
         let local = Arc::clone(&self.local);
-        // Dead nodes are asked for their heartbeat all the time: that is no failure.
+        // Only failed row requests are counted. Probes and heartbeats to down nodes fail routinely.
         let counters = match class {
             Class::Rows => Arc::clone(&self.counters),
             Class::Control | Class::Gossip | Class::Upkeep => Arc::default(),
@@ -232,7 +232,8 @@ impl Pool {
         let (options, faults) = (self.options.clone(), Arc::clone(&self.counters));
         let (link, serving) = Link::new(address, class, local, options, counters, faults);
         match (class, &self.runtime) {
-            // Clients wait for these, whoever happens to need one first.
+            // Clients wait for these links, so they run on the request runtime, whichever task
+            // creates them.
             (Class::Rows | Class::Control, Some(runtime)) => runtime.spawn(serving),
             _ => tokio::spawn(serving),
         };
@@ -243,19 +244,21 @@ impl Pool {
     }
 }
 
-/// Whether two nodes may speak with each other.
+/// Checks that two nodes have the same protocol version and belong to the same cluster.
 pub(super) fn check_welcome(mine: &Hello, theirs: &Hello) -> Result<(), String> {
     if mine.protocol != theirs.protocol {
         let (theirs, ours) = (theirs.protocol, PROTOCOL);
-        return Err(format!("internode protocol {theirs}, this node speaks {ours}"));
+        return Err(format!("the peer uses internode protocol {theirs}, this node uses {ours}"));
     }
     if mine.cluster_name != theirs.cluster_name {
         let (theirs, ours) = (&theirs.cluster_name, &mine.cluster_name);
-        return Err(format!("a node of cluster {theirs:?}, this one belongs to {ours:?}"));
+        return Err(format!(
+            "the peer belongs to cluster {theirs:?}, this node belongs to {ours:?}"
+        ));
     }
     match (mine.cluster_id, theirs.cluster_id) {
         (Some(mine), Some(theirs)) if mine != theirs => {
-            Err(format!("a node of another cluster of the same name: {theirs}, not {mine}"))
+            Err(format!("the peer is in another cluster of the same name: id {theirs}, not {mine}"))
         }
         _ => Ok(()),
     }

@@ -1,12 +1,11 @@
-//! Whether a connection is a conversation still, or open and silent.
+//! Detects connections that are open but no longer carry responses.
 //!
 //! ```text
-//! written ── nothing comes, three looks ──> asks for a word ── nothing, seven more ──> given up
+//! write ── 3 checks without input ──> send a ping ── 7 more without input ──> close
 //! ```
 //!
-//! The other end may have forgotten the connection, or whatever lies between may swallow all that is
-//! said. Any byte that comes shows the contrary; a peer that takes long for a request still answers
-//! the ping. Callers: `link`.
+//! The connection may be half-open, or the network may be dropping all packets. Any received byte
+//! resets the count. A peer that is only slow to execute a request still responds to the ping.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,20 +19,20 @@ use tokio::time::sleep;
 
 use crate::network::Reader;
 
-/// After this many looks in vain a link asks for a word.
+/// The link sends a ping after this many checks without input.
 const LOOKS_TO_ASK: u32 = 3;
 
-/// After this many it gives the connection up. Looks are counted, not time: a node that was stopped
-/// itself has not looked meanwhile.
+/// The link closes the connection after this many checks without input. Counting checks instead of
+/// time keeps a pause of the local process from causing a timeout.
 const LOOKS_TO_GIVE_UP: u32 = 10;
 
-/// Whether what is written to a connection is answered by anything at all.
+/// Tracks whether a connection receives anything after it has been written to.
 pub(super) struct Exchange {
-    /// How often bytes came.
+    /// The number of completed reads.
     heard: Arc<AtomicU64>,
-    /// How often bytes went.
+    /// The number of completed writes.
     written: AtomicU64,
-    /// A request for a word is to be written.
+    /// Notified when the link should send a ping.
     pub(super) word_due: Notify,
 }
 
@@ -42,20 +41,20 @@ impl Exchange {
         Self { heard, written: AtomicU64::new(0), word_due: Notify::new() }
     }
 
-    /// Bytes went.
+    /// Records a write.
     pub(super) fn note_written(&self) {
         self.written.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Ends when an answer is due, because somebody waits for one or because something was written,
-    /// and nothing comes back, not even a word that was asked for.
+    /// Returns when input is overdue and a ping has got no response either. Input is expected while
+    /// a caller is waiting, and after any write.
     pub(super) async fn listen_in_vain(&self, look_pause: Duration, is_awaited: impl Fn() -> bool) {
         let now = || (self.heard.load(Ordering::Relaxed), self.written.load(Ordering::Relaxed));
         let ((mut heard, _), mut written, mut looks) = (now(), 0, 0);
         while looks < LOOKS_TO_GIVE_UP {
             sleep(look_pause).await;
             let (heard_now, written_now) = now();
-            // Gossip has no answers: a word shows that it arrives.
+            // Gossip has no responses, so only a ping shows that it arrives.
             let is_due = written_now != written || is_awaited();
             if heard_now != heard || !is_due {
                 (heard, written, looks) = (heard_now, written_now, 0);
@@ -69,7 +68,7 @@ impl Exchange {
     }
 }
 
-/// A reader that tells when bytes come.
+/// A reader that counts its completed reads.
 pub(super) struct Hearing {
     pub(super) reader: Reader,
     pub(super) heard: Arc<AtomicU64>,

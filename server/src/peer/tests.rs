@@ -1,4 +1,4 @@
-//! Two ends of a connection, over loopback.
+//! Tests of the pool and the listener over loopback connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,10 +45,10 @@ impl Introduce for Local {
     fn met(&self, _: &Hello) {}
 }
 
-/// Answers reads with the body it got; says nothing to pings.
+/// Responds to reads with the request's body, and ignores pings.
 struct Echo;
 
-/// Takes its time for a request, and says when one has begun and when it is finished.
+/// Blocks each request until the test releases it, and signals its start and its end.
 #[derive(Default)]
 struct Slow {
     begun: Notify,
@@ -102,7 +102,7 @@ impl Handler for Echo {
     }
 }
 
-/// A connection is given up after ten of these.
+/// A silent connection is closed after ten of these intervals.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
 fn host(number: u128) -> HostId {
@@ -129,7 +129,7 @@ fn pool_of(local: Arc<dyn Introduce>, queue_max: usize) -> Pool {
     Pool::new(local, options)
 }
 
-#[expect(clippy::disallowed_methods, reason = "the far end of the test")]
+#[expect(clippy::disallowed_methods, reason = "the server task of the test")]
 async fn serve(local: Arc<dyn Introduce>, handler: Arc<impl Handler>) -> SocketAddr {
     let listener =
         Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 1 << 20).await.unwrap();
@@ -154,7 +154,7 @@ async fn ask(
 }
 
 #[tokio::test]
-async fn many_requests_get_their_own_answers() {
+async fn concurrent_requests_get_their_own_responses() {
     let address = listener(local("c", 2, None)).await;
     let pool = pool(local("c", 1, None));
     let to = Target { address, host: Some(host(2)) };
@@ -173,7 +173,7 @@ async fn many_requests_get_their_own_answers() {
 }
 
 #[tokio::test]
-async fn a_peer_that_cannot_be_reached_was_never_sent_anything() {
+async fn a_request_to_an_unreachable_peer_fails_as_not_sent() {
     let unused = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = unused.local_addr().unwrap();
     drop(unused);
@@ -184,7 +184,7 @@ async fn a_peer_that_cannot_be_reached_was_never_sent_anything() {
 }
 
 #[tokio::test]
-async fn a_request_without_an_answer_is_lost_at_its_deadline() {
+async fn a_request_without_a_response_is_lost_at_its_deadline() {
     let address = listener(local("c", 2, None)).await;
     let to = Target { address, host: None };
     let outcome = ask(&pool(local("c", 1, None)), to, PeerRequest::Ping, "").await;
@@ -192,7 +192,7 @@ async fn a_request_without_an_answer_is_lost_at_its_deadline() {
 }
 
 #[tokio::test]
-async fn a_broken_connection_loses_what_was_under_way_and_is_dialled_again() {
+async fn a_broken_connection_loses_in_flight_requests_and_is_redialled() {
     let far = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let to = Target { address: far.local_addr().unwrap(), host: None };
     let pool = pool(local("c", 1, None));
@@ -203,7 +203,7 @@ async fn a_broken_connection_loses_what_was_under_way_and_is_dialled_again() {
     }
 }
 
-/// A connection on which hands were shaken and the first request has arrived.
+/// Accepts a connection, completes the handshake and reads the first request.
 async fn greeted(far: &TcpListener) -> tokio::net::TcpStream {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let (mut stream, _) = far.accept().await.unwrap();
@@ -218,7 +218,7 @@ async fn greeted(far: &TcpListener) -> tokio::net::TcpStream {
 }
 
 #[tokio::test]
-async fn another_node_at_the_address_gets_nothing() {
+async fn a_request_is_not_sent_to_a_node_with_another_host_id() {
     let address = listener(local("c", 2, None)).await;
     let to = Target { address, host: Some(host(3)) };
     let outcome = ask(&pool(local("c", 1, None)), to, READ, "x").await;
@@ -242,7 +242,7 @@ async fn clusters_do_not_mix() {
 }
 
 #[tokio::test]
-async fn a_request_under_way_is_finished_although_its_connection_breaks() {
+async fn an_in_flight_request_finishes_after_its_connection_breaks() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let slow = Arc::new(Slow::default());
     let address = serve(local("c", 2, None), Arc::clone(&slow)).await;
@@ -260,11 +260,11 @@ async fn a_request_under_way_is_finished_although_its_connection_breaks() {
     tokio::time::sleep(Duration::from_millis(50)).await;
     slow.finish.notify_one();
     let finished = tokio::time::timeout(Duration::from_secs(20), slow.finished.notified());
-    finished.await.expect("the request goes on without its connection");
+    finished.await.expect("the request finishes without its connection");
 }
 
 #[tokio::test]
-async fn a_request_that_is_too_long_is_not_sent_and_the_connection_lives_on() {
+async fn an_oversized_request_is_not_sent_and_the_connection_stays_usable() {
     let address = listener(local("c", 2, None)).await;
     let pool = pool(local("c", 1, None));
     let to = Target { address, host: None };
@@ -276,8 +276,8 @@ async fn a_request_that_is_too_long_is_not_sent_and_the_connection_lives_on() {
 }
 
 #[tokio::test]
-async fn what_finds_the_queue_full_is_refused_at_once() {
-    // It accepts connections by itself, and never says a word.
+async fn a_full_queue_rejects_requests_immediately() {
+    // The kernel accepts connections on this socket, but nothing ever responds.
     let far = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let pool = pool_of(local("c", 1, None), 2);
     let deadline = SystemClock.now() + Duration::from_secs(20);
@@ -292,7 +292,7 @@ async fn what_finds_the_queue_full_is_refused_at_once() {
     assert!(refused.iter().all(|outcome| matches!(outcome, Err(CallError::NotSent { .. }))));
 }
 
-/// A request about rows that nobody waits for.
+/// Sends a row request and drops its future.
 fn leave(pool: &Pool, address: SocketAddr, body: Bytes) {
     let to = Target { address, host: None };
     let deadline = SystemClock.now() + Duration::from_secs(20);
@@ -301,11 +301,11 @@ fn leave(pool: &Pool, address: SocketAddr, body: Bytes) {
 }
 
 #[tokio::test]
-async fn what_nobody_waits_for_is_read_by_the_peer_when_a_flush_ends() {
+async fn a_flush_waits_until_the_peer_has_read_requests_without_callers() {
     let counting = Arc::new(Counting::default());
     let address = serve(local("c", 2, None), Arc::clone(&counting)).await;
     for queue_max in [100, 1_000] {
-        // With the shorter queue the flush has to wait for its own place.
+        // With the shorter queue, the flush must wait for room for its own ping.
         let pool = pool_of(local("c", 1, None), queue_max);
         let before = counting.0.load(Ordering::Relaxed);
         (0..100).for_each(|_| leave(&pool, address, Bytes::from(vec![0; 100_000])));
@@ -316,7 +316,7 @@ async fn what_nobody_waits_for_is_read_by_the_peer_when_a_flush_ends() {
 }
 
 #[tokio::test]
-async fn a_flush_gives_up_who_cannot_be_reached_and_what_was_for_them_is_counted() {
+async fn a_flush_skips_unreachable_peers_and_counts_their_requests() {
     let unused = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = unused.local_addr().unwrap();
     drop(unused);
@@ -329,7 +329,7 @@ async fn a_flush_gives_up_who_cannot_be_reached_and_what_was_for_them_is_counted
 }
 
 #[tokio::test]
-async fn a_flush_ends_at_its_deadline_although_the_peer_says_nothing() {
+async fn a_flush_ends_at_its_deadline_if_the_peer_does_not_respond() {
     let address = listener(local("c", 2, None)).await;
     let pool = pool(local("c", 1, None));
     leave(&pool, address, Bytes::new());
@@ -337,8 +337,8 @@ async fn a_flush_ends_at_its_deadline_although_the_peer_says_nothing() {
     tokio::time::timeout(Duration::from_secs(20), flushed).await.unwrap();
 }
 
-/// Carries a connection to `address`, whose bytes `change` on the way there.
-#[expect(clippy::disallowed_methods, reason = "a part of the test")]
+/// Starts a proxy to `address` that applies `change` to the bytes sent there.
+#[expect(clippy::disallowed_methods, reason = "the proxy tasks of the test")]
 async fn carry(address: SocketAddr, change: fn(&mut [u8])) -> SocketAddr {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -362,8 +362,8 @@ async fn carry(address: SocketAddr, change: fn(&mut [u8])) -> SocketAddr {
 }
 
 #[tokio::test]
-#[expect(clippy::disallowed_methods, reason = "the far end of the test")]
-async fn corrupted_bytes_are_counted_and_end_the_connection_and_nothing_is_carried_out() {
+#[expect(clippy::disallowed_methods, reason = "the server task of the test")]
+async fn a_corrupted_request_is_counted_and_closes_the_connection_without_running() {
     let handler = Arc::new(Counting::default());
     let counters = Arc::<PeerCounters>::default();
     let network = TcpNetwork::default();
@@ -372,7 +372,7 @@ async fn corrupted_bytes_are_counted_and_end_the_connection_and_nothing_is_carri
     let address = listener.address().unwrap();
     let far: Arc<dyn Introduce> = local("c", 2, None);
     tokio::spawn(listener.serve(far, Arc::clone(&handler), Arc::clone(&counters)));
-    // Introductions pass as they are, and of the request's body one bit is another.
+    // The handshake passes unchanged, and one bit of the request's body is flipped.
     let change = |bytes: &mut [u8]| {
         if let Some(at) = bytes.windows(6).position(|some| some == b"secret") {
             bytes[at] ^= 1;
@@ -387,9 +387,9 @@ async fn corrupted_bytes_are_counted_and_end_the_connection_and_nothing_is_carri
     assert_eq!(handler.0.load(Ordering::Relaxed), 1);
 }
 
-/// The other end takes all that comes and never says a word after its introduction.
+/// The peer keeps the connection open but sends nothing after the handshake.
 #[tokio::test]
-async fn a_connection_that_is_open_and_silent_is_given_up_and_dialled_again() {
+async fn an_unresponsive_connection_is_closed_and_redialled() {
     let far = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let to = Target { address: far.local_addr().unwrap(), host: None };
     let pool = pool(local("c", 1, None));
@@ -405,7 +405,7 @@ async fn a_connection_that_is_open_and_silent_is_given_up_and_dialled_again() {
 }
 
 #[tokio::test]
-async fn a_connection_whose_peer_takes_long_lives_on() {
+async fn a_connection_to_a_slow_peer_stays_open() {
     let slow = Arc::new(Patient::default());
     let address = serve(local("c", 2, None), Arc::clone(&slow)).await;
     let pool = pool(local("c", 1, None));
@@ -422,7 +422,7 @@ async fn a_connection_whose_peer_takes_long_lives_on() {
     assert_eq!(pool.counters().silent.load(Ordering::Relaxed), 0);
 }
 
-/// Answers pings at once, and takes its time for all else.
+/// Responds to pings immediately, and blocks other requests until the test releases them.
 #[derive(Default)]
 struct Patient(Notify, Notify);
 
@@ -441,7 +441,7 @@ impl Handler for Patient {
     }
 }
 
-/// Notes what it does, and answers with the body.
+/// Records a trace event and responds with the request's body.
 struct Telling;
 
 impl Handler for Telling {
@@ -460,7 +460,7 @@ impl Handler for Telling {
 }
 
 #[tokio::test]
-async fn a_traced_request_brings_back_what_the_peer_did() {
+async fn a_traced_request_returns_the_events_of_the_peer() {
     let address = serve(local("c", 2, None), Arc::new(Telling)).await;
     let (pool, to) = (pool(local("c", 1, None)), Target { address, host: Some(host(2)) });
     let untraced = ask(&pool, to, READ, "x").await.unwrap();

@@ -1,4 +1,4 @@
-//! Logged batches that other nodes coordinate: kept here until they are done.
+//! Batch log requests: this node stores other coordinators' logged batches until they complete.
 
 use bytes::Bytes;
 use repair::logged::BatchId;
@@ -8,7 +8,7 @@ use super::{Outcome, PeerHandler, refusal};
 use crate::peer::{Body, PeerAnswer};
 
 impl PeerHandler {
-    /// Keeps a batch, which may have been on its way only as long as any row.
+    /// Stores a batch. It is subject to the same age limit as any row.
     pub(super) async fn keep_batch(&self, id: Uuid, batch: Bytes) -> Outcome {
         let id = BatchId(id);
         self.refuse_old(id.made_us())?;
@@ -17,7 +17,7 @@ impl PeerHandler {
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
-    /// Forgets a batch that is done, or was withdrawn.
+    /// Deletes a batch that has completed or was withdrawn.
     pub(super) async fn forget_batch(&self, id: Uuid, is_withdrawn: bool) -> Outcome {
         let forgotten = self.replica.batch_log().forget(BatchId(id), is_withdrawn).await;
         forgotten.map_err(|failure| refusal(&failure))?;

@@ -18,8 +18,8 @@ use crate::replica::Missed;
 use crate::trace::Trace;
 
 impl PeerHandler {
-    /// Merges rows into the local copy. `respond` gets the response after the fsync, or a refusal at
-    /// once. It must not block.
+    /// Merges rows into the local store. `respond` gets the response after the fsync, or a refusal
+    /// immediately. It must not block.
     pub(super) fn apply(
         &self,
         body: Bytes,
@@ -77,7 +77,7 @@ impl PeerHandler {
         Ok((PeerAnswer::Written, Body::from_iter([written])))
     }
 
-    /// The rows that another node has sent to be merged, if they may be.
+    /// Decodes and validates the rows of an `Apply` request.
     fn to_apply(
         &self,
         body: Bytes,
@@ -97,14 +97,14 @@ impl PeerHandler {
         Ok(Merge { rows, missed, table_epochs })
     }
 
-    /// Refuses rows that were read or made too long ago.
+    /// Rejects rows that were read or created too long ago.
     pub(super) fn refuse_old(&self, made_us: i64) -> Result<(), Refusal> {
         let age_us = self.clock.wall_us().saturating_sub(made_us);
         let is_old = i128::from(age_us) > self.age_max.as_micros().cast_signed();
         if is_old { Err(Refusal::Stale { age_us }) } else { Ok(()) }
     }
 
-    /// Takes in rows of another node, if there is room for them.
+    /// Reserves stand-in quota for rows of another node.
     fn admit(&self, bytes: usize) -> Result<(), Refusal> {
         if self.replica.stand_in_quota().admit(bytes) { Ok(()) } else { Err(Refusal::NoStandIn) }
     }
@@ -144,8 +144,8 @@ impl PeerHandler {
         Ok(page_answer(&page.map_err(|_| Refusal::StoreFailed)?, digest))
     }
 
-    /// The row of a key, if the table epoch that the key names is the current one and this node
-    /// owns a part of the row, or stands in for one who does.
+    /// Decodes a row key and returns it with its table. The key's table epoch must be current, and
+    /// this node must be a replica of the row or a stand-in.
     pub(super) fn row(
         &self,
         key: Bytes,
@@ -157,8 +157,8 @@ impl PeerHandler {
         Ok((key, table))
     }
 
-    /// The table, if this is its current epoch and this node owns a part of all these tokens, or
-    /// stands in for those who do.
+    /// Returns the table. `table_epoch` must be current, and this node must be a replica of all of
+    /// `tokens` or a stand-in.
     pub(super) fn table(
         &self,
         table_epoch: TableEpoch,
@@ -184,17 +184,17 @@ impl PeerHandler {
     }
 }
 
-/// Rows that are to be merged into this node's own.
+/// Validated rows that are ready to be merged.
 struct Merge {
     /// Keys and rows.
     rows: Vec<(Bytes, Bytes)>,
-    /// Who is to be hinted that it has missed them.
+    /// The replicas that have missed the rows and need hints.
     missed: Missed,
     table_epochs: Vec<TableEpoch>,
 }
 
-/// Whether rows that were written belong to current epochs of their tables still: else the client
-/// that asked must not count them.
+/// Checks after a write that its table epochs are still current. Otherwise the coordinator must not
+/// count the acknowledgement.
 pub(super) fn still_current(cluster: &Cluster, table_epochs: &[TableEpoch]) -> Result<(), Refusal> {
     let snapshot = cluster.snapshot().ok_or(Refusal::NotReady)?;
     table_epochs
@@ -202,7 +202,7 @@ pub(super) fn still_current(cluster: &Cluster, table_epochs: &[TableEpoch]) -> R
         .try_for_each(|table_epoch| current_table(&snapshot, *table_epoch).map(|_| ()))
 }
 
-/// The epochs of tables that rows of one write belong to; of neighbours that have the same, one.
+/// Returns the table epochs of a write's rows, without consecutive duplicates.
 pub(super) fn table_epochs<'a>(keys: impl IntoIterator<Item = &'a RowKey>) -> Vec<TableEpoch> {
     let mut table_epochs: Vec<TableEpoch> = keys.into_iter().map(RowKey::table_epoch).collect();
     table_epochs.dedup();

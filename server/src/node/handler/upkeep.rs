@@ -1,4 +1,5 @@
-//! What other nodes' background work asks: hints to keep, rows to mend, removed rows to purge.
+//! Requests from other nodes' background work: storing hints, repairing rows and purging
+//! tombstones.
 
 use std::ops::RangeInclusive;
 
@@ -13,7 +14,7 @@ use crate::peer::{Body, PeerAnswer, Refusal, RowList};
 use crate::upkeep::purge::{digests_body, read_digests};
 
 impl PeerHandler {
-    /// Keeps hints of rows that this node has.
+    /// Stores hints for rows that this node already has.
     pub(super) async fn keep_hints(&self, body: Bytes, missed: &[HostId]) -> Outcome {
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
         let keys: Vec<Bytes> = rows.into_iter().map(|(key, _)| key).collect();
@@ -23,7 +24,7 @@ impl PeerHandler {
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
-    /// Merges rows that an exchange has found to differ.
+    /// Merges rows that anti-entropy has found to differ.
     pub(super) async fn repair_rows(&self, body: Bytes, made_us: i64) -> Outcome {
         self.refuse_old(made_us)?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
@@ -34,8 +35,8 @@ impl PeerHandler {
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
-    /// Whether this node keeps hints, and so perhaps copies for others, of rows of a partition; or rows that it
-    /// has copied ahead, or holds still, and that are not its own now.
+    /// Reports whether this node holds hints in a ring partition, or holds rows there without being
+    /// a replica. Such rows were streamed ahead of a move, or have not been cleaned up yet.
     pub(super) fn has_hints(&self, table_epoch: TableEpoch, partition: u16) -> Outcome {
         let tokens = self.tokens_of(partition)?;
         let is_replica = self.table(table_epoch, &tokens, false).is_ok();
@@ -45,7 +46,7 @@ impl PeerHandler {
         Ok((PeerAnswer::Hints(keeps.map_err(|_| Refusal::StoreFailed)?), Body::new()))
     }
 
-    /// Which of the rows with these digests this copy of a partition holds.
+    /// Reports which of the requested row digests this replica holds in a ring partition.
     pub(super) async fn holding(
         &self,
         table_epoch: TableEpoch,
@@ -63,7 +64,7 @@ impl PeerHandler {
         Ok((PeerAnswer::Holding, Body::from_iter([digests_body(&held)])))
     }
 
-    /// Takes away rows that all replicas were found to hold, if they are here as they were found.
+    /// Purges rows that all replicas have confirmed, if the local digests still match.
     pub(super) async fn purge(&self, body: Bytes, made_us: i64) -> Outcome {
         self.refuse_old(made_us)?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
