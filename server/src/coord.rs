@@ -1,13 +1,30 @@
-//! The coordinator: pure state machines for reads and writes, and the code that runs them.
+//! The coordinator: sends a client's read or write to the replicas and waits until the consistency
+//! level is met.
 //!
 //! ```text
-//! plan -> [stamp] -> send -> count -> answer -> store hints     write.rs, ack_tracker.rs
-//! plan -> request -> gather -> merge -> read repair -> answer   read.rs, gather.rs; ranges: page.rs
-//! split by ring partition -> read pieces -> join -> answer      scan.rs
+//! write   replica plan -> [stamp] -> send -> count acks -> answer -> store hints
+//! read    replica plan -> request -> gather -> merge -> read repair -> answer
+//! scan    split by ring partition -> read the pieces -> concatenate -> answer
 //! ```
 //!
-//! [`WriteOp`], [`ReadOp`] and [`ScanOp`] take events and return steps. They do not send, wait or
-//! read a clock; only `drive` does. Start reading at `write.rs`.
+//! [`WriteOp`], [`ReadOp`] and [`ScanOp`] are pure state machines that take events and return
+//! steps. They do not send, wait or read a clock; only `drive` does. Start reading at `write.rs`.
+//!
+//! | files | purpose |
+//! | --- | --- |
+//! | `write`, `ack_tracker` | a write to one CQL partition, and its hints |
+//! | `read`, `gather` | a read of one row, and the choice of replicas |
+//! | `page`, `scan` | range reads within a CQL partition and across the ring |
+//! | `batch_dots`, `log_holders` | logged batches |
+//! | `availability`, `ack_count`, `latency` | which nodes count, responded, and are fast |
+//! | `drive` | executes the steps |
+//!
+//! Terms:
+//! - To *stamp* a write to a siblings table is to give it a dot (a unique id of the write) and to
+//!   merge it into the stored row.
+//! - A *stand-in* is a fallback node that takes writes for a replica that is down (sloppy quorum).
+//! - A *hint* records that a replica has missed a row, for hinted handoff.
+//! - A *tally* counts responses against a consistency level.
 
 mod ack_count;
 mod ack_tracker;

@@ -1,23 +1,23 @@
-//! How many replicas an answer is from, and how many stand-ins for dead ones.
+//! Counts how many replicas and how many stand-ins have responded to a read or write.
 //!
-//! An answer that needed stand-ins promises durability on that many nodes, and not that the next
-//! quorum meets this one; so its client is warned. Callers: writes and reads of one row. Pure.
+//! A write that needed stand-ins (sloppy quorum) is durable on as many nodes as its level requires.
+//! But a later quorum may not overlap with those nodes, so the client gets a warning.
 
 use ring::{HostId, Tally};
 use serde::{Deserialize, Serialize};
 
-/// Who has answered when the client was.
+/// The responses that had arrived when the client was answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AckCount {
-    /// True replicas.
+    /// The number of replicas that responded.
     pub replicas: u32,
-    /// Nodes that stood in for dead ones, where the level was not met without them; else 0.
+    /// The number of stand-ins that responded. It is 0 if the replicas alone met the level.
     pub stand_ins: u32,
 }
 
 impl AckCount {
-    /// The count of those that have answered; `tally` is one of nobody yet, and a host
-    /// comes with whether it stands in.
+    /// Counts the `answered` hosts, each paired with whether it is a stand-in. `tally` must be
+    /// empty.
     pub(super) fn of(tally: &Tally, answered: impl IntoIterator<Item = (HostId, bool)>) -> Self {
         let mut strict = tally.clone();
         let mut ack_count = Self::default();
@@ -35,13 +35,13 @@ impl AckCount {
         ack_count
     }
 
-    /// The lesser of two, for an answer that needed both.
+    /// Returns the count with more stand-ins, for a result that depends on both.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         if other.stand_ins > self.stand_ins { other } else { self }
     }
 
-    /// What the client is warned of, where stand-ins were needed.
+    /// Returns a warning for the client if stand-ins were needed.
     pub fn warning(&self) -> Option<String> {
         let counted = |count: u32, one: &str, many: &str| {
             format!("{count} {}", if count == 1 { one } else { many })
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_warned_where_stand_ins_were_needed() {
+    fn a_client_is_warned_if_stand_ins_were_needed() {
         let answered = [(1, false), (2, false), (4, true)];
         let warning = |level, answered: &[_]| ack_count(level, answered).warning();
         assert_eq!(warning(Consistency::Quorum, &answered), None);

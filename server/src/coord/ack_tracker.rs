@@ -1,18 +1,22 @@
-//! Who is to hold a write, who has it, when its client is answered, and who keeps hints of it.
+//! Tracks the targets of a write, and decides when to answer the client and where to store hints.
 //!
 //! ```text
-//! live replica             sent the write                     1 acknowledgement
-//! dead, with a stand-in    its stand-in is sent the write     1 acknowledgement
-//!                          and keeps a hint beside the row
-//! dead, nobody stands in   the keeper keeps a hint beside its row: the replica that stamped
-//!                          the write, else the first live one in the order of preference
-//! silent, or refused       in the end the first that acknowledged is asked to keep a hint
+//! replica                  receives the write   stores the hint
+//! live                     the replica          -
+//! down, with a stand-in    the stand-in         the stand-in, with the row
+//! down, no stand-in        no node              the coordinator if it is a target, otherwise the
+//!                                               first live replica; with the row
+//! no response, or refused  unknown              the first target that has the write, at the end
 //! ```
 //!
-//! Law: the answer comes when the level is met (and the node that stamped has it on disk), when
-//! nobody is left who could meet it, or at the deadline, and only then, once. Of each replica that
-//! has missed the write exactly one node that has it keeps a hint, unless nobody has it or a crash
-//! prevents it; then anti-entropy makes it good. Callers: `write` and `blind`. Pure.
+//! "First" refers to the order of the preference list.
+//!
+//! Invariants:
+//! - The client is answered exactly once: when the level is met and the stamping node has synced,
+//!   when no response is outstanding, at the deadline, or when a response shows that the replica
+//!   set has changed.
+//! - For each replica that missed the write, exactly one node that has the write stores a hint. If
+//!   no node has the write, or a crash loses the hint, anti-entropy repairs the replicas.
 
 use ring::{HOSTS_INLINE, HostId, StandIn, Tally};
 use smallvec::SmallVec;
@@ -21,51 +25,51 @@ use super::ack_count::AckCount;
 use super::error::WriteError;
 use super::gather::Hosts;
 
-/// Who is to hold a row, in one epoch and in one view of who is alive.
+/// The nodes that should store a row, under one metadata epoch and one set of live nodes.
 #[derive(Debug, Clone)]
 pub struct WriteTargets {
-    /// Its replicas, best first.
+    /// The row's replicas, in preference order.
     pub replicas: Hosts,
-    /// Those of them that count as dead.
+    /// The replicas that are down.
     pub down: Hosts,
-    /// Who stands in for dead ones.
+    /// Fallback nodes for the replicas that are down (sloppy quorum).
     pub stand_ins: SmallVec<[StandIn; 2]>,
-    /// Counts replicas and stand-ins; of nobody yet.
+    /// An empty tally in which the replicas and the stand-ins count.
     pub tally: Tally,
 }
 
-/// One send of a write.
+/// The request that carries a write to one target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SendTo {
-    /// Where it goes.
+    /// The target node.
     pub to: HostId,
-    /// Whether that node stands in for a dead replica.
+    /// Whether the target is a stand-in.
     pub as_stand_in: bool,
-    /// The dead replicas of which it keeps hints beside the row.
+    /// The down replicas for which the target stores hints with the row.
     pub missed: Hosts,
 }
 
-/// A hint that is to be kept of a write that is done.
+/// A hint to store after a write has finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeepHint {
     /// The replica that has missed the write.
     pub missed: HostId,
-    /// Who has it, and keeps the hint.
+    /// The node that has the write and stores the hint.
     pub keeper: HostId,
 }
 
-/// What the client is told.
+/// The result for the client.
 pub(super) type WriteOutcome = Result<AckCount, WriteError>;
 
-/// The sends of one write.
+/// The targets of one write and the state of each.
 #[derive(Debug, Clone)]
 pub(super) struct AckTracker {
     tally: Tally,
-    /// The tally of nobody.
+    /// The tally before any acknowledgement.
     none: Tally,
-    /// In the order of preference, a stand-in in the place of its replica.
+    /// In preference order. A stand-in takes the position of its replica.
     targets: SmallVec<[Target; HOSTS_INLINE]>,
-    /// The client is not told of success before this one has answered, or cannot.
+    /// Success is not reported until this node has responded or failed.
     waits_for: Option<HostId>,
     is_answered: bool,
 }
@@ -73,7 +77,7 @@ pub(super) struct AckTracker {
 #[derive(Debug, Clone)]
 struct Target {
     send: SendTo,
-    /// The replica that has missed the write where this send fails.
+    /// The replica that misses the write if this send fails.
     replica: HostId,
     fate: SendState,
 }
@@ -86,8 +90,10 @@ enum SendState {
 }
 
 impl AckTracker {
-    /// The sends of a write to `targets`; hints of dead replicas for whom nobody stands in go with
-    /// the one to `keeper`, or to the first where that is none of them.
+    /// Plans the sends of a write.
+    ///
+    /// `keeper` stores the hints for down replicas that have no stand-in. If `keeper` is not a
+    /// target, the first live replica does, or failing that the first stand-in.
     pub(super) fn new(write_targets: &WriteTargets, keeper: HostId) -> Self {
         let mut targets: SmallVec<[Target; HOSTS_INLINE]> = SmallVec::new();
         let mut unhinted = Hosts::new();
@@ -113,38 +119,38 @@ impl AckTracker {
         Self { tally: none.clone(), none, targets, waits_for: None, is_answered: false }
     }
 
-    /// The same, but success is told only when this node has answered, or cannot.
+    /// Delays a successful answer until `host` has responded or failed.
     pub(super) fn waiting_for(self, host: HostId) -> Self {
         Self { waits_for: Some(host), ..self }
     }
 
-    /// All sends, in the order of preference.
+    /// Returns all sends, in preference order.
     pub(super) fn all(&self) -> impl Iterator<Item = &SendTo> {
         self.targets.iter().map(|target| &target.send)
     }
 
-    /// A node has the write on disk.
+    /// Records that a node has the write on disk.
     pub(super) fn on_acknowledged(&mut self, from: HostId) -> Option<WriteOutcome> {
         self.end(from, SendState::Acknowledged);
         self.tally.acknowledge(from);
         self.settle()
     }
 
-    /// A node has the write on disk, but in an epoch in which others are to hold it: the write is not done
-    /// before they have it too.
+    /// Records that a node has the write on disk, but its metadata names another replica set. The
+    /// attempt ends with a timeout, because the new replicas must get the write too.
     pub(super) fn on_outdated(&mut self, from: HostId) -> Option<WriteOutcome> {
         self.end(from, SendState::Acknowledged);
         let outcome = Err(WriteError::timeout(&self.tally));
         self.answer(outcome)
     }
 
-    /// A node refused, or cannot be reached.
+    /// Records that a node refused the write or is unreachable.
     pub(super) fn on_failed(&mut self, from: HostId) -> Option<WriteOutcome> {
         self.end(from, SendState::Failed);
         self.settle()
     }
 
-    /// No acknowledgement counts any more: who has not answered has missed the write.
+    /// Stops waiting. Every target that has not responded counts as having missed the write.
     pub(super) fn give_up(&mut self) -> Option<WriteOutcome> {
         for target in self.targets.iter_mut().filter(|target| target.fate == SendState::Open) {
             target.fate = SendState::Failed;
@@ -157,17 +163,17 @@ impl AckTracker {
         self.answer(outcome)
     }
 
-    /// Tells the client, unless it was told something already.
+    /// Returns `answer`, or `None` if the client has already been answered.
     pub(super) fn answer(&mut self, answer: WriteOutcome) -> Option<WriteOutcome> {
         (!std::mem::replace(&mut self.is_answered, true)).then_some(answer)
     }
 
-    /// Whether every node has answered.
+    /// Whether every target has acknowledged or failed.
     pub(super) fn is_over(&self) -> bool {
         self.targets.iter().all(|target| target.fate != SendState::Open)
     }
 
-    /// The hints that are still to be kept at the end.
+    /// Returns the hints that remain to be stored once the write has finished.
     pub(super) fn hints(&self) -> SmallVec<[KeepHint; 2]> {
         let has_it = |target: &&Target| target.fate == SendState::Acknowledged;
         let true_replica = |target: &&Target| has_it(target) && !target.send.as_stand_in;
@@ -190,7 +196,7 @@ impl AckTracker {
         }
     }
 
-    /// Answers when the level is met, or when nobody is left who could meet it.
+    /// Returns the answer if the level is met or no response is outstanding.
     fn settle(&mut self) -> Option<WriteOutcome> {
         let is_open =
             |it: &Target| it.fate == SendState::Open && Some(it.send.to) == self.waits_for;

@@ -1,6 +1,7 @@
-//! Who counts for a consistency level while nodes are down, and which levels fail.
+//! Works out which nodes count towards a consistency level while others are down, and which levels
+//! are unavailable.
 //!
-//! Callers: every operation, when it is placed; `admin`, for operators who ask what a dead node means.
+//! Replica plans use the former. The admin API uses the latter to show the effect of an outage.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +12,20 @@ use types::Consistency;
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, Copy)]
 pub struct ClusterView<'a> {
-    /// The newest metadata that it knows.
+    /// The latest metadata that the node has.
     pub snapshot: &'a Snapshot,
-    /// The nodes that answer.
+    /// The live nodes.
     pub alive: &'a BTreeSet<HostId>,
-    /// Who looks.
+    /// The node whose view this is.
     pub me: HostId,
 }
 
-/// For how many rows requests at a level fail.
+/// How much of the data is unavailable at a consistency level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
-    /// For rows of some partitions.
+    /// The rows of some ring partitions.
     Some,
-    /// For every row of some keyspace.
+    /// Every row of at least one keyspace.
     All,
 }
 
@@ -33,7 +34,8 @@ impl<'a> ClusterView<'a> {
         self.snapshot.member(host).map_or("", |member| &member.datacenter)
     }
 
-    /// Who stands in for dead replicas of a partition, and a tally of all who count for the level.
+    /// Returns the stand-ins for the down replicas of a ring partition, and an empty tally of all
+    /// nodes that count towards `level`.
     pub(super) fn who_counts(
         &self,
         placement: &Placement,
@@ -52,7 +54,8 @@ impl<'a> ClusterView<'a> {
         (stand_ins, tally)
     }
 
-    /// The levels at which requests of this node's clients fail because too many replicas are down.
+    /// Returns the levels at which this node's clients get errors because too many replicas are
+    /// down.
     pub fn failing_levels(&self) -> Vec<(Consistency, Extent)> {
         let datacenters: BTreeSet<&str> =
             self.snapshot.value.members.iter().map(|member| member.datacenter.as_str()).collect();
@@ -78,7 +81,8 @@ impl<'a> ClusterView<'a> {
         failing.collect()
     }
 
-    /// One keyspace for each way in which tables keep their rows: there may be many that are alike.
+    /// Returns one keyspace for each combination of replication strategy and `sloppy_quorum` in
+    /// use. Many tables may share a combination, and it is checked only once.
     fn kinds_of_tables(&self) -> Vec<(&'a KeyspaceEntry, bool)> {
         let mut kinds: Vec<(&KeyspaceEntry, bool)> = Vec::new();
         for entry in self.snapshot.keyspaces.values() {
@@ -114,8 +118,10 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-/// Whether stand-ins count: what promises true replicas means them, and ANY asks for no more than that
-/// the write is somewhere.
+/// Whether stand-ins count towards `level`.
+///
+/// They never count at levels that promise true replicas. They always count at `ANY`, which only
+/// requires that some node has the write. At other levels the table's `sloppy_quorum` decides.
 pub(super) fn allows_stand_ins(level: Consistency, is_sloppy: bool) -> bool {
     match level {
         Consistency::Any => true,
@@ -135,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// A cluster of this many nodes, three copies of each row, and a table that takes stand-ins or does not.
+    /// A cluster with replication factor 3 and one table, with or without a sloppy quorum.
     fn cluster(nodes: u8, is_sloppy: bool) -> Snapshot {
         let joins = (2..=nodes).map(|number| MetadataChange::Join(member(number)));
         let strategy = Strategy::Simple { replication_factor: 3 };
@@ -157,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_of_three_copies_survives_one_dead_node_and_not_two() {
+    fn a_quorum_of_three_replicas_survives_one_down_node_but_not_two() {
         use Consistency::{All, One, Quorum};
         let three = cluster(3, false);
         assert_eq!(three.table("app", "t").unwrap().conflict, Conflict::Siblings);
@@ -172,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn stand_ins_keep_a_quorum_where_the_table_takes_them() {
+    fn a_sloppy_quorum_stays_available_with_stand_ins() {
         let five = cluster(5, true);
         assert_eq!(failing(&five, &[2, 3]), [(Consistency::All, Extent::All)]);
     }

@@ -1,21 +1,19 @@
-//! The dots that rows of siblings tables get from a logged batch.
+//! Mints the dots for the rows that a logged batch writes to siblings tables.
 //!
-//! A replay must not stamp: nobody could tell its dot from that of another write, and a version
-//! that was replaced meanwhile would rise again. So the coordinator gives the dots before the batch
-//! is logged, and the log has the rows under them. They are of an actor of its own, which no
-//! replica counts on.
+//! A replay must not stamp. Its dot would look like that of a new write, and a version that was
+//! replaced in the meantime would reappear. The coordinator therefore mints the dots before it logs
+//! the batch, and the log contains the stamped rows. The dots belong to dedicated actors, whose
+//! counters no replica advances.
 //!
 //! ```text
-//! (b,1):1   given for row K, logged, on its way        a second batch for K gets (b,2):1
-//! (b,1):1   seen in the row that was read for K        the next one gets (b,1):2
+//! (b,1):1   minted for row K, still in flight          a concurrent batch for K gets (b,2):1
+//! (b,1):1   present in the row that was read for K     the next batch for K gets (b,1):2
 //! ```
 //!
-//! Law: a dot claims all earlier ones of its actor, so an actor counts on only in a row whose
-//! reader has seen its last dot. What is remembered is of this process alone; where it is forgotten
-//! the next actor begins. So a row has as many actors of a node as it had batches at the same time,
-//! and one more for each restart.
-//!
-//! Pure.
+//! Invariant: a dot implies all earlier dots of its actor, so an actor is reused only if the row
+//! that was read covers the actor's last dot. The last dots are kept only in memory; if they are
+//! lost, a new actor starts. A row thus gets one actor per concurrent batch of a coordinator, and
+//! one more per restart.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,27 +26,28 @@ use ring::StoreId;
 use schema::RowKey;
 use smallvec::SmallVec;
 
-/// Of this many rows the last dots are remembered.
+/// The maximum number of rows whose last dots are remembered.
 const ROWS_MAX: usize = 16_384;
 
-/// How many actors of one row may count on.
+/// The maximum number of reusable actors per row.
 const ACTORS_MAX: usize = 8;
 
-/// The dots that a node has given to rows of logged batches.
+/// The dots that this node has minted for rows of logged batches.
 #[derive(Debug, Default)]
 pub(super) struct BatchDots(Mutex<Given>);
 
 #[derive(Debug, Default)]
 struct Given {
-    /// The name of this process among the actors; none before the first batch.
+    /// The store id in the actors of this process. `None` before the first batch.
     store: Option<StoreId>,
     epoch: u64,
-    /// The last dots by row. Rows that share a number share no actors: each has seen its own alone.
+    /// The last dots, by hash of the row key. Rows whose hashes collide still share no actor,
+    /// because each row covers only its own dots.
     last: BTreeMap<u64, SmallVec<[Dot; 2]>>,
 }
 
 impl BatchDots {
-    /// The dots for one row; `name` makes the name of this process when it has none yet.
+    /// Returns the minting rule for one row. `name` creates this process's store id on first use.
     pub(super) fn of(&self, key: &RowKey, name: impl FnOnce() -> StoreId) -> RowDots<'_> {
         let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let store = *given.store.get_or_insert_with(name);
@@ -77,11 +76,11 @@ impl BatchDots {
     }
 }
 
-/// The dots for one row: a rule to stamp by.
+/// The [`ActorRule`] that mints the batch dots of one row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RowDots<'a> {
     dots: &'a BatchDots,
-    /// The actors' store.
+    /// The store id of the actors.
     pub(super) store: StoreId,
     row: u64,
 }
@@ -97,7 +96,7 @@ impl ActorRule for RowDots<'_> {
     }
 }
 
-/// Epochs for who takes none: [`RowDots`] counts its own.
+/// A placeholder [`EpochSource`]. [`RowDots`] numbers its actor epochs itself.
 #[derive(Debug)]
 pub(super) struct NoEpochs;
 
@@ -127,23 +126,27 @@ mod tests {
     }
 
     #[test]
-    fn batches_one_after_the_other_share_an_actor_and_those_at_the_same_time_do_not() {
+    fn sequential_batches_share_an_actor_and_concurrent_ones_do_not() {
         let dots = BatchDots::default();
         let first = next(&dots, b"a", &[]);
         assert_eq!(first, dot(1, 1));
         let meanwhile = next(&dots, b"a", &[]);
         assert_eq!(meanwhile, dot(2, 1));
         assert_eq!(next(&dots, b"a", &[first]), dot(1, 2));
-        assert_eq!(next(&dots, b"a", &[first, meanwhile]), dot(2, 2), "the last of 1 is unseen");
-        assert_eq!(next(&dots, b"a", &[first, meanwhile]), dot(5, 1), "so are both now");
+        assert_eq!(next(&dots, b"a", &[first, meanwhile]), dot(2, 2), "actor 1 has an unseen dot");
+        assert_eq!(
+            next(&dots, b"a", &[first, meanwhile]),
+            dot(5, 1),
+            "both actors have unseen dots"
+        );
     }
 
     #[test]
-    fn no_dot_is_given_twice() {
+    fn no_dot_is_minted_twice() {
         let dots = BatchDots::default();
         let mut given = std::collections::BTreeSet::new();
         for round in 0..1_000_u64 {
-            // Readers see anything between nothing and all.
+            // A reader sees either no earlier dot or all of them.
             let seen: Vec<Dot> = given.iter().copied().filter(|_| round % 3 > 0).collect();
             assert!(given.insert(next(&dots, b"a", &seen)));
         }
@@ -154,6 +157,10 @@ mod tests {
         let dots = BatchDots::default();
         let first = next(&dots, b"a", &[]);
         assert_ne!(next(&dots, b"b", &[]).actor, first.actor);
-        assert_ne!(next(&dots, b"b", &[first]).actor, first.actor, "one that b cannot have seen");
+        assert_ne!(
+            next(&dots, b"b", &[first]).actor,
+            first.actor,
+            "the dot belongs to another row"
+        );
     }
 }

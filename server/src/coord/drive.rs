@@ -67,14 +67,14 @@ use crate::register::MetadataCache;
 use crate::replica::{Missed, Replica};
 use crate::trace::{Component, Trace};
 
-/// Carries out clients' operations on rows. Clones share all parts.
+/// Executes clients' reads and writes. Clones share all state.
 #[derive(Debug, Clone)]
 pub struct Coordinator {
     parts: Arc<CoordinatorParts>,
     deadlines: Arc<Deadlines>,
     batch_dots: Arc<BatchDots>,
     runtime: Handle,
-    /// Where the operations of one request are noted; see [`Coordinator::tracing`].
+    /// The trace of the current request; see [`Coordinator::tracing`].
     trace: Trace,
 }
 
@@ -86,39 +86,40 @@ impl Deref for Coordinator {
     }
 }
 
-/// The parts of a node that coordinated operations need.
+/// The node components that a coordinator uses.
 #[derive(Debug)]
 pub struct CoordinatorParts {
-    /// Who is alive and who owns what.
+    /// The metadata and the set of live nodes.
     pub cluster: Arc<Cluster>,
-    /// The other nodes.
+    /// Connections to the other nodes.
     pub pool: Arc<Pool>,
-    /// This node's copies.
+    /// The local replica.
     pub replica: Arc<Replica>,
-    /// Newer metadata, where an answer shows that there is some.
+    /// Fetches newer metadata when a response shows that this node is behind.
     pub metadata_cache: Arc<MetadataCache>,
-    /// Deadlines.
+    /// The source of deadlines.
     pub clock: Arc<dyn Clock>,
-    /// Choices between equal replicas.
+    /// Chooses between equally good replicas.
     pub random: Random,
-    /// How long operations may take.
+    /// The read and write timeouts.
     pub timeouts: Timeouts,
-    /// A replica that is down for longer than this is not hinted to by others.
+    /// Replicas store no hints for a node that has been down for longer than this.
     pub hint_window: Duration,
-    /// What operations have needed.
+    /// Counters for metrics.
     pub counters: Arc<CoordCounters>,
-    /// One permit for each write that is waited for after its answer.
+    /// One permit for each finished write whose hints are being stored.
     pub background: Arc<Semaphore>,
-    /// How fast other nodes answer.
+    /// The read latencies of the other nodes.
     pub latencies: Arc<Latencies>,
-    /// Where rows were found to lie.
+    /// Cached replica plans.
     pub plans: ReplicaPlanCache,
     /// Injected faults.
     pub faults: Faults,
 }
 
 impl Coordinator {
-    /// A coordinator of these parts, which notes nothing, and whose background work runs where it is made.
+    /// Creates a coordinator without a trace. Its background tasks run on the current Tokio
+    /// runtime.
     pub fn new(parts: CoordinatorParts) -> Self {
         Self {
             parts: Arc::new(parts),
@@ -129,30 +130,32 @@ impl Coordinator {
         }
     }
 
-    /// Runs what continues after its answer, or was begun by a thread that may not wait.
+    /// Spawns work that continues after the client is answered, or whose caller must not block.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(work);
     }
 
-    /// The parts, before anybody shares them.
+    /// Gives tests mutable access to the components, before the coordinator is cloned.
     #[cfg(test)]
     fn parts_mut(&mut self) -> &mut CoordinatorParts {
-        Arc::get_mut(&mut self.parts).expect("nobody shares them yet")
+        Arc::get_mut(&mut self.parts).expect("the coordinator has not been cloned yet")
     }
 
-    /// The same coordinator for one request that is traced.
+    /// Returns a clone that records the steps of one request in `trace`.
     #[must_use]
     pub fn tracing(&self, trace: Trace) -> Self {
         Self { trace, ..self.clone() }
     }
 
-    /// Notes a step of the request, where it is traced.
+    /// Adds an event to the trace, if the request is traced.
     fn note(&self, activity: impl FnOnce() -> String) {
         self.trace.note(Component::Coord, activity);
     }
 
-    /// Those of the replicas of which this node keeps hints: not of one that is down for longer than
-    /// the window, whose partitions anti-entropy takes first when it is back.
+    /// Returns the `missed` replicas for which this node stores hints.
+    ///
+    /// A replica that has been down for longer than the hint window gets none. Instead,
+    /// anti-entropy repairs its ring partitions first when it returns.
     pub(crate) fn hinted(&self, missed: &[HostId]) -> Missed {
         if self.faults.on(Fault::ForgetHints) {
             return Missed::new();
@@ -169,8 +172,9 @@ impl Coordinator {
         missed.iter().copied().filter(is_hinted).collect()
     }
 
-    /// Those of the replicas of which this node keeps hints beside a row of its own: of all where it
-    /// only stands in, for such a hint is part of its copy, and without one nobody gives it back.
+    /// Like [`Self::hinted`], for hints that are stored together with the row.
+    ///
+    /// A stand-in ignores the hint window, because without a hint it would never hand the row off.
     fn hinted_beside(&self, plan: &ReplicaPlan, missed: &[HostId]) -> Missed {
         if self.is_replica(plan) { self.hinted(missed) } else { missed.into() }
     }
@@ -179,12 +183,14 @@ impl Coordinator {
         plan.targets.replicas.contains(&self.cluster.me())
     }
 
-    /// Takes in rows of this size, unless this node only stands in and holds too much already.
+    /// Whether this node accepts rows of these sizes. A replica always does; a stand-in charges
+    /// them to its quota.
     fn admits(&self, plan: &ReplicaPlan, bytes: impl IntoIterator<Item = usize>) -> bool {
         self.is_replica(plan) || self.replica.stand_in_quota().admit(bytes.into_iter().sum())
     }
 
-    /// Asks another node; the future waits for its answer as long as the caller does.
+    /// Sends a request to another node. The future has no timeout, so the caller enforces the
+    /// deadline.
     fn ask(
         &self,
         plan: &ReplicaPlan,
@@ -193,12 +199,13 @@ impl Coordinator {
         body: Body,
         deadline: Instant,
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
-        let member = plan.snapshot.member(to).expect("replicas are members of their epoch");
+        let member =
+            plan.snapshot.member(to).expect("a plan's replicas are members of its snapshot");
         let target = Target { address: member.internode, host: Some(to) };
         let epoch = plan.snapshot.epoch();
         let kind = kind_of(&request);
         let call = if self.trace.is_on() {
-            // Boxed as whatever is seldom: every request has the size of the largest future in it.
+            // The rare case is boxed. Otherwise it would enlarge the future of every request.
             Either::Left(Box::pin(self.call_traced(target, epoch, request, body, deadline)))
         } else {
             Either::Right(self.pool.ask(target, epoch, request, body, deadline))
@@ -210,7 +217,7 @@ impl Coordinator {
         let metadata_cache = Arc::clone(&self.metadata_cache);
         async move {
             let reply = call.await?;
-            // The statement is carried out again, on the rows that the table has now.
+            // With the new metadata, `front` sees the TRUNCATE and executes the statement again.
             if let PeerAnswer::Refused(Refusal::TableEnded { epoch }) = reply.answer {
                 metadata_cache.catch_up(reply.from.internode, epoch, deadline).await;
             }
@@ -218,7 +225,7 @@ impl Coordinator {
         }
     }
 
-    /// The same, but the answer is waited for until the deadline only.
+    /// Like [`Self::ask`], but fails with [`CallError::Lost`] at the deadline.
     fn call(
         &self,
         plan: &ReplicaPlan,
@@ -242,7 +249,8 @@ impl Coordinator {
         deadline: Instant,
         callback: Arc<dyn OnReply>,
     ) {
-        let member = plan.snapshot.member(to).expect("replicas are members of their epoch");
+        let member =
+            plan.snapshot.member(to).expect("a plan's replicas are members of its snapshot");
         let (address, epoch) = (member.internode, plan.snapshot.epoch());
         if self.trace.is_on() {
             let target = Target { address, host: Some(to) };

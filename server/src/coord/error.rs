@@ -1,4 +1,4 @@
-//! Why an operation was not promised to the client.
+//! The errors of coordinated reads, writes and logged batches.
 
 use std::sync::Arc;
 
@@ -10,56 +10,57 @@ use types::Consistency;
 
 use crate::cluster::UnsupportedFeature;
 
-/// Why a write was not promised.
+/// Why a write was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// Too few replicas are alive. Nothing was written.
+    /// Too few replicas are live. Nothing was written.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
     Unavailable {
-        /// The level that was asked for.
+        /// The requested consistency level.
         level: Consistency,
-        /// How many replicas it needs.
+        /// The number of replicas that the level requires.
         required: u32,
-        /// How many are alive.
+        /// The number of live replicas.
         alive: u32,
     },
-    /// Too few replicas acknowledged in time. The write may live on.
+    /// Too few replicas acknowledged in time. The write may have been applied.
     #[error("{received} of {required} replicas acknowledged in time for consistency {level}")]
     Timeout {
-        /// The level that was asked for.
+        /// The requested consistency level.
         level: Consistency,
-        /// How many acknowledged.
+        /// The number of acknowledgements received.
         received: u32,
-        /// How many it needs.
+        /// The number of acknowledgements required.
         required: u32,
     },
-    /// The statement cannot be carried out on the row as it is. Nothing was written.
+    /// The statement cannot be applied to the row's current state. Nothing was written.
     #[error(transparent)]
     Invalid(#[from] RowError),
-    /// The stamping node, or every replica, has too much to do. Nothing was written.
+    /// The stamping node, or every replica, is overloaded. Nothing was written.
     #[error("overloaded: too many writes are waiting")]
     Overloaded,
     /// The disk of the stamping node, or of every replica, is nearly full. Nothing was written.
     #[error("disk nearly full on a replica that the write needs")]
     NoSpace,
-    /// The stamping node's store may deal out no epoch now: no peer has said yet which ones it saw,
+    /// The stamping node's store cannot issue an actor epoch: no peer has confirmed the store yet,
     /// or its lease is used up. Nothing was written, and another replica may stamp the write.
     #[error("no replica can accept writes yet: all are still starting")]
     NotReady,
     /// The stamping node cannot read its copy of the row. Nothing was written.
     #[error("a replica that the write needs has a damaged copy of the row")]
     Damaged,
-    /// The stamping node's store failed. The write may live on.
+    /// The stamping node's store failed. The write may have been applied.
     #[error("the disk of a replica that the write needs failed")]
     Store,
-    /// The table was truncated, dropped or replaced since the statement was planned. Whatever was
-    /// written is gone with it: the statement is to be planned again.
+    /// The table was truncated, dropped or replaced since the statement was planned. Anything that
+    /// was written is gone with the old table, so the statement must be planned again.
     #[error("the table has changed since the statement was planned")]
     Outdated,
 }
 
-/// Why a row refuses a statement. What the row itself says, without the replica's part in it.
+/// Why a statement cannot be applied to a row. This is [`StampError`] without the case that only
+/// concerns one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum RowError {
@@ -69,41 +70,42 @@ pub enum RowError {
         /// The ids of those columns.
         columns: Vec<u32>,
     },
-    /// The row has as many versions as it may.
+    /// The row has the maximum number of siblings.
     #[error("{}", StampError::TooManySiblings { siblings: *siblings })]
     TooManySiblings {
-        /// How many it has.
+        /// The row's number of siblings.
         siblings: usize,
     },
-    /// A collection cannot take the elements.
-    #[error("the collection of column {column} cannot take the elements")]
+    /// The elements cannot be added to a collection.
+    #[error("cannot add the elements to the collection in column {column}")]
     Set {
         /// The column's id.
         column: u32,
     },
-    /// A list has no such place.
+    /// A list index is out of bounds.
     #[error("List index {index} out of bound, list has size {len}")]
     ListIndex {
         /// The column's id.
         column: u32,
-        /// The place, counted from 0.
+        /// The zero-based index.
         index: i32,
-        /// How many elements the list has.
+        /// The length of the list.
         len: usize,
     },
-    /// The context claims more writes than can be counted.
+    /// A counter in the context is so large that the next dot would overflow.
     #[error("write counter of this row is exhausted")]
     Counter,
-    /// The row would be longer than it may.
+    /// The row would exceed its size limit.
     #[error("the row would have {bytes} bytes with all its siblings: more than siblings.bytes_max")]
     TooLong {
-        /// How many bytes its columns would have.
+        /// The size that its columns would have, in bytes.
         bytes: usize,
     },
 }
 
 impl RowError {
-    /// What the client is told of a refusal; none where the replica only has to learn more.
+    /// Converts a stamp error for the client. Returns `None` if the replica only has to fetch
+    /// missing history.
     pub fn of(error: &StampError) -> Option<Self> {
         Some(match error {
             StampError::MissingHistory => return None,
@@ -136,21 +138,22 @@ impl From<Unavailable> for ReadError {
 }
 
 impl ReadError {
-    /// Too few of those that `tally` counts have answered.
+    /// Returns a timeout with the counts of `tally`.
     pub(super) fn timeout(tally: &Tally) -> Self {
         let (level, received, required) = (tally.level(), tally.received(), tally.required());
         Self::Timeout { level, received, required }
     }
 
-    /// Of those that `answered` counts enough have answered, and too few have the merged row on disk,
-    /// as `repaired` counts: so a later read might miss it.
+    /// Returns the timeout of a read that got enough responses (`answered`) but too few read
+    /// repairs (`repaired`). A later read might miss the merged row.
     pub(super) fn unrepaired(answered: &Tally, repaired: &Tally) -> Self {
-        // While a partition moves the two may speak of lists of other lengths.
+        // While a ring partition moves, the two tallies may refer to replica sets of different
+        // sizes.
         let required = answered.required().max(repaired.required());
         Self::Timeout { level: answered.level(), received: repaired.received(), required }
     }
 
-    /// Of those that `tally` counts enough have answered, and none has seen all of the context.
+    /// Returns the error of a read that got enough responses, but not all versions in the context.
     pub(super) fn behind(tally: &Tally) -> Self {
         let (level, received, required) = (tally.level(), tally.received(), tally.required());
         Self::Behind { level, received, required }
@@ -158,81 +161,82 @@ impl ReadError {
 }
 
 impl WriteError {
-    /// Too few of those that `tally` counts have acknowledged.
+    /// Returns a timeout with the counts of `tally`.
     pub(super) fn timeout(tally: &Tally) -> Self {
         let (level, received, required) = (tally.level(), tally.received(), tally.required());
         Self::Timeout { level, received, required }
     }
 
-    /// Whether some replica may hold the write already: the one thing a caller must know.
+    /// Whether some replica may have applied the write despite the error.
     pub fn may_have_applied(&self) -> bool {
         matches!(self, Self::Timeout { .. } | Self::Store)
     }
 }
 
-/// Why a logged batch is not done.
+/// Why a logged batch did not complete.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchError {
-    /// A partition cannot be written. Nothing was done.
+    /// A CQL partition cannot be written. Nothing was written.
     #[error("{error}")]
     Refused {
-        /// Why.
+        /// The cause.
         error: WriteError,
-        /// A table of the partition.
+        /// One of the tables that the failed write touches.
         table: Arc<Table>,
     },
     /// No other live node can store the batch log. Nothing was written.
     #[error("{0}, or use an UNLOGGED batch")]
     Unsupported(#[from] UnsupportedFeature),
-    /// The log is longer than what nodes can send each other. Nothing was done.
+    /// The log exceeds the internode message limit. Nothing was written.
     #[error(
         "the batch would be logged with {bytes} bytes, and at most {max} can be: write fewer rows \
          at a time"
     )]
     TooLong {
-        /// How long it is.
+        /// The size of the log, in bytes.
         bytes: usize,
-        /// How long it may be.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// No node has said in time that it keeps the log. Nothing was done, and nothing will be.
+    /// No node confirmed in time that it has stored the log. Nothing was written, and the batch is
+    /// withdrawn.
     #[error("no node has stored the batch log in time: nothing was written")]
     NotLogged {
-        /// How many are to keep it.
+        /// The number of nodes that should have stored the log.
         needed: usize,
     },
-    /// The batch is logged, and not done in time: it will happen as a whole.
+    /// The batch was logged but did not finish in time. A replay will apply all of it.
     #[error(
         "{received} of {required} replicas of a partition acknowledged in time for consistency \
          {level}: the batch is logged and will be finished ({done} of {partitions} partitions are \
          written)"
     )]
     Unfinished {
-        /// The level that was asked for.
+        /// The requested consistency level.
         level: Consistency,
-        /// How many replicas of the first partition that failed have acknowledged.
+        /// The number of acknowledgements received for the first CQL partition that failed.
         received: u32,
-        /// How many it needs.
+        /// The number of acknowledgements required.
         required: u32,
-        /// How many partitions are written.
+        /// The number of CQL partitions that were written.
         done: usize,
-        /// How many there are.
+        /// The number of CQL partitions in the batch.
         partitions: usize,
     },
 }
 
 impl BatchError {
-    /// Of a partition that cannot be written.
+    /// Wraps the error of one CQL partition's write.
     pub(super) fn refused(write: &PartitionWrite, error: WriteError) -> Self {
         Self::Refused { error, table: Arc::clone(&write.changes[0].table) }
     }
 }
 
-/// Where nobody can be asked.
+/// Why an operation has no replica plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PlacementError {
-    /// Too few replicas are alive.
+    /// Too few replicas are live.
     Unavailable(Unavailable),
     /// The table was truncated, dropped or replaced since the statement was planned.
     Outdated,
@@ -256,42 +260,42 @@ impl From<PlacementError> for ReadError {
     }
 }
 
-/// Why a read has no answer.
+/// Why a read failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// Too few replicas are alive.
+    /// Too few replicas are live.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
     Unavailable {
-        /// The level that was asked for.
+        /// The requested consistency level.
         level: Consistency,
-        /// How many replicas it needs.
+        /// The number of replicas that the level requires.
         required: u32,
-        /// How many are alive.
+        /// The number of live replicas.
         alive: u32,
     },
-    /// Too few replicas answered in time.
+    /// Too few replicas responded in time.
     #[error("{received} of {required} replicas answered in time for consistency {level}")]
     Timeout {
-        /// The level that was asked for.
+        /// The requested consistency level.
         level: Consistency,
-        /// How many answered.
+        /// The number of responses received.
         received: u32,
-        /// How many it needs.
+        /// The number of responses required.
         required: u32,
     },
-    /// No node that can be asked has seen all that the client's context names.
+    /// The reachable nodes lack some of the writes that the client's context covers.
     #[error("no live replica has all writes that the context has seen")]
     Behind {
-        /// The level that was asked for.
+        /// The requested consistency level.
         level: Consistency,
-        /// How many answered.
+        /// The number of responses received.
         received: u32,
-        /// How many it needs.
+        /// The number of responses required.
         required: u32,
     },
-    /// The table was truncated, dropped or replaced since the statement was planned, which is to be
-    /// planned again.
+    /// The table was truncated, dropped or replaced since the statement was planned. The statement
+    /// must be planned again.
     #[error("the table has changed since the statement was planned")]
     Outdated,
 }

@@ -1,10 +1,11 @@
-//! Whom a read asks, and when it has heard enough.
+//! Chooses the replicas that a read contacts, and decides when enough have responded.
 //!
-//! As many replicas as the level needs are asked at first; for each that fails, and once when they
-//! are slow, one more that the level can use: at `EACH_QUORUM` one of the data center that lacks
-//! answers. While a partition moves it takes two to replace a replica that is in both lists.
-//! Replicas that fail or are slow while they are repaired are replaced in the same way.
-//! Callers: `read` for rows, and `drive` for ranges of a partition. Pure.
+//! A read starts with as many replicas as its level requires. It adds one for each failure, and one
+//! when the responses are slow (speculative retry). The added replica must help to meet the level:
+//! at `EACH_QUORUM`, it is in a data center that lacks responses. While a ring partition moves, a
+//! replica that is in both replica sets needs two replacements.
+//!
+//! Point reads, range reads and their read repairs all use this logic. It performs no I/O.
 
 use std::iter::from_fn;
 
@@ -13,48 +14,52 @@ use smallvec::SmallVec;
 
 use super::error::ReadError;
 
-/// Replicas, best first.
+/// A short list of nodes, usually best first.
 pub type Hosts = SmallVec<[HostId; HOSTS_INLINE]>;
 
-/// The replicas of one read. Asks nobody itself.
+/// The request state of each replica in one read.
 #[derive(Debug)]
 pub(super) struct Gather {
-    /// Those that were not asked yet, best first.
+    /// The replicas that have not been sent a request, best first.
     unasked: Hosts,
-    /// Those that were asked and have neither answered nor failed.
+    /// The replicas with an outstanding request.
     asked: Hosts,
     answered: Hosts,
-    /// Counts replicas at the level of the read.
+    /// The initial tally, which does not include `answered`.
     tally: Tally,
 }
 
 impl Gather {
-    /// A read from `replicas`, best first, at the level that `tally` counts for, and whom to ask.
+    /// Starts a read from `replicas` (best first) at the level of `tally`. Also returns the
+    /// replicas to contact first.
     pub(super) fn begin(replicas: &[HostId], tally: Tally) -> (Self, Hosts) {
         let first = tally.fewest(replicas.iter().copied());
         let unasked = replicas.iter().copied().filter(|host| !first.contains(host)).collect();
         (Self { unasked, asked: first.clone(), answered: Hosts::new(), tally }, first)
     }
 
-    /// The repairs of a read: the `stale` replicas are sent what it has found, and `tally` counts who has that
-    /// already. A replica needs no reading before it is repaired, so any of `unheard` can replace one of them.
+    /// Tracks the read repairs that are sent to the `stale` replicas. `tally` counts the replicas
+    /// that are already up to date.
+    ///
+    /// A replica can be repaired without being read, so any of `unheard` can replace a stale one.
     pub(super) fn of_repairs(stale: Hosts, unheard: Hosts, tally: Tally) -> Self {
         Self { unasked: unheard, asked: stale, answered: Hosts::new(), tally }
     }
 
-    /// Who has neither answered nor failed: those that were not asked first, for the others are slow.
+    /// Returns the replicas that have neither responded nor failed. Those without a request come
+    /// first, because the others are slow.
     pub(super) fn unheard(&self) -> impl Iterator<Item = HostId> {
         self.unasked.iter().chain(&self.asked).copied()
     }
 
-    /// A replica has answered.
+    /// Records a replica's response.
     pub(super) fn on_answer(&mut self, from: HostId) {
         self.asked.retain(|host| *host != from);
         self.answered.push(from);
     }
 
-    /// These have answered with digests that differ from what others have; whom to ask for more: all
-    /// of them, or nobody where enough others have answered.
+    /// Discards the responses of replicas whose digests mismatch, and returns those to fetch the
+    /// data from. That is all of them, or none if the other responses meet the level.
     pub(super) fn on_different(&mut self, hosts: Hosts) -> Hosts {
         self.answered.retain(|host| !hosts.contains(host));
         if self.is_met() {
@@ -65,7 +70,8 @@ impl Gather {
         hosts
     }
 
-    /// What the level asks for is not enough; whom to ask too: everyone, and `others`.
+    /// Widens a read whose level is met but whose context is not covered. Returns the nodes to
+    /// contact: all remaining replicas, and `others`.
     pub(super) fn on_lacking(&mut self, others: Hosts) -> Hosts {
         let mut hosts = std::mem::take(&mut self.unasked);
         hosts.extend(others);
@@ -73,7 +79,7 @@ impl Gather {
         hosts
     }
 
-    /// A replica refused, failed or cannot be reached; whom to ask instead.
+    /// Records that a replica refused, failed or is unreachable. Returns its replacements.
     pub(super) fn on_failed(&mut self, from: HostId) -> Hosts {
         self.asked.retain(|host| *host != from);
         let mut hoped_for = self.counted();
@@ -83,7 +89,8 @@ impl Gather {
         from_fn(|| self.ask_one(&mut hoped_for)).collect()
     }
 
-    /// Those that were asked take long; whom to ask too: one, or all that it takes to do without the last one.
+    /// Returns the targets of a speculative retry. That is one replica, or, if only one request is
+    /// outstanding, as many as are needed to do without it.
     pub(super) fn on_slow(&mut self) -> Hosts {
         let most = if self.asked.len() == 1 { usize::MAX } else { 1 };
         let mut hoped_for = self.counted();
@@ -95,22 +102,22 @@ impl Gather {
         self.counted().is_met()
     }
 
-    /// Whether someone who was asked may still answer.
+    /// Whether a request is outstanding.
     pub(super) fn is_waiting(&self) -> bool {
         !self.asked.is_empty()
     }
 
-    /// Too few have answered.
+    /// Returns a timeout error with the current counts.
     pub(super) fn timeout(&self) -> ReadError {
         ReadError::timeout(&self.counted())
     }
 
-    /// The tally of the read, of which nobody has answered yet.
+    /// Returns the initial tally, without the responses.
     pub(super) fn tally(&self) -> &Tally {
         &self.tally
     }
 
-    /// Counts who has answered.
+    /// Returns the tally of the responses so far.
     pub(super) fn counted(&self) -> Tally {
         let mut tally = self.tally.clone();
         for host in &self.answered {
@@ -119,7 +126,8 @@ impl Gather {
         tally
     }
 
-    /// Asks the best one whose answer would bring a tally of `hoped_for` nearer to its level.
+    /// Picks the best remaining replica that brings `hoped_for` closer to its level, and marks it
+    /// as contacted.
     fn ask_one(&mut self, hoped_for: &mut Tally) -> Option<HostId> {
         let at = self.unasked.iter().position(|host| hoped_for.acknowledge(*host))?;
         let host = self.unasked.remove(at);
@@ -144,7 +152,7 @@ mod tests {
         numbers.iter().copied().map(host).collect()
     }
 
-    /// 1, 2 and 3 are in the data center of the coordinator, 4, 5 and 6 in another one.
+    /// Nodes 1, 2 and 3 are in the coordinator's data center; 4, 5 and 6 are in another one.
     fn gather(level: Consistency) -> (Gather, Hosts) {
         let factors = ["near", "far"].map(|name| (name.to_owned(), 3));
         let strategy = Strategy::NetworkTopology(factors.into_iter().collect());
@@ -155,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn who_fails_is_replaced_by_one_of_its_data_center() {
+    fn a_failed_replica_is_replaced_within_its_data_center() {
         let (mut gather, first) = gather(Consistency::EachQuorum);
         assert_eq!(first, hosts(&[1, 2, 4, 5]));
         assert_eq!(gather.on_failed(host(5)), hosts(&[6]));
@@ -168,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_both_lists_of_a_move_is_replaced_in_each() {
+    fn a_replica_in_both_replica_sets_of_a_move_is_replaced_in_each() {
         let strategy = Strategy::Simple { replication_factor: 3 };
         let list = |numbers: [u128; 3]| numbers.map(|number| (host(number), "near"));
         let old = Tally::new(Consistency::Quorum, &strategy, "near", list([1, 2, 3]));
@@ -183,18 +191,18 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_count_is_not_asked() {
+    fn a_replica_that_does_not_count_for_the_level_is_not_contacted() {
         let (mut gather, first) = gather(Consistency::LocalQuorum);
         assert_eq!(first, hosts(&[1, 2]));
         assert_eq!(gather.on_slow(), hosts(&[3]));
-        assert_eq!(gather.on_failed(host(1)), hosts(&[]), "the third was asked already");
+        assert_eq!(gather.on_failed(host(1)), hosts(&[]), "the third was already contacted");
         assert_eq!(gather.on_failed(host(2)), hosts(&[]));
         gather.on_answer(host(3));
         assert!(!gather.is_met());
     }
 
     #[test]
-    fn who_differs_is_asked_for_more_where_it_is_needed() {
+    fn a_digest_mismatch_fetches_the_data_only_if_the_level_needs_it() {
         let (mut gather, _) = gather(Consistency::LocalQuorum);
         gather.on_answer(host(1));
         gather.on_answer(host(2));
@@ -204,12 +212,12 @@ mod tests {
         gather.on_answer(host(3));
         assert!(gather.is_met());
         gather.on_answer(host(2));
-        assert!(gather.on_different(hosts(&[2])).is_empty(), "two others have answered");
+        assert!(gather.on_different(hosts(&[2])).is_empty(), "two other replicas have responded");
         assert!(gather.is_met() && !gather.is_waiting());
     }
 
     #[test]
-    fn where_the_level_is_not_enough_everyone_is_asked() {
+    fn all_nodes_are_contacted_if_the_context_is_not_covered() {
         let (mut gather, _) = gather(Consistency::LocalQuorum);
         gather.on_answer(host(1));
         gather.on_answer(host(2));
@@ -219,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn when_they_are_slow_one_is_asked_that_brings_the_level_nearer() {
+    fn a_speculative_retry_goes_to_a_replica_that_helps_to_meet_the_level() {
         let (mut gather, _) = gather(Consistency::EachQuorum);
         gather.on_answer(host(1));
         gather.on_answer(host(2));

@@ -1,19 +1,22 @@
-//! How fast other nodes answer, and what follows from it: whom a read asks first, and when it asks
-//! one replica more.
+//! Tracks the read latency of other nodes, to rank replicas and to time speculative retries. The
+//! ranking corresponds to Cassandra's dynamic snitch.
 //!
-//! Each peer has a histogram for rows and one for ranges of rows; counts are halved every few
-//! seconds, so the last ones weigh most and a peer that is not asked is forgotten. One that was asked
-//! and says nothing is as slow as its silence is long, before its first answer tells.
+//! Each peer has one histogram for point reads and one for range reads. The counts are halved every
+//! few seconds, so recent samples weigh most and old ones disappear. A peer with outstanding
+//! requests is at least as slow as the time for which it has not responded.
 //!
 //! ```text
-//! 1 ms, 1.2 ms     equal: they share the reads
-//! 1 ms, 300 ms     the slow one comes last, and first now and then, to see whether it still is
+//! 1 ms, 1.2 ms     equally fast: the two peers share the reads
+//! 1 ms, 300 ms     the slow peer is ranked last, and is probed with an occasional read
 //! ```
 //!
-//! Laws: a slow peer is asked seldom, and never is it forgotten: one that was slow by chance has its
-//! share again seconds later; spare requests are a bounded part of the reads, however slow everybody
-//! becomes.
-//! Callers: `drive`. Pure: the time is handed in.
+//! Invariants:
+//! - A slow peer gets few reads but is never excluded. After a brief slowdown it gets its share
+//!   again within seconds.
+//! - Speculative retries that a latency percentile triggers are a bounded fraction of all reads.
+//!   (`drive/speculation` exempts reads that have waited for a tenth of their timeout.)
+//!
+//! This module reads no clock; callers pass the time.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -26,34 +29,34 @@ use schema::{Percentile, SpeculativeRetry};
 
 use super::gather::Hosts;
 
-/// After so long what was counted weighs half.
+/// The half-life of a latency sample.
 const HALF_LIFE: Duration = Duration::from_secs(5);
 
-/// Fewer answers than this say nothing.
+/// The minimum number of samples for a percentile.
 const ANSWERS_MIN: u32 = 20;
 
-/// A slow peer that was not asked for so long comes first once.
+/// A peer that has had no request for this long is ranked first once, as a probe.
 const FORGIVEN_AFTER: Duration = Duration::from_secs(5);
 
-/// A peer is slow that takes more than twice as long as the fastest, and this beyond.
+/// A peer is slow if its latency exceeds twice that of the fastest peer plus this margin.
 const SLACK: Duration = Duration::from_millis(2);
 
-/// No peer counts as slow before this: timers are no finer.
+/// The minimum delay before a speculative retry, which is the timer resolution.
 const PATIENCE_MIN: Duration = Duration::from_millis(1);
 
-/// What part of its answers says how fast a peer is.
+/// The percentile by which peers are ranked.
 const TYPICAL: Percentile = Percentile::of(90);
 
-/// One spare request for this many reads, as a rule.
+/// The retry budget grows by one speculative request per this many reads.
 const READS_A_SPARE: i64 = 10;
 
-/// This many spare requests may be sent at once after a rest.
+/// The capacity of the retry budget, which is the largest burst of speculative requests.
 const SPARES_MAX: i64 = 100;
 
-/// How many peers are remembered.
+/// The maximum number of tracked peers.
 const PEERS_MAX: usize = 4_096;
 
-/// What a peer is asked for.
+/// The latency class of a read request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// One row.
@@ -62,24 +65,24 @@ pub enum Kind {
     Range,
 }
 
-/// How fast each peer answers.
+/// The read latencies of all peers, and the budget for speculative retries.
 #[derive(Debug)]
 pub struct Latencies {
     peers: ArcSwap<BTreeMap<HostId, Arc<Mutex<Peer>>>>,
-    /// Spare requests that may be sent, in parts of [`READS_A_SPARE`].
+    /// A token bucket. Each read adds one token, and a speculative request costs [`READS_A_SPARE`].
     budget: AtomicI64,
-    /// Spare requests that were sent.
+    /// The number of speculative requests sent.
     pub spares: AtomicU64,
-    /// Spare requests that were answered before their read was finished.
+    /// The number of speculative requests whose response arrived before their read finished.
     pub spares_won: AtomicU64,
 }
 
 #[derive(Debug)]
 struct Peer {
     asked_at: Instant,
-    /// How many questions it has not answered yet.
+    /// The number of outstanding requests.
     open: u32,
-    /// When it last answered, or was asked the first of these.
+    /// The time of the last response, or of the first request after an idle period.
     silent_since: Instant,
     rows: Histogram,
     ranges: Histogram,
@@ -104,7 +107,7 @@ impl Peer {
         self.silent_since = now;
     }
 
-    /// How long it says nothing although it was asked.
+    /// Returns how long the peer has had outstanding requests without responding.
     fn silence(&self, now: Instant) -> Duration {
         let silence = now.saturating_duration_since(self.silent_since);
         if self.open == 0 { Duration::ZERO } else { silence }
@@ -130,12 +133,12 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// A peer is asked now.
+    /// Records that a request is sent to a peer.
     pub fn note_asked(&self, host: HostId, now: Instant) {
         self.with(host, now, |peer| peer.ask(now));
     }
 
-    /// A peer that was asked has answered after `took`, or was given up then.
+    /// Records that a request got its response, or failed, after `took`.
     pub fn note(&self, host: HostId, kind: Kind, took: Duration, now: Instant) {
         self.with(host, now, |peer| {
             peer.answer(now);
@@ -143,26 +146,26 @@ impl Latencies {
         });
     }
 
-    /// A peer that was asked has answered what says nothing of its speed.
+    /// Records a refusal. It ends a request but adds no latency sample.
     pub fn note_refused(&self, host: HostId, now: Instant) {
         self.with(host, now, |peer| peer.answer(now));
     }
 
-    /// Puts slow ones of these, who are equal otherwise, behind the others; equal ones keep their
-    /// order.
+    /// Moves the slow hosts behind the fast ones, which keep their order. A host that is due for a
+    /// probe moves to the front.
     pub fn fast_first(&self, hosts: &mut [HostId], now: Instant) {
         if hosts.len() < 2 {
             return;
         }
         let best = self.best(hosts, now);
         hosts.sort_by_cached_key(|host| self.slowness(*host, best, now));
-        // Among the fast ones, one that is to be tried again would be asked by chance only.
+        // If it were merely ranked among the fast hosts, it would be probed only by chance.
         if let Some(at) = hosts.iter().position(|host| self.is_forgiven(*host, now)) {
             hosts[..=at].rotate_right(1);
         }
     }
 
-    /// Those of these who are not slow: one at least, if there is any.
+    /// Returns the hosts that are not slow, or all of them if every one is slow.
     pub fn fast(&self, hosts: &[HostId], now: Instant) -> Hosts {
         let best = self.best(hosts, now);
         let is_fast = |host: &HostId| self.slowness(*host, best, now).is_zero();
@@ -170,23 +173,24 @@ impl Latencies {
         if fast.is_empty() { hosts.into() } else { fast }
     }
 
-    /// How long the fastest of these usually takes.
+    /// Returns the typical latency of the fastest host.
     fn best(&self, hosts: &[HostId], now: Instant) -> Duration {
         let typical = |host: &HostId| self.percentile(*host, Kind::Row, TYPICAL, now);
         hosts.iter().filter_map(typical).min().unwrap_or_default()
     }
 
-    /// How long a slow peer takes; nothing for one that is about as fast as the best.
+    /// Returns the latency of a slow peer, or zero if it is about as fast as `best`.
     fn slowness(&self, host: HostId, best: Duration, now: Instant) -> Duration {
         let typical = self.percentile(host, Kind::Row, TYPICAL, now).unwrap_or_default();
         let took = typical.max(self.silence(host, now));
         if took > 2 * best + SLACK { took } else { Duration::ZERO }
     }
 
-    /// How long a read waits for these peers before it asks one replica more; none where it never
-    /// does.
+    /// Returns how long a read waits for these peers before a speculative retry, or `None` if the
+    /// table disables it.
     ///
-    /// `usual`: while too little is known.
+    /// `usual` is the upper limit of a percentile delay, and its value while there are too few
+    /// samples.
     pub fn retry_delay(
         &self,
         retry: SpeculativeRetry,
@@ -200,14 +204,15 @@ impl Latencies {
             SpeculativeRetry::Always => Some(Duration::ZERO),
             SpeculativeRetry::After { ms } => Some(Duration::from_millis(ms.into())),
             SpeculativeRetry::Percentile(part) => {
-                // The fastest one's: one that takes longer may be slow itself, and another is not.
+                // Use the fastest peer's percentile. A higher one may belong to a peer that is
+                // itself slow, which is just when a retry helps.
                 let known = hosts.iter().filter_map(|host| self.percentile(*host, kind, part, now));
                 Some(known.min().unwrap_or(usual).clamp(PATIENCE_MIN, usual.max(PATIENCE_MIN)))
             }
         }
     }
 
-    /// A read begins, which may pay for a part of a spare request.
+    /// Adds one read's token to the retry budget.
     pub fn refill(&self) {
         let full = SPARES_MAX * READS_A_SPARE;
         if self.budget.load(Ordering::Relaxed) < full {
@@ -215,13 +220,13 @@ impl Latencies {
         }
     }
 
-    /// Whether a spare request may be sent, which is paid for then.
+    /// Takes one speculative request from the budget. Returns `false` if it is used up.
     pub fn try_acquire(&self) -> bool {
         let paid = |budget: i64| (budget >= READS_A_SPARE).then_some(budget - READS_A_SPARE);
         self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, paid).is_ok()
     }
 
-    /// How long a peer takes in this part of all cases; none while too little is known.
+    /// Returns a percentile of a peer's latency, or `None` if there are too few samples.
     fn percentile(
         &self,
         host: HostId,
@@ -238,7 +243,7 @@ impl Latencies {
         peers.get(&host).map_or(Duration::ZERO, |peer| lock(peer).silence(now))
     }
 
-    /// Whether a peer that may be slow is to be tried again.
+    /// Whether a peer has had no request for so long that it is due for a probe.
     fn is_forgiven(&self, host: HostId, now: Instant) -> bool {
         let peers = self.peers.load();
         let asked_at = peers.get(&host).map(|peer| lock(peer).asked_at);
@@ -266,17 +271,18 @@ fn lock(peer: &Mutex<Peer>) -> std::sync::MutexGuard<'_, Peer> {
     peer.lock().expect("nothing panics while it holds this lock")
 }
 
-/// Durations by size: four buckets for each doubling, from 64 µs to beyond a minute.
+/// A latency histogram with four buckets per power of two, from 64 µs to over a minute.
 #[derive(Debug)]
 struct Histogram {
     counts: [u32; BUCKETS],
     total: u32,
     halved_at: Instant,
-    /// The last percentiles that were asked for, and when: every read asks, and they hardly move.
+    /// The last two computed percentiles and their times. Every read needs them, and they change
+    /// slowly.
     known: [Option<(Percentile, Instant, Option<Duration>)>; 2],
 }
 
-/// For so long a percentile that was computed is good enough.
+/// How long a computed percentile is reused.
 const KNOWN_FOR: Duration = Duration::from_millis(20);
 
 const BUCKETS: usize = 84;
@@ -324,7 +330,7 @@ impl Histogram {
         Some(end_of(BUCKETS - 1))
     }
 
-    /// Halves what was counted, once for each half-life that has passed.
+    /// Halves the counts once for each half-life that has passed.
     fn forget(&mut self, now: Instant) {
         let halvings = now.saturating_duration_since(self.halved_at).as_millis();
         let halvings = u32::try_from(halvings / HALF_LIFE.as_millis()).unwrap_or(u32::MAX);
@@ -347,7 +353,7 @@ fn bucket_of(took: Duration) -> usize {
     usize::try_from(bucket).map_or(BUCKETS - 1, |bucket| bucket.min(BUCKETS - 1))
 }
 
-/// The least duration that is longer than all of a bucket.
+/// Returns the exclusive upper bound of a bucket.
 fn end_of(bucket: usize) -> Duration {
     let (octave, quarter) = (bucket / 4, bucket as u64 % 4);
     Duration::from_micros((4 + quarter) << (FIRST_OCTAVE as usize - 2 + octave))

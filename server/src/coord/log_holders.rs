@@ -1,14 +1,16 @@
-//! Which nodes keep the log of a batch: two others, so that it outlives its coordinator.
+//! Chooses the nodes that store a batch log: two other nodes, so that the log survives a crash of
+//! the coordinator.
 //!
-//! Those of the own data center come first, in other racks than the coordinator and than each other
-//! where there are enough; who holds the rows does not matter. Source: Cassandra's batch log. Pure.
+//! As in Cassandra, nodes of the coordinator's data center come first. If possible, their racks
+//! differ from the coordinator's and from each other. The replicas of the batch's rows play no
+//! role.
 
 use ring::HostId;
 
-/// How many nodes keep a batch, where there are as many others.
+/// The number of nodes that store a batch log, if that many other nodes are live.
 pub(super) const HOLDERS: usize = 2;
 
-/// Where a node stands.
+/// The location of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Location<'a> {
     /// Its data center.
@@ -17,7 +19,7 @@ pub(super) struct Location<'a> {
     pub(super) rack: &'a str,
 }
 
-/// The others in the order in which they are asked to keep a batch; of equals the order stays.
+/// Sorts the other nodes by their suitability as log holders. The sort is stable.
 pub(super) fn in_order(me: Location<'_>, others: &[(HostId, Location<'_>)]) -> Vec<HostId> {
     let mut racks = vec![me];
     let (mut first, mut rest) = (Vec::new(), Vec::new());
@@ -50,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn other_racks_of_the_own_data_center_come_first() {
+    fn other_racks_of_the_local_data_center_come_first() {
         assert_eq!(
             ordered(&[("here", "a"), ("here", "b"), ("here", "b"), ("here", "c")]),
             [2, 4, 1, 3]

@@ -1,18 +1,16 @@
-//! Rows of a range of keys, merged from the pages of several replicas.
+//! Merges the pages that several replicas return for a key range. It performs no I/O.
 //!
-//! A replica that gave as many rows as it was asked for may have more; of what lies beyond its last
-//! row nothing is known. So only rows up to the least of those last keys are merged; the next round
-//! begins behind it. Without this a deleted row of one replica could be shown because the replica
-//! that deleted it had not come so far ("short read").
+//! One replica sends its page and the others send digests. [`Answers`] finds the replicas whose
+//! digests mismatch, so that their pages can be fetched too.
 //!
-//! Pages of last-write-wins tables carry the range tombstones of every partition that they touch.
-//! Merged over the replicas they are folded into the merged rows: so a row that one replica has is
-//! deleted by a range tombstone that only another one has. A replica that is behind is brought up
-//! to date with such rows: a row travels with the tombstones that cover it.
+//! A replica that returned a full page may have more rows, and nothing is known about them. Rows
+//! are therefore merged only up to the earliest last key of the full pages, and the next round
+//! starts after that key. Otherwise a deleted row could be returned because the page of the replica
+//! with its tombstone ended earlier (Cassandra calls this short read protection).
 //!
-//! One replica sends its page, the others digests of theirs: [`Answers`] says whose pages are needed too.
-//!
-//! Pure.
+//! Pages of last-write-wins tables carry the range tombstones of every CQL partition that they
+//! touch. These are merged across replicas and applied to the merged rows, so one replica's range
+//! tombstone deletes another replica's row. Read repair sends such rows with the deletion applied.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -27,32 +25,32 @@ use smallvec::SmallVec;
 use super::gather::Hosts;
 use crate::replica::ReplicaPage;
 
-/// What the replicas have together.
+/// The result of merging the replicas' pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MergedPage {
-    /// Keys and merged rows, tombstones too.
+    /// Keys and merged rows, including tombstones.
     pub rows: Vec<(Bytes, RowCopy)>,
-    /// Where the next round begins: behind this key; none at the end of the range.
+    /// The key after which the next round starts. `None` at the end of the range.
     pub resume_after: Option<Bytes>,
 }
 
-/// What one replica has told of a range.
+/// One replica's response to a range request.
 #[derive(Debug)]
 pub(super) enum Found {
     Page(ReplicaPage),
     Digest(ReadDigest),
 }
 
-/// What the replicas have told of a range in one round.
+/// The replicas' responses in one round.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
-    /// Each page once, with those who have it.
+    /// Each distinct page, with the replicas that have it.
     pages: Vec<(Hosts, ReplicaPage)>,
     digests: SmallVec<[(HostId, ReadDigest); HOSTS_INLINE]>,
 }
 
 impl Answers {
-    /// A replica has answered.
+    /// Records a replica's response.
     pub(super) fn add(&mut self, from: HostId, found: Found) {
         match found {
             Found::Digest(digest) => self.digests.push((from, digest)),
@@ -63,7 +61,8 @@ impl Answers {
         }
     }
 
-    /// Forgets the digests of pages that nobody has sent, and returns whose they are.
+    /// Matches the digests against the received pages. Discards those that match none, and returns
+    /// their senders.
     pub(super) fn take_different(&mut self) -> Hosts {
         let mut different = Hosts::new();
         if self.digests.is_empty() {
@@ -79,13 +78,13 @@ impl Answers {
         different
     }
 
-    /// Each page once, with those who have it.
+    /// Returns each distinct page, with the replicas that have it.
     pub(super) fn into_pages(self) -> Vec<(Hosts, ReplicaPage)> {
         self.pages
     }
 }
 
-/// Merges one round of pages, which all run in `order`.
+/// Merges the pages of one round. All of them must be sorted in `order`.
 pub fn merge_pages(pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     let compare = |one: &Bytes, other: &Bytes| match order {
         Order::Forward => one.cmp(other),
@@ -115,7 +114,7 @@ pub fn merge_pages(pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     MergedPage { rows, resume_after: known_to }
 }
 
-/// The merged rows that a page lacks or has in another state, as far as the round goes.
+/// Returns the merged rows that `page` lacks or has in a different state.
 pub(super) fn behind(page: &ReplicaPage, merged: &MergedPage) -> Vec<(Bytes, RowCopy)> {
     let heads: BTreeMap<Bytes, Ranges> = page.heads.iter().cloned().collect();
     let rows: BTreeMap<&Bytes, &RowCopy> = page.rows.iter().map(|(key, row)| (key, row)).collect();
@@ -131,8 +130,8 @@ pub(super) fn behind(page: &ReplicaPage, merged: &MergedPage) -> Vec<(Bytes, Row
     merged.rows.iter().filter(is_behind).cloned().collect()
 }
 
-/// How far a page that has more behind it has come: to its last row. One without rows is a forward
-/// page that has come over partitions of which nothing but range tombstones is left.
+/// Returns the last key that an incomplete page covers, normally that of its last row. A page
+/// without rows is a forward page over CQL partitions that hold only range tombstones.
 fn last_key(page: &ReplicaPage) -> Option<Bytes> {
     let row = page.rows.last().map(|(key, _)| key);
     row.or(page.heads.last().map(|(prefix, _)| prefix)).cloned()
@@ -145,10 +144,10 @@ fn merge_row(merged: &mut BTreeMap<Bytes, RowCopy>, key: Bytes, row: RowCopy) {
     }
 }
 
-/// Deletes what of the row a range tombstone of its partition covers.
+/// Applies the range tombstone that covers the row, if there is one.
 fn cover(key: &Bytes, row: &mut RowCopy, heads: &BTreeMap<Bytes, Ranges>) {
     let RowCopy::Cells(row) = row else { return };
-    // No prefix begins with another one, so the last head before the row is its own or none is.
+    // Partition prefixes are prefix-free, so only the last head before the row can be the row's.
     let head = heads.range::<Bytes, _>(..=key).next_back();
     let Some((prefix, ranges)) = head.filter(|(prefix, _)| key.starts_with(prefix)) else { return };
     if let Some(timestamp) = ranges.at(&key[prefix.len()..]) {

@@ -1,17 +1,23 @@
-//! One read of a row.
+//! The state machine of a read of one row. It performs no I/O.
 //!
 //! ```text
-//! ask     as many live replicas as the level needs: one for its row, the others for digests of
-//!         theirs; another one for each that fails or is slow; stand-ins where replicas are dead
-//! gather  until enough have answered; whose digest is another one is asked for its row
-//! merge   their rows: a join, so the order does not matter
-//! repair  whose row is behind gets the merged one: at QUORUM and above before the answer, until a
-//!         write quorum has it, so that no later quorum misses it; another replica gets it for
-//!         each that fails or is slow; at ONE behind the answer's back
-//! answer  or, where the client's context names more than was found, ask all others first
+//! request  the row from one live replica, and digests from as many others as the level requires;
+//!          stand-ins replace replicas that are down
+//! gather   responses until the level is met; replace a replica that fails or is slow
+//!          on a digest mismatch, fetch that replica's row
+//! merge    the rows; the merge is a join, so the order does not matter
+//!          if the result does not cover the client's context, read from all other nodes first
+//! repair   send the merged row to the stale replicas (read repair)
+//!          above ONE: wait until a write quorum has it; replace a replica that fails or is slow
+//!          at ONE: in the background
+//! answer   with the merged row
 //! ```
 //!
-//! Law: a stand-in's "no such row" never counts, and nobody repairs a stand-in. Pure.
+//! Invariants:
+//! - Quorum reads are monotonic: a later quorum read sees the row that an earlier one returned,
+//!   unless stand-ins were needed.
+//! - A stand-in that lacks the row does not count towards the level.
+//! - Stand-ins get no read repair.
 
 use repair::version::{Siblings, VersionVector};
 use ring::{HOSTS_INLINE, HostId, Tally};
@@ -23,77 +29,77 @@ use super::ack_count::AckCount;
 use super::error::ReadError;
 use super::gather::{Gather, Hosts};
 
-/// What the runtime must do next for one read.
+/// What the driver must do next for one read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadStep {
-    /// Ask for the row.
+    /// Request the row.
     AskRow {
-        /// This node.
+        /// The target node.
         of: HostId,
-        /// Whether it is asked for what it holds for another one.
+        /// Whether the target is read as a stand-in.
         as_stand_in: bool,
     },
-    /// Ask for a digest of the row.
+    /// Request a digest of the row.
     AskDigest {
-        /// This replica.
+        /// The target replica.
         of: HostId,
     },
-    /// Bring a replica up to date; the client waits for it.
+    /// Send a read repair that the client waits for.
     Repair {
-        /// This replica.
+        /// The target replica.
         to: HostId,
-        /// What all who answered know together.
+        /// The merged row.
         row: RowCopy,
     },
-    /// Bring a replica up to date; nobody waits for it.
+    /// Send a read repair in the background.
     RepairLater {
-        /// This replica.
+        /// The target replica.
         to: HostId,
-        /// What all who answered know together.
+        /// The merged row.
         row: RowCopy,
     },
-    /// Tell the client.
+    /// Answer the client.
     Answer(Result<FoundRow, ReadError>),
 }
 
 /// The steps after one event.
 pub type ReadSteps = SmallVec<[ReadStep; 4]>;
 
-/// The merged row that a read has found, and on whom it stands.
+/// The result of a successful read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundRow {
-    /// What all who answered know together.
+    /// The merged row.
     pub row: RowCopy,
-    /// Who has answered.
+    /// How many replicas and stand-ins responded.
     pub ack_count: AckCount,
 }
 
-/// Whom a read may ask, and what it wants.
+/// The nodes that a read may contact, and the conditions that it must meet.
 #[derive(Debug, Clone)]
 pub struct ReadTargets {
     /// The live replicas, best first.
     pub replicas: Hosts,
-    /// Who stands in for dead ones.
+    /// Fallback nodes for the replicas that are down (sloppy quorum).
     pub stand_ins: Hosts,
-    /// Live nodes that may have stood in before.
+    /// Live nodes that may have been stand-ins earlier.
     pub others: Hosts,
-    /// Counts replicas and stand-ins at the level of the read.
+    /// An empty tally for the read's level, in which replicas and stand-ins count.
     pub tally: Tally,
-    /// The tally of a write quorum, at level ALL; else it is that of the read.
+    /// The tally that read repair must meet, if it is not `tally`. At `ALL`, it is a quorum.
     pub write_quorum: Option<Tally>,
     /// The conflict mode of the table.
     pub conflict: Conflict,
-    /// The answer must have seen all of it.
+    /// A causal context that the returned row must cover.
     pub at_least: Option<VersionVector>,
 }
 
-/// One read. Asks nobody and waits for nothing itself.
+/// One read. It turns events into steps, and neither sends nor waits.
 #[derive(Debug)]
 pub struct ReadOp {
     gather: Gather,
-    /// Who is asked as a stand-in, or might have stood in.
+    /// The nodes that are read as stand-ins, including possible former ones.
     stand_ins: Hosts,
-    /// Live nodes that may have stood in before, until they are asked.
+    /// Possible former stand-ins that have not been contacted yet.
     others: Hosts,
     write_quorum: Option<Tally>,
     conflict: Conflict,
@@ -102,7 +108,7 @@ pub struct ReadOp {
     stage: Stage,
 }
 
-/// What one node has told of the row.
+/// One node's response.
 #[derive(Debug)]
 enum Found {
     Row(RowCopy),
@@ -116,13 +122,13 @@ enum Stage {
     Answered,
 }
 
-/// A read whose answer waits until enough replicas have the merged row.
+/// The state of a read that waits until enough replicas have the merged row.
 #[derive(Debug)]
 struct Repairing {
     found: FoundRow,
-    /// Who has the merged row, who is sent it, and who could be.
+    /// The replicas that have the merged row, are being sent it, or could be sent it.
     repairs: Gather,
-    /// Who was found behind and has not acknowledged it.
+    /// The stale replicas that have not acknowledged their repair.
     stale: Hosts,
 }
 
@@ -133,7 +139,7 @@ impl Repairing {
 }
 
 impl ReadOp {
-    /// Begins a read.
+    /// Starts a read.
     pub fn ask(asking: ReadTargets) -> (Self, ReadSteps) {
         let ReadTargets {
             mut replicas,
@@ -158,7 +164,7 @@ impl ReadOp {
         (op, steps)
     }
 
-    /// A node has answered with its row, or that it has none.
+    /// A node has responded with its row, or with `None` if it has no such row.
     pub fn on_row(&mut self, from: HostId, row: Option<RowCopy>) -> ReadSteps {
         if row.is_none() && self.stands_in(from) {
             return self.on_failed(from);
@@ -167,12 +173,12 @@ impl ReadOp {
         self.on_found(from, Found::Row(row))
     }
 
-    /// A replica has answered with a digest of its row.
+    /// A replica has responded with a digest of its row.
     pub fn on_digest(&mut self, from: HostId, digest: ReadDigest) -> ReadSteps {
         self.on_found(from, Found::Digest(digest))
     }
 
-    /// A node refused, failed or cannot be reached.
+    /// A node refused, failed or is unreachable.
     pub fn on_failed(&mut self, from: HostId) -> ReadSteps {
         let mut steps = ReadSteps::new();
         if matches!(self.stage, Stage::Gathering) {
@@ -183,7 +189,8 @@ impl ReadOp {
         steps
     }
 
-    /// A node that was asked, or is being repaired, takes long: another one is too.
+    /// A request or a read repair is slow. The steps send it to another node too (speculative
+    /// retry).
     pub fn on_slow(&mut self) -> ReadSteps {
         match &mut self.stage {
             Stage::Gathering => {
@@ -198,7 +205,7 @@ impl ReadOp {
         }
     }
 
-    /// A replica has the merged row on disk, or will not have it in time.
+    /// A read repair has reached the replica's disk, or has failed.
     pub fn on_repaired(&mut self, to: HostId, is_repaired: bool) -> ReadSteps {
         let mut steps = ReadSteps::new();
         if let Stage::Repairing(repairing) = &mut self.stage {
@@ -214,13 +221,13 @@ impl ReadOp {
         steps
     }
 
-    /// Whether the answer only waits for repairs.
+    /// Whether the read is waiting only for read repairs.
     pub fn is_repairing(&self) -> bool {
         matches!(self.stage, Stage::Repairing(_))
     }
 
-    /// The deadline has come. Where enough have answered, and too few have the merged row or none
-    /// has seen enough, the client hears how many of those there are.
+    /// The deadline has passed. The error tells whether the read lacked responses, read repairs, or
+    /// versions that the context covers.
     pub fn on_deadline(&mut self) -> ReadSteps {
         let mut steps = ReadSteps::new();
         let answered = self.gather.counted();
@@ -248,7 +255,7 @@ impl ReadOp {
             Stage::Gathering => self.settle_gathering(steps),
             Stage::Repairing(repairing) => {
                 let Repairing { found, repairs, stale } = repairing.as_ref();
-                // A stand-in whose copy is behind cannot be repaired and so never counts.
+                // A stale stand-in is not repaired, so the tally may never be met.
                 let all_done = stale.is_empty() && found.ack_count.stand_ins > 0;
                 if repairs.is_met() || all_done {
                     let found = found.clone();
@@ -288,7 +295,8 @@ impl ReadOp {
         self.repair(&merged, steps);
     }
 
-    /// Brings those up to date that are behind, and answers now or when enough are.
+    /// Sends read repairs to the stale replicas. Answers now, or once enough of them have
+    /// succeeded.
     fn repair(&mut self, row: &RowCopy, steps: &mut ReadSteps) {
         let is_behind = |found: &Found| matches!(found, Found::Row(other) if other != row);
         let mut stale = Hosts::new();
@@ -316,7 +324,7 @@ impl ReadOp {
         self.stage = Stage::Repairing(Box::new(repairing));
     }
 
-    /// What all rows that came say together.
+    /// Merges all rows received so far.
     fn merged(&self) -> RowCopy {
         let mut merged = RowCopy::new(self.conflict);
         for (_, found) in &self.answers {
@@ -363,7 +371,7 @@ impl ReadOp {
     }
 }
 
-/// Whether reads at this level promise that a later one sees no less.
+/// Whether this level promises monotonic reads, so that read repair must precede the answer.
 pub(super) fn repairs_first(level: Consistency) -> bool {
     !matches!(level, Consistency::Any | Consistency::One | Consistency::LocalOne)
 }

@@ -1,15 +1,17 @@
-//! One scan: a range of keys that runs over several partitions of the ring.
+//! The state machine of a scan: a range read over several ring partitions. It performs no I/O.
 //!
 //! ```text
-//! cut     into pieces whose partitions have the same replicas, in the order of their tokens
-//! ask     the first piece; more of them at once while they hold few rows
-//! join    pieces in order; of one that has more rows the rest is asked for
-//! answer  when there are as many rows as were wanted, or no more; late, with what there is
+//! cut      the range into pieces with one replica set each, in token order
+//! request  the first piece; raise the concurrency while pieces hold few rows
+//! join     the pieces in order; if a piece has more rows, request the rest
+//! answer   when the page is full or the range ends; if time runs short, with a partial page
 //! ```
 //!
-//! Law: the rows are those of a whole number of pieces and of the beginning of one more, so nothing
-//! is skipped; at most [`WIDTH_MAX`] pieces are asked or kept at once. A piece that cannot be read
-//! fails the scan only when its turn comes: what was wanted may be found before it. Pure.
+//! A piece that cannot be read fails the scan only when the scan reaches it, because the page may
+//! fill up earlier.
+//!
+//! Invariants: the result consists of whole pieces and a prefix of one more, so no row is skipped.
+//! At most [`WIDTH_MAX`] pieces are in flight or buffered at once.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -23,58 +25,58 @@ use super::error::ReadError;
 use super::gather::Hosts;
 use super::page::MergedPage;
 
-/// How many pieces are asked or kept at once, at most.
+/// The maximum number of pieces that are in flight or buffered.
 const WIDTH_MAX: usize = 16;
 
-/// A range of a scan: all its partitions have the same replicas.
+/// A part of a scan whose ring partitions all have the same replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Piece {
-    /// Its tokens.
+    /// The token range.
     pub tokens: RangeInclusive<Token>,
-    /// What of it is not read yet.
+    /// The keys that have not been read yet.
     pub range: KeyRange,
 }
 
-/// What the runtime must do next for one scan.
+/// What the driver must do next for one scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScanStep {
     /// Read rows of a piece.
     Ask {
-        /// Its number.
+        /// The index of the piece.
         piece: usize,
-        /// How many rows at most to ask each replica for.
+        /// The maximum number of rows to request from each replica.
         rows_max: u32,
     },
-    /// Tell who asked.
+    /// Answer the caller.
     Answer(Result<MergedPage, ReadError>),
 }
 
 /// The steps after one event.
 pub type ScanSteps = SmallVec<[ScanStep; 4]>;
 
-/// One scan. Asks nobody and waits for nothing itself.
+/// One scan. It turns events into steps, and neither sends nor waits.
 #[derive(Debug)]
 pub struct ScanOp {
     pieces: Vec<Piece>,
-    /// The piece whose rows are next.
+    /// The index of the piece whose rows come next.
     front: usize,
-    /// Before this one all were asked.
+    /// The index of the first piece that has not been requested.
     begun: usize,
-    /// What came of pieces behind the front.
+    /// Buffered results that have not been joined yet, by piece index.
     answers: BTreeMap<usize, Result<MergedPage, ReadError>>,
-    /// How many pieces are asked at once.
+    /// How many pieces are requested concurrently.
     width: usize,
     rows_max: u32,
     rows: Vec<(Bytes, RowCopy)>,
-    /// The last key that was looked at, of a row if there was any.
+    /// The last key that the scan has covered. It is a row's key if there was a row.
     last: Option<Bytes>,
     is_late: bool,
     is_answered: bool,
 }
 
-/// Cuts a range of keys, of which only those of `tokens` are meant, into pieces.
+/// Cuts the part of `range` that lies within `tokens` into pieces.
 ///
-/// Shape: in the order of their tokens, at most one for each partition; none that is empty.
+/// The pieces are non-empty and in token order. There is at most one per ring partition.
 pub fn cut(
     table_epoch: TableEpoch,
     ring: &Ring,
@@ -91,7 +93,7 @@ pub fn cut(
         let whole = ring.partitions().tokens_of(partition);
         let start = *whole.start().max(tokens.start());
         let end = *whole.end().min(tokens.end());
-        // Where both lists of a partition count that moves, its neighbour has to have the same two.
+        // A moving ring partition has two replica sets. It joins its neighbour only if both match.
         let mut lists = placement.counted(partition).map(|it| sorted(it.replicas(partition)));
         let hosts = [0, 1].map(|_| lists.next().unwrap_or_default());
         match pieces.last_mut() {
@@ -113,7 +115,7 @@ fn sorted(hosts: &[HostId]) -> Hosts {
 }
 
 impl ScanOp {
-    /// A scan of these pieces for this many rows.
+    /// Starts a scan of `pieces` for `rows_max` rows.
     pub fn begin(pieces: Vec<Piece>, rows_max: u32) -> (Self, ScanSteps) {
         let mut op = Self {
             pieces,
@@ -131,18 +133,18 @@ impl ScanOp {
         (op, steps)
     }
 
-    /// A piece, with what of it is not read yet.
+    /// Returns a piece, with its unread key range.
     pub fn piece(&self, number: usize) -> &Piece {
         &self.pieces[number]
     }
 
-    /// A piece was read, up to a key or to its end, or could not be.
+    /// A read of a piece has returned a page or has failed.
     pub fn on_page(&mut self, piece: usize, page: Result<MergedPage, ReadError>) -> ScanSteps {
         self.answers.insert(piece, page);
         self.settle()
     }
 
-    /// Much of the time has passed: whatever is known is the answer, as soon as that is anything.
+    /// Time is running short. The scan answers with a partial page as soon as it has made progress.
     pub fn on_late(&mut self) -> ScanSteps {
         self.is_late = true;
         self.settle()
@@ -173,7 +175,7 @@ impl ScanOp {
         ScanSteps::new()
     }
 
-    /// Takes the rows of the front piece; what to ask where there are more of them to be had.
+    /// Appends a page of the front piece. Returns a request for the rest of the piece, if needed.
     fn join(&mut self, page: MergedPage) -> Option<ScanStep> {
         if let Some((key, _)) = page.rows.last() {
             self.last = Some(key.clone());
@@ -181,7 +183,7 @@ impl ScanOp {
         self.rows.extend(page.rows);
         let Some(last) = page.resume_after else {
             self.front += 1;
-            // So few rows in a whole piece: more pieces are asked at once.
+            // The piece is exhausted, so rows are sparse. Double the concurrency.
             self.width = (self.width * 2).min(WIDTH_MAX);
             return None;
         };

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-/// How long operations may take.
+/// The coordinator's timeouts.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
-    /// A read.
+    /// The timeout of a read.
     pub read: Duration,
-    /// A write.
+    /// The timeout of a write.
     pub write: Duration,
 }

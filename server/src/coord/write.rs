@@ -32,25 +32,25 @@ use super::error::{RowError, WriteError};
 use super::gather::Hosts;
 use crate::replica::WriteFailure;
 
-/// What became of a change of one row.
+/// The result of one change to a row of a siblings table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrittenRow {
     /// The row after the write.
     pub row: Siblings,
     /// How many versions the write replaced or removed.
     pub replaced: usize,
-    /// Whether a sibling reads just as the new version does.
+    /// Whether a sibling has the same content as the new version.
     pub has_equal_sibling: bool,
-    /// Whether so many versions are left that the client is warned.
+    /// Whether the row has so many siblings that the client gets a warning.
     pub is_crowded: bool,
 }
 
-/// What became of a write, and on whom the answer stands.
+/// The result of a successful write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WriteResult {
-    /// What became of each versioned change, in order.
+    /// The result of each change to a siblings table, in order.
     pub written: Vec<WrittenRow>,
-    /// Who has the write.
+    /// How many replicas and stand-ins acknowledged the write.
     pub ack_count: AckCount,
 }
 
@@ -61,24 +61,24 @@ impl From<Stamped> for WrittenRow {
     }
 }
 
-/// What the runtime must do next for one write.
+/// What the driver must do next for one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteStep {
-    /// Read the rows of DELETEs without context at the statement's level, each, and take what a row
-    /// has seen for the context.
+    /// For each DELETE without a context, read the row at the statement's level and use its version
+    /// vector as the context.
     Read,
-    /// Stamp the write here.
+    /// Stamp the write on this node.
     Stamp {
-        /// The replicas that have missed it already, of which hints are kept beside the rows.
+        /// The replicas that are known to be down. Hints for them are stored with the rows.
         missed: Hosts,
     },
-    /// Fetch the rows from replicas that have seen the contexts, and merge them here.
+    /// Fetch the versions that the contexts cover from other replicas, and merge them locally.
     Learn,
     /// Send the rows to a node. If they need no stamp, that may be this node.
     Send(SendTo),
-    /// Tell the client.
+    /// Answer the client.
     Answer(Result<AckCount, WriteError>),
-    /// Have hints kept of the write; nothing comes after this.
+    /// Store hints for the replicas that missed the write. This is the last step.
     StoreHints(SmallVec<[KeepHint; 2]>),
 }
 

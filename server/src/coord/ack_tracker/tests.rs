@@ -1,4 +1,4 @@
-//! The laws of sends and hints.
+//! Tests of the targets and hints of a write.
 
 use ring::Strategy;
 use types::Consistency;
@@ -10,7 +10,7 @@ pub(in crate::coord) fn host(number: u128) -> HostId {
     HostId(Uuid::from_u128(number))
 }
 
-/// Replicas 1, 2 and 3, some of them dead, some of those with a stand-in.
+/// Replicas 1, 2 and 3. `stand_ins` pairs a down replica with its stand-in.
 pub(in crate::coord) fn targets(
     level: Consistency,
     down: &[u128],
@@ -28,7 +28,7 @@ pub(in crate::coord) fn targets(
     }
 }
 
-/// A send to a live replica that keeps no hints.
+/// A send to a live replica, without hints.
 pub(in crate::coord) fn send(number: u128) -> SendTo {
     SendTo { to: host(number), as_stand_in: false, missed: Hosts::new() }
 }
@@ -46,7 +46,7 @@ fn hints(sends: &AckTracker) -> Vec<KeepHint> {
 }
 
 #[test]
-fn a_stand_in_takes_the_place_of_its_replica_and_keeps_its_hint() {
+fn a_stand_in_replaces_its_replica_and_stores_its_hint() {
     let sends = AckTracker::new(&targets(Consistency::Quorum, &[2], &[(2, 9)]), host(1));
     let stand_in =
         SendTo { to: host(9), as_stand_in: true, missed: [host(2)].into_iter().collect() };
@@ -54,17 +54,17 @@ fn a_stand_in_takes_the_place_of_its_replica_and_keeps_its_hint() {
 }
 
 #[test]
-fn the_keeper_keeps_hints_of_the_dead_for_whom_nobody_stands_in() {
+fn the_keeper_stores_hints_for_down_replicas_without_a_stand_in() {
     let targets = targets(Consistency::One, &[1, 2], &[]);
     let keeps = SendTo { missed: [1, 2].map(host).into_iter().collect(), ..send(3) };
     for keeper in [3, 7] {
         let sends = all(&AckTracker::new(&targets, host(keeper)));
-        assert_eq!(sends, std::slice::from_ref(&keeps), "also where the keeper is none of them");
+        assert_eq!(sends, std::slice::from_ref(&keeps), "even if the keeper is not a target");
     }
 }
 
 #[test]
-fn where_all_are_dead_the_first_stand_in_keeps_the_hints_of_the_rest() {
+fn if_all_replicas_are_down_the_first_stand_in_stores_the_remaining_hints() {
     let targets = targets(Consistency::One, &[1, 2, 3], &[(1, 8), (2, 9)]);
     let sends = AckTracker::new(&targets, host(8));
     let missed = |hosts: &[u128]| hosts.iter().copied().map(host).collect();
@@ -73,17 +73,17 @@ fn where_all_are_dead_the_first_stand_in_keeps_the_hints_of_the_rest() {
 }
 
 #[test]
-fn a_stand_in_counts_and_the_answer_says_so() {
+fn a_stand_in_counts_and_is_reported() {
     let mut sends = AckTracker::new(&targets(Consistency::Quorum, &[2, 3], &[(2, 9)]), host(1));
     assert_eq!(sends.on_acknowledged(host(1)), None);
     let ack_count = AckCount { replicas: 1, stand_ins: 1 };
     assert_eq!(sends.on_acknowledged(host(9)), Some(Ok(ack_count)));
     assert!(sends.is_over());
-    assert_eq!(hints(&sends), [], "all hints went with the write");
+    assert_eq!(hints(&sends), [], "all hints were sent with the write");
 }
 
 #[test]
-fn the_first_in_the_order_of_preference_that_has_it_keeps_hints_of_the_silent() {
+fn the_first_acknowledging_replica_in_preference_order_stores_the_hints() {
     let mut sends = AckTracker::new(&targets(Consistency::One, &[], &[]), host(3));
     sends.on_acknowledged(host(3));
     sends.on_acknowledged(host(2));
@@ -92,7 +92,7 @@ fn the_first_in_the_order_of_preference_that_has_it_keeps_hints_of_the_silent() 
 }
 
 #[test]
-fn a_keeper_that_fails_hands_its_hints_on() {
+fn the_hints_of_a_failed_keeper_go_to_another_replica() {
     let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &[]), host(1));
     sends.on_failed(host(1));
     sends.on_acknowledged(host(3));
@@ -100,7 +100,7 @@ fn a_keeper_that_fails_hands_its_hints_on() {
 }
 
 #[test]
-fn a_silent_stand_in_leaves_a_hint_of_its_replica_to_another() {
+fn the_hint_of_an_unresponsive_stand_in_goes_to_another_node() {
     let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &[(2, 9)]), host(1));
     sends.on_acknowledged(host(1));
     sends.on_acknowledged(host(3));
@@ -109,7 +109,7 @@ fn a_silent_stand_in_leaves_a_hint_of_its_replica_to_another() {
 }
 
 #[test]
-fn where_no_replica_has_it_a_stand_in_that_has_keeps_the_hints() {
+fn a_stand_in_stores_the_hints_if_no_replica_has_the_write() {
     let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &[(2, 9)]), host(1));
     sends.on_failed(host(1));
     sends.on_failed(host(3));
@@ -118,7 +118,7 @@ fn where_no_replica_has_it_a_stand_in_that_has_keeps_the_hints() {
 }
 
 #[test]
-fn where_nobody_has_it_there_is_nothing_to_hint() {
+fn no_hints_are_stored_if_no_node_has_the_write() {
     let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &[]), host(1));
     sends.on_failed(host(1));
     let level = Consistency::One;

@@ -1,8 +1,7 @@
-//! What is done for a write that is finished: a node that has it keeps hints for those that have
-//! missed it.
+//! Stores hints after a write has finished, on a node that has the write (hinted handoff).
 //!
-//! Law: no client waits for this, and there is a bound on how much of it is done at once. What is given up
-//! here, and what a crash takes, is made good by anti-entropy.
+//! Invariant: no client waits for this work, and its concurrency is bounded. If a hint is dropped
+//! here or lost in a crash, anti-entropy repairs the replica.
 
 use std::sync::Arc;
 
@@ -14,11 +13,12 @@ use super::replica_plan::ReplicaPlan;
 use super::{CoordCounters, Coordinator};
 use crate::coord::ack_tracker::KeepHint;
 
-/// Of how many writes hints are kept at once.
+/// The maximum number of writes whose hints are being stored at once.
 pub const BACKGROUND_MAX: usize = 16_384;
 
 impl Coordinator {
-    /// Has hints kept of a write that is finished.
+    /// Stores the hints of a finished write in a background task, or drops them if too many such
+    /// tasks are running.
     pub(super) fn finish_in_background(
         &self,
         plan: &Arc<ReplicaPlan>,
@@ -37,7 +37,7 @@ impl Coordinator {
 
     async fn keep_hints(&self, plan: &ReplicaPlan, hints: &[KeepHint], keys: &[Bytes]) {
         let Some(KeepHint { keeper, .. }) = hints.first() else { return };
-        // One node keeps all hints of a write.
+        // All hints of a write go to the same node.
         let missed: Vec<HostId> = hints.iter().map(|hint| hint.missed).collect();
         let deadline = self.clock.now() + self.timeouts.write;
         let is_kept = self.client(plan, *keeper, deadline).keep_hints(keys, missed).await;

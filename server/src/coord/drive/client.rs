@@ -1,7 +1,7 @@
-//! One copy of a row, wherever it is: this node's own is asked directly, any other one by messages.
+//! One interface to any replica: direct calls for the local one, internode requests for the others.
 //!
-//! Both ends of a page lie here too, for its rows are put into a list on one side and taken out on the other.
-//! Callers: reads, repairs and hints; `node` answers pages.
+//! Reads, read repairs and hints use it. The encoding and the decoding of pages are both here, so
+//! that they stay in step; `node` calls the encoder.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
 use crate::replica::{Replica, ReplicaPage};
 use crate::trace::Component;
 
-/// Keys and rows as they are stored.
+/// Keys and rows in their stored encoding.
 type Rows = Vec<(Bytes, Bytes)>;
 
-/// A node that has a copy, or stands in for one, and is asked until a deadline.
+/// A client for one replica or stand-in, with a deadline.
 #[derive(Clone, Copy)]
 pub(super) struct ReplicaClient<'a> {
     coordinator: &'a Coordinator,
@@ -33,7 +33,7 @@ pub(super) struct ReplicaClient<'a> {
 }
 
 impl Coordinator {
-    /// The copy at `host`.
+    /// Returns a client for `host`.
     pub(super) fn client<'a>(
         &'a self,
         plan: &'a ReplicaPlan,
@@ -45,7 +45,7 @@ impl Coordinator {
 }
 
 impl ReplicaClient<'_> {
-    /// This node's own copy, if it is that.
+    /// Returns the local replica if the target is this node.
     fn here(&self) -> Option<&Arc<Replica>> {
         (self.host == self.coordinator.cluster.me()).then_some(&self.coordinator.replica)
     }
@@ -58,7 +58,7 @@ impl ReplicaClient<'_> {
         self.coordinator.ask(self.plan, self.host, request, body, self.deadline)
     }
 
-    /// Whether what it has said counts: not from an epoch in which others are to hold the rows.
+    /// Checks that a reply counts. It does not if the sender's metadata names another replica set.
     async fn check_epoch(
         &self,
         plan_epoch: PlanEpoch<'_>,
@@ -67,7 +67,7 @@ impl ReplicaClient<'_> {
         self.coordinator.check_epoch_after_fetch(plan_epoch, reply, self.deadline).await
     }
 
-    /// What follows from an answer that is not the one that was asked for.
+    /// Returns the newer metadata epoch that a failed request reports, if any.
     fn newer(&self, outcome: Result<PeerReply, CallError>) -> NewerEpoch {
         outcome.map_or_else(
             |_| NewerEpoch::default(),
@@ -75,10 +75,11 @@ impl ReplicaClient<'_> {
         )
     }
 
-    /// Its row, if it has one.
+    /// Reads the node's copy of a row. Returns `None` if it has none.
     ///
     /// # Errors
-    /// What it has told of newer metadata.
+    /// The request failed or does not count. The error holds the newer metadata epoch, if the node
+    /// reported one.
     pub(super) async fn row(
         &self,
         conflict: Conflict,
@@ -104,7 +105,7 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// A digest of its row.
+    /// Reads the digest of the node's copy of a row.
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
@@ -142,7 +143,7 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// Its rows of a range, or a digest of them.
+    /// Reads the node's page of a key range, or the digest of that page.
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
@@ -186,7 +187,8 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// Merges rows into it that were read at `made_us`, until they are on its disk and that counts.
+    /// Merges rows that were read at `made_us` into the node's copy (read repair). Succeeds once
+    /// the rows are on disk and the metadata epoch check has passed.
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
@@ -208,8 +210,8 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// The same where nobody waits for it: the request is handed in when this returns. What cannot be merged
-    /// now is found different again.
+    /// Like [`Self::apply`], but returns as soon as the request is queued. If the merge fails, a
+    /// later read or anti-entropy finds the difference again.
     pub(super) fn apply_later(&self, rows: Rows, made_us: i64) {
         match self.here() {
             Some(replica) => replica.apply_with_callback(rows, &[], |_| {}),
@@ -217,7 +219,8 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// Has it keep hints that others have missed rows that it has; whether it does.
+    /// Asks the node, which has the rows at `keys`, to store hints for the `missed` replicas.
+    /// Returns `false` if the local write fails or the remote node does not respond.
     pub(super) async fn keep_hints(&self, keys: &[Bytes], missed: Vec<HostId>) -> bool {
         if let Some(replica) = self.here() {
             let missed = self.coordinator.hinted(&missed);
@@ -256,7 +259,7 @@ fn page_request(piece_read: &PieceRead<'_>, wanted: Wanted) -> (PeerRequest, Bod
     (request, Body::from_iter([start, end]))
 }
 
-/// A page as it is sent, or a digest of it.
+/// Encodes a page, or its digest, as a response.
 pub fn page_answer(page: &ReplicaPage, digest: bool) -> (PeerAnswer, Body) {
     if digest {
         return (PeerAnswer::Digest(page.digest().0), Body::new());
@@ -268,7 +271,7 @@ pub fn page_answer(page: &ReplicaPage, digest: bool) -> (PeerAnswer, Body) {
     for (key, row) in &page.rows {
         rows.push(key, &row.encode());
     }
-    let heads = u32::try_from(page.heads.len()).expect("a page has a few megabytes");
+    let heads = u32::try_from(page.heads.len()).expect("a page is at most a few megabytes");
     (PeerAnswer::Rows { heads, more: page.has_more }, Body::from_iter([rows.into_body()]))
 }
 
@@ -284,8 +287,9 @@ fn decode_page(
     let heads = list.by_ref().take(heads as usize).map(decode_head).collect::<Option<Vec<_>>>()?;
     let decode_row = |(key, row)| Some((key, RowCopy::decode(conflict, &row).ok()?));
     let rows = list.map(decode_row).collect::<Option<Vec<_>>>()?;
-    // A page that went over nothing must be the last one, or the next round would begin where it
-    // did; backwards the range tombstones of a partition lie behind its rows.
+    // A page that made no progress must be the last one, or the next round would repeat it. Range
+    // tombstones count as progress only in forward order, where they precede their CQL partition's
+    // rows.
     let has_moved = !rows.is_empty() || (order == Order::Forward && !heads.is_empty());
     (has_moved || !has_more).then_some(ReplicaPage { heads, rows, has_more })
 }

@@ -1,24 +1,24 @@
-//! What operations have needed beyond their own replicas, for metrics.
+//! Coordinator metrics: sloppy quorums, read repairs, dropped hints and batch replays.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counted since the node started.
+/// Totals since the node started.
 #[derive(Debug, Default)]
 pub struct CoordCounters {
-    /// Writes that were acknowledged with the help of stand-ins.
+    /// Writes that needed stand-ins to meet their level.
     pub sloppy_writes: AtomicU64,
-    /// Reads that were answered with the help of stand-ins.
+    /// Reads that needed stand-ins to meet their level.
     pub sloppy_reads: AtomicU64,
-    /// Replicas that were brought up to date before a read was answered.
+    /// Blocking read repairs, one per replica.
     pub repairs_awaited: AtomicU64,
-    /// Replicas that were brought up to date behind the answer's back.
+    /// Background read repairs, one per replica.
     pub repairs_behind: AtomicU64,
-    /// Writes of which no hint could be kept for a replica that has missed them: left to
-    /// anti-entropy.
+    /// Writes whose hints could not be stored. Anti-entropy repairs the replicas that missed them.
     pub hints_forgone: AtomicU64,
-    /// Hints that were not kept because the replica is down for longer than the window.
+    /// Hints that were not stored because the replica had been down for longer than the hint
+    /// window.
     pub hints_past_window: AtomicU64,
-    /// Logged batches that this node has carried out for their coordinators.
+    /// Logged batches that this node has replayed from its batch log.
     pub batches_replayed: AtomicU64,
 }
 

@@ -87,7 +87,7 @@ impl Coordinator {
     /// Ends writes at their deadlines, until the queue is empty.
     async fn expire_writes(self) {
         while let Some(next) = self.deadlines.next_wake() {
-            // The timer and the notification both lead to another look at the queue.
+            // After a timeout or a notification alike, the queue is checked again.
             let _ = timeout_at(next, self.deadlines.earlier_deadline.notified()).await;
             let now = self.clock.now();
             while let Some(write) = self.deadlines.pop_due(now) {

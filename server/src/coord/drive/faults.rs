@@ -9,7 +9,8 @@ use crate::coord::read::{ReadOp, ReadStep, ReadSteps};
 use crate::faults::Fault;
 
 impl Coordinator {
-    /// The tally of a place; where `bug` is planted the new list of a partition that moves counts as met.
+    /// Returns the plan's tally. If `bug` is on, the new replicas of a moving ring partition count
+    /// as having acknowledged already.
     pub(super) fn tally_unless(&self, bug: Fault, plan: &ReplicaPlan) -> Tally {
         let mut tally = plan.tally().clone();
         if self.faults.on(bug) {
@@ -18,13 +19,14 @@ impl Coordinator {
         tally
     }
 
-    /// Who must have what a read shows, where a planted bug says so.
+    /// With [`Fault::RepairOldList`], returns a read repair tally that ignores the new replicas.
     pub(super) fn repaired_by_bug(&self, plan: &ReplicaPlan) -> Option<Tally> {
         let bug = Fault::RepairOldList;
         self.faults.on(bug).then(|| self.tally_unless(bug, plan))
     }
 
-    /// With [`Fault::CoverStatic`], a change of static columns beside a row replaces all siblings.
+    /// With [`Fault::CoverStatic`], a static column change that accompanies a row change replaces
+    /// all siblings.
     pub(super) fn inject_into_write(&self, write: &mut PartitionWrite) {
         if self.faults.on(Fault::CoverStatic) && write.changes.len() >= 2 {
             for change in &mut write.changes {
@@ -36,7 +38,7 @@ impl Coordinator {
     }
 }
 
-/// The steps of a read whose repairs count without being sent.
+/// Reports the read repairs among `steps` as successful without sending them.
 pub(super) fn as_if_repaired(op: &mut ReadOp, steps: ReadSteps) -> ReadSteps {
     let after = |step| match step {
         ReadStep::Repair { to, .. } => op.on_repaired(to, true),

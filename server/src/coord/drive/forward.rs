@@ -1,7 +1,7 @@
-//! Writes that another replica coordinates: this node sends them, or is that replica.
+//! Forwards a write that this node cannot stamp to a node that can. Both sides are here.
 //!
-//! Law: a write is forwarded over one hop, and again only where the first target refused it or was
-//! never sent it.
+//! Invariant: a write is forwarded over at most one hop. It goes to a second target only if the
+//! first one refused it or was never sent it, so it is stamped at most once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use crate::coord::error::{PlacementError, WriteError};
 use crate::coord::write::{WriteResult, WrittenRow};
 use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
 
-/// A forwarded write is answered this part of its time early: so the sender still hears who has
-/// acknowledged it.
+/// The receiver shortens its timeout by 1/20, so that the sender still learns how many replicas
+/// acknowledged a write that timed out.
 const ANSWER_EARLY_PART: u32 = 20;
 
-/// What is done to one row of a forwarded write, as it is sent beside the row's key.
+/// The internode encoding of one row's change. It is sent together with the row's key.
 #[derive(Serialize, Deserialize)]
 enum Forwarded {
     Versioned {
@@ -41,7 +41,7 @@ enum Forwarded {
     },
 }
 
-/// What became of a versioned change of a forwarded write, as it is sent.
+/// The internode encoding of a [`WrittenRow`].
 #[derive(Serialize, Deserialize)]
 pub(super) struct Outcome {
     pub(super) row: Bytes,
@@ -51,11 +51,11 @@ pub(super) struct Outcome {
 }
 
 impl Coordinator {
-    /// Carries out a write of one partition that another node forwarded, this one being a replica
-    /// of all its rows or the first who stands in for them. Answers what became of it, to be sent back.
+    /// Coordinates a write to one CQL partition that another node has forwarded, and returns the
+    /// encoded result. This node must be a replica of the rows, or their first stand-in.
     ///
     /// # Errors
-    /// [`Refusal`] where nothing was done, so that the sender may ask another replica.
+    /// [`Refusal`] if nothing was written, so that the sender may try another replica.
     pub async fn write_forwarded(
         &self,
         changes: Vec<(Arc<Table>, RowKey, Bytes)>,
@@ -85,11 +85,13 @@ impl Coordinator {
             let written: Vec<Outcome> = done.written.into_iter().map(Outcome::from).collect();
             (written, done.ack_count)
         });
-        Ok(postcard::to_stdvec(&outcome).expect("an outcome in memory can be written").into())
+        Ok(postcard::to_stdvec(&outcome).expect("serializing an outcome cannot fail").into())
     }
 
-    /// Lets another live replica coordinate, or where all are dead the first who stands in; none
-    /// where the write must be placed again. The client gets `refusal` where all of them refuse.
+    /// Forwards a write to another live replica, or to the first stand-in if all replicas are down.
+    ///
+    /// Returns `None` if this node has fetched newer metadata and the write needs a new replica
+    /// plan. If every target refuses, the error is `refusal` or [`WriteError::NotReady`].
     pub(super) async fn forward(
         &self,
         plan: &ReplicaPlan,
@@ -108,7 +110,7 @@ impl Coordinator {
             let reply = match self.call(plan, to, request, body, deadline).await {
                 Ok(reply) => reply,
                 Err(CallError::NotSent { why, .. }) => {
-                    tracing::debug!(%to, %why, "could not send a write to a replica that stamps");
+                    tracing::debug!(%to, %why, "could not forward a write to a replica");
                     continue;
                 }
                 Err(CallError::Lost) => return Some(Err(WriteError::timeout(plan.tally()))),
@@ -116,7 +118,7 @@ impl Coordinator {
             match &reply.answer {
                 PeerAnswer::Written => return Some(read_outcome(&reply.body, plan.tally())),
                 PeerAnswer::Refused(refused) => {
-                    tracing::debug!(%to, %refused, "a replica refused to stamp a write");
+                    tracing::debug!(%to, %refused, "a replica refused a forwarded write");
                     let newer = NewerEpoch::of(&reply, plan.snapshot.epoch());
                     if self.catch_up(newer, deadline).await {
                         return None;
@@ -147,7 +149,7 @@ impl Outcome {
     }
 }
 
-/// The write as it is sent: keys and what is done to each.
+/// Encodes a write as a list of keys and their changes.
 pub(super) fn forwarded_body(write: &PartitionWrite) -> Bytes {
     let mut rows = RowList::default();
     for change in &write.changes {
@@ -161,13 +163,14 @@ pub(super) fn forwarded_body(write: &PartitionWrite) -> Bytes {
             },
             ReplicaMutation::Cells { operand, .. } => Forwarded::Cells { operand: operand.clone() },
         };
-        let forwarded = postcard::to_stdvec(&forwarded).expect("a write in memory can be written");
+        let forwarded = postcard::to_stdvec(&forwarded).expect("serializing a write cannot fail");
         rows.push(change.change.key(), &forwarded);
     }
     rows.into_body()
 }
 
-/// The write that was sent; none where it cannot be read, or is not of one partition of a keyspace.
+/// Decodes a forwarded write. Returns `None` if it is malformed or spans several tokens or
+/// keyspaces.
 pub(super) fn read_forwarded(
     changes: Vec<(Arc<Table>, RowKey, Bytes)>,
     level: Consistency,

@@ -1,8 +1,7 @@
-//! The few sends of one operation, waited for together.
+//! A set for the few concurrent requests of one operation.
 //!
-//! All of them are looked at whenever one has something new: with three replicas that is less work than to
-//! keep a list of who has. They are looked at in the order in which they came. Callers: the files of
-//! `drive` that ask the replicas of one row.
+//! Every wake-up polls all futures, in insertion order. With about three replicas, that is cheaper
+//! than tracking which future was woken, as `FuturesUnordered` does.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -10,22 +9,22 @@ use std::task::Poll;
 
 use smallvec::SmallVec;
 
-/// Futures of one kind.
+/// A small set of futures of one type.
 pub(super) struct SmallFutureSet<F>(SmallVec<[Pin<Box<F>>; 3]>);
 
 impl<F: Future> SmallFutureSet<F> {
-    /// None yet.
+    /// Creates an empty set.
     pub(super) fn new() -> Self {
         Self(SmallVec::new())
     }
 
-    /// One more.
+    /// Adds a future.
     pub(super) fn push(&mut self, future: F) {
         self.0.push(Box::pin(future));
     }
 
-    /// What the first of them gives that is done; none where there is none left. Dropping the future
-    /// loses nothing.
+    /// Waits for the next future to complete. Returns `None` if the set is empty. This is
+    /// cancel-safe.
     pub(super) async fn next(&mut self) -> Option<F::Output> {
         poll_fn(|cx| {
             for at in 0..self.0.len() {

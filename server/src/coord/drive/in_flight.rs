@@ -52,7 +52,7 @@ struct State {
     timer: Option<AbortHandle>,
 }
 
-/// What one target did with a write.
+/// One target's response to a write.
 #[derive(Debug)]
 enum TargetResponse {
     /// It has the write on disk.
@@ -117,7 +117,7 @@ impl WriteInFlight {
         late
     }
 
-    /// This node has the write on its disk.
+    /// Records that this node has synced the write to disk.
     pub(super) fn on_local_sync(self: &Arc<Self>) {
         let checked = self.coordinator.check_local_epoch(self.plan.plan_epoch());
         self.on_response(self.coordinator.cluster.me(), &of_acknowledgement(checked));

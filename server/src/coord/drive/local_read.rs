@@ -81,8 +81,8 @@ struct RankedCandidates {
 }
 
 impl Coordinator {
-    /// Reads the local copy of a row. Returns `None` if the read needs [`Self::read_row`]: this node
-    /// has no readable copy, a replica is down, or the level needs more than two replicas.
+    /// Reads the local copy of a row. Returns `None` if the read needs [`Self::read_row`]: this
+    /// node has no readable copy, a replica is down, or the level needs more than two replicas.
     pub fn read_locally(
         &self,
         table: &Table,
@@ -156,7 +156,7 @@ impl Coordinator {
         let retry_delay =
             self.latencies.retry_delay(retry, &hosts, Kind::Row, usual, now.into_std());
         let fast = self.latencies.fast(&hosts, now.into_std());
-        // A slow one that is to be tried again is tried once.
+        // A slow replica that is due for a probe gets this one request, but does not enter `fast`.
         self.latencies.fast_first(&mut hosts, now.into_std());
         *ranked = Some(RankedCandidates { until: now + RANKING_TTL, retry, fast, retry_delay });
         (hosts[0], retry_delay)

@@ -1,17 +1,17 @@
-//! Batches over several partitions that happen as a whole, whatever becomes of their coordinator.
+//! Logged batches: a write to several CQL partitions completes even if its coordinator crashes.
 //!
 //! ```text
-//! place all ─> stamp ahead ─> log on two others ─> write all partitions ─> forget the log
-//!  too few alive: nothing was done │                 └─ one fails, or the coordinator ends:
-//!                                  └─ not logged: nothing was done      the holders replay it
+//! plan all ─> stamp ahead ─> log on two other nodes ─> write all partitions ─> delete the log
+//!   └ too few live replicas:   └ not logged:             └ one fails, or the coordinator crashes:
+//!     nothing was written        nothing was written       the log holders replay the batch
 //! ```
 //!
-//! The log has rows, not statements: timestamps, ids, expiries and dots are drawn once, and merging
-//! the rows again changes nothing (`stamp_ahead`). Once a node keeps it, the batch will happen: the
-//! client is told so where it does not in time. Law: nothing is written before the log is on disk;
-//! the log goes when all partitions have met the level, with hints of those who have missed them.
+//! The design follows Cassandra's batch log. The log contains rows, not statements. Timestamps,
+//! ids, expiry times and dots are fixed once (`stamp_ahead`), so a replay is idempotent. Once a
+//! node has stored the log, the batch will be applied, and a timeout tells the client so.
 //!
-//! Caller: `front`. Source: Cassandra's batch log.
+//! Invariants: no partition is written before the log is on disk. The log is deleted only when
+//! every partition has met the level; replicas that missed a write get hints.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,31 +35,30 @@ use crate::faults::Fault;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
 use crate::replica::WriteFailure;
 
-/// How many partitions of one batch are written at once.
+/// How many CQL partitions of one batch are written at once.
 const WRITES_AT_ONCE: usize = 32;
 
-/// How often a partition is written while tables of it are truncated, again and again.
+/// The maximum number of attempts for a CQL partition whose tables keep being truncated.
 const ATTEMPTS_MAX: usize = 3;
 
-/// How often a holder is told that a batch was withdrawn, and how long that takes at most: it is
-/// replayed later.
+/// How often a withdrawal is sent to a log holder, and at which interval. All attempts must end
+/// before the holder starts to replay the batch.
 const WITHDRAWALS_MAX: usize = 8;
 const WITHDRAWAL_PAUSE: Duration = Duration::from_millis(500);
 
-/// What became of the question to keep a batch.
+/// The result of asking a node to store a batch log.
 enum Kept {
     Yes,
     No,
-    /// It may be on disk there.
+    /// The node may have the log on disk.
     Unknown,
 }
 
 impl Coordinator {
-    /// Carries out a batch over several partitions: all of it, also where this node ends before it
-    /// is done.
+    /// Executes a logged batch. Once logged, it is applied in full even if this node crashes.
     ///
     /// # Errors
-    /// [`BatchError`] says whether nothing was done, or all will be.
+    /// [`BatchError`] says whether nothing was written or the whole batch will be.
     pub async fn write_logged(
         &self,
         writes: Vec<PartitionWrite>,
@@ -86,7 +85,8 @@ impl Coordinator {
         Ok(WriteResult { written, ack_count })
     }
 
-    /// Who may keep the log, the best first: this node alone where there is nobody else.
+    /// Returns the nodes that may store the log, best first. If no other node is live, that is this
+    /// node alone.
     fn log_holders(&self) -> Result<Vec<HostId>, BatchError> {
         let (snapshot, alive, me) = (self.metadata(), self.cluster.alive(), self.cluster.me());
         let members = snapshot.value.members.iter().filter(|it| it.host != me);
@@ -107,8 +107,8 @@ impl Coordinator {
         Ok(in_order(Location { datacenter: &own.datacenter, rack: &own.rack }, &able))
     }
 
-    /// Has the log kept by as many nodes as it takes; answers who may have it now. Where one does
-    /// not take it another one is asked; in the end one is enough.
+    /// Stores the log on up to [`HOLDERS`] nodes, and returns the nodes that may have it now. A
+    /// node that fails is replaced by the next candidate. In the end, one stored copy is enough.
     async fn log_batch(
         &self,
         id: BatchId,
@@ -121,7 +121,7 @@ impl Coordinator {
             return Err(BatchError::TooLong { bytes, max });
         }
         let needed = HOLDERS.min(holders.len());
-        // So that somebody else can be asked in time.
+        // Each node gets half of the timeout, which leaves time to try another one.
         let (begun, patience) = (self.clock.now(), self.timeouts.write / 2);
         let (soon, deadline) = (begun + patience, begun + self.timeouts.write);
         let ask = |host: HostId| {
@@ -188,7 +188,8 @@ impl Coordinator {
         Some(reply.map(|reply| reply.answer))
     }
 
-    /// Has those who may have kept a batch forget it: its client was told that nothing was done.
+    /// Withdraws a batch from the nodes that may have logged it, because the client was told that
+    /// nothing was written.
     fn withdraw(&self, id: BatchId, unsure: Vec<HostId>) {
         let coordinator = self.clone();
         self.spawn(async move {
@@ -205,11 +206,11 @@ impl Coordinator {
             }
             tokio::time::sleep_until(until).await;
         }
-        tracing::info!(%host, "a withdrawn batch may be carried out: the node does not answer");
+        tracing::info!(%host, "could not withdraw a failed batch: the node may replay it");
     }
 
-    /// Has a batch forgotten that needs no replay any more. One that stays all the same is
-    /// replayed, which changes nothing.
+    /// Deletes the log of a finished batch from `keepers`. A log that survives is replayed, which
+    /// is harmless.
     pub(super) async fn forget_logged(&self, id: BatchId, keepers: &[HostId]) {
         let until = self.clock.now() + self.timeouts.write;
         let told = keepers.iter().map(|host| self.have_forgotten(id, *host, false, until));
@@ -231,7 +232,8 @@ impl Coordinator {
         matches!(told, None | Some(Ok(PeerAnswer::Applied)))
     }
 
-    /// Writes every partition, also after one has failed: the batch is logged, and will happen.
+    /// Writes every CQL partition. A failure does not stop the others, because the batch is logged
+    /// and will be applied anyway.
     async fn write_all_logged(
         &self,
         writes: Vec<LoggedWrite>,
@@ -259,8 +261,8 @@ impl Coordinator {
         }
     }
 
-    /// Writes one partition; else how many replicas have acknowledged, and how many had to at which
-    /// level.
+    /// Writes one CQL partition. The error is the level with the received and required
+    /// acknowledgements.
     async fn write_one_logged(
         &self,
         write: LoggedWrite,
@@ -268,18 +270,19 @@ impl Coordinator {
     ) -> Result<AckCount, (Consistency, u32, u32)> {
         self.write_rows_logged(&write).await.map_err(|error| match error {
             WriteError::Timeout { level, received, required } => (level, received, required),
-            // Whatever stood in the way, it is not done in time, and will be.
+            // Every failure is reported as a timeout, because the replay will finish the write.
             WriteError::Unavailable { alive, required, .. } => (write.level, alive, required),
             _ => (write.level, 0, required),
         })
     }
 
-    /// Writes what a batch has logged of one partition, wherever that lies now. What belongs to a
-    /// table that was truncated or dropped since is gone with its rows, as if the batch had come
-    /// first.
+    /// Writes the logged rows of one CQL partition to their current replicas.
+    ///
+    /// Rows of a table that has since been truncated or dropped are skipped, as if the batch had
+    /// run first.
     ///
     /// # Errors
-    /// [`WriteError`]: some replicas may have it all the same.
+    /// [`WriteError`]. Some replicas may have merged the rows.
     pub(super) async fn write_rows_logged(
         &self,
         write: &LoggedWrite,
@@ -297,7 +300,8 @@ impl Coordinator {
     }
 }
 
-/// The rows whose tables have not ended, as a write; none where all have.
+/// Builds a write of the rows whose table epochs are still current. Returns `None` if there are
+/// none.
 fn living(snapshot: &Snapshot, write: &LoggedWrite) -> Result<Option<PartitionWrite>, WriteError> {
     let mut changes = Vec::new();
     let mut token = None;
@@ -320,7 +324,7 @@ fn living_table<'a>(
     match snapshot.epoch_state(id, table_epoch.epoch) {
         EpochState::Ended => Ok(None),
         EpochState::Current => Ok(snapshot.table_by_id(id)),
-        // This node has not heard of the table yet.
+        // This node's metadata does not have this table epoch yet.
         EpochState::Future => Err(WriteError::Outdated),
     }
 }

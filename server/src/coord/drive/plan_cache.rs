@@ -1,9 +1,11 @@
-//! The places of partitions that were found, for as long as the metadata and who is alive stay the same.
+//! Caches replica plans until the metadata or the set of live nodes changes.
 //!
-//! Where a row lies, who of its replicas is alive and what a level needs of them is the same for every
-//! request of a partition, until a node comes or goes. Law: a place is handed out only under the very
-//! metadata and the very view of the living that it was found under. Bound: one place for each partition
-//! of each keyspace and level that is in use. Caller: [`plan`](super::replica_plan).
+//! All requests with the same keyspace, ring partition and consistency level have the same
+//! [`ReplicaPlan`]. The cache holds at most one plan per such combination in use, and one more if
+//! the keyspace has both sloppy and strict quorums.
+//!
+//! Invariant: a plan is returned only for the very metadata snapshot and live set from which it was
+//! computed. They are compared by pointer.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -15,11 +17,11 @@ use types::Consistency;
 
 use super::replica_plan::ReplicaPlan;
 
-/// The places that are known.
+/// The cached replica plans.
 #[derive(Debug, Default)]
 pub struct ReplicaPlanCache(ArcSwap<View>);
 
-/// What was found under one view of the cluster.
+/// The plans that were computed from one metadata snapshot and one live set.
 #[derive(Debug, Clone, Default)]
 struct View {
     of: Option<(Arc<Snapshot>, Alive)>,
@@ -28,7 +30,7 @@ struct View {
 
 type Alive = Arc<BTreeSet<HostId>>;
 
-/// The places of all partitions of a keyspace at one level.
+/// The plans of one keyspace and level, indexed by ring partition.
 #[derive(Debug, Clone)]
 struct Group {
     placement: Arc<Placement>,
@@ -37,7 +39,7 @@ struct Group {
     plans: Arc<[OnceLock<Arc<ReplicaPlan>>]>,
 }
 
-/// Which place is meant.
+/// Everything that a replica plan depends on.
 pub(super) struct PlanKey<'a> {
     pub(super) snapshot: &'a Arc<Snapshot>,
     pub(super) alive: &'a Alive,
@@ -48,14 +50,14 @@ pub(super) struct PlanKey<'a> {
 }
 
 impl ReplicaPlanCache {
-    /// The place, if it is known.
+    /// Returns the cached plan, if there is one.
     pub(super) fn find(&self, wanted: &PlanKey<'_>) -> Option<Arc<ReplicaPlan>> {
         let view = self.0.load();
         let group = view.group(wanted)?;
         group.plans[wanted.partition.index()].get().cloned()
     }
 
-    /// Remembers a place.
+    /// Caches a plan. Plans of another snapshot or live set are discarded.
     pub(super) fn keep(&self, wanted: &PlanKey<'_>, plan: &Arc<ReplicaPlan>) {
         self.0.rcu(|view| {
             if view.group(wanted).is_some() {
@@ -74,7 +76,7 @@ impl ReplicaPlanCache {
             Arc::new(view)
         });
         if let Some(group) = self.0.load().group(wanted) {
-            // The first one has found the same.
+            // If another thread was first, it has stored an equal plan.
             let _ = group.plans[wanted.partition.index()].set(Arc::clone(plan));
         }
     }

@@ -1,4 +1,7 @@
-//! Reading a range of keys: one round of a partition, or a scan of a part of the ring.
+//! The read driver for key ranges: one round within a CQL partition, or a scan of a token range.
+//!
+//! In each round, one replica sends a page and the others send digests of theirs. Pages that differ
+//! are merged (`page`), and stale replicas are repaired (`range_repair`).
 
 use std::iter;
 use std::sync::Arc;
@@ -21,40 +24,42 @@ use crate::coord::page::{Answers, Found, MergedPage, behind, merge_pages};
 use crate::coord::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::replica::ReplicaPage;
 
-/// After this part of its time a scan answers with what it has.
+/// A scan returns a partial page after half of the read timeout.
 const LATE_PART: u32 = 2;
 
-/// What is asked of the replicas of one range.
+/// A read of one key range with one replica set.
 pub(super) struct PieceRead<'a> {
     pub(super) read: &'a RangeRead,
     pub(super) piece: Piece,
     pub(super) rows_max: u32,
 }
 
-/// What of a range a node is asked for.
+/// What a range request asks a node for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
     Page,
     Digest,
-    /// What it holds for others.
+    /// The page of rows that the node holds as a stand-in.
     HeldPage,
 }
 
 impl Coordinator {
-    /// When a read that begins now is given up.
+    /// Returns the deadline of a read that starts now.
     pub fn read_deadline(&self) -> Instant {
         self.clock.now() + self.timeouts.read
     }
 
-    /// Whether a read with this deadline has had so much of its time that what there is shall do.
+    /// Whether a read with this deadline has used so much time that it should return a partial
+    /// page.
     pub fn is_late(&self, deadline: Instant) -> bool {
         self.clock.now() + self.timeouts.read / LATE_PART >= deadline
     }
 
-    /// Reads rows of a range of keys, merged row by row.
+    /// Reads a key range and merges the replicas' pages row by row.
     ///
-    /// Within one partition it is one round: at least one row unless the range holds none. A scan
-    /// continues until it has as many rows as are wanted, or for so long that they shall do.
+    /// Within one CQL partition this is one round, which returns at least one row unless the range
+    /// is empty. A scan continues until it has the requested number of rows or is
+    /// [late](Self::is_late).
     ///
     /// # Errors
     /// [`ReadError`].
@@ -112,7 +117,8 @@ impl Coordinator {
                     ScanStep::Answer(outcome) => return outcome,
                 }
             }
-            // Every piece is read or given up by the deadline, so there is one to wait for.
+            // The set is not empty: an unanswered scan always has a piece in flight, and every
+            // piece ends by the deadline.
             let read = timeout_at(until, asked.select_next_some()).await;
             steps = if let Ok((number, page, told)) = read {
                 newer.note(told);
@@ -146,11 +152,11 @@ impl Coordinator {
     ) -> Result<Arc<ReplicaPlan>, PlacementError> {
         let keyspace = keyspace_of(snapshot, &piece_read.read.table)?;
         let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
-        // Only true replicas count here, whatever the table says.
+        // Stand-ins never count for a range read, even on a table with a sloppy quorum.
         self.replica_plan_in(snapshot, keyspace, partition, piece_read.read.level, false)
     }
 
-    /// One round of a range whose partitions have the same replicas.
+    /// Runs one round on a range whose ring partitions have the same replicas.
     async fn read_replicas(
         &self,
         plan: &ReplicaPlan,
@@ -159,7 +165,7 @@ impl Coordinator {
         newer: &mut NewerEpoch,
     ) -> Result<MergedPage, ReadError> {
         if self.clock.now() >= deadline {
-            // Answers of this node come without a wait, and so without a look at the time.
+            // A local read never waits, so no timeout would notice the deadline.
             return Err(ReadError::timeout(plan.tally()));
         }
         let begun_us = self.clock.wall_us();
@@ -169,7 +175,7 @@ impl Coordinator {
         let helpers = self.helpers(plan, piece_read).into_iter();
         let ask =
             async |of| self.client(plan, of, at_last).page(piece_read, Wanted::HeldPage).await;
-        // Nobody else gives up on a stand-in that is silent.
+        // A stand-in that does not respond needs a timeout of its own.
         let held = helpers.map(|of| timeout_at(at_last, ask(of)));
         let asked = self.ask_replicas(plan, nearest, piece_read, &mut speculation, deadline, newer);
         let (asked, held) = join(asked, join_all(held)).await;
@@ -184,8 +190,8 @@ impl Coordinator {
         Ok(merged)
     }
 
-    /// Asks as many replicas as the level needs: one for its page, the others for digests of theirs, and
-    /// for the page itself where its digest is another one.
+    /// Requests a page from one replica, and digests from as many others as the level needs. On a
+    /// digest mismatch, it fetches that replica's page too.
     async fn ask_replicas(
         &self,
         plan: &ReplicaPlan,
@@ -218,7 +224,7 @@ impl Coordinator {
                     Hosts::new()
                 }
                 Ok(Some((_, Err(told)))) if told.is_some() => {
-                    // Others may hold the rows by now: all begins again.
+                    // The replica set may have changed, so the read starts over.
                     newer.note(told);
                     return Err(gather.timeout());
                 }
@@ -238,8 +244,8 @@ impl Coordinator {
         }
     }
 
-    /// Merges the pages of the replicas, and what stand-ins hold for others; and says what the replicas lack of
-    /// that, unless all have the same.
+    /// Merges the replicas' pages and those `held` by stand-ins. Also returns the rows that each
+    /// replica lacks; that list is empty if there was only one distinct page.
     fn merge(
         &self,
         piece_read: &PieceRead<'_>,
@@ -261,7 +267,8 @@ impl Coordinator {
         (merged, lacking)
     }
 
-    /// Who stands in now for dead replicas of the partitions of a range, where others may.
+    /// Returns the current stand-ins for the down replicas of a range, if the table has a sloppy
+    /// quorum.
     fn helpers(&self, plan: &ReplicaPlan, piece_read: &PieceRead<'_>) -> Hosts {
         let mut helpers = Hosts::new();
         if plan.targets.down.is_empty() || !piece_read.read.table.sloppy_quorum {

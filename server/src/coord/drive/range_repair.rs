@@ -1,7 +1,7 @@
-//! Bringing the replicas up to date that a read of a range has found behind.
+//! Read repair for range reads.
 //!
-//! As for a row: at QUORUM and above before the answer, until a write quorum has the merged rows. A replica that
-//! was not read gets them for each that fails or is slow. Caller: `range`.
+//! It follows the rule for single rows: above level `ONE`, the answer waits until a write quorum
+//! has the merged rows. If a repair fails or is slow, the rows go to a replica that was not read.
 
 use std::collections::BTreeMap;
 
@@ -21,24 +21,25 @@ use crate::coord::gather::{Gather, Hosts};
 use crate::coord::read::repairs_first;
 use crate::faults::Fault;
 
-/// Replicas that have sent the same page, and the merged rows that it lacks.
+/// A group of replicas that have the same page, and the merged rows that this page lacks.
 pub(super) struct Lacking {
     pub(super) hosts: Hosts,
     pub(super) rows: Vec<(Bytes, RowCopy)>,
 }
 
-/// The repairs after one round of a range.
+/// The read repairs after one round of a range read.
 pub(super) struct RangeRepair<'a> {
     pub(super) coordinator: &'a Coordinator,
     pub(super) plan: &'a ReplicaPlan,
     pub(super) lacking: Vec<Lacking>,
-    /// When the round began.
+    /// The wall time at which the round began.
     pub(super) begun_us: i64,
     pub(super) deadline: Instant,
 }
 
 impl RangeRepair<'_> {
-    /// Sends the rows, and waits where the level promises that later reads see no less. `gather` has read them.
+    /// Sends the missing rows, and waits for them if the level promises monotonic reads. `gather`
+    /// is the state of the round that read the rows.
     pub(super) async fn run(
         &self,
         read: &RangeRead,
@@ -72,7 +73,7 @@ impl RangeRepair<'_> {
                     Hosts::new()
                 }
                 Ok(Some((_, Err(told)))) if told.is_some() => {
-                    // Others may hold the rows by now: all begins again.
+                    // The replica set may have changed, so the read starts over.
                     newer.note(told);
                     return Err(repairs.timeout());
                 }
@@ -95,8 +96,10 @@ impl RangeRepair<'_> {
         (to, client.apply(self.rows_for(to), self.begun_us).await)
     }
 
-    /// What a replica lacks; for one that was not read, what any lacks. All other rows are with all who
-    /// were read, and those are a quorum.
+    /// Returns the rows that a replica lacks.
+    ///
+    /// A replica that was not read gets every row that any replica lacks. It needs no other rows,
+    /// because all replicas that were read have those, and they form a quorum.
     fn rows_for(&self, host: HostId) -> Vec<(Bytes, Bytes)> {
         if let Some(own) = self.lacking.iter().find(|it| it.hosts.contains(&host)) {
             return encoded(&own.rows);

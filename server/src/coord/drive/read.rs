@@ -1,6 +1,6 @@
 //! The read driver for one row: executes the requests and read repairs of a [`ReadOp`].
 //!
-//! Invariant: a read has one deadline, also if it began in `local_read` or restarts under newer
+//! Invariant: a read has one deadline, even if it began in `local_read` or restarts under newer
 //! metadata.
 
 use std::future::ready;
@@ -32,15 +32,16 @@ type FirstRound = (RowCopy, Arc<DigestRequest>);
 enum ReplicaResponse {
     Row(Option<RowCopy>),
     Digest(ReadDigest),
-    /// Of a failure only what it tells of newer metadata matters: another node is asked then.
+    /// The request failed. The cause matters only if it is a newer metadata epoch; otherwise the
+    /// read tries another node.
     Failed(NewerEpoch),
     Repaired(Result<(), NewerEpoch>),
 }
 
 impl Coordinator {
-    /// Reads one row from as many replicas as the level asks for, and merges what they have.
+    /// Reads one row from as many replicas as the level requires, and merges their copies.
     ///
-    /// The row of a key that was never written is empty.
+    /// A key that was never written yields an empty row.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -95,8 +96,8 @@ impl Coordinator {
         }
     }
 
-    /// The live replicas in the order in which they are asked, the read's speculative retry, and the
-    /// wall time at which the read began.
+    /// Returns the live replicas in request order, the read's speculative retry, and the wall time
+    /// at which the read began.
     fn begin_read(
         &self,
         plan: &ReplicaPlan,
@@ -186,7 +187,7 @@ impl Coordinator {
                     _,
                     ReplicaResponse::Failed(reported) | ReplicaResponse::Repaired(Err(reported)),
                 ))) if reported.is_some() => {
-                    // Others may hold the row by now: all begins again.
+                    // The replica set may have changed, so the read starts over.
                     newer.note(reported);
                     return Err(ReadError::timeout(plan.tally()));
                 }
@@ -224,7 +225,8 @@ impl Coordinator {
         }
     }
 
-    /// The tally of those who must have what a read of a range shows: of a quorum at level ALL.
+    /// Returns an empty tally of the replicas that must have the rows before a range read returns
+    /// them. It is that of the read's level, except that a quorum suffices at `ALL`.
     pub(super) fn write_quorum_of(plan: &ReplicaPlan, read: &RangeRead) -> Tally {
         match read.level {
             Consistency::All => Self::quorum_at(plan, &read.table, *read.tokens.start()),
@@ -235,7 +237,7 @@ impl Coordinator {
     fn quorum_at(plan: &ReplicaPlan, table: &Table, token: Token) -> Tally {
         let snapshot = &plan.snapshot;
         let keyspace = snapshot.keyspaces.get(&table.keyspace);
-        let placement = &keyspace.expect("the place was found in it").placement;
+        let placement = &keyspace.expect("the plan was computed from this keyspace").placement;
         placement.tally(snapshot.ring.partition_of(token), Consistency::Quorum, "", &[])
     }
 
@@ -275,12 +277,12 @@ impl Coordinator {
                 (to, ReplicaResponse::Repaired(Box::pin(client.apply(rows, made_us)).await))
             }
             ReadStep::RepairLater { .. } | ReadStep::Answer(_) => {
-                unreachable!("nobody waits for these")
+                unreachable!("the caller handles these steps")
             }
         }
     }
 
-    /// Merges rows that were read into a replica that is behind; nobody waits for it.
+    /// Starts a background read repair of a stale replica.
     pub(super) fn repair_later(
         &self,
         plan: &ReplicaPlan,
@@ -294,12 +296,12 @@ impl Coordinator {
     }
 }
 
-/// Keys and rows as they are stored.
+/// Converts keys and rows to their stored encoding.
 pub(super) fn encoded(rows: &[(Bytes, RowCopy)]) -> Vec<(Bytes, Bytes)> {
     rows.iter().map(|(key, row)| (key.clone(), Bytes::from(row.encode()))).collect()
 }
 
-/// Whom the steps ask.
+/// Returns the target of the first read request among `steps`.
 fn asked_of(steps: &ReadSteps) -> Option<HostId> {
     steps.iter().find_map(|step| match step {
         ReadStep::AskRow { of, .. } | ReadStep::AskDigest { of } => Some(*of),

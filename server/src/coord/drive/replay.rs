@@ -1,15 +1,16 @@
-//! Logged batches whose coordinators have not finished them: carried out by the nodes that keep
-//! them.
+//! Batch log replay: a log holder finishes the logged batches that their coordinators did not.
 //!
 //! ```text
-//! kept ── 5 s ──> the first holder writes all partitions ──> forgets it, and tells the others
-//!      ── 10 s ─> the second, if the first has not
-//!                 one partition fails: later again, at most 16 s apart, until all have their part
+//! logged ── 5 s ──> the first holder writes all partitions ──> deletes the log on all holders
+//!        ── 10 s ─> the second holder does, if the first has not
+//!                   if a partition fails: retry, at most 16 s apart, until all are written
 //! ```
 //!
-//! One batch at a time, with a rest as long as the work was. Writing the rows again changes
-//! nothing, so nobody has to know how far the coordinator had come. Law: a batch that came with an
-//! older directory is replayed only where nothing of it can have been purged since.
+//! Batches are replayed one at a time, and each is followed by a pause as long as its replay took.
+//! Writing the rows again is idempotent, so it does not matter how far the coordinator got.
+//!
+//! Invariant: a batch from an older data directory is replayed only if no tombstone that covers its
+//! rows can have been purged since.
 
 use std::time::Duration;
 
@@ -21,19 +22,20 @@ use tokio::time::sleep;
 use super::{CoordCounters, Coordinator};
 use crate::faults::Fault;
 
-/// How long a round is; [`BatchLog`](crate::replica::BatchLog) counts them.
+/// The length of a replay round. [`BatchLog`](crate::replica::BatchLog) measures delays in rounds.
 const ROUND: Duration = Duration::from_secs(1);
 
 impl Coordinator {
-    /// Replays what this node keeps, until the task is dropped. Batches that this store has not
-    /// taken itself and that are older than `age_max` are given up.
+    /// Replays this node's batch log until the task is dropped. A batch is discarded if it was
+    /// logged under another store id and is older than `age_max`.
     pub async fn replay_batches(&self, age_max: Duration) {
         let log = self.replica.batch_log();
         loop {
             log.has_some().await;
             sleep(ROUND).await;
             let due = log.next_round();
-            // Until a peer has confirmed it, this may be an older directory that does not know it.
+            // Until a peer confirms the store, it may be an old data directory that still has its
+            // id.
             if self.cluster.snapshot().is_none() || !self.replica.store_identity().is_confirmed {
                 continue;
             }
@@ -47,7 +49,7 @@ impl Coordinator {
         }
     }
 
-    /// Replays one batch; whether it is gone now.
+    /// Replays one batch. Returns whether it has left the log.
     pub(super) async fn replay(&self, id: BatchId, age_max: Duration) -> bool {
         let log = self.replica.batch_log();
         let (store, batch) = match log.read(id) {
@@ -69,7 +71,7 @@ impl Coordinator {
         let is_foreign = store != self.replica.store_identity().store;
         if is_foreign && age_us > age_max.as_micros().cast_signed() {
             tracing::warn!(
-                "gave up a logged batch of an older store: its rows may have been deleted since"
+                "discarded a logged batch of an older store: its rows may have been deleted since"
             );
             return log.forget(id, false).await.is_ok();
         }
@@ -85,7 +87,7 @@ impl Coordinator {
         forgotten
     }
 
-    /// Writes every partition once more; whether all have their part now.
+    /// Writes every CQL partition of a batch again. Returns whether all writes succeeded.
     async fn write_again(&self, batch: &LoggedBatch, id: BatchId) -> bool {
         let mut is_whole = true;
         for write in &batch.writes {
@@ -103,7 +105,7 @@ impl Coordinator {
     }
 }
 
-/// The planted bug: the newest version of each row once more, under a dot that nobody has seen.
+/// For [`Fault::StampReplay`]: duplicates the newest version of each row under a fresh dot.
 fn stamped_again(write: &LoggedWrite, id: BatchId) -> LoggedWrite {
     let rows = write.rows.iter().map(|(key, stored)| {
         let again = Siblings::decode(stored).ok().and_then(|row| {

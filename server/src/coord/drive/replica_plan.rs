@@ -1,7 +1,11 @@
-//! Where rows lie: their replicas, who of them is alive, who stands in for the dead, and what the level
-//! needs of them; and newer metadata, where a replica knows some.
+//! Replica plans: the replicas of a row, which of them are live, their stand-ins, and the responses
+//! that the consistency level requires.
 //!
-//! Callers: every operation, before it asks anybody, and after it was refused.
+//! Every operation gets a plan before it sends a request. This module also checks responses against
+//! the plan's metadata epoch, and fetches newer metadata when a replica reports it.
+//!
+//! Invariant: a response counts only if the replica set did not change between the plan's metadata
+//! epoch and the sender's.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -24,34 +28,36 @@ use crate::faults::Fault;
 use crate::peer::{PeerAnswer, PeerReply};
 use crate::replica::Missed;
 
-/// How many nodes that may have stood in are asked for what a context names.
+/// The maximum number of possible former stand-ins that a read asks for the versions in a context.
 const OTHERS_MAX: usize = 16;
 
-/// The replicas of a row in one epoch.
+/// The replicas of a ring partition, under one metadata epoch and for one consistency level.
 #[derive(Debug, Clone)]
 pub(super) struct ReplicaPlan {
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) partition: PartitionId,
-    /// Who is to hold the row; its tally counts for the level of the operation.
+    /// The nodes that should store the row, and a tally for the operation's level.
     pub(super) targets: WriteTargets,
-    /// The replicas that may stamp: not those to which the partition only moves.
+    /// The replicas that may stamp. While the ring partition moves, that is only the old replica
+    /// set.
     stampers: Hosts,
-    /// The replicas that are in one of two lists only, while the partition moves.
+    /// While the ring partition moves, the replicas that are in only one of its two replica sets.
     partial: Hosts,
-    /// The replicas that are alive, in the order of preference; see [`Coordinator::nearest`].
+    /// The live replicas, in preference order. [`Coordinator::nearest`] sorts them for requests.
     pub(super) alive: Hosts,
-    /// Who can confirm what this node has; none where it has no copy, or a replica is dead.
+    /// The replicas whose digest can confirm the local row. `None` if this node is not a replica or
+    /// a replica is down.
     pub(super) digest_candidates: Option<Arc<DigestCandidates>>,
 }
 
-/// The metadata under which an operation was placed, and the partitions that it is about.
+/// The metadata under which an operation was planned, and the ring partitions that it touches.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PlanEpoch<'a> {
     pub(super) snapshot: &'a Arc<Snapshot>,
     pub(super) partitions: Span,
 }
 
-/// Neighbouring partitions, from the first to the last.
+/// An inclusive range of adjacent ring partitions.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Span {
     all: Partitions,
@@ -60,7 +66,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// Those of a range of tokens.
+    /// Returns the ring partitions that overlap a token range.
     pub(super) fn of(all: Partitions, tokens: &RangeInclusive<Token>) -> Self {
         let [first, last] = [tokens.start(), tokens.end()].map(|it| all.partition_of(*it));
         Self { all, first, last }
@@ -75,12 +81,13 @@ impl Span {
     }
 }
 
-/// Who has told of the newest metadata in answer to an operation.
+/// The newest metadata epoch that an operation's responses have reported, if any, and the address
+/// from which to fetch it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct NewerEpoch(Option<(u64, SocketAddr)>);
 
 impl NewerEpoch {
-    /// What a reply tells of metadata that are newer than those of `epoch`.
+    /// Returns the metadata epoch in a refusal, if it is newer than `epoch`.
     pub(super) fn of(reply: &PeerReply, epoch: u64) -> Self {
         match &reply.answer {
             PeerAnswer::Refused(refusal) => {
@@ -91,66 +98,67 @@ impl NewerEpoch {
         }
     }
 
-    /// Whether there is any.
+    /// Whether a newer epoch was reported.
     pub(super) fn is_some(self) -> bool {
         self.0.is_some()
     }
 
-    /// Remembers the newest.
+    /// Keeps the newer of `self` and `other`.
     pub(super) fn note(&mut self, other: Self) {
         self.0 = self.0.max(other.0);
     }
 }
 
 impl ReplicaPlan {
-    /// Under which metadata the partition was found here.
+    /// Returns the metadata and the ring partition against which responses are checked.
     pub(super) fn plan_epoch(&self) -> PlanEpoch<'_> {
         let (all, first) = (self.snapshot.ring.partitions(), self.partition);
         PlanEpoch { snapshot: &self.snapshot, partitions: Span { all, first, last: first } }
     }
 
-    /// Counts for the level of the operation; of nobody yet.
+    /// Returns an empty tally for the operation's level.
     pub(super) fn tally(&self) -> &Tally {
         &self.targets.tally
     }
 
-    /// Whether a node may stamp a write of the row: a replica, or where all are dead the first who
-    /// stands in.
+    /// Whether a node may stamp a write to the row. That is a replica, or the first stand-in if all
+    /// replicas are down.
     pub(super) fn may_stamp(&self, host: HostId) -> bool {
         self.stampers.contains(&host) || self.first_stand_in() == Some(host)
     }
 
-    /// Who stamps where no replica is alive, if others may stand in.
+    /// Returns the stand-in that stamps. Returns `None` if there is none or a live replica may
+    /// stamp.
     pub(super) fn first_stand_in(&self) -> Option<HostId> {
         let first = self.targets.stand_ins.first().map(|stand_in| stand_in.host);
         first.filter(|_| !self.alive.iter().any(|host| self.stampers.contains(host)))
     }
 
-    /// The dead replicas for which a node stands in; none for a replica.
+    /// Returns the down replicas for which `host` stands in. The list is empty for a replica.
     pub(super) fn absent_of(&self, host: HostId) -> Missed {
         let stand_ins = self.targets.stand_ins.iter();
         stand_ins.filter(|it| it.host == host).map(|it| it.absent).collect()
     }
 
-    /// The replicas to which the partition only moves.
+    /// Returns the replicas that are only in the new replica set of a moving ring partition.
     pub(super) fn newcomers(&self) -> impl Iterator<Item = HostId> {
         let replicas = self.targets.replicas.iter().copied();
         replicas.filter(|host| !self.stampers.contains(host))
     }
 
-    /// Who stands in for dead replicas.
+    /// Returns the stand-ins for the down replicas.
     pub(super) fn stand_ins(&self) -> Hosts {
         self.targets.stand_ins.iter().map(|stand_in| stand_in.host).collect()
     }
 }
 
 impl Coordinator {
-    /// The metadata under which an operation begins.
+    /// Returns the current metadata.
     pub(super) fn metadata(&self) -> Arc<Snapshot> {
         self.cluster.snapshot().expect("no statement is planned without metadata")
     }
 
-    /// Where a row of these tables of one keyspace lies.
+    /// Returns the replica plan for a token. All `tables` must belong to one keyspace.
     pub(super) fn replica_plan<'a>(
         &self,
         tables: impl IntoIterator<Item = &'a Table>,
@@ -173,7 +181,7 @@ impl Coordinator {
         )
     }
 
-    /// Where a partition of a keyspace lies.
+    /// Returns the replica plan for a ring partition of a keyspace, from the cache if possible.
     pub(super) fn replica_plan_in(
         &self,
         snapshot: &Arc<Snapshot>,
@@ -232,9 +240,11 @@ impl Coordinator {
         })
     }
 
-    /// The live replicas in the order in which one of them is asked: this node first, its data center
-    /// next, in each the fast ones first. While the partition moves, who is in both lists counts twice, and
-    /// so comes before all others.
+    /// Returns the live replicas in request order: this node, its data center, then the rest.
+    /// Within each group, fast replicas come first.
+    ///
+    /// While the ring partition moves, a replica in both replica sets counts towards both, so it
+    /// precedes all others.
     pub(super) fn nearest(&self, plan: &ReplicaPlan) -> Hosts {
         let (mut near, me) = (plan.alive.clone(), self.cluster.me());
         let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
@@ -252,7 +262,7 @@ impl Coordinator {
         near
     }
 
-    /// Who is to hold a write; where that is planted, hints of the dead count as acknowledgements.
+    /// Returns the targets of a write. They differ from the plan's only under injected faults.
     pub(super) fn write_targets<'a>(&self, plan: &'a ReplicaPlan) -> Cow<'a, WriteTargets> {
         let mut targets = Cow::Borrowed(&plan.targets);
         if self.faults.on(Fault::CountOldAcks) {
@@ -266,7 +276,8 @@ impl Coordinator {
         targets
     }
 
-    /// Live nodes of this data center that hold no replica and may have stood in, a few of them.
+    /// Returns up to [`OTHERS_MAX`] live nodes of this data center that are neither replicas nor
+    /// current stand-ins. They may have been stand-ins earlier.
     pub(super) fn may_have_stood_in(&self, plan: &ReplicaPlan) -> Hosts {
         let alive = self.cluster.alive();
         let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
@@ -278,8 +289,10 @@ impl Coordinator {
         others.take(OTHERS_MAX).collect()
     }
 
-    /// What the metadata of a node that has just answered mean for its answer: that from an epoch in which the
-    /// lists of the partitions were others does not count. None where this node does not know that epoch yet.
+    /// Checks whether a reply counts. It does not if the sender has a newer metadata epoch and the
+    /// replica set has changed since the plan.
+    ///
+    /// Returns `None` if this node must fetch the sender's epoch before it can decide.
     pub(super) fn check_epoch(
         &self,
         plan_epoch: PlanEpoch<'_>,
@@ -296,7 +309,7 @@ impl Coordinator {
         is_known.then(|| if partitions.all(is_placed) { Ok(()) } else { Err(newer) })
     }
 
-    /// The same, after this node has fetched the epoch where it has to.
+    /// Like [`Self::check_epoch`], but fetches the sender's metadata if necessary.
     pub(super) async fn check_epoch_after_fetch(
         &self,
         plan_epoch: PlanEpoch<'_>,
@@ -311,7 +324,8 @@ impl Coordinator {
             .unwrap_or(Err(NewerEpoch(Some((reply.epoch, reply.from.internode)))))
     }
 
-    /// The same for this node's own copy, when it has answered: it may have learnt of other lists meanwhile.
+    /// Like [`Self::check_epoch`], for a response of the local replica. This node may have learned
+    /// of a new replica set since the plan was made.
     pub(super) fn check_local_epoch(&self, plan_epoch: PlanEpoch<'_>) -> Result<(), NewerEpoch> {
         let PlanEpoch { snapshot, partitions } = plan_epoch;
         let now = self.metadata();
@@ -324,15 +338,16 @@ impl Coordinator {
         Err(NewerEpoch(me.map(|address| (now.epoch(), address))))
     }
 
-    /// Fetches what a refusal has told of; whether this node knows it now, so that the operation
-    /// may be placed again.
+    /// Fetches the metadata that a response has reported. Returns `true` if this node has it now,
+    /// so that the operation can be planned again.
     pub(super) async fn catch_up(&self, newer: NewerEpoch, deadline: Instant) -> bool {
         let Some((epoch, from)) = newer.0 else { return false };
         self.clock.now() < deadline && self.metadata_cache.catch_up(from, epoch, deadline).await
     }
 }
 
-/// The keyspace of a table in the table epoch that a statement was planned for.
+/// Returns a table's keyspace. Fails if the table epoch for which the statement was planned has
+/// ended.
 pub(super) fn keyspace_of<'a>(
     snapshot: &'a Snapshot,
     table: &Table,
@@ -342,7 +357,7 @@ pub(super) fn keyspace_of<'a>(
     keyspace.ok_or(PlacementError::Outdated)
 }
 
-/// No replica can be had: nothing was done.
+/// Returns the error for an operation that reached no replica and so did nothing.
 pub(super) fn no_live_replica(level: Consistency, required: u32) -> Unavailable {
     Unavailable { level, required, alive: 0 }
 }

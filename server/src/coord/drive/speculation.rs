@@ -1,11 +1,10 @@
-//! One replica more for a read whose replicas are slow, and how long each of them takes.
+//! Speculative retry: a read whose replicas are slow sends a request to one more replica. This
+//! module also measures the latency of each read request.
 //!
 //! ```text
-//! asked ── retry_delay of the table ──> one more is asked (paid for) ── deadline ──> ReadTimeout
-//!              └ nothing to pay with: after a tenth of the read's time
+//! request ── the table's retry delay ──> speculative request ── deadline ──> ReadTimeout
+//!                 └ the retry budget is used up: wait for a tenth of the read timeout instead
 //! ```
-//!
-//! Callers: reads of a row and of ranges.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,15 +24,15 @@ use crate::clock::Clock;
 use crate::coord::latency::{Kind, Latencies};
 use crate::peer::{CallError, PeerAnswer, PeerReply, PeerRequest};
 
-/// A read that is not answered after this part of its time asks one replica more, whatever that
-/// costs.
+/// After a tenth of the read timeout, a speculative retry is sent even if the budget is used up.
 pub(super) const SLOW_PART: u32 = 10;
 
-/// When one read asks one replica more, and whether that was worth it.
+/// The speculative retry of one read: when it is due, and whether it responded in time.
 pub(super) struct Speculation {
     latencies: Arc<Latencies>,
     is_free: bool,
-    /// For how long repairs are waited for before one replica more is; none where the table wants no spares.
+    /// How long to wait for read repairs before one more replica is repaired. `None` if the table
+    /// disables speculative retry.
     repair_delay: Option<Duration>,
     at: Instant,
     at_last: Instant,
@@ -42,7 +41,7 @@ pub(super) struct Speculation {
 }
 
 impl Coordinator {
-    /// When a read that asks the first of these replicas now asks one more.
+    /// Schedules the speculative retry of a read that sends its first requests to `nearest` now.
     pub(super) fn speculation(
         &self,
         retry: SpeculativeRetry,
@@ -79,7 +78,7 @@ impl Coordinator {
         }
     }
 
-    /// Takes the time of what others are asked to read.
+    /// Wraps a read request to another node so that its latency is recorded.
     pub(super) fn timed(
         &self,
         host: HostId,
@@ -111,17 +110,18 @@ pub(super) fn slow_at(started: Instant, delay: Option<Duration>, deadline: Insta
 }
 
 impl Speculation {
-    /// Until when those that were asked are waited for.
+    /// Returns when to stop waiting for the outstanding requests and call [`Self::on_slow`].
     pub(super) fn until(&self) -> Instant {
         self.at
     }
 
-    /// Until when what is not needed is waited for at most.
+    /// Returns the latest time until which the read waits for optional responses.
     pub(super) fn at_last(&self) -> Instant {
         self.at_last
     }
 
-    /// That time has come: whether one replica more is to be asked; none at the deadline.
+    /// Handles the expiry of [`Self::until`]. Returns whether to send a speculative request now, or
+    /// `None` at the deadline.
     pub(super) fn on_slow(&mut self) -> Option<bool> {
         if self.at >= self.deadline {
             return None;
@@ -131,13 +131,14 @@ impl Speculation {
         Some(may_ask)
     }
 
-    /// The read begins to wait for repairs. They take an fsync, of which the times of reads say nothing.
+    /// Restarts the timer for the read repairs. It uses a fixed delay, because read latencies do
+    /// not predict the fsync that a repair needs.
     pub(super) fn on_repairs(&mut self, now: Instant) {
         self.at = slow_at(now, self.repair_delay, self.deadline);
         self.at_last = self.at;
     }
 
-    /// This one was asked then.
+    /// Records that a speculative request was sent to `host`.
     pub(super) fn note_asked(&mut self, host: Option<HostId>) {
         if host.is_some() {
             self.latencies.spares.fetch_add(1, Ordering::Relaxed);
@@ -145,7 +146,7 @@ impl Speculation {
         }
     }
 
-    /// This one has answered, and the read was not finished.
+    /// Records a response that arrived before the read finished.
     pub(super) fn note_answered(&self, by: HostId) {
         if self.asked == Some(by) {
             self.latencies.spares_won.fetch_add(1, Ordering::Relaxed);
@@ -153,7 +154,7 @@ impl Speculation {
     }
 }
 
-/// What a peer is asked for; none where its time says nothing of the next read.
+/// Returns the latency class of a request, or `None` if its latency does not predict reads.
 pub(super) fn kind_of(request: &PeerRequest) -> Option<Kind> {
     match request {
         PeerRequest::ReadRow { .. } => Some(Kind::Row),
@@ -162,8 +163,8 @@ pub(super) fn kind_of(request: &PeerRequest) -> Option<Kind> {
     }
 }
 
-/// A call whose time is taken, also where nobody waits for its answer any more: else who loses
-/// against a spare request would be taken for as fast as the winner.
+/// A request whose latency is recorded even if the future is dropped. Otherwise a replica that
+/// loses to a speculative request would appear as fast as the winner.
 pub(super) struct Timed {
     call: Option<BoxFuture<'static, Result<PeerReply, CallError>>>,
     timing: Timing,
@@ -178,7 +179,7 @@ pub(super) struct Timing {
     kind: Kind,
     pub(super) begun: Instant,
     pub(super) deadline: Instant,
-    /// What one that fails is taken to need.
+    /// The minimum latency that is recorded for a failed request.
     given_up: Duration,
 }
 
@@ -187,7 +188,7 @@ impl Timing {
         let now = self.clock.now();
         let took = now.saturating_duration_since(self.begun);
         let took = match outcome {
-            // A refusal says nothing of an answer.
+            // The latency of a refusal does not predict that of a read.
             Ok(reply) if matches!(reply.answer, PeerAnswer::Refused(_)) => {
                 return self.latencies.note_refused(self.host, now.into_std());
             }
@@ -202,7 +203,7 @@ impl Future for Timed {
     type Output = Result<PeerReply, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let call = self.call.as_mut().expect("a future is not polled after its end");
+        let call = self.call.as_mut().expect("a future is not polled after it completes");
         let outcome = ready!(call.poll_unpin(cx));
         self.call = None;
         self.timing.note(&outcome);

@@ -95,8 +95,8 @@ impl StampListener for PendingStamp {
 }
 
 impl Coordinator {
-    /// Reads each row of a DELETE without a context at the write's level, and makes the row's version
-    /// vector the context. Returns whether all reads succeeded.
+    /// Reads each row of a DELETE without a context at the write's level, and makes the row's
+    /// version vector the context. Returns whether all reads succeeded.
     async fn read_contexts(&self, write: &mut PartitionWrite, deadline: Instant) -> bool {
         let level = write.level;
         let reads = write.changes.iter_mut().map(async |change| {
@@ -116,12 +116,13 @@ impl Coordinator {
         join_all(reads).await.iter().all(Option::is_some)
     }
 
-    /// Fetches the rows that the contexts cover from other replicas and merges them locally. Returns
-    /// whether that succeeded. A stand-in stores hints with the rows, so it hands them back even if
-    /// the write then fails.
+    /// Fetches the rows that the contexts cover from other replicas and merges them locally.
+    /// Returns whether that succeeded. A stand-in stores hints with the rows, so it hands them back
+    /// even if the write then fails.
     ///
     /// # Errors
-    /// The merge needs an actor epoch that the store cannot issue, or the stand-in quota is used up.
+    /// The merge needs an actor epoch that the store cannot issue, or the stand-in quota is used
+    /// up.
     async fn learn(
         &self,
         plan: &ReplicaPlan,

@@ -1,11 +1,9 @@
-//! Rows of a logged batch, stamped before anybody is asked to write them.
+//! Stamps the rows of a logged batch on the coordinator, before the batch is logged.
 //!
-//! Rows of last-write-wins tables come with all that it takes. Those of siblings tables are read,
-//! and get what the batch makes of them with dots of its own (`coord/batch_dots`); what is logged
-//! and sent is the whole row, as after any other stamp. Nothing is on any disk yet, so whatever
-//! fails here has done nothing.
-//!
-//! Caller: `logged`.
+//! Rows of last-write-wins tables need no stamp. Each row of a siblings table is read, and the
+//! batch's changes are applied to it with dots from `coord/batch_dots`. As after any other stamp,
+//! the whole resulting row is logged and sent. Nothing is on disk yet, so a failure here has no
+//! effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,17 +27,17 @@ use crate::coord::write::WrittenRow;
 /// How many rows of one batch are read at once.
 const READS_AT_ONCE: usize = 32;
 
-/// What a batch does to one row of a siblings table, in the order of its statements.
+/// A batch's changes to one row of a siblings table, in statement order.
 struct Changed {
     table: Arc<Table>,
     key: RowKey,
-    /// The changes, and whether each is a DELETE without context.
+    /// The changes, and whether each is a DELETE without a context.
     writes: Vec<(Write, bool)>,
     level: Consistency,
 }
 
-/// The row as the batch leaves it, no bytes where nobody has ever written it, and what became of
-/// each change.
+/// The encoded row after the batch, and the result of each change. `row` is empty if the row has
+/// never been written.
 struct Stamped {
     key: Bytes,
     row: Bytes,
@@ -47,7 +45,8 @@ struct Stamped {
 }
 
 impl Coordinator {
-    /// The rows of a batch as they are to be merged by every copy, partition by partition.
+    /// Returns the rows that the replicas must merge, grouped by CQL partition, and the result of
+    /// each stamped change.
     pub(super) async fn stamp_ahead(
         &self,
         writes: Vec<PartitionWrite>,
@@ -87,7 +86,7 @@ impl Coordinator {
                     *row = stamped;
                 }
             }
-            // Of a removal that has found no row there is nothing to write.
+            // A DELETE that found no row has nothing to write.
             write.rows.retain(|(_, row)| !row.is_empty());
         }
         Ok((all, written))
@@ -120,8 +119,10 @@ impl Coordinator {
         Ok(Stamped { key, row, written })
     }
 
-    /// The row as the changes need it: what the contexts name, and at the level of the batch what a
-    /// DELETE without one removes. An INSERT needs nothing that cannot be had.
+    /// Reads the row to which the changes apply.
+    ///
+    /// The row must cover the contexts of the UPDATE statements. A DELETE without a context makes
+    /// the read use the batch's level. Other changes can do without the row if the read fails.
     async fn read_ahead(
         &self,
         changed: &Changed,
@@ -150,7 +151,7 @@ impl Coordinator {
     }
 }
 
-/// What a read that did not succeed means for the write that needs it.
+/// Converts the error of a read into that of the write which depends on it.
 fn of_read(error: &ReadError) -> WriteError {
     match *error {
         ReadError::Unavailable { level, required, alive } => {

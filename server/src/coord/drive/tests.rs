@@ -1,4 +1,5 @@
-//! A write at a replica whose store waits to be confirmed: who carries it out, who is told what.
+//! The fixture for coordinator tests (one real replica and two mock peers), and tests of writes on
+//! a replica whose store is not confirmed yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -66,32 +67,32 @@ impl Introduce for Local {
     fn met(&self, _: &Hello) {}
 }
 
-/// Another replica, which takes the writes that are forwarded to it or is not ready for them.
+/// A mock replica. It accepts forwarded writes, or refuses them as not ready.
 #[derive(Default)]
 struct Peer {
     is_ready: bool,
     writes: AtomicUsize,
-    /// How often it was asked for rows.
+    /// The number of read requests that it has received.
     reads: AtomicUsize,
-    /// How many pages of ranges it has sent.
+    /// The number of pages that it has sent.
     pages: AtomicUsize,
-    /// What it was sent to merge, a list for each request.
+    /// The rows that it was asked to merge, one list per request.
     applied: Mutex<Vec<Vec<(Bytes, Bytes)>>>,
-    /// What it has under which keys, for reads of ranges; range tombstones under a prefix.
+    /// Its data for range reads. Range tombstones are stored under their CQL partition's prefix.
     stored: Mutex<BTreeMap<Bytes, Bytes>>,
-    /// What it answers instead of merging or reading.
+    /// If set, its response to merges and reads.
     refusal: OnceLock<Refusal>,
-    /// What it answers instead of merging alone.
+    /// If set, its response to merges only.
     refusal_to_merge: OnceLock<Refusal>,
-    /// The epoch that it answers from once it has been sent rows.
+    /// The metadata epoch that it reports after it has received rows.
     epoch_when_sent: AtomicU64,
-    /// Metadata that it has and this node has not.
+    /// Metadata that it has and the coordinator lacks.
     metadata: OnceLock<Bytes>,
-    /// The epoch that it answers from.
+    /// The metadata epoch that it reports.
     epoch: AtomicU64,
-    /// Wakes for each row that it is sent.
+    /// Notified whenever it receives rows.
     was_sent: Notify,
-    /// Its copy, which it answers reads with.
+    /// The row that it returns to point reads.
     row: OnceLock<Bytes>,
 }
 
@@ -152,14 +153,14 @@ impl Handler for Peer {
 }
 
 impl Peer {
-    /// The digest of its copy of a row of versions.
+    /// Returns the digest of its row, which belongs to a siblings table.
     fn digest(&self) -> [u8; 16] {
         let row =
             self.row.get().map_or_else(Siblings::default, |row| Siblings::decode(row).unwrap());
         RowCopy::Siblings(row).digest().0
     }
 
-    /// The rows of a range that is asked for, forwards.
+    /// Returns the page for a range request, in forward order.
     fn page(&self, received: &Received, start_len: u32, rows_max: usize) -> ReplicaPage {
         let (start, end) = received.split_body(start_len).unwrap();
         let stored = self.stored.lock().unwrap();
@@ -177,7 +178,7 @@ impl Peer {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the far end of the test")]
+#[expect(clippy::disallowed_methods, reason = "the test's mock peer")]
 async fn serve(number: u128, is_ready: bool) -> (Arc<Peer>, SocketAddr) {
     let peer = Arc::new(Peer { is_ready, ..Peer::default() });
     let listener =
@@ -191,7 +192,7 @@ async fn serve(number: u128, is_ready: bool) -> (Arc<Peer>, SocketAddr) {
     (peer, address)
 }
 
-/// Three replicas of a table of versions, `t`, and one of cells.
+/// Metadata with replication factor 3, the siblings table `t` and the LWW table `cells`.
 fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
     let member = |&(host, internode): &(HostId, SocketAddr)| Member {
         host,
@@ -248,14 +249,14 @@ fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
     changes.fold(value, |value, change| change.apply(&value, ChangeId(value.epoch.into())).unwrap())
 }
 
-/// A replica that has just restarted, and the two others.
+/// A replica that has just restarted, and its two peers.
 struct Restarted {
     coordinator: Coordinator,
     commits: CommitHandle,
     peers: [Arc<Peer>; 2],
     table: Arc<Table>,
     cells: Arc<Table>,
-    /// The commit loop waits for it.
+    /// The commit loop starts when this is notified.
     may_commit: Arc<Notify>,
     /// How many milliseconds each commit takes.
     commit_ms: Arc<AtomicU64>,
@@ -330,7 +331,7 @@ impl Restarted {
         RowKey::new(table_epoch, Token::new(0), b"k", row)
     }
 
-    /// An insert of a row of the partition.
+    /// An INSERT of one row into the test's CQL partition.
     fn insert(&self, row: &[u8]) -> RowChange {
         let change =
             repair::version::Change::Insert { columns: Columns::default(), marker: Expiry::Never };
@@ -347,7 +348,8 @@ impl Restarted {
         self.coordinator.replica.fetch(Conflict::Siblings, &self.key(row)).unwrap()
     }
 
-    /// How many replaced versions the client is told of: seven by a peer, none by this node.
+    /// Writes a row and returns the number of replaced versions: 7 if a peer stamped it, 0 if this
+    /// node did.
     async fn replaced(&self) -> Result<usize, WriteError> {
         self.coordinator.write(self.write()).await.map(|done| replaced(&done.written))
     }
@@ -367,7 +369,7 @@ fn replaced(written: &[WrittenRow]) -> usize {
 }
 
 #[tokio::test]
-async fn a_replica_that_may_not_mint_yet_lets_another_one_carry_the_write_out() {
+async fn an_unconfirmed_replica_forwards_its_writes() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     assert_eq!(restarted.replaced().await, Ok(7));
     assert_eq!(restarted.forwarded().iter().sum::<usize>(), 1);
@@ -375,7 +377,7 @@ async fn a_replica_that_may_not_mint_yet_lets_another_one_carry_the_write_out() 
 }
 
 #[tokio::test]
-async fn so_it_does_where_the_history_that_it_lacks_cannot_be_merged_without_an_epoch() {
+async fn a_write_is_forwarded_if_merging_its_missing_history_needs_an_actor_epoch() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let actor = Actor { store: restarted.commits.store_identity().store, epoch: 1 };
     let lost = VersionVector::from_iter([Dot::first_of(actor)]);
@@ -402,18 +404,18 @@ async fn a_write_that_one_replica_refuses_goes_to_the_next() {
         assert_eq!(taken, 1);
         refusals.insert(refused);
     }
-    assert_eq!(refusals, BTreeSet::from([0, 1]), "each of them is asked first at some seed");
+    assert_eq!(refusals, BTreeSet::from([0, 1]), "each peer is tried first with some seed");
 }
 
 #[tokio::test]
-async fn where_no_replica_may_mint_the_client_is_told_so_and_nothing_is_written() {
+async fn a_write_fails_as_not_ready_if_no_replica_may_mint() {
     let restarted = Restarted::with_peers([false, false], 1).await;
     assert_eq!(restarted.replaced().await, Err(WriteError::NotReady));
     assert_eq!(restarted.forwarded(), [1, 1]);
 }
 
 #[tokio::test]
-async fn a_forwarded_write_is_refused_and_goes_no_further() {
+async fn a_forwarded_write_is_refused_instead_of_forwarded_again() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let rows = RowList::read(forwarded_body(&restarted.write())).unwrap();
     let placed = |(key, body)| (Arc::clone(&restarted.table), RowKey::read(key).unwrap(), body);
@@ -425,7 +427,7 @@ async fn a_forwarded_write_is_refused_and_goes_no_further() {
 }
 
 #[tokio::test]
-async fn a_confirmed_replica_carries_its_writes_out_itself() {
+async fn a_confirmed_replica_stamps_its_own_writes() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let store = restarted.commits.store_identity().store;
     restarted.commits.confirm(store, None, StoreId(9)).await.unwrap();
@@ -434,7 +436,7 @@ async fn a_confirmed_replica_carries_its_writes_out_itself() {
 }
 
 #[tokio::test]
-async fn a_row_whose_stamp_comes_after_the_deadline_is_sent_all_the_same() {
+async fn a_row_stamped_after_the_deadline_is_still_replicated() {
     let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     restarted.coordinator.parts_mut().timeouts.write = Duration::from_millis(100);
     let store = restarted.commits.store_identity().store;
@@ -455,20 +457,20 @@ async fn a_row_whose_stamp_comes_after_the_deadline_is_sent_all_the_same() {
     }
 }
 
-/// A node that coordinates and stands in itself once kept no hint of an owner that had been away for
-/// longer than the window: nobody would ever have given the row back.
+/// A coordinator that is itself a stand-in must ignore the hint window. Without the hint, it would
+/// never hand the row off.
 #[tokio::test]
-async fn a_stand_in_keeps_its_hint_however_long_its_owner_is_away() {
+async fn a_stand_in_ignores_the_hint_window() {
     let mut restarted = Restarted::with_peers([true, true], 1).await;
     restarted.coordinator.parts_mut().hint_window = Duration::ZERO;
     let coordinator = &restarted.coordinator;
     let tables = [restarted.table.as_ref()];
     let plan = coordinator.replica_plan(tables, Token::new(0), Consistency::One).unwrap();
-    assert!(coordinator.hinted_beside(&plan, &[host(2)]).is_empty(), "an owner keeps none");
-    assert!(coordinator.admits(&plan, [2 << 20]), "an owner takes all");
+    assert!(coordinator.hinted_beside(&plan, &[host(2)]).is_empty(), "a replica stores none");
+    assert!(coordinator.admits(&plan, [2 << 20]), "a replica has no quota");
     let mut plan = ReplicaPlan::clone(&plan);
     plan.targets.replicas.retain(|host| *host != coordinator.cluster.me());
     assert_eq!(coordinator.hinted_beside(&plan, &[host(2)])[..], [host(2)]);
     assert!(coordinator.admits(&plan, [1 << 19]));
-    assert!(!coordinator.admits(&plan, [1 << 20]), "it holds half of what it may already");
+    assert!(!coordinator.admits(&plan, [1 << 20]), "half of the quota is already used");
 }

@@ -1,6 +1,4 @@
-//! What a trace tells of an operation: whom it asks for what, and what it hears.
-//!
-//! Callers: the other files of `drive`, for requests that are traced.
+//! The coordinator's trace events: the replica plan, each request and response, and the result.
 
 use std::time::Duration;
 
@@ -18,11 +16,11 @@ use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Ta
 use crate::replica::FetchFailure;
 use crate::trace::{Component, Kept, decode_kept};
 
-/// How long other nodes are waited for that may keep a trace.
+/// How long to wait for other nodes when looking up a trace.
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
 
 impl Coordinator {
-    /// Asks another node, which tells how it carries the request out.
+    /// Sends a traced request, and adds the events from its response to this trace.
     pub(super) fn call_traced(
         &self,
         to: Target,
@@ -45,7 +43,7 @@ impl Coordinator {
         }
     }
 
-    /// The trace of this name, if another live node keeps it.
+    /// Fetches the trace with this id from whichever other live node has it.
     pub async fn trace_of_others(&self, id: Uuid) -> Option<Kept> {
         let snapshot = self.cluster.snapshot()?;
         let deadline = self.clock.now() + OTHERS_WAIT;
@@ -62,7 +60,7 @@ impl Coordinator {
         told.find_map(|reply| decode_kept(&reply.body))
     }
 
-    /// Notes where the rows of an operation lie.
+    /// Adds the replica plan to the trace.
     pub(super) fn note_plan(&self, keyspace: &str, partition: usize, plan: &ReplicaPlan) {
         self.note(|| {
             let tally = plan.tally();
@@ -81,12 +79,12 @@ impl Coordinator {
         });
     }
 
-    /// Notes what was made of the answers to a read of one row.
+    /// Adds the merged result of a point read to the trace.
     pub fn note_merged(&self, row: &RowCopy) {
         self.note(|| format!("Merged the answers: {}", describe_row(row)));
     }
 
-    /// Notes that a write is finished for its client.
+    /// Adds the result of a write attempt to the trace.
     pub(super) fn note_answered(&self, outcome: Result<&AckCount, &WriteError>) {
         self.note(|| match outcome {
             Ok(AckCount { replicas, stand_ins: 0 }) => {
@@ -124,7 +122,7 @@ impl Coordinator {
     }
 }
 
-/// A row in a few words.
+/// Summarizes a row for a trace event.
 pub(super) fn describe_row(row: &RowCopy) -> String {
     match row {
         RowCopy::Siblings(row) => match row.versions().len() {

@@ -6,8 +6,9 @@
 //!                  └──────── a replica has newer metadata ─────────┘
 //! ```
 //!
-//! An attempt is driven by callbacks from the peer links, the commit loop and the deadline queue, so
-//! an ordinary write needs no future. A step that has to wait runs as a task and then calls back.
+//! An attempt is driven by callbacks from the peer links, the commit loop and the deadline queue,
+//! so an ordinary write needs no future. A step that has to wait runs as a task and then calls
+//! back.
 //!
 //! Invariants: a write has one deadline, which is set before anything is queued. A later attempt
 //! sends the rows that were already stamped; it never stamps again.

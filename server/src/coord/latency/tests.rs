@@ -1,4 +1,4 @@
-//! Who is asked first, and when one replica more.
+//! Tests of replica ranking and of the speculative retry delay.
 
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -13,12 +13,12 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-#[expect(clippy::disallowed_methods, reason = "some instant to count from")]
+#[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
 fn start() -> Instant {
     Instant::now()
 }
 
-/// Peers that have answered a hundred times each, in this many milliseconds.
+/// Peers with 100 samples each. `took` pairs a peer with its latency in milliseconds.
 fn peers(took: &[(u128, u64)], now: Instant) -> Latencies {
     let latencies = Latencies::default();
     for (number, took) in took {
@@ -27,7 +27,7 @@ fn peers(took: &[(u128, u64)], now: Instant) -> Latencies {
     latencies
 }
 
-/// A peer is asked so often, and answers.
+/// Records `times` requests to a peer, and their responses.
 fn answer(latencies: &Latencies, number: u128, took: Duration, times: usize, now: Instant) {
     for _ in 0..times {
         latencies.note_asked(host(number), now);
@@ -44,7 +44,7 @@ fn order(latencies: &Latencies, numbers: &[u128], now: Instant) -> Vec<u128> {
 const P99: SpeculativeRetry = SpeculativeRetry::DEFAULT;
 
 #[test]
-fn a_slow_peer_comes_last_and_equal_ones_keep_their_turn() {
+fn a_slow_peer_comes_last_and_equal_peers_keep_their_order() {
     let now = start();
     let latencies = peers(&[(1, 300), (2, 2), (3, 1)], now);
     assert_eq!(order(&latencies, &[1, 2, 3], now), [2, 3, 1]);
@@ -53,7 +53,7 @@ fn a_slow_peer_comes_last_and_equal_ones_keep_their_turn() {
 }
 
 #[test]
-fn whoever_is_not_known_is_asked_like_the_fast_ones() {
+fn a_peer_without_samples_counts_as_fast() {
     let now = start();
     let latencies = peers(&[(1, 300), (2, 1)], now);
     assert_eq!(order(&latencies, &[9, 1, 2], now), [9, 2, 1]);
@@ -61,7 +61,7 @@ fn whoever_is_not_known_is_asked_like_the_fast_ones() {
 }
 
 #[test]
-fn a_peer_that_says_nothing_is_slow_before_its_first_answer() {
+fn an_unresponsive_peer_counts_as_slow_before_it_responds() {
     let now = start();
     let latencies = peers(&[(1, 1), (2, 1)], now);
     latencies.note_asked(host(1), now);
@@ -69,24 +69,24 @@ fn a_peer_that_says_nothing_is_slow_before_its_first_answer() {
     assert_eq!(order(&latencies, &[1, 2], now + ms(10)), [2, 1]);
     latencies.note_asked(host(1), now + ms(10));
     latencies.note_refused(host(1), now + ms(11));
-    assert_eq!(order(&latencies, &[1, 2], now + ms(12)), [1, 2], "it speaks, and owes an answer");
+    assert_eq!(order(&latencies, &[1, 2], now + ms(12)), [1, 2], "it has just responded");
     latencies.note_refused(host(1), now + ms(20));
-    assert_eq!(order(&latencies, &[1, 2], now + ms(100)), [1, 2], "it owes none");
+    assert_eq!(order(&latencies, &[1, 2], now + ms(100)), [1, 2], "no request is outstanding");
 }
 
 #[test]
-fn a_slow_peer_is_tried_again_once_in_a_while() {
+fn a_slow_peer_is_probed_periodically() {
     let now = start();
     let latencies = peers(&[(1, 300), (2, 1)], now);
     let later = now + FORGIVEN_AFTER;
     answer(&latencies, 2, ms(1), 100, later);
-    assert_eq!(order(&latencies, &[2, 1], later), [1, 2], "it has not been asked for long");
+    assert_eq!(order(&latencies, &[2, 1], later), [1, 2], "it is due for a probe");
     latencies.note_asked(host(1), later);
     assert_eq!(order(&latencies, &[2, 1], later), [2, 1]);
 }
 
 #[test]
-fn a_peer_that_has_become_fast_is_taken_for_fast() {
+fn a_recovered_peer_counts_as_fast_again() {
     let now = start();
     let latencies = peers(&[(1, 300), (2, 1)], now);
     let later = now + 4 * HALF_LIFE;
@@ -97,7 +97,7 @@ fn a_peer_that_has_become_fast_is_taken_for_fast() {
 }
 
 #[test]
-fn a_read_waits_as_long_as_the_fastest_of_its_peers_takes_at_worst() {
+fn the_retry_delay_is_the_percentile_of_the_fastest_peer() {
     let now = start();
     let latencies = peers(&[(1, 300), (2, 4)], now);
     let retry_delay = |retry, numbers: &[u128], kind| {
@@ -108,8 +108,8 @@ fn a_read_waits_as_long_as_the_fastest_of_its_peers_takes_at_worst() {
     assert!(ms(4) < waits && waits < ms(6), "{waits:?}");
     let waits = retry_delay(P99, &[1], Kind::Row).unwrap();
     assert!(ms(300) < waits && waits < ms(450), "{waits:?}");
-    assert_eq!(retry_delay(P99, &[9], Kind::Row), Some(ms(500)), "nothing is known");
-    assert_eq!(retry_delay(P99, &[2], Kind::Range), Some(ms(500)), "a row is no range");
+    assert_eq!(retry_delay(P99, &[9], Kind::Row), Some(ms(500)), "no samples");
+    assert_eq!(retry_delay(P99, &[2], Kind::Range), Some(ms(500)), "no range samples");
     assert_eq!(retry_delay(SpeculativeRetry::Never, &[2], Kind::Row), None);
     assert_eq!(retry_delay(SpeculativeRetry::Always, &[2], Kind::Row), Some(ms(0)));
     let after = SpeculativeRetry::After { ms: 50 };
@@ -117,7 +117,7 @@ fn a_read_waits_as_long_as_the_fastest_of_its_peers_takes_at_worst() {
 }
 
 #[test]
-fn spare_requests_are_a_part_of_the_reads() {
+fn speculative_requests_are_limited_to_a_fraction_of_the_reads() {
     let latencies = Latencies::default();
     let sent = |reads: usize| {
         (0..reads).filter(|_| {
@@ -132,7 +132,7 @@ fn spare_requests_are_a_part_of_the_reads() {
 }
 
 #[test]
-fn what_was_long_ago_is_forgotten() {
+fn old_samples_decay() {
     let now = start();
     let mut histogram = Histogram::new(now);
     (0..1_000).for_each(|_| histogram.note(ms(300), now));

@@ -1,4 +1,4 @@
-//! The laws of merging pages.
+//! Tests of merging pages.
 
 use repair::cells::{Expiry, Row, WriteStamp};
 use repair::version::Siblings;
@@ -38,14 +38,14 @@ fn pages_that_reach_the_end_are_merged_whole() {
     assert_eq!(merged.resume_after, None);
 }
 
-/// A row that was inserted at that time.
+/// A row that was inserted at `timestamp`.
 fn inserted(timestamp: i64) -> RowCopy {
     let mut row = Row::default();
     row.mark(WriteStamp { timestamp, operation: 0 }, Expiry::Never);
     RowCopy::Cells(row)
 }
 
-/// A page of one partition, `p`, with a range tombstone of rows from `b` up to `d`.
+/// A page of the CQL partition `p`, with an optional range tombstone from `b` up to `d`.
 fn covered(rows: &[(&'static str, i64)], deletion: Option<i64>) -> ReplicaPage {
     let heads = deletion.map(|timestamp| {
         let mut ranges = Ranges::default();
@@ -73,7 +73,7 @@ fn a_row_of_one_replica_is_hidden_by_a_range_tombstone_of_another() {
         }
         let merged = merge_pages(vec![covered(&rows, None), covered(&[], Some(6))], order);
         assert_eq!(living(&merged), shown);
-        assert_eq!(merged.rows.len(), 4, "what is hidden is looked at all the same");
+        assert_eq!(merged.rows.len(), 4, "deleted rows are returned as tombstones");
     }
 }
 
@@ -85,14 +85,14 @@ fn a_range_tombstone_covers_no_other_partition() {
 }
 
 #[test]
-fn a_forward_page_of_nothing_but_range_tombstones_is_gone_on_from_behind_them() {
+fn a_forward_page_with_only_range_tombstones_resumes_after_them() {
     let page = ReplicaPage { has_more: true, ..covered(&[], Some(6)) };
     let merged = merge_pages(vec![page, covered(&[("qb", 5)], None)], Order::Forward);
     assert_eq!(merged, MergedPage { rows: Vec::new(), resume_after: Some(Bytes::from("p")) });
 }
 
 #[test]
-fn whoever_lacks_a_merged_row_or_has_another_state_of_it_is_behind() {
+fn a_page_is_stale_if_a_merged_row_is_missing_or_different() {
     let stamp = |timestamp| WriteStamp { timestamp, operation: 1 };
     let cell = |timestamp| {
         let mut row = Row::default();
@@ -112,7 +112,7 @@ fn whoever_lacks_a_merged_row_or_has_another_state_of_it_is_behind() {
 }
 
 #[test]
-fn a_row_travels_with_the_range_tombstone_that_covers_it() {
+fn a_repaired_row_includes_the_deletion_by_a_range_tombstone() {
     let mut row = Row::default();
     let stamp = WriteStamp { timestamp: 1, operation: 1 };
     row.set(1, stamp, Expiry::Never, Some(Bytes::from_static(b"v")));
@@ -134,7 +134,7 @@ fn hosts(numbers: &[u128]) -> Hosts {
 }
 
 #[test]
-fn whose_digest_is_of_no_page_that_came_is_asked_for_its_own() {
+fn a_digest_that_matches_no_page_is_reported_as_different() {
     let [one, two, three, four] = hosts(&[1, 2, 3, 4])[..] else { unreachable!() };
     let (known, other) = (page(&["a"], false), page(&["a", "b"], false));
     let mut answers = Answers::default();

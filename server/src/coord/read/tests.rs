@@ -1,4 +1,4 @@
-//! The laws of one read.
+//! Tests of the read state machine.
 
 use repair::version::{Actor, Dot};
 use ring::{StoreId, Strategy};
@@ -7,18 +7,18 @@ use std::num::NonZeroU64;
 use super::*;
 use crate::coord::ack_tracker::tests::{host, targets};
 
-/// What somebody has seen who has seen the `counter`-th write of a store.
+/// A version vector that covers the first `counter` writes of one actor.
 fn seen(counter: u64) -> VersionVector {
     let actor = Actor { store: StoreId(7), epoch: 1 };
     [Dot { actor, counter: NonZeroU64::new(counter).unwrap() }].into_iter().collect()
 }
 
-/// A removed row whose vector counts this many writes.
+/// A tombstone whose version vector covers `counter` writes.
 fn row(counter: u64) -> RowCopy {
     RowCopy::Siblings(Siblings::from_parts(seen(counter), Vec::new(), 1).unwrap())
 }
 
-/// A read of a row with replicas 1, 2 and 3, some of them dead, some of those with a stand-in.
+/// A read from replicas 1, 2 and 3. `stand_ins` pairs a down replica with its stand-in.
 fn op_with(
     level: Consistency,
     down: &[u128],
@@ -72,14 +72,14 @@ fn nothing() -> RowCopy {
 }
 
 #[test]
-fn only_as_many_replicas_are_asked_as_the_level_needs_and_one_of_them_for_the_row() {
+fn a_read_requests_one_row_and_as_many_digests_as_the_level_needs() {
     assert_eq!(op(Consistency::One).1[..], [ask_row(1)]);
     assert_eq!(op(Consistency::Quorum).1[..], [ask_row(1), ask_digest(2)]);
     assert_eq!(op(Consistency::All).1[..], [ask_row(1), ask_digest(2), ask_digest(3)]);
 }
 
 #[test]
-fn a_digest_of_the_same_row_is_enough() {
+fn a_matching_digest_is_enough() {
     for row_comes_first in [true, false] {
         let (mut op, _) = op(Consistency::Quorum);
         let digest = row(2).digest();
@@ -95,7 +95,7 @@ fn a_digest_of_the_same_row_is_enough() {
 }
 
 #[test]
-fn a_row_that_nobody_has_is_empty() {
+fn a_row_that_no_replica_has_is_empty() {
     let (mut one, _) = op(Consistency::One);
     assert_eq!(one.on_row(host(1), None)[..], [found(nothing(), 1, 0)]);
     let (mut quorum, _) = op(Consistency::Quorum);
@@ -105,7 +105,7 @@ fn a_row_that_nobody_has_is_empty() {
 }
 
 #[test]
-fn whose_digest_is_another_one_is_asked_for_the_row_and_the_stale_one_is_repaired_first() {
+fn a_digest_mismatch_fetches_the_row_and_repairs_before_the_answer() {
     let (mut op, _) = op(Consistency::Quorum);
     op.on_row(host(1), Some(row(2)));
     assert_eq!(op.on_digest(host(2), row(5).digest())[..], [ask_row(2)]);
@@ -115,7 +115,7 @@ fn whose_digest_is_another_one_is_asked_for_the_row_and_the_stale_one_is_repaire
 }
 
 #[test]
-fn whose_digest_is_another_one_is_not_waited_for_where_enough_others_have_answered() {
+fn a_digest_mismatch_is_ignored_if_other_responses_meet_the_level() {
     let factors = ["near", "far"].map(|name| (name.to_owned(), 3));
     let strategy = Strategy::NetworkTopology(factors.into_iter().collect());
     let located = (1..=6).map(|number| (host(number), if number <= 3 { "near" } else { "far" }));
@@ -139,7 +139,7 @@ fn whose_digest_is_another_one_is_not_waited_for_where_enough_others_have_answer
 }
 
 #[test]
-fn a_digest_of_less_is_found_and_its_replica_repaired_too() {
+fn a_stale_digest_replica_is_repaired_too() {
     let (mut op, _) = op(Consistency::Quorum);
     op.on_row(host(1), Some(row(5)));
     op.on_digest(host(2), nothing().digest());
@@ -147,7 +147,7 @@ fn a_digest_of_less_is_found_and_its_replica_repaired_too() {
 }
 
 #[test]
-fn what_a_write_quorum_has_is_answered_before_the_last_one_is_repaired() {
+fn read_repair_does_not_block_once_a_write_quorum_has_the_row() {
     let (mut op, _) = op(Consistency::All);
     op.on_row(host(1), Some(row(5)));
     op.on_digest(host(2), row(5).digest());
@@ -166,7 +166,7 @@ fn repairing(down: &[u128], stand_ins: &[(u128, u128)]) -> ReadOp {
 }
 
 #[test]
-fn another_replica_is_repaired_where_one_fails_or_is_slow() {
+fn a_failed_or_slow_repair_goes_to_another_replica() {
     for is_slow in [true, false] {
         let mut op = repairing(&[], &[]);
         let steps = if is_slow { op.on_slow() } else { op.on_repaired(host(1), false) };
@@ -176,7 +176,7 @@ fn another_replica_is_repaired_where_one_fails_or_is_slow() {
 }
 
 #[test]
-fn a_replica_that_was_slow_to_read_is_repaired_in_the_place_of_another_one() {
+fn a_failed_repair_may_go_to_a_replica_whose_read_was_slow() {
     let (mut op, _) = op(Consistency::Quorum);
     op.on_row(host(1), Some(row(2)));
     assert_eq!(op.on_slow()[..], [ask_row(3)]);
@@ -185,7 +185,7 @@ fn a_replica_that_was_slow_to_read_is_repaired_in_the_place_of_another_one() {
 }
 
 #[test]
-fn too_few_repairs_leave_the_read_without_an_answer_and_tell_who_has_the_row() {
+fn too_few_repairs_are_a_timeout_that_counts_the_up_to_date_replicas() {
     for is_late in [true, false] {
         let mut op = repairing(&[], &[]);
         op.on_repaired(host(1), false);
@@ -195,13 +195,13 @@ fn too_few_repairs_leave_the_read_without_an_answer_and_tell_who_has_the_row() {
 }
 
 #[test]
-fn no_stand_in_is_repaired_in_the_place_of_a_replica() {
+fn a_failed_repair_never_goes_to_a_stand_in() {
     let mut op = repairing(&[3], &[(3, 9)]);
     assert_eq!(op.on_repaired(host(1), false)[..], [timeout(Consistency::Quorum, 1, 2)]);
 }
 
 #[test]
-fn at_one_whoever_is_behind_is_repaired_after_the_answer() {
+fn at_one_read_repair_runs_in_the_background() {
     let (mut op, _) = op_with(Consistency::One, &[], &[], Some(seen(5)));
     assert_eq!(op.on_row(host(1), Some(row(4)))[..], [ask_row(2), ask_row(3), ask_row(7)]);
     let steps = op.on_row(host(3), Some(row(5)));
@@ -209,7 +209,7 @@ fn at_one_whoever_is_behind_is_repaired_after_the_answer() {
 }
 
 #[test]
-fn another_replica_is_asked_for_the_row_where_one_fails() {
+fn a_failed_row_request_goes_to_another_replica() {
     let (mut op, _) = op(Consistency::Quorum);
     assert_eq!(op.on_failed(host(1))[..], [ask_row(3)]);
     op.on_digest(host(2), row(1).digest());
@@ -234,7 +234,7 @@ fn too_few_answers_are_a_timeout_with_the_counts() {
 }
 
 #[test]
-fn a_slow_replica_has_another_one_asked_too() {
+fn a_slow_replica_triggers_a_speculative_retry() {
     let (mut op, _) = op(Consistency::One);
     assert_eq!(op.on_slow()[..], [ask_row(2)]);
     assert_eq!(op.on_row(host(2), None)[..], [found(nothing(), 1, 0)]);
@@ -242,7 +242,7 @@ fn a_slow_replica_has_another_one_asked_too() {
 }
 
 #[test]
-fn a_stand_in_counts_with_what_it_holds_and_the_answer_says_so() {
+fn a_stand_in_that_has_the_row_counts_and_is_reported() {
     let (mut op, steps) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
     assert_eq!(steps[..], [ask_row(1), ask_row(8)]);
     op.on_row(host(1), Some(row(2)));
@@ -250,7 +250,7 @@ fn a_stand_in_counts_with_what_it_holds_and_the_answer_says_so() {
 }
 
 #[test]
-fn that_a_stand_in_has_no_such_row_never_counts() {
+fn a_stand_in_that_lacks_the_row_does_not_count() {
     let (mut op, _) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
     op.on_row(host(1), None);
     assert_eq!(op.on_row(host(8), None)[..], [ask_row(9)]);
@@ -258,14 +258,14 @@ fn that_a_stand_in_has_no_such_row_never_counts() {
 }
 
 #[test]
-fn nobody_repairs_a_stand_in() {
+fn a_stand_in_gets_no_read_repair() {
     let (mut op, _) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
     op.on_row(host(1), Some(row(5)));
     assert_eq!(op.on_row(host(8), Some(row(2)))[..], [found(row(5), 1, 1)]);
 }
 
 #[test]
-fn a_replica_is_repaired_with_what_a_stand_in_holds() {
+fn a_replica_is_repaired_with_the_row_of_a_stand_in() {
     let (mut op, _) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
     op.on_row(host(1), Some(row(2)));
     assert_eq!(op.on_row(host(8), Some(row(5)))[..], [repair(1, row(5))]);
@@ -273,7 +273,7 @@ fn a_replica_is_repaired_with_what_a_stand_in_holds() {
 }
 
 #[test]
-fn a_context_is_answered_by_a_node_that_stood_in_too() {
+fn a_former_stand_in_can_cover_a_context() {
     let (mut op, _) = op_with(Consistency::One, &[], &[], Some(seen(5)));
     op.on_row(host(1), Some(row(4)));
     op.on_row(host(2), None);
@@ -284,7 +284,7 @@ fn a_context_is_answered_by_a_node_that_stood_in_too() {
 }
 
 #[test]
-fn a_context_that_nobody_has_seen_is_a_clear_failure() {
+fn a_read_fails_if_no_node_covers_its_context() {
     for last_fails in [true, false] {
         let (mut op, _) = op_with(Consistency::One, &[], &[], Some(seen(5)));
         op.on_row(host(1), Some(row(4)));
@@ -298,7 +298,7 @@ fn a_context_that_nobody_has_seen_is_a_clear_failure() {
 }
 
 #[test]
-fn nothing_is_asked_or_answered_after_the_answer() {
+fn events_after_the_answer_produce_no_steps() {
     let (mut op, _) = op(Consistency::One);
     op.on_row(host(1), None);
     assert!(op.on_failed(host(2)).is_empty());

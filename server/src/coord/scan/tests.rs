@@ -1,4 +1,4 @@
-//! The laws of one scan, and whole scans over replicas of which one is stale and one is dead.
+//! Tests of the scan state machine, and of whole scans with one stale and one down replica.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
@@ -23,7 +23,7 @@ fn host(number: usize) -> HostId {
     HostId(Uuid::from_u128(number as u128 + 1))
 }
 
-/// A ring of this many nodes, which own its partitions in turn.
+/// A ring whose partitions are assigned to `nodes` nodes round-robin.
 fn ring(nodes: usize) -> Ring {
     let node = |number| Node {
         host: host(number),
@@ -79,17 +79,17 @@ fn neighbours_with_the_same_replicas_are_one_piece() {
     };
     let mut next = Some(Token::MIN);
     for piece in &pieces {
-        assert_eq!(next, Some(*piece.tokens.start()), "pieces leave nothing out");
+        assert_eq!(next, Some(*piece.tokens.start()), "pieces have no gaps");
         assert_eq!(replicas_at(*piece.tokens.start()), replicas_at(*piece.tokens.end()));
         next = piece.tokens.end().value().checked_add(1).map(Token::new);
         let is_joined = next.map(replicas_at) != Some(replicas_at(*piece.tokens.end()));
-        assert!(is_joined, "{piece:?} goes on");
+        assert!(is_joined, "{piece:?} should include the next ring partition");
     }
     assert_eq!(next, None);
 }
 
 #[test]
-fn a_piece_holds_only_what_is_asked_for() {
+fn pieces_are_clipped_to_the_requested_range() {
     let five = ring(5);
     let first = five.end_of(five.partition_of(Token::MIN));
     let tokens = Token::new(first.value() - 1)..=Token::new(first.value() + 1);
@@ -101,7 +101,7 @@ fn a_piece_holds_only_what_is_asked_for() {
 }
 
 #[test]
-fn more_pieces_are_asked_at_once_while_they_hold_few_rows() {
+fn concurrency_grows_while_pieces_hold_few_rows() {
     let (mut op, first) = ScanOp::begin(pieces(40), 10);
     assert_eq!(first[..], [ask(0, 10)]);
     assert_eq!(op.on_page(0, Ok(page(&[], None)))[..], [ask(1, 10), ask(2, 10)]);
@@ -114,7 +114,7 @@ fn more_pieces_are_asked_at_once_while_they_hold_few_rows() {
 }
 
 #[test]
-fn pieces_that_answer_out_of_turn_are_joined_in_turn() {
+fn pieces_that_complete_out_of_order_are_joined_in_order() {
     let (mut op, _) = ScanOp::begin(pieces(3), 10);
     op.on_page(0, Ok(page(&[], None)));
     let keys = [key(1, b"a"), key(2, b"a")];
@@ -124,7 +124,7 @@ fn pieces_that_answer_out_of_turn_are_joined_in_turn() {
 }
 
 #[test]
-fn of_a_piece_that_has_more_rows_the_rest_is_asked_for() {
+fn the_rest_of_an_incomplete_piece_is_requested() {
     let (mut op, _) = ScanOp::begin(pieces(1), 3);
     let keys = [b"a", b"b", b"c"].map(|row| key(0, row));
     let begun = page(&keys[..2], Some(&keys[1]));
@@ -135,7 +135,7 @@ fn of_a_piece_that_has_more_rows_the_rest_is_asked_for() {
 }
 
 #[test]
-fn a_piece_that_fails_is_missed_only_when_its_turn_comes() {
+fn a_failed_piece_fails_the_scan_only_when_it_is_reached() {
     let failure = ReadError::Timeout { level: Consistency::Quorum, received: 1, required: 2 };
     let begun = || {
         let (mut op, _) = ScanOp::begin(pieces(3), 2);
@@ -151,7 +151,7 @@ fn a_piece_that_fails_is_missed_only_when_its_turn_comes() {
 }
 
 #[test]
-fn a_late_scan_answers_with_what_it_has_as_soon_as_that_is_anything() {
+fn a_late_scan_returns_a_partial_page_once_it_has_made_progress() {
     let (mut op, _) = ScanOp::begin(pieces(3), 10);
     assert!(op.on_late().is_empty());
     op.on_page(0, Ok(page(&[], None)));
@@ -162,12 +162,12 @@ fn a_late_scan_answers_with_what_it_has_as_soon_as_that_is_anything() {
 }
 
 #[test]
-fn a_scan_of_nothing_is_answered_at_once() {
+fn an_empty_scan_is_answered_at_once() {
     let empty = Ok(MergedPage::default());
     assert_eq!(ScanOp::begin(Vec::new(), 5).1[..], [ScanStep::Answer(empty)]);
 }
 
-/// What happens to the rows of some partitions, in this order and each a microsecond later.
+/// A change to the table. Events are applied in order, one microsecond apart.
 #[derive(Debug, Clone, Copy)]
 enum Event {
     Insert {
@@ -178,7 +178,7 @@ enum Event {
         partition: usize,
         row: u8,
     },
-    /// Of the rows from the first up to, but without, the second; none: to the partition's end.
+    /// Deletes the rows in `from..to`. Without `to`, it deletes to the end of the CQL partition.
     DeleteRange {
         partition: usize,
         from: u8,
@@ -186,19 +186,19 @@ enum Event {
     },
 }
 
-/// Everything, and how it is read.
+/// A test case: the cluster, its history and the scan's parameters.
 #[derive(Debug, Clone)]
 struct World {
     nodes: usize,
     conflict: Conflict,
-    /// With whether the stale node has heard of it.
+    /// Each event, with whether the stale node received it.
     events: Vec<(Event, bool)>,
     down: usize,
     stale: usize,
     rows_max: u32,
-    /// A replica's page ends after at most this many rows, as if they were long.
+    /// The row limit of a replica's page, which simulates a byte limit on large rows.
     page_max: usize,
-    /// Decides in which order answers come.
+    /// Determines the order of the responses.
     turns: Vec<usize>,
 }
 
@@ -227,13 +227,13 @@ fn worlds() -> impl Strategy<Value = World> {
         (1..20_u32, 1..8_usize),
         prop::collection::vec(any::<usize>(), 1..9),
     )
-        .prop_filter("the stale node is not dead", |(_, _, (down, stale), _, _)| down != stale)
+        .prop_filter("the stale node is not down", |(_, _, (down, stale), _, _)| down != stale)
         .prop_map(|((nodes, conflict), events, (down, stale), (rows_max, page_max), turns)| {
             World { nodes, conflict, events, down, stale, rows_max, page_max, turns }
         })
 }
 
-/// One node's copies.
+/// One node's data.
 #[derive(Default)]
 struct Copies {
     rows: BTreeMap<Bytes, RowCopy>,
@@ -254,7 +254,7 @@ impl Copies {
                 let bound = |row: u8| Bytes::copy_from_slice(&[row]);
                 ranges.cover(bound(from), to.map(bound), time);
             }
-            // On a siblings table each row that is there is removed.
+            // A siblings table has no range tombstones, so each row is deleted separately.
             (Event::DeleteRange { partition: at, from, to }, Conflict::Siblings) => {
                 for row in from..to.unwrap_or(ROWS) {
                     self.merge(at, row, &deleted(time, conflict));
@@ -329,8 +329,8 @@ fn is_living(row: &RowCopy) -> bool {
 }
 
 impl World {
-    /// The nodes' copies: the stale node has heard of some events only, and all that it has not
-    /// heard of is later than what it has of the same row.
+    /// Returns each node's data. The stale node received only some events. A missed event is newer
+    /// than any earlier event that the node has for the same row.
     fn copies(&self) -> Vec<Copies> {
         let mut copies: Vec<Copies> = (0..self.nodes).map(|_| Copies::default()).collect();
         for (time, (event, is_heard)) in (1..).zip(&self.events) {
@@ -343,7 +343,7 @@ impl World {
         copies
     }
 
-    /// The keys of all rows that are there after all events, by a look at each alone.
+    /// The oracle: the keys of the rows that are live after all events, computed row by row.
     fn expected(&self) -> BTreeSet<Bytes> {
         let all = (0..KEYS).flat_map(|at| (0..ROWS).map(move |row| (at, row)));
         let lives = |(at, row): &(usize, u8)| {
@@ -365,7 +365,7 @@ impl World {
         self.turns[at % self.turns.len()] % among
     }
 
-    /// One piece, read at QUORUM from its replicas; the dead one is found out when it is asked.
+    /// Reads one piece at QUORUM. The down replica is discovered only when a request to it fails.
     fn read(
         &self,
         ring: &Ring,
@@ -392,7 +392,7 @@ impl World {
         Ok(merge_pages(pages, Order::Forward))
     }
 
-    /// One page of the scan.
+    /// Runs a scan for one page.
     fn scan(&self, ring: &Ring, copies: &[Copies], range: &KeyRange) -> MergedPage {
         let (tokens, _) = everything();
         let pieces = cut(TABLE_EPOCH, ring, &placement(ring), &tokens, range);
@@ -415,7 +415,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn a_scan_shows_exactly_the_merged_rows_with_one_replica_stale_and_one_dead(world in worlds()) {
+    fn a_scan_returns_exactly_the_live_rows_with_one_replica_stale_and_one_down(world in worlds()) {
         let (ring, copies) = (ring(world.nodes), world.copies());
         let (_, mut range) = everything();
         let mut shown = Vec::new();

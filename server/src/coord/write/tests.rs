@@ -1,4 +1,4 @@
-//! The laws of one write.
+//! Tests of the write state machine.
 
 use ring::Unavailable;
 use types::Consistency;
@@ -31,7 +31,7 @@ fn op(level: Consistency) -> WriteOp {
     started(level, false).0
 }
 
-/// A write that is stamped, and on disk here.
+/// A write that is stamped and synced locally.
 fn stamped(level: Consistency) -> WriteOp {
     let mut op = op(level);
     op.on_stamped();
@@ -48,14 +48,14 @@ fn timeout(level: Consistency, received: u32, required: u32) -> WriteStep {
 }
 
 #[test]
-fn the_row_is_stamped_here_before_it_is_sent_to_anybody() {
+fn the_row_is_stamped_locally_before_it_is_sent() {
     let (mut op, steps) = started(Consistency::Quorum, false);
     assert_eq!(steps[..], [stamp()]);
     assert_eq!(op.on_stamped()[..], sends());
 }
 
 #[test]
-fn a_disk_that_fills_up_under_a_commit_that_others_heard_of_is_a_timeout_and_no_failed_disk() {
+fn a_disk_that_fills_up_after_sending_is_a_timeout_and_not_a_disk_failure() {
     let source = EngineError::NoSpace { free_bytes: 0, kept_bytes: 1 };
     let steps = op(Consistency::Quorum).on_stamp_failed(&CommitError::Failed { source }.into());
     assert_eq!(steps[..], [timeout(Consistency::Quorum, 0, 2)]);
@@ -76,17 +76,14 @@ fn at_one_the_answer_follows_the_stamp_and_the_row_goes_to_all() {
 }
 
 #[test]
-fn others_may_have_it_on_disk_before_this_node_has() {
+fn the_answer_waits_for_the_local_fsync() {
     let mut op = op(Consistency::Quorum);
     op.on_stamped();
     assert!(op.on_acknowledged(host(3)).is_empty());
-    assert!(
-        op.on_acknowledged(host(2)).is_empty(),
-        "a reader who asks this node next would miss it"
-    );
+    assert!(op.on_acknowledged(host(2)).is_empty(), "the next local read would miss the row");
     let mut full = op.clone();
     assert_eq!(op.on_acknowledged(host(1))[..], [answered(3), hinted_to_self(&[])]);
-    // The disk here is full: a node that has the write keeps a hint of it for this node.
+    // The local disk is full, so a node that has the write stores a hint for this node.
     let hinted = WriteStep::StoreHints([kept(1, 2)].into_iter().collect());
     assert_eq!(full.on_failed(host(1))[..], [answered(2), hinted]);
 }
@@ -99,7 +96,7 @@ fn at_all_every_replica_counts() {
 }
 
 #[test]
-fn when_nobody_is_left_who_could_acknowledge_the_client_does_not_wait() {
+fn a_write_fails_early_when_no_response_is_outstanding() {
     let mut op = stamped(Consistency::Quorum);
     assert!(op.on_failed(host(2)).is_empty());
     let ended = [timeout(Consistency::Quorum, 1, 2), hinted_to_self(&[2, 3])];
@@ -107,14 +104,14 @@ fn when_nobody_is_left_who_could_acknowledge_the_client_does_not_wait() {
 }
 
 #[test]
-fn an_acknowledgement_that_comes_twice_counts_once() {
+fn a_duplicate_acknowledgement_counts_once() {
     let mut op = stamped(Consistency::All);
     assert!(op.on_acknowledged(host(2)).is_empty());
     assert!(op.on_acknowledged(host(2)).is_empty());
 }
 
 #[test]
-fn at_the_deadline_the_counts_are_told() {
+fn at_the_deadline_the_client_gets_the_counts() {
     let mut op = stamped(Consistency::Quorum);
     let ended = [timeout(Consistency::Quorum, 1, 2), hinted_to_self(&[2, 3])];
     assert_eq!(op.on_deadline()[..], ended);
@@ -130,7 +127,7 @@ fn a_delete_without_context_reads_first_and_removes_nothing_when_it_cannot() {
 }
 
 #[test]
-fn a_replica_that_lacks_the_history_learns_it_once_and_stamps_again() {
+fn missing_history_is_fetched_once_before_the_stamp_is_retried() {
     let missing = WriteFailure::Row(StampError::MissingHistory);
     let mut op = op(Consistency::Quorum);
     assert_eq!(op.on_stamp_failed(&missing)[..], [WriteStep::Learn]);
@@ -139,14 +136,14 @@ fn a_replica_that_lacks_the_history_learns_it_once_and_stamps_again() {
 }
 
 #[test]
-fn a_history_that_cannot_be_had_ends_the_write_before_anything_is_written() {
+fn nothing_is_written_if_missing_history_cannot_be_fetched() {
     let mut op = op(Consistency::Quorum);
     op.on_stamp_failed(&WriteFailure::Row(StampError::MissingHistory));
     assert_eq!(op.on_learnt(false)[..], [timeout(Consistency::Quorum, 0, 2)]);
 }
 
 #[test]
-fn where_the_store_may_mint_no_dot_nothing_is_written_or_sent() {
+fn nothing_is_written_or_sent_if_the_store_may_not_mint() {
     for error in [EpochError::Unconfirmed, EpochError::LeaseUsedUp] {
         let mut op = op(Consistency::Quorum);
         let refused = [WriteStep::Answer(Err(WriteError::NotReady))];
@@ -157,7 +154,7 @@ fn where_the_store_may_mint_no_dot_nothing_is_written_or_sent() {
 }
 
 #[test]
-fn what_the_row_refuses_is_told_to_the_client() {
+fn a_row_error_is_returned_to_the_client() {
     let full = WriteFailure::Row(StampError::TooManySiblings { siblings: 100 });
     let refused = WriteError::Invalid(RowError::TooManySiblings { siblings: 100 });
     let steps = op(Consistency::Quorum).on_stamp_failed(&full);
@@ -165,7 +162,7 @@ fn what_the_row_refuses_is_told_to_the_client() {
 }
 
 #[test]
-fn only_errors_after_the_stamp_leave_a_doubt() {
+fn only_errors_after_the_stamp_may_have_applied() {
     let unavailable = Unavailable { level: Consistency::All, required: 3, alive: 2 };
     assert!(!WriteError::from(unavailable).may_have_applied());
     assert!(!WriteError::NoSpace.may_have_applied());
@@ -175,7 +172,7 @@ fn only_errors_after_the_stamp_leave_a_doubt() {
 }
 
 #[test]
-fn whoever_is_silent_after_the_answer_is_hinted() {
+fn a_replica_that_never_responds_gets_a_hint() {
     let mut op = op(Consistency::One);
     op.on_stamped();
     assert_eq!(op.on_acknowledged(host(1))[..], [answered(1)]);
@@ -184,7 +181,7 @@ fn whoever_is_silent_after_the_answer_is_hinted() {
 }
 
 #[test]
-fn a_dead_replica_is_hinted_in_the_batch_of_the_row_itself() {
+fn the_hint_for_a_down_replica_is_committed_with_the_row() {
     let targets = targets(Consistency::Quorum, &[2], &[]);
     let (mut op, steps) = WriteOp::start(host(1), &targets, false);
     assert_eq!(steps[..], [WriteStep::Stamp { missed: [host(2)].into_iter().collect() }]);

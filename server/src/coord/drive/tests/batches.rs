@@ -1,4 +1,4 @@
-//! Logged batches: what is stamped ahead, who keeps it, and what a replay changes.
+//! Tests of logged batches: stamping ahead, log holders and replay.
 
 use repair::logged::{BatchId, LoggedBatch};
 
@@ -7,7 +7,7 @@ use crate::cluster::Feature;
 use crate::coord::BatchError;
 
 impl Restarted {
-    /// The row as it is here.
+    /// Returns the local copy of the row.
     fn row(&self) -> Siblings {
         self.fetch(&[]).unwrap().into_siblings().unwrap()
     }
@@ -16,7 +16,7 @@ impl Restarted {
         self.peers.iter().map(|peer| peer.applied.lock().unwrap().len()).sum()
     }
 
-    /// Both others tell that they keep batches.
+    /// Makes both peers advertise support for the batch log.
     fn with_keepers(&self) {
         for peer in [2, 3] {
             self.coordinator.cluster.note_features(host(peer), Feature::ALL.into_iter().collect());
@@ -31,7 +31,7 @@ impl Restarted {
 }
 
 #[tokio::test]
-async fn a_replay_adds_no_sibling_and_brings_back_nothing_that_was_removed() {
+async fn a_replay_adds_no_sibling_and_resurrects_no_deleted_row() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let coordinator = &restarted.coordinator;
     let batch = restarted.stamped().await;
@@ -49,7 +49,7 @@ async fn a_replay_adds_no_sibling_and_brings_back_nothing_that_was_removed() {
 }
 
 #[tokio::test]
-async fn two_batches_at_the_same_time_leave_two_siblings_and_one_that_has_read_them_none() {
+async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resolves() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let both = [restarted.stamped().await, restarted.stamped().await];
     for batch in &both {
@@ -65,11 +65,11 @@ async fn two_batches_at_the_same_time_leave_two_siblings_and_one_that_has_read_t
     let stamped = restarted.coordinator.stamp_ahead(vec![resolved], deadline).await.unwrap().0;
     restarted.coordinator.write_rows_logged(&stamped[0]).await.unwrap();
     let row = restarted.row();
-    assert_eq!((row.versions().len(), row.vector().len()), (1, 2), "an actor counts on");
+    assert_eq!((row.versions().len(), row.vector().len()), (1, 2), "an actor is reused");
 }
 
 #[tokio::test]
-async fn a_node_that_keeps_a_batch_carries_it_out_and_forgets_it() {
+async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let (coordinator, me) = (&restarted.coordinator, restarted.coordinator.cluster.me());
     let (id, log) = (BatchId::new(5, 7), coordinator.replica.batch_log());
@@ -80,7 +80,7 @@ async fn a_node_that_keeps_a_batch_carries_it_out_and_forgets_it() {
 }
 
 #[tokio::test]
-async fn a_batch_that_nobody_keeps_writes_nothing() {
+async fn a_batch_that_cannot_be_logged_writes_nothing() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let write = || restarted.coordinator.write_logged(vec![restarted.write()]);
     let old = write().await.unwrap_err();
@@ -94,7 +94,7 @@ async fn a_batch_that_nobody_keeps_writes_nothing() {
 }
 
 #[tokio::test]
-async fn a_batch_that_is_logged_is_written_and_whoever_is_alone_keeps_it_himself() {
+async fn a_logged_batch_is_written_and_a_lone_coordinator_logs_it_locally() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.with_keepers();
     let written = restarted.coordinator.write_logged(vec![restarted.write()]).await.unwrap();

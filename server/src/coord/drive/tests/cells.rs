@@ -1,4 +1,4 @@
-//! Writes of cells alone, and requests that meet newer metadata.
+//! Tests of LWW writes, and of requests whose replicas have newer metadata.
 
 use repair::cells::{Row, WriteStamp};
 
@@ -31,7 +31,7 @@ impl Restarted {
         [0, 1].map(|at| self.peers[at].applied.lock().unwrap().len())
     }
 
-    /// Both peers refuse, for they know that the tables were dropped.
+    /// Makes both peers refuse requests because their metadata says that the tables were dropped.
     fn drop_tables_at_the_peers(&self) {
         let mut value = self.coordinator.cluster.snapshot().unwrap().value.clone();
         for name in ["t", "cells"] {
@@ -47,8 +47,8 @@ impl Restarted {
 }
 
 impl Restarted {
-    /// Both peers merge and answer, and know that the partitions have other lists of replicas by now, or that
-    /// something else has changed.
+    /// Gives both peers a newer metadata epoch, and returns it. They still serve requests. If
+    /// `has_moved` is set, the replica sets have changed in that epoch.
     pub(super) fn go_ahead_at_the_peers(&self, has_moved: bool) -> u64 {
         let mut value = self.coordinator.cluster.snapshot().unwrap().value.clone();
         value.epoch += 1;
@@ -63,14 +63,14 @@ impl Restarted {
     }
 }
 
-/// The answer to a write of cells that this many replicas have.
+/// The result of an LWW write that this many replicas have acknowledged.
 fn taken_by(replicas: u32) -> WriteResult {
     WriteResult { written: Vec::new(), ack_count: AckCount { replicas, stand_ins: 0 } }
 }
 
 #[tokio::test]
-async fn cells_go_to_every_replica_as_they_are_and_nothing_is_read_or_minted() {
-    // This store may not mint: cells need no dot.
+async fn cells_go_to_every_replica_without_a_read_or_a_stamp() {
+    // This store may not mint dots yet, but cells need none.
     let restarted = Restarted::with_peers([true, true], 1).await;
     let written = restarted.coordinator.write(restarted.cells_write(Consistency::All)).await;
     assert_eq!(written, Ok(taken_by(3)));
@@ -85,7 +85,7 @@ async fn cells_go_to_every_replica_as_they_are_and_nothing_is_read_or_minted() {
 }
 
 #[tokio::test]
-async fn cells_that_too_few_replicas_could_take_are_sent_to_nobody() {
+async fn cells_are_not_sent_if_too_few_replicas_are_live() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.coordinator.cluster.set_alive(BTreeSet::from([host(2)]));
     let level = Consistency::All;
@@ -95,7 +95,7 @@ async fn cells_that_too_few_replicas_could_take_are_sent_to_nobody() {
 }
 
 #[tokio::test]
-async fn cells_that_too_few_replicas_took_are_a_timeout_with_the_counts() {
+async fn too_few_acknowledgements_of_cells_are_a_timeout_with_the_counts() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.peers[0].refusal.set(Refusal::StoreFailed).unwrap();
     let level = Consistency::All;
@@ -108,10 +108,10 @@ async fn cells_that_too_few_replicas_took_are_a_timeout_with_the_counts() {
 }
 
 #[tokio::test]
-async fn cells_reach_the_other_replicas_also_after_the_answer() {
+async fn cells_reach_the_remaining_replicas_after_the_answer() {
     let restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     let written = restarted.coordinator.write(restarted.cells_write(Consistency::One)).await;
-    assert_eq!(written, Ok(taken_by(1)), "one of the others has them");
+    assert_eq!(written, Ok(taken_by(1)), "one peer has acknowledged");
     for peer in &restarted.peers {
         tokio::time::timeout(WAIT, peer.was_sent.notified()).await.expect("the cells are sent");
     }
@@ -121,11 +121,11 @@ async fn cells_reach_the_other_replicas_also_after_the_answer() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(WAIT, written).await.expect("this node's own copy takes them as well");
+    tokio::time::timeout(WAIT, written).await.expect("the local replica merges them too");
 }
 
 #[tokio::test]
-async fn a_write_for_an_ended_life_of_its_table_is_to_be_planned_again() {
+async fn a_write_to_an_ended_table_epoch_is_outdated() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.drop_tables_at_the_peers();
     let level = Consistency::Quorum;
@@ -133,11 +133,11 @@ async fn a_write_for_an_ended_life_of_its_table_is_to_be_planned_again() {
     assert_eq!(outcome, Err(WriteError::Outdated));
     assert_eq!(restarted.sent(), [1, 1], "it is not sent again");
     let snapshot = restarted.coordinator.cluster.snapshot().unwrap();
-    assert!(snapshot.table("app", "cells").is_none(), "the newer metadata are here now");
+    assert!(snapshot.table("app", "cells").is_none(), "the newer metadata was fetched");
 }
 
 #[tokio::test]
-async fn what_was_written_to_former_replicas_is_sent_again_to_those_of_now() {
+async fn a_write_is_sent_again_if_the_replica_set_has_changed() {
     for (has_moved, sent) in [(true, [2, 2]), (false, [1, 1])] {
         let restarted = Restarted::with_peers([true, true], 1).await;
         let epoch = restarted.go_ahead_at_the_peers(has_moved);
@@ -148,7 +148,7 @@ async fn what_was_written_to_former_replicas_is_sent_again_to_those_of_now() {
 }
 
 #[tokio::test]
-async fn what_former_replicas_have_read_is_read_again_from_those_of_now() {
+async fn a_read_is_repeated_if_the_replica_set_has_changed() {
     for (has_moved, reads) in [(true, 2), (false, 1)] {
         let restarted = Restarted::with_peers([true, true], 1).await;
         restarted.go_ahead_at_the_peers(has_moved);
@@ -161,7 +161,7 @@ async fn what_former_replicas_have_read_is_read_again_from_those_of_now() {
 }
 
 #[tokio::test]
-async fn a_read_for_an_ended_life_of_its_table_is_to_be_planned_again() {
+async fn a_read_of_an_ended_table_epoch_is_outdated() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.drop_tables_at_the_peers();
     let (table, key) = (Arc::clone(&restarted.cells), restarted.cells_key());
@@ -179,7 +179,7 @@ async fn a_write_ends_at_its_deadline() {
 }
 
 #[tokio::test]
-async fn a_read_that_this_copy_answers_asks_one_other_replica_at_most() {
+async fn a_local_read_contacts_at_most_one_other_replica() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let (coordinator, key) = (&restarted.coordinator, restarted.cells_key());
     let read = |level| coordinator.read_locally(&restarted.cells, &key, level);
@@ -187,5 +187,5 @@ async fn a_read_that_this_copy_answers_asks_one_other_replica_at_most() {
     assert!(read(Consistency::Quorum).is_some_and(|read| read.digest_request.is_some()));
     assert!(read(Consistency::All).is_none(), "two others are needed");
     coordinator.cluster.set_alive(BTreeSet::from([host(2)]));
-    assert!(read(Consistency::Quorum).is_none(), "one may stand in for the dead");
+    assert!(read(Consistency::Quorum).is_none(), "a replica is down");
 }

@@ -1,4 +1,4 @@
-//! Reads of ranges of keys from a stale copy here and two other replicas.
+//! Tests of range reads with a stale local replica and two peers.
 
 use repair::cells::{Row, WriteStamp};
 use schema::{KeyRange, Order, RangeRead};
@@ -11,12 +11,12 @@ impl Restarted {
         TableEpoch { table: self.cells.id.0, epoch: self.cells.epoch }
     }
 
-    /// The key of a row in one of many partitions.
+    /// Returns the key of a row at `token`.
     fn key_at(&self, token: i64, row: &[u8]) -> Bytes {
         RowKey::new(self.table_epoch(), Token::new(token), b"p", row).into()
     }
 
-    /// Rows spread over the ring, at the peers only.
+    /// Stores rows across the ring, on the peers only.
     fn spread_rows(&self) -> Vec<Bytes> {
         let tokens = (-6..6).map(|step: i64| step * (i64::MAX / 7));
         let keys: Vec<Bytes> = tokens.map(|token| self.key_at(token, b"r")).collect();
@@ -51,7 +51,7 @@ fn inserted(timestamp: i64) -> Row {
 }
 
 #[tokio::test]
-async fn a_scan_in_pages_shows_each_row_once_though_one_replica_lacks_them_and_one_fails() {
+async fn a_paged_scan_returns_each_row_once_with_one_stale_and_one_failing_replica() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let keys = restarted.spread_rows();
     restarted.peers[0].refusal.set(Refusal::StoreFailed).unwrap();
@@ -68,7 +68,7 @@ async fn a_scan_in_pages_shows_each_row_once_though_one_replica_lacks_them_and_o
 }
 
 #[tokio::test]
-async fn a_page_is_sent_only_by_who_has_another_one() {
+async fn a_peer_sends_its_page_only_on_a_digest_mismatch() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let keys = restarted.spread_rows();
     let scan = restarted.scan(restarted.table_epoch().range(), 99);
@@ -78,7 +78,7 @@ async fn a_page_is_sent_only_by_who_has_another_one() {
     let reads: usize = restarted.peers.iter().map(|peer| peer.reads.load(Ordering::Relaxed)).sum();
     assert_eq!(first.rows.len(), keys.len());
     assert_eq!(first, second);
-    assert_eq!((pages, reads), (1, 3), "the first read has repaired this copy");
+    assert_eq!((pages, reads), (1, 3), "the first read repaired the local replica");
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn a_scan_that_too_few_replicas_answer_is_a_timeout_with_the_counts() {
 }
 
 #[tokio::test]
-async fn a_scan_with_too_few_live_replicas_asks_nobody() {
+async fn a_scan_with_too_few_live_replicas_sends_no_request() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.coordinator.cluster.set_alive(BTreeSet::new());
     let scan = restarted.scan(restarted.table_epoch().range(), 5);
@@ -103,7 +103,7 @@ async fn a_scan_with_too_few_live_replicas_asks_nobody() {
 }
 
 #[tokio::test]
-async fn a_row_that_is_here_is_hidden_by_a_range_tombstone_that_the_others_have() {
+async fn a_local_row_is_hidden_by_a_range_tombstone_on_the_peers() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     for row in [&b"a"[..], b"b"] {
         let key = restarted.key_at(0, row);

@@ -1,4 +1,4 @@
-//! Reads of a row that this node has and the two other replicas lack.
+//! Tests of read repair for a row that this node has and its two peers lack.
 
 use schema::{Order, RangeRead};
 
@@ -43,7 +43,7 @@ impl Restarted {
 }
 
 #[tokio::test]
-async fn a_replica_that_was_not_read_is_repaired_in_the_place_of_one_that_fails() {
+async fn a_failed_read_repair_goes_to_a_replica_that_was_not_read() {
     for by in [By::Key, By::Range] {
         let mut repairs = BTreeSet::new();
         for seed in 0..8 {
@@ -52,12 +52,12 @@ async fn a_replica_that_was_not_read_is_repaired_in_the_place_of_one_that_fails(
             assert_eq!(ahead.read_at_quorum(by).await.ok(), ahead.fetch(b"a"), "{by:?}");
             repairs.insert(ahead.repairs());
         }
-        assert_eq!(repairs, [[0, 1], [1, 1]].into(), "each of them is read at some seed");
+        assert_eq!(repairs, [[0, 1], [1, 1]].into(), "each peer is read with some seed");
     }
 }
 
 #[tokio::test]
-async fn a_read_that_can_repair_nobody_is_a_timeout() {
+async fn a_read_times_out_if_all_read_repairs_fail() {
     for by in [By::Key, By::Range] {
         let ahead = Restarted::ahead(1).await;
         for peer in &ahead.peers {
@@ -70,7 +70,7 @@ async fn a_read_that_can_repair_nobody_is_a_timeout() {
 }
 
 #[tokio::test]
-async fn a_read_begins_again_where_a_repair_tells_of_other_lists() {
+async fn a_read_restarts_if_a_repair_reports_a_new_replica_set() {
     for by in [By::Key, By::Range] {
         let ahead = Restarted::ahead(1).await;
         let epoch = ahead.go_ahead_at_the_peers(true);

@@ -1,9 +1,9 @@
-//! Several rows of one partition in one write.
+//! Tests of writes to several rows of one CQL partition, and of traces.
 
 use super::*;
 
 impl Restarted {
-    /// A replica that may mint, and two others that are ready.
+    /// A replica that may mint dots, and two peers that are ready.
     async fn confirmed() -> Self {
         let confirmed = Self::with_peers([true, true], 1).await;
         let store = confirmed.commits.store_identity().store;
@@ -11,7 +11,7 @@ impl Restarted {
         confirmed
     }
 
-    /// A removal of a row, without context.
+    /// A DELETE of a row, without a context.
     fn removal(&self, row: &[u8]) -> RowChange {
         let mut removal = self.insert(row);
         removal.reads_first = true;
@@ -46,13 +46,13 @@ async fn rows_of_one_write_are_stamped_together_and_sent_together() {
 }
 
 #[tokio::test]
-async fn others_have_a_row_on_disk_while_it_is_still_synced_here() {
+async fn a_row_is_replicated_during_the_local_fsync() {
     let confirmed = Restarted::confirmed().await;
     let write = |row: &[u8]| {
         let level = Consistency::Quorum;
         PartitionWrite { level, ..write_of(vec![confirmed.insert(row)]) }
     };
-    // The first epoch since a start is on disk before others hear of it.
+    // The first actor epoch after a start must be on disk before any row is sent.
     let first = confirmed.coordinator.write(write(b"a")).await.unwrap();
     assert_eq!(first.written.len(), 1);
     confirmed.peers[0].applied.lock().unwrap().clear();
@@ -66,7 +66,7 @@ async fn others_have_a_row_on_disk_while_it_is_still_synced_here() {
     let (second, here) = tokio::join!(confirmed.coordinator.write(write(b"b")), sent);
     assert_eq!(here, None);
     assert_eq!(second.unwrap().ack_count, AckCount { replicas: 3, stand_ins: 0 });
-    assert!(confirmed.fetch(b"b").is_some(), "whoever asks this node next finds it");
+    assert!(confirmed.fetch(b"b").is_some(), "the next local read finds the row");
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn each_delete_without_context_removes_what_it_reads_first() {
 }
 
 #[tokio::test]
-async fn a_delete_that_cannot_read_first_leaves_the_whole_write_undone() {
+async fn nothing_is_written_if_the_read_for_a_delete_fails() {
     let mut confirmed = Restarted::confirmed().await;
     confirmed.coordinator.parts_mut().timeouts.write = Duration::from_millis(300);
     for peer in &confirmed.peers {
@@ -96,7 +96,7 @@ async fn a_delete_that_cannot_read_first_leaves_the_whole_write_undone() {
 }
 
 #[tokio::test]
-async fn a_forwarded_write_is_read_as_it_was_sent() {
+async fn a_forwarded_write_round_trips_through_its_encoding() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let (table, operand) = (Arc::clone(&restarted.cells), Bytes::from_static(b"operand"));
     let cells = RowChange::cells(table, restarted.key(b"c"), operand);
@@ -112,18 +112,18 @@ async fn a_forwarded_write_is_read_as_it_was_sent() {
     let mut elsewhere = changes;
     let table_epoch = TableEpoch { table: restarted.table.id.0, epoch: restarted.table.epoch };
     elsewhere[1].1 = RowKey::new(table_epoch, Token::new(1), b"k", b"b");
-    assert!(read(elsewhere).is_none(), "rows of two partitions are no write of one");
+    assert!(read(elsewhere).is_none(), "a write cannot span two CQL partitions");
 }
 
 #[tokio::test]
-async fn a_traced_write_tells_where_it_was_stamped_and_who_has_it() {
+async fn a_traced_write_records_its_stamp_and_acknowledgements() {
     let confirmed = Restarted::confirmed().await;
     let here = SocketAddr::from(([127, 0, 0, 1], 7000));
     let trace = Trace::begin(Arc::new(SystemClock), here);
     let mut write = write_of(vec![confirmed.insert(b"a")]);
     write.level = Consistency::All;
     confirmed.coordinator.write(write.clone()).await.unwrap();
-    assert_eq!(trace.events(), [], "a write that is not traced leaves none");
+    assert_eq!(trace.events(), [], "an untraced write records no events");
     confirmed.coordinator.tracing(trace.clone()).write(write).await.unwrap();
     let told: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();
     let at = |phrase: &str| told.iter().position(|activity| activity.contains(phrase));
@@ -136,7 +136,7 @@ async fn a_traced_write_tells_where_it_was_stamped_and_who_has_it() {
 }
 
 #[tokio::test]
-async fn a_traced_read_tells_what_it_merged() {
+async fn a_traced_read_records_the_merged_row() {
     let confirmed = Restarted::confirmed().await;
     confirmed.coordinator.write(write_of(vec![confirmed.insert(b"a")])).await.unwrap();
     let trace = Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 1], 7000).into());

@@ -20,7 +20,7 @@ fn every_replica_is_sent_the_write_at_once_this_node_first() {
 }
 
 #[test]
-fn a_node_that_is_no_replica_sends_it_to_all_of_them() {
+fn a_coordinator_that_is_not_a_replica_sends_to_all_replicas() {
     assert_eq!(started(9, Consistency::All).1[..], sends([1, 2, 3]));
 }
 
@@ -33,14 +33,14 @@ fn the_client_is_answered_when_its_level_is_met_and_only_once() {
 }
 
 #[test]
-fn an_acknowledgement_that_comes_twice_counts_once() {
+fn a_duplicate_acknowledgement_counts_once() {
     let (mut op, _) = started(1, Consistency::Quorum);
     assert!(op.on_acknowledged(host(3)).is_empty());
     assert!(op.on_acknowledged(host(3)).is_empty());
 }
 
 #[test]
-fn when_nobody_is_left_who_could_acknowledge_the_client_does_not_wait() {
+fn a_write_fails_early_when_no_response_is_outstanding() {
     let (mut op, _) = started(1, Consistency::Quorum);
     op.on_acknowledged(host(1));
     assert!(op.on_failed(host(2)).is_empty());
@@ -58,7 +58,7 @@ fn at_the_deadline_the_client_gets_the_counts() {
 }
 
 #[test]
-fn where_every_replica_refuses_the_client_hears_why() {
+fn if_every_replica_refuses_the_client_gets_the_reason() {
     let (mut op, _) = started(1, Consistency::One);
     assert!(op.on_refused(host(1), &WriteError::Overloaded).is_empty());
     assert!(op.on_refused(host(2), &WriteError::NoSpace).is_empty());
@@ -67,7 +67,7 @@ fn where_every_replica_refuses_the_client_hears_why() {
 }
 
 #[test]
-fn one_silent_replica_leaves_a_doubt_whatever_the_others_say() {
+fn one_lost_response_makes_a_timeout_even_if_the_others_refuse() {
     let (mut op, _) = started(1, Consistency::One);
     op.on_failed(host(1));
     op.on_refused(host(2), &WriteError::NoSpace);
