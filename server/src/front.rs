@@ -6,6 +6,8 @@
 //!             <- events     schema, topology and status events for registered clients
 //! ```
 //!
+//! Start reading at `dispatch.rs`.
+//!
 //! Invariants: each request gets one reply, on its stream. No input makes the node panic or
 //! allocate memory that a header merely claims.
 
@@ -58,34 +60,34 @@ use memory::Memory;
 use slow::SlowQueries;
 use statement::StatementCache;
 
-/// The parts of a node that clients' requests need.
+/// The node components that are needed to serve clients.
 #[derive(Debug)]
 pub struct FrontParts {
     /// The configuration.
     pub config: Config,
-    /// The newest metadata.
+    /// The latest metadata.
     pub cluster: Arc<Cluster>,
-    /// Reads and writes of rows.
+    /// Executes reads and writes of rows.
     pub coordinator: Arc<Coordinator>,
-    /// Changes of the schema.
+    /// Proposes schema changes.
     pub proposals: Arc<Proposals>,
-    /// Deadlines and the time of day.
+    /// The source of deadlines and wall time.
     pub clock: Arc<dyn Clock>,
-    /// Write times.
+    /// The source of write timestamps.
     pub write_clock: Arc<HybridClock>,
-    /// Which of two writes of one microsecond wins.
+    /// The source of trace ids, and of tie-breakers between writes with the same timestamp.
     pub random: Random,
-    /// Whether this node is a member yet.
+    /// Whether this node has become a cluster member yet.
     pub phase: Arc<ArcSwap<Phase>>,
-    /// What the system tables say of this node.
+    /// The description of this node in the system tables.
     pub local: LocalNode,
-    /// The requests that clients have traced.
+    /// The traces of client requests.
     pub traces: Arc<Traces>,
-    /// What the node knows of its hints and exchanges.
+    /// Statistics on hints, anti-entropy and disk usage, for `system_views`.
     pub views: Arc<dyn NodeViews>,
 }
 
-/// Serves clients.
+/// The CQL server: the state that all client connections share.
 #[derive(Debug)]
 pub struct Front {
     parts: FrontParts,
@@ -95,15 +97,16 @@ pub struct Front {
     counters: Arc<FrontCounters>,
     collectors: Collectors,
     slow: SlowQueries,
-    /// One permit a connection.
+    /// One permit per connection.
     places: Arc<Semaphore>,
     draining: CancellationToken,
-    /// Ends the connections: when the node drains, and before it leaves. A child of `draining`.
+    /// Closes the connections when the node drains or is about to leave the cluster. It is a child
+    /// of `draining`.
     dismissed: ArcSwap<CancellationToken>,
 }
 
 impl Front {
-    /// A front without connections.
+    /// Creates a server that has no connections yet.
     pub fn new(parts: FrontParts) -> Self {
         let places = Arc::new(Semaphore::new(parts.config.cql.connections_max as usize));
         let draining = CancellationToken::new();
@@ -121,44 +124,44 @@ impl Front {
         }
     }
 
-    /// What was asked and answered.
+    /// Returns the connection and request counters.
     pub fn counters(&self) -> &Arc<FrontCounters> {
         &self.counters
     }
 
-    /// What this node knows of itself.
+    /// Returns the source of this node's statistics.
     pub fn views(&self) -> &Arc<dyn NodeViews> {
         &self.parts.views
     }
 
-    /// How many clients are connected.
+    /// Returns the number of connected clients.
     pub fn connected(&self) -> u64 {
         let places = self.parts.config.cql.connections_max as usize;
         places.saturating_sub(self.places.available_permits()) as u64
     }
 
-    /// How many requests were slow since the start.
+    /// Returns the number of slow requests since the node started.
     pub fn slow_count(&self) -> u64 {
         self.slow.count()
     }
 
-    /// Takes no more requests, and waits for those in flight, but not longer than `most`.
+    /// Stops accepting requests for good, and waits up to `most` for those in flight.
     pub async fn drain(&self, most: Duration) {
         self.draining.cancel();
         self.dismiss(most).await;
     }
 
-    /// The same, until clients are [admitted](Self::admit) again.
+    /// Like [`Self::drain`], but [`Self::admit`] can undo it.
     pub async fn dismiss(&self, most: Duration) {
         self.dismissed.load().cancel();
         let all = self.parts.config.cql.connections_max;
         let empty = self.places.acquire_many(all);
         if tokio::time::timeout(most, empty).await.is_err() {
-            tracing::warn!("clients were still waiting for answers when the node stopped");
+            tracing::warn!("clients were still waiting for responses when the node stopped");
         }
     }
 
-    /// Takes connections again, unless the node drains.
+    /// Accepts connections again, unless the node is draining.
     pub fn admit(&self) {
         if self.dismissed.load().is_cancelled() {
             self.dismissed.store(Arc::new(self.draining.child_token()));
@@ -169,7 +172,7 @@ impl Front {
         self.serving().ok_or_else(|| ErrorKind::IsBootstrapping.into())
     }
 
-    /// The metadata to serve by; none while this node does not serve.
+    /// Returns the current metadata, or `None` while this node does not serve clients.
     fn serving(&self) -> Option<Arc<Snapshot>> {
         self.parts.phase.load().serving(&self.parts.cluster)
     }

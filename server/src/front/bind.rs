@@ -138,7 +138,7 @@ fn plan_text(
     Ok(Arc::new(plan::prepare(&syntax, context.keyspace.as_deref(), snapshot)?))
 }
 
-/// The statements that a connection has used last.
+/// A connection's cache of its most recently used prepared statements.
 #[derive(Debug, Default)]
 pub(super) struct RecentStatements {
     statements: Vec<Arc<KnownStatement>>,
@@ -167,17 +167,18 @@ impl RecentStatements {
         Some(known)
     }
 
-    /// The client learns the columns of a statement from the answer to its PREPARE.
+    /// Records that the response to a PREPARE has sent the statement's columns to the client.
     pub(super) fn note_prepared(&mut self, known: &KnownStatement) {
         self.sent_columns.note(known);
     }
 
-    /// The client is told of other columns with the rows, and need not prepare a statement again for them.
+    /// Records that this connection sends changed result columns with the rows (protocol v5), so
+    /// that they require no new PREPARE.
     pub(super) fn tell_columns_with_rows(&mut self) {
         self.sent_columns.come_with_rows();
     }
 
-    /// Whether the client has to prepare a statement again before it can read the answer.
+    /// Whether the client must prepare a statement again before it can decode the result.
     pub(super) fn is_outdated(&mut self, front: &Front, id: &[u8]) -> bool {
         self.find(front, id).is_some_and(|known| self.sent_columns.is_news(&known))
     }

@@ -1,7 +1,7 @@
-//! Tables that collect siblings, for whoever reads the log.
+//! Logs the names of tables that accumulate siblings.
 //!
-//! An application that was written for Cassandra writes without contexts, and each of its writes of a
-//! row that exists leaves a sibling. Its driver shows no warnings, so the node names the table.
+//! An application that was written for Cassandra sends no causal contexts, so each overwrite of a
+//! row leaves a sibling. Its driver may not show warnings, so the node logs the table instead.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,17 +10,17 @@ use std::time::Duration;
 use schema::{Table, TableId};
 use tokio::time::Instant;
 
-/// How often one table is named.
+/// The minimum interval between two log lines about one table.
 const EVERY: Duration = Duration::from_hours(1);
-/// How many tables are remembered; of more the log says nothing until an hour is over.
+/// The maximum number of tracked tables. Further tables are not logged until an entry expires.
 const TABLES_MAX: usize = 1_024;
 
-/// When each table was named last.
+/// When each table was last logged.
 #[derive(Debug, Default)]
 pub(super) struct Collectors(Mutex<BTreeMap<TableId, Instant>>);
 
 impl Collectors {
-    /// Names a table whose client was just warned of siblings, once an hour.
+    /// Logs a table whose client was just warned about siblings, at most once an hour.
     pub(super) fn name(&self, table: &Table, now: Instant) {
         if self.is_due(table.id, now) {
             let table = format!("{}.{}", table.keyspace, table.name);
@@ -52,15 +52,15 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "a test has to begin at some moment")]
-    fn a_table_is_named_once_an_hour_and_memory_is_bounded() {
+    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
+    fn a_table_is_logged_once_an_hour_and_memory_is_bounded() {
         let (collectors, now) = (Collectors::default(), Instant::now());
         let is_due = |table, after| collectors.is_due(TableId(table), now + after);
         assert!(is_due(1, Duration::ZERO) && is_due(2, Duration::ZERO));
         assert!(!is_due(1, EVERY / 2));
         assert!(is_due(1, EVERY));
         let named = (10..5_000).filter(|table| is_due(*table, EVERY)).count();
-        assert_eq!(named, TABLES_MAX - 1, "the hour of table 2 is over");
+        assert_eq!(named, TABLES_MAX - 1, "the entry of table 2 has expired");
         assert!(!is_due(9, EVERY) && is_due(9, 2 * EVERY));
     }
 }

@@ -1,38 +1,38 @@
-//! What clients asked and what they were told, counted.
+//! Metrics of client connections and requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::requests::Requests;
 
-/// Counters of the native protocol's port.
+/// The counters of the CQL port.
 #[derive(Debug, Default)]
 pub struct FrontCounters {
     /// Connections that were accepted.
     pub(super) connections: AtomicU64,
-    /// Connections that were closed at once because there are too many.
+    /// Connections that were refused because `cql.connections_max` was reached.
     pub(super) connections_refused: AtomicU64,
-    /// Requests that were read.
+    /// Requests that were received.
     pub(super) requests: AtomicU64,
-    /// Events that clients were told of.
+    /// Events that were sent to clients.
     pub(super) events: AtomicU64,
     /// Requests that were answered with an error.
     pub(super) errors: AtomicU64,
     /// Rows that were written.
     pub(super) writes: AtomicU64,
-    /// Writes whose clients were warned of the siblings that they left.
+    /// Writes that warned their client about siblings.
     pub(super) writes_leaving_siblings: AtomicU64,
-    /// Rows that were asked for by their key.
+    /// Point reads.
     pub(super) row_reads: AtomicU64,
-    /// Pages of partitions that were asked for.
+    /// Reads of a page of rows.
     pub(super) page_reads: AtomicU64,
-    /// Deleted and expired rows that pages have met.
+    /// Deleted and expired rows that page reads have scanned.
     pub(super) deleted_rows: AtomicU64,
     /// Statements that were prepared.
     pub(super) prepares: AtomicU64,
-    /// Changes of the schema that were asked for.
+    /// Schema changes that were requested.
     pub(super) schema_changes: AtomicU64,
-    /// How requests for rows ended, and how long they took.
+    /// The outcomes and latencies of reads and writes.
     pub requests_for_rows: Arc<Requests>,
 }
 
@@ -45,7 +45,7 @@ impl FrontCounters {
         counter.fetch_add(count as u64, Ordering::Relaxed);
     }
 
-    /// Name, meaning and value of each counter.
+    /// Returns the name, help text and value of each counter.
     pub fn all(&self) -> Vec<(&'static str, &'static str, u64)> {
         [
             ("client_connections", "Connections accepted", &self.connections),
@@ -67,7 +67,7 @@ impl FrontCounters {
             ("client_page_reads", "Reads of pages of rows", &self.page_reads),
             (
                 "client_deleted_rows_read",
-                "Deleted or expired rows that reads of pages have met",
+                "Deleted or expired rows scanned by page reads",
                 &self.deleted_rows,
             ),
             ("client_prepares", "Statements prepared", &self.prepares),

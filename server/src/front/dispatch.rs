@@ -146,7 +146,7 @@ impl Front {
     pub(super) fn text_of(&self, id: &[u8]) -> String {
         let known = self.statements.find(id);
         known.map_or_else(
-            || "a statement that is not known any more".to_owned(),
+            || "a prepared statement that is no longer cached".to_owned(),
             |it| it.text.to_string(),
         )
     }

@@ -1,4 +1,4 @@
-//! What went wrong, in the protocol's words: the right code, the right numbers, what to do.
+//! Converts internal errors to CQL protocol errors: the error code, its counts, and a message.
 
 use std::sync::Arc;
 
@@ -16,18 +16,18 @@ fn unavailable(consistency: Consistency, required: u32, alive: u32) -> ErrorRepl
     ErrorReply::new(ErrorKind::Unavailable { consistency, required, alive }, text)
 }
 
-/// How far a request came that writes one partition or several.
+/// The progress of a request that writes one or more CQL partitions.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Progress {
-    /// The level that was asked for.
+    /// The requested consistency level.
     pub(super) level: Consistency,
-    /// How many partitions are written.
+    /// The number of CQL partitions that were written.
     pub(super) done: usize,
-    /// How many there are.
+    /// The number of CQL partitions in the request.
     pub(super) partitions: usize,
 }
 
-/// The answer to a write that was not promised: that of the first partition which failed.
+/// Returns the reply to a failed write. `error` is that of the first CQL partition that failed.
 pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) -> ErrorReply {
     let Progress { level, done, partitions } = progress;
     let write_type = if partitions > 1 { WriteType::UnloggedBatch } else { WriteType::Simple };
@@ -40,7 +40,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
             ErrorKind::WriteTimeout { consistency, received, required, write_type }
         }
         WriteError::Invalid(_) => ErrorKind::Invalid,
-        // What follows says that nothing was done, which is no longer true.
+        // The error codes below imply that nothing was written, but some partitions were.
         _ if done > 0 => {
             let (received, required) = match *error {
                 WriteError::Unavailable { required, alive, .. } => (alive, required),
@@ -64,8 +64,10 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
     ErrorReply::new(kind, format!("{text}{progress}"))
 }
 
-/// The answer to a logged batch that is not done, at the level that was asked for: drivers take
-/// `BATCH_LOG` for nothing done, and `BATCH` for one that will be.
+/// Returns the reply to a failed logged batch at the requested `level`.
+///
+/// To drivers, the write type `BATCH_LOG` means that nothing was written. `BATCH` means that the
+/// batch will be applied.
 pub(super) fn of_batch(error: &BatchError, level: Consistency) -> ErrorReply {
     let text = error.to_string();
     let kind = match *error {
@@ -93,7 +95,7 @@ pub(super) fn of_batch(error: &BatchError, level: Consistency) -> ErrorReply {
     ErrorReply::new(kind, text)
 }
 
-/// Why the row refuses the statement, with the names of its columns.
+/// Formats a [`RowError`] with column names instead of ids.
 fn of_row(refused: &RowError, table: &Table) -> String {
     let name = |id: u32| {
         let column = table.columns.iter().find(|column| column.id.0 == id);
@@ -109,13 +111,13 @@ fn of_row(refused: &RowError, table: &Table) -> String {
             )
         }
         RowError::Set { column } => {
-            format!("column {} cannot take these elements", name(*column))
+            format!("cannot add these elements to column {}", name(*column))
         }
         refused => refused.to_string(),
     }
 }
 
-/// The answer to a read that has no result.
+/// Returns the reply to a failed read.
 pub(super) fn of_read(error: &ReadError) -> ErrorReply {
     let kind = match *error {
         ReadError::Unavailable { level, required, alive } => {
@@ -135,8 +137,8 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
 }
 
 impl Front {
-    /// Names the replicas that have answered and have not what the client has seen of the row, where a read has
-    /// failed for that. `table` is known for reads that ask for it.
+    /// If a read failed because no replica covers the client's context, adds the live replicas to
+    /// the error's failure reasons. `table` is set only for reads with a context.
     pub(super) fn with_reasons(
         &self,
         mut error: ErrorReply,
@@ -161,7 +163,7 @@ impl Front {
     }
 }
 
-/// The answer to a change of the schema that was not made.
+/// Returns the reply to a failed schema change.
 pub(super) fn of_proposal(failure: &ProposeFailure) -> ErrorReply {
     let kind = match failure {
         ProposeFailure::Refused(refused) => of_change(refused),

@@ -1,17 +1,18 @@
-//! What clients are told without asking: the schema changed, nodes came or went, rose or fell.
+//! Server-pushed events: schema changes, nodes that join or leave, and nodes that go up or down.
 //!
-//! A connection that has registered keeps the state of the cluster that its client knows. When the
-//! node's own state moves on, the difference of the two is what the client is told:
+//! A registered connection keeps the cluster state that its client last learned. When the node's
+//! state changes, the difference between the two becomes the events:
 //!
 //! ```text
-//! told  {snapshot of epoch 7, nodes up}  -difference->  events  -> out, between two answers
-//! now   {snapshot of epoch 9, nodes up}  = told from now on
+//! told  {snapshot of epoch 7, nodes up}  -difference->  events, sent between two replies
+//! now   {snapshot of epoch 9, nodes up}  replaces `told`
 //! ```
 //!
-//! So nothing is queued: a client that does not read is told nothing meanwhile, then the net
-//! difference, and costs no more than one old state. A node that skipped epochs tells of all of
-//! them. Law: a client that has taken all events knows the schema and the nodes that this node plans
-//! with, and is never told of a schema that it does not plan with yet.
+//! Events are never queued. A client that stops reading costs only one old state, and gets the net
+//! difference when it resumes. The same applies if the node skips metadata epochs.
+//!
+//! Invariant: a client that has received all events knows the schema and the nodes that this node
+//! plans with. No event announces a schema that this node does not use yet.
 
 mod difference;
 
@@ -25,7 +26,7 @@ use wire::{Event, EventKind};
 
 use crate::cluster::Cluster;
 
-/// What one connection has registered for, and what its client was told last.
+/// The event kinds that one connection has registered for, and the state that its client knows.
 #[derive(Debug)]
 pub(super) struct Subscription {
     cluster: Arc<Cluster>,
@@ -39,26 +40,27 @@ pub(super) struct Subscription {
 #[derive(Debug, Clone)]
 struct View {
     snapshot: Arc<Snapshot>,
-    /// The other nodes that answer and serve clients.
+    /// The other nodes that are live and serve clients.
     up: BTreeSet<HostId>,
 }
 
 impl Subscription {
-    /// A client that has asked for nothing yet, and knows what the node knows now.
+    /// Creates a subscription to no event kinds, starting from the current state. Returns `None` if
+    /// the node has no metadata yet.
     pub(super) fn new(cluster: &Arc<Cluster>) -> Option<Self> {
-        // Taken before the state, so that no change falls between the two.
+        // Subscribe before reading the state, so that no change is missed in between.
         let (epochs, liveness) = (cluster.watch_epoch(), cluster.watch_liveness());
         let told = View::now(cluster)?;
         let cluster = Arc::clone(cluster);
         Some(Self { cluster, kinds: BTreeSet::new(), epochs, liveness, told })
     }
 
-    /// Asks for events of these kinds as well, from now on.
+    /// Adds event kinds to the subscription.
     pub(super) fn add(&mut self, kinds: &BTreeSet<EventKind>) {
         self.kinds.extend(kinds);
     }
 
-    /// Waits until there may be something to tell.
+    /// Waits until there may be new events.
     pub(super) async fn changed(&mut self) {
         let changed = tokio::select! {
             biased;
@@ -68,7 +70,7 @@ impl Subscription {
         changed.expect("the cluster is not dropped before its subscriptions");
     }
 
-    /// What the client does not know yet.
+    /// Returns the events since the last call.
     pub(super) fn take(&mut self) -> Vec<Event> {
         let Some(now) = View::now(&self.cluster) else { return Vec::new() };
         let mut events = difference::events(&self.told, &now, self.cluster.me());

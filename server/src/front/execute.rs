@@ -64,7 +64,7 @@ impl Front {
             Ok(Proposed::Chosen { .. }) => {
                 let snapshot = self.parts.cluster.snapshot();
                 let moves = replicates && snapshot.is_some_and(|it| !it.value.is_settled());
-                let warning = "partitions are moving: `starling status` shows how far they are";
+                let warning = "partitions are moving: `starling status` shows the progress";
                 let mut warnings = plan.warnings;
                 warnings.extend(moves.then(|| warning.to_owned()));
                 Ok(Done { warnings, ..Outcome::Schema(plan.event).into() })
@@ -89,7 +89,7 @@ impl Front {
         Ok(Done { warnings, memory, ..Outcome::Page(page).into() })
     }
 
-    /// Reads until the page is complete; what it takes of the memory of all.
+    /// Reads rounds until the page is complete. Returns the memory permit for the page's rows.
     async fn read_rounds(
         &self,
         table: &Arc<Table>,

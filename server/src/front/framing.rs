@@ -1,12 +1,13 @@
-//! What is written to a connection, and in which form: frames as they are, or wrapped in segments from
-//! version 5 of the protocol on.
+//! Writes a connection's output: plain frames in protocol v4, frames wrapped in segments in v5.
 //!
 //! ```text
-//! answers ── out ── seal ──> one segment ──> the connection      out keeps what is in it until it is written
+//! replies ──> `out` ── seal ──> one segment ──> the socket
 //! ```
 //!
-//! Answers that wait together leave in one segment. Law: whatever else looks at `out` sees how much the client
-//! has still to take, in either version. Callers: the sessions.
+//! Replies that are waiting together share one segment.
+//!
+//! Invariant: bytes stay in `out` until their segment is fully written. In both versions, the
+//! length of `out` is therefore the amount that the client has yet to receive.
 
 use std::io;
 
@@ -14,23 +15,23 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use wire::{Compression, SegmentWriter};
 
-/// A buffer of a longer segment is not kept for the next one.
+/// The buffer of a larger segment is freed instead of reused.
 const KEPT_BYTES_MAX: usize = 16 << 10;
 
-/// Wraps what a connection writes.
+/// Wraps a connection's output in segments.
 #[derive(Debug)]
 pub(super) struct Sealed {
     writer: SegmentWriter,
-    /// How much still leaves as it is: the answer to STARTUP, and what was answered before it.
+    /// How many bytes are still sent unwrapped: the reply to STARTUP and any replies before it.
     unsealed: usize,
-    /// What is left of the segment that is being written.
+    /// The unwritten rest of the current segment.
     segment: BytesMut,
-    /// How much of the answers is in it.
+    /// How many bytes of `out` the current segment contains.
     covered: usize,
 }
 
 impl Sealed {
-    /// Wraps what comes behind the first `unsealed` bytes.
+    /// Creates a writer that wraps everything after the first `unsealed` bytes.
     pub(super) fn after(unsealed: usize, compression: Option<Compression>) -> Self {
         let writer = SegmentWriter::new(compression);
         Self { writer, unsealed, segment: BytesMut::new(), covered: 0 }
@@ -61,8 +62,8 @@ impl Sealed {
     }
 }
 
-/// Writes some of `out`, which is not empty, as the client's version of the protocol wants it. May be dropped and
-/// called again.
+/// Writes a part of `out`, in segments if `sealed` is set. `out` must not be empty. This is
+/// cancel-safe.
 pub(super) async fn write_some(
     to: &mut (impl AsyncWrite + Unpin),
     sealed: &mut Option<Box<Sealed>>,

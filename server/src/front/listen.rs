@@ -1,4 +1,4 @@
-//! Accepting connections of drivers.
+//! The accept loop of the CQL port.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use super::{Front, FrontCounters};
 use crate::network::{Connection, Listening};
 
 impl Front {
-    /// Accepts connections until the node drains, one task for each.
-    #[expect(clippy::disallowed_methods, reason = "one task a connection")]
+    /// Accepts connections until the node drains, and spawns one task for each.
+    #[expect(clippy::disallowed_methods, reason = "one task per connection")]
     pub async fn serve(self: Arc<Self>, port: Box<dyn Listening>) {
         loop {
             let accepted = tokio::select! {
@@ -23,7 +23,7 @@ impl Front {
                 accepted = port.accept() => accepted,
             };
             let Ok(Connection { reader, mut writer, peer }) = accepted else {
-                // Out of file descriptors, or the like: connections that end make room.
+                // The process may be out of file descriptors. Wait for connections to close.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
@@ -33,7 +33,7 @@ impl Front {
             let place = Arc::clone(&self.places).try_acquire_owned();
             let Ok(place) = place else {
                 FrontCounters::count(&self.counters.connections_refused);
-                // What does not fit into the buffer of a new connection at once is not waited for.
+                // Best effort: send only what fits into the socket buffer without waiting.
                 writer.write_all(&refusal()).now_or_never();
                 continue;
             };
@@ -47,8 +47,8 @@ impl Front {
     }
 }
 
-/// What a client is told that comes when there is no place for one more. It has asked nothing yet, and drivers
-/// look for the answer to their first request on the first stream.
+/// Encodes the error for a client that exceeds the connection limit. No request has been read yet,
+/// so it uses stream 0, on which drivers expect their first reply.
 fn refusal() -> BytesMut {
     let mut frame = BytesMut::new();
     let text = "too many clients are connected to this node: see cql.connections_max";

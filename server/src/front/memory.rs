@@ -1,13 +1,13 @@
-//! How much memory the requests and answers of all clients take together.
+//! Limits the total memory of all clients' large requests and replies (`cql.memory_max`).
 //!
 //! ```text
-//! a request that has come in part ┐
-//! rows that are being gathered    ├─ counted from LONG on ─> beyond the bound: refused, as Overloaded
-//! answers that nobody has taken   ┘                          └─> who has taken nothing for longest is gone
+//! partly received requests ┐
+//! rows being collected     ├─ counted if at least LONG ─> over the limit: reply with Overloaded,
+//! unsent replies           ┘                              and close the longest-stalled connection
 //! ```
 //!
-//! Most requests and answers are short and cost nothing here: there is a bound on how many a connection has, and
-//! on the connections. Callers: the sessions, and the code that gathers rows for them.
+//! Most requests and replies are small and are not counted. Their total is bounded by the limits on
+//! connections and on requests per connection.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,37 +20,37 @@ use wire::{ErrorKind, ErrorReply};
 
 use crate::clock::Clock;
 
-/// What is shorter is not counted.
+/// Sizes below this many bytes are not counted.
 pub(super) const LONG: usize = 64 << 10;
 
-/// A client that has taken something within this time is not slow.
+/// A client that has read something within this time does not count as stalled.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// The memory of all clients.
+/// The memory budget that all clients share.
 #[derive(Debug)]
 pub(super) struct Memory {
     used: AtomicUsize,
     max: usize,
     clock: Arc<dyn Clock>,
-    /// The connections with long answers that wait to be taken, by number.
+    /// The last id issued, and the connections with large unsent replies, by id.
     readers: Mutex<(u64, BTreeMap<u64, Arc<Reader>>)>,
 }
 
-/// A connection that has long answers to take.
+/// A connection with large unsent replies.
 #[derive(Debug)]
 struct Reader {
     taken_at: Mutex<Instant>,
     is_gone: Notify,
 }
 
-/// A part of the memory; given back when it is dropped.
+/// A reservation from the budget. Dropping it releases the bytes.
 #[derive(Debug)]
 pub(super) struct MemoryPermit {
     all: Arc<Memory>,
     bytes: usize,
 }
 
-/// What a connection holds, and whether it takes its answers.
+/// One connection's reservation, and its registration as a possibly stalled reader.
 #[derive(Debug)]
 pub(super) struct Holding {
     share: MemoryPermit,
@@ -62,10 +62,10 @@ impl Memory {
         Arc::new(Self { used: AtomicUsize::new(0), max, clock, readers: Mutex::default() })
     }
 
-    /// A part of this many bytes.
+    /// Reserves `bytes`. Returns `None` if the size is too small to be counted.
     ///
     /// # Errors
-    /// [`ErrorKind::Overloaded`] where there is no room for it.
+    /// [`ErrorKind::Overloaded`] if the budget would be exceeded.
     pub(super) fn share(
         self: &Arc<Self>,
         bytes: usize,
@@ -81,7 +81,8 @@ impl Memory {
         self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the connection that has taken nothing for longest, if that is long.
+    /// Closes the connection whose client has not read for the longest time, if that is at least
+    /// [`SLOW`].
     fn drop_slowest(&self) {
         let (now, readers) = (self.clock.now(), self.readers());
         let taken_at =
@@ -96,7 +97,8 @@ impl Memory {
 }
 
 impl MemoryPermit {
-    /// Makes it so large; whether there is room for that. What is smaller than before always has.
+    /// Resizes the reservation. Returns `false` if the budget would be exceeded. Shrinking always
+    /// succeeds.
     fn resize(&mut self, bytes: usize) -> bool {
         let bytes = if bytes < LONG { 0 } else { bytes };
         if bytes <= self.bytes {
@@ -124,17 +126,18 @@ impl Drop for MemoryPermit {
 }
 
 impl Holding {
-    /// Of a new connection: nothing.
+    /// Creates the empty reservation of a new connection.
     pub(super) fn new(all: &Arc<Memory>) -> Self {
         Self { share: MemoryPermit { all: Arc::clone(all), bytes: 0 }, reader: None }
     }
 
-    /// The connection holds this many bytes; whether there is room for them.
+    /// Resizes the connection's reservation. Returns `false` if the budget would be exceeded.
     pub(super) fn resize(&mut self, bytes: usize) -> bool {
         (bytes < LONG && self.share.bytes == 0) || self.share.resize(bytes)
     }
 
-    /// So much waits to be taken by the client, which has taken something at `taken_at`, or had nothing to take.
+    /// Records that `bytes` are unsent. `taken_at` is when the client last read, or last had
+    /// nothing to read.
     pub(super) fn note_waiting(&mut self, bytes: usize, taken_at: Instant) {
         if bytes < LONG {
             return self.leave();
@@ -152,7 +155,7 @@ impl Holding {
         self.reader = Some((number, reader));
     }
 
-    /// Waits until the connection is to end because its client is slow.
+    /// Waits until the connection must close because its client has stalled.
     pub(super) async fn is_given_up(&self) {
         match &self.reader {
             Some((_, reader)) => reader.is_gone.notified().await,
@@ -173,7 +176,7 @@ impl Drop for Holding {
     }
 }
 
-/// What a client is told whose request or answer has no room.
+/// Returns the error for a request or reply that exceeds the budget.
 pub(super) fn overloaded() -> ErrorReply {
     let text = "too many large requests and responses are in progress: see cql.memory_max";
     ErrorReply::new(ErrorKind::Overloaded, text)
@@ -189,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn long_ones_share_one_bound_and_short_ones_are_free() {
+    fn large_reservations_share_one_budget_and_small_ones_are_free() {
         let all = memory(4 * LONG);
         assert!(all.share(LONG - 1).unwrap().is_none());
         let first = all.share(3 * LONG).unwrap();
@@ -203,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_taken_nothing_for_longest_is_given_up_but_nobody_who_reads() {
+    async fn the_longest_stalled_connection_is_closed_and_active_ones_are_not() {
         let all = memory(LONG);
         let (mut slow, mut slowest) = (Holding::new(&all), Holding::new(&all));
         let wait = async |holding: &mut Holding| {

@@ -113,7 +113,7 @@ impl Front {
     }
 }
 
-/// What a read has when a future takes it over.
+/// The state of a read when a future takes it over.
 pub(super) struct FirstRound {
     row: RowCopy,
     digest_request: Arc<DigestRequest>,

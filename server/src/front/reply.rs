@@ -43,7 +43,7 @@ impl Front {
         reply
     }
 
-    /// The answer to a request that was carried out, or was not.
+    /// Encodes the result or the error of a request.
     pub(super) fn reply(
         &self,
         done: Result<Done, ErrorReply>,
@@ -88,9 +88,11 @@ fn writer<'a>(out: &'a mut BytesMut, context: &RequestContext) -> ReplyWriter<'a
         .traced(context.tracing_id())
 }
 
-/// Writes what a statement led to. The columns of a result are always told, also to a client that
-/// asked to leave them out: they may be other ones than when it prepared the statement, and version
-/// 4 of the protocol has no other way to say that. In version 5 the client names those that it knows.
+/// Encodes a statement's result.
+///
+/// In protocol v4, the result columns are always included, even if the client asked to skip them.
+/// They may have changed since the PREPARE, and v4 has no other way to say so. In v5, the client
+/// sends the id of the columns that it knows, so they can be skipped safely.
 fn write_done(done: &Done, out: &mut BytesMut, context: &RequestContext) -> Result<(), PlanError> {
     let writer = writer(out, context)
         .warned(&done.warnings)

@@ -1,4 +1,4 @@
-//! A client's request on its way through `front`: what was asked, and how it ended.
+//! The types that carry a client's request through `front`, from its arrival to its reply.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -52,46 +52,46 @@ impl StatementRequest {
     }
 }
 
-/// An answer, and what it changes in the session.
+/// An encoded reply, and its effect on the session.
 #[derive(Debug, Default)]
 pub(super) struct ClientReply {
     /// The encoded frame.
     pub(super) bytes: BytesMut,
-    /// The session's keyspace from now on.
+    /// The session's new keyspace, after a USE statement.
     pub(super) keyspace: Option<Arc<str>>,
-    /// Whether it was much work for a thread, also where it is short.
+    /// Whether the request took much CPU time. This can be true even if the reply is short.
     pub(super) is_long: bool,
 }
 
-/// What a request is carried out under.
+/// The connection state and options under which a request executes.
 #[derive(Debug, Clone)]
 pub(super) struct RequestContext {
-    /// The stream to answer on.
+    /// The stream id of the reply.
     pub(super) stream: i16,
-    /// The version of the protocol to answer in.
+    /// The protocol version of the reply.
     pub(super) version: Version,
-    /// When it came.
+    /// When the request arrived.
     pub(super) begun: Instant,
-    /// Where the client sits.
+    /// The client's address.
     pub(super) client: IpAddr,
     /// The session's keyspace.
     pub(super) keyspace: Option<Arc<str>>,
-    /// How the client reads the names of types.
+    /// The form of type names that the client can parse.
     pub(super) type_names: TypeNames,
-    /// How answers are compressed.
+    /// The compression of the reply frame.
     pub(super) compression: Option<Compression>,
-    /// The id of the columns that the client takes the result to have, if it has said so.
+    /// The id of the result columns that the client expects, if it sent one (protocol v5).
     pub(super) known_columns: Option<Arc<[u8]>>,
-    /// Whether they may be left out of the answer if they are still the same.
+    /// Whether the reply may omit the result columns if they are unchanged.
     pub(super) may_skip_columns: bool,
-    /// Where it is noted how the request is carried out, if the client wants to know.
+    /// The request's trace, if the client asked for tracing.
     pub(super) traced: Option<Arc<Traced>>,
-    /// What a long request takes of the memory of all.
+    /// Accounts for a large request.
     pub(super) _memory: Option<Arc<MemoryPermit>>,
 }
 
 impl RequestContext {
-    /// Heeds what the client wants for this request only.
+    /// Applies the options that the client set for this request only.
     pub(super) fn apply_overrides(&mut self, overrides: &Overrides) {
         if let Some(keyspace) = &overrides.keyspace {
             self.keyspace = Some((&**keyspace).into());
@@ -99,7 +99,7 @@ impl RequestContext {
     }
 }
 
-/// What a statement leads to.
+/// The result of a statement.
 pub(super) enum Outcome {
     Void,
     Keyspace(String),
@@ -109,15 +109,15 @@ pub(super) enum Outcome {
     Page(plan::Page),
 }
 
-/// An outcome with the warnings that go with it.
+/// An outcome with its warnings.
 pub(super) struct Done {
     pub(super) outcome: Outcome,
     pub(super) warnings: Vec<String>,
-    /// The table, where the client was warned of siblings that it has left.
+    /// The written table, if the client is warned about siblings in it.
     pub(super) collects: Option<Arc<Table>>,
-    /// Whether it was a batch that happens as a whole, and once.
+    /// Whether the request was a logged batch, which must not be executed again.
     pub(super) is_logged: bool,
-    /// What long rows take of the memory of all.
+    /// Accounts for large rows.
     pub(super) memory: Option<MemoryPermit>,
 }
 

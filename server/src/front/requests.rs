@@ -1,8 +1,8 @@
-//! Requests for rows: how many of each kind, at which level, how they ended, and how long they took.
+//! Counts and latencies of reads and writes, by operation, consistency level and outcome.
 //!
 //! ```text
 //! note (two atomic additions) -> totals -> /metrics
-//!                                  \-> a sample now and then -> the last minute -> system_views.requests
+//!                                   \-> sampled every 5 s -> last minute -> system_views.requests
 //! ```
 
 use std::collections::VecDeque;
@@ -17,12 +17,12 @@ use wire::{ErrorKind, ErrorReply};
 use crate::clock::Clock;
 use crate::durations::{Counted, Durations};
 
-/// How often the totals are remembered.
+/// The interval between two samples of the totals.
 const SAMPLE_PAUSE: Duration = Duration::from_secs(5);
-/// How many of them make a minute.
+/// The number of sample intervals in a minute.
 const SAMPLES: usize = 12;
 
-/// What is asked for.
+/// The kind of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     /// A write, of one row or of many.
@@ -33,20 +33,20 @@ pub enum Operation {
     ReadPage,
 }
 
-/// How a request ended, for who looks after the cluster.
+/// The outcome of a request, as metrics classify it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// As the client wished.
+    /// The request succeeded.
     Ok,
-    /// Too few replicas answered in time.
+    /// Too few replicas responded in time.
     Timeout,
-    /// Too few replicas were alive.
+    /// Too few replicas were live.
     Unavailable,
-    /// The node had too much to do, or no room on its disk.
+    /// A node was overloaded, or its disk was full.
     Overloaded,
-    /// The client asked for what cannot be.
+    /// The statement was invalid or not permitted.
     Invalid,
-    /// Anything else.
+    /// Any other error.
     Failed,
 }
 
@@ -60,23 +60,23 @@ const ENDINGS: [Ending; 6] = [
     Ending::Failed,
 ];
 
-/// Requests of one kind, at one level, with one ending.
+/// The labels of one time series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Series {
-    /// What was asked for.
+    /// The kind of request.
     pub operation: Operation,
-    /// How many replicas the client waited for.
+    /// The consistency level.
     pub level: Consistency,
-    /// How it ended.
+    /// The outcome.
     pub ending: Ending,
 }
 
-/// The requests of a node's clients since its start.
+/// The statistics of client requests since the node started.
 #[derive(Debug)]
 pub struct Requests {
-    /// One for each [`Series`].
+    /// One latency histogram per [`Series`].
     times: Vec<Durations>,
-    /// The totals of the last minute, the oldest first.
+    /// The samples of the last minute, oldest first.
     samples: Mutex<VecDeque<(Instant, Vec<Counted>)>>,
 }
 
@@ -88,7 +88,7 @@ impl Default for Requests {
 }
 
 impl Operation {
-    /// As metrics and views call it.
+    /// Returns the label that metrics and views use.
     pub fn name(self) -> &'static str {
         match self {
             Self::Write => "write",
@@ -99,7 +99,7 @@ impl Operation {
 }
 
 impl Ending {
-    /// How the request of this outcome ended.
+    /// Classifies the result of a request.
     pub(super) fn of<T>(outcome: &Result<T, ErrorReply>) -> Self {
         let Err(error) = outcome else { return Self::Ok };
         match error.kind {
@@ -111,7 +111,7 @@ impl Ending {
         }
     }
 
-    /// As metrics and views call it.
+    /// Returns the label that metrics and views use.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -127,11 +127,11 @@ impl Ending {
 impl Series {
     fn place(self) -> usize {
         let Self { operation, level, ending } = self;
-        // All three are listed in the order in which they are declared.
+        // This matches `all`, because it lists each enum in declaration order.
         (level as usize * OPERATIONS.len() + operation as usize) * ENDINGS.len() + ending as usize
     }
 
-    /// All of them, by place.
+    /// Returns all series, in index order.
     fn all() -> impl Iterator<Item = Self> {
         let of_level = |level| {
             let of_operation = move |operation| {
@@ -144,24 +144,24 @@ impl Series {
 }
 
 impl Requests {
-    /// Counts one.
+    /// Records one request.
     pub(super) fn note(&self, series: Series, took: Duration) {
         self.times[series.place()].note(took);
     }
 
-    /// All that were asked for, whatever level and ending.
+    /// Returns the totals of an operation over all levels and outcomes.
     pub fn of(&self, operation: Operation) -> Counted {
         let of_operation = self.series().filter(|(series, _)| series.operation == operation);
         of_operation.fold(Counted::default(), |all, (_, counted)| all.and(&counted))
     }
 
-    /// Everything since the start, in which there is anything.
+    /// Returns the totals of every non-empty series.
     pub fn series(&self) -> impl Iterator<Item = (Series, Counted)> {
         let counted = self.times.iter().map(Durations::counted);
         Series::all().zip(counted).filter(|(_, counted)| counted.count() > 0)
     }
 
-    /// Remembers the totals, so that the last minute can be told from all that was before.
+    /// Samples the totals periodically, so that the last minute can be computed as a difference.
     pub async fn keep_samples(self: Arc<Self>, clock: Arc<dyn Clock>) {
         loop {
             self.sample(clock.now());
@@ -178,7 +178,7 @@ impl Requests {
         samples.push_back((now, totals));
     }
 
-    /// Everything since the start, with the speed of the last minute.
+    /// Returns the total of each series, with its rate and latency over the last minute.
     pub(super) fn shown(&self, now: Instant) -> Vec<RequestStats> {
         let samples = self.samples.lock().expect("nothing panics while it holds this lock");
         let before = samples.front();
@@ -213,13 +213,13 @@ mod tests {
         Series { operation: Operation::Write, level: Consistency::Quorum, ending: Ending::Ok };
 
     #[test]
-    fn every_series_has_a_place_of_its_own() {
+    fn every_series_has_its_own_index() {
         assert!(Series::all().map(Series::place).eq(0..Requests::default().times.len()));
     }
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "a test has to begin at some moment")]
-    fn the_last_minute_is_told_from_all_that_was_before() {
+    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
+    fn rates_and_latencies_cover_only_the_last_minute() {
         let (requests, begin) = (Requests::default(), Instant::now());
         let at = |seconds| begin + Duration::from_secs(seconds);
         requests.note(WRITE, Duration::from_secs(1));

@@ -1,14 +1,15 @@
-//! One connection: requests run side by side, answers leave together.
+//! One client connection. One task runs its requests concurrently and coalesces their replies.
 //!
 //! ```text
-//! read -> frames -> begun at once, or a future each, polled by this task -> out -> one write
+//! read -> decode frames -> dispatch (callbacks, or futures that this task polls) -> `out` -> write
 //! ```
 //!
-//! Whatever has come or is finished when the task wakes is taken in one go, and the answers leave in one
-//! write. A client that reads slowly stops being read from and is told of no
-//! events, and one that takes nothing at all loses its connection. Law: requests in flight are finished although the client is
-//! gone; they have deadlines, and a write that was stamped has still to be sent to the other
-//! replicas.
+//! Each time the task wakes, it handles all new and all finished requests, and sends the replies in
+//! one write. If a client reads slowly, the session stops reading requests and sending events
+//! (backpressure). If the client stops reading altogether, the connection is closed.
+//!
+//! Invariant: requests in flight run to completion even if the client disconnects. They have
+//! deadlines, and a stamped write must still be sent to the other replicas.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -46,65 +47,65 @@ use crate::outbox::Outbox;
 /// How long a client has to send its STARTUP.
 const STARTUP_MAX: Duration = Duration::from_secs(10);
 
-/// How long a closing connection is read from, so that the last answer is not lost by a reset.
+/// How long a closing connection is drained, so that a TCP reset does not discard the last reply.
 const LINGER: Duration = Duration::from_millis(200);
 
-/// A client that takes nothing of its answers for so long is gone.
+/// A client that reads none of its pending replies for this long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(30);
 
-/// A read takes this much at first, and more while there is more.
+/// The initial size of a socket read. It doubles, up to `READ_MAX`, while reads fill the buffer.
 const READ_MIN: usize = 4 << 10;
 const READ_MAX: usize = 64 << 10;
 
-/// While so much waits to be written, nothing more is read.
+/// No requests are read while this many bytes are unsent.
 const OUT_MAX: usize = 1 << 20;
 
-/// While so much waits to be written, no event is told: what happens meanwhile becomes one difference.
+/// No events are sent while this many bytes are unsent. The changes in the meantime are coalesced.
 const TELL_MAX: usize = 16 << 10;
 
-/// The version of CQL that is spoken.
+/// The CQL version that the node advertises.
 const CQL_VERSION: &str = "3.4.7";
 
-/// What the other end of the connection still does.
+/// The state of the client's end of the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Client {
-    /// It may send more.
+    /// The client may send more requests.
     Speaks,
-    /// It sends nothing more, and may hear the answers to what it has sent.
+    /// The client has closed its sending side, but may still read replies.
     HasHungUp,
-    /// It hears nothing more.
+    /// The client receives nothing more.
     IsGone,
 }
 
-/// How long an answer has kept a thread.
+/// How much CPU time a request has taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Work {
     #[default]
     Little,
-    /// So long that other connections should have their turn.
+    /// So much that the task should yield to other connections.
     Much,
 }
 
-/// One connection of a driver.
+/// One client connection.
 pub(super) struct Session<R, W> {
     front: Arc<Front>,
     reader: R,
     writer: W,
-    /// Where the client sits.
+    /// The client's address.
     client_address: IpAddr,
     codec: FrameCodec,
     version: Version,
-    /// What has come in segments, from version 5 on.
+    /// Unwraps received segments (protocol v5).
     segments: Option<Box<SegmentReader>>,
-    /// Frames that have come.
+    /// Received frames that have not been decoded yet.
     inbound: BytesMut,
     out: BytesMut,
-    /// How it leaves, from version 5 on.
+    /// Wraps `out` in segments (protocol v5).
     sealed: Option<Box<Sealed>>,
     running: FuturesUnordered<BoxFuture<'static, Attempt>>,
-    /// Where requests come back that have no future.
+    /// The queue through which callbacks return their requests.
     outbox: Arc<Outbox<Dispatch>>,
-    /// How many of them are under way.
+    /// The number of requests that wait for a callback.
     under_way: usize,
     pending_reads: PendingReads,
     recent: RecentStatements,
@@ -115,12 +116,12 @@ pub(super) struct Session<R, W> {
     type_names: TypeNames,
     is_reading: bool,
     client: Client,
-    /// When the client last took something, or had nothing to take.
+    /// When the client last read something, or last had nothing to read.
     taken_at: Instant,
     read_size: usize,
-    /// Whether requests may have come that the connection had no room for.
+    /// Whether received requests may be waiting to be started.
     has_waiting: bool,
-    /// What the last answer has cost.
+    /// The cost of the last request.
     last: Work,
     holding: Holding,
 }
@@ -164,14 +165,14 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// Serves the connection until it ends and its last request is finished.
     pub(super) async fn run(mut self) {
         let startup_by = self.front.parts.clock.now() + STARTUP_MAX;
-        // One that lasts, for each that is created enters a list under a lock.
+        // Create this future once, because each new one registers itself under a lock.
         let mut draining =
             pin!(CancellationToken::clone(&self.front.dismissed.load()).cancelled_owned());
         while self.has_work() {
             self.take_finished();
             if !self.out.is_empty() && self.in_flight() > 0 {
-                // One fsync, or one message of another node, finishes many requests: a moment later
-                // their answers leave in one write.
+                // One fsync or one internode message often finishes many requests. Yield once, so
+                // that their replies share a write.
                 yield_now().await;
                 self.take_finished();
             }
@@ -184,25 +185,25 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.turn(startup_by, draining.as_mut()).await;
             }
         }
-        // The client hears the end; that it may be gone already does not matter.
+        // Signal the end of the stream. An error only means that the client is already gone.
         let _ = self.writer.shutdown().await;
         if self.client == Client::Speaks {
             self.linger().await;
         }
     }
 
-    /// Whether anything is to be waited for.
+    /// Whether the session has anything left to wait for.
     fn has_work(&self) -> bool {
         self.is_reading || self.has_waiting || self.in_flight() > 0 || !self.out.is_empty()
     }
 
-    /// Whether one more request may be begun.
+    /// Whether another request may start.
     fn has_room(&self) -> bool {
         let in_flight_max = self.front.parts.config.cql.in_flight_max as usize;
         self.in_flight() < in_flight_max && self.out.len() < OUT_MAX
     }
 
-    /// Tells what the connection holds. What is held already stays, whether or not there is room for it.
+    /// Reports the connection's buffers to the memory budget. They are kept even if they exceed it.
     fn count_memory(&mut self) {
         let unopened = self.segments.as_ref().map_or(0, |it| it.waiting_bytes());
         self.holding.resize(self.out.len() + self.inbound.len() + unopened);
@@ -213,7 +214,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         self.running.len() + self.under_way
     }
 
-    /// Takes the answers of all requests that are finished.
+    /// Collects the replies of finished requests.
     fn take_finished(&mut self) {
         if self.under_way > 0 {
             for dispatch in self.outbox.take_back() {
@@ -228,7 +229,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    /// Writes what the client takes at once.
+    /// Writes as much as the socket accepts without waiting.
     fn write_now(&mut self) {
         while !self.out.is_empty()
             && let Some(written) =
@@ -238,7 +239,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    /// Waits for the next thing that happens.
+    /// Waits for the next event and handles it.
     async fn turn(&mut self, startup_by: Instant, draining: Pin<&mut impl Future<Output = ()>>) {
         let has_room = self.has_room();
         let may_tell = self.is_reading && self.out.len() < TELL_MAX;
@@ -257,7 +258,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         };
         tokio::select! {
             biased;
-            // What has come back is taken by the caller.
+            // The caller collects the returned requests.
             () = poll_fn(|cx| self.outbox.poll(cx)), if self.under_way > 0 => {}
             Some(attempt) = self.running.next(), if !self.running.is_empty() => {
                 self.advance(Dispatch::Done(attempt));
@@ -267,7 +268,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             {
                 self.after_write(written.is_ok_and(|count| count > 0));
             }
-            // Before reading, for a busy client would never let the node stop.
+            // This precedes the read. Otherwise a busy client could keep the node from stopping.
             () = draining, if self.is_reading => self.is_reading = false,
             () = timed_out, if is_strange || is_stalled => self.abandon(),
             () = self.holding.is_given_up(), if is_stalled => self.abandon(),
@@ -281,7 +282,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    /// Finishes what runs, and neither reads nor says anything more.
+    /// Stops reading and writing. Requests in flight still finish.
     fn abandon(&mut self) {
         self.is_reading = false;
         self.has_waiting = false;
@@ -299,9 +300,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
         let bytes = self.out.len() + self.inbound.len() + reply.bytes.len();
         if self.client == Client::IsGone {
-            // Nobody hears it.
+            // The reply is discarded.
         } else if reply.bytes.len() >= LONG && !self.holding.resize(bytes) {
-            // Behind version and flags.
+            // The stream id follows the version and flags bytes.
             let stream = i16::from_be_bytes([reply.bytes[2], reply.bytes[3]]);
             self.refuse(stream, &overloaded());
         } else {
@@ -325,7 +326,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
 
     fn after_read(&mut self, count: usize) {
         if count == 0 {
-            // It may have closed only its own direction, and read the answers still.
+            // The client may have closed only its sending side, and still read the replies.
             self.is_reading = false;
             self.client = Client::HasHungUp;
             return;
@@ -339,7 +340,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         self.take_requests();
     }
 
-    /// Begins the requests that have come, as many as there is room for.
+    /// Starts the received requests, up to the connection's limits.
     fn take_requests(&mut self) {
         self.has_waiting = false;
         loop {
@@ -371,12 +372,14 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             }
         }
         if self.inbound.is_empty() {
-            // Requests may hold slices of it; an idle connection holds nothing.
+            // Release the buffer: requests may hold slices of it, and an idle connection needs
+            // none.
             self.inbound = BytesMut::new();
         }
     }
 
-    /// Takes the frames of the next segment, where they come in segments and one is there.
+    /// Moves the frames of the next segment to `inbound`. Returns `false` if no complete segment is
+    /// available, or the connection does not use segments.
     fn open_segment(&mut self) -> Result<bool, FramingError> {
         match &mut self.segments {
             None => Ok(false),
@@ -384,7 +387,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    /// Nobody knows where the next request begins: the client is told why, and the connection ends.
+    /// Handles a framing error. The start of the next request is unknown, so the session reports
+    /// the error and stops reading.
     fn end_reading(&mut self, error: &FramingError) {
         if matches!(error, FramingError::Checksum { .. } | FramingError::Segment(_)) {
             let client = self.client_address;
@@ -396,7 +400,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         self.is_reading = false;
     }
 
-    /// A request has come in part: if it is long and there is no room for it the rest is thrown away.
+    /// Reserves memory for a large, partly received request. If that fails, the request is refused
+    /// and its remaining bytes are discarded.
     fn make_room_for_request(&mut self) {
         let bytes = self.out.len() + self.inbound.len();
         if self.inbound.len() >= LONG
@@ -525,7 +530,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    /// From now on frames are wrapped, in both directions, and compressed with their segments.
+    /// Switches both directions to segments (protocol v5). Compression then applies to segments
+    /// instead of frames.
     fn begin_segments(&mut self, compression: Option<Compression>) {
         let received = std::mem::take(&mut self.inbound);
         self.segments = Some(Box::new(SegmentReader::new(compression, received)));
@@ -534,7 +540,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     }
 
     fn register(&mut self, stream: i16, events: &BTreeSet<EventKind>) {
-        // What has changed by now is no news to a client that asks only now.
+        // Flush earlier changes first, so that the new event kinds report only later ones.
         self.tell();
         if self.subscription.is_none() {
             self.subscription = Subscription::new(&self.front.parts.cluster);
@@ -548,7 +554,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    /// Says what the client does not know yet; whole frames, between two answers.
+    /// Appends the pending events to the output, as whole frames between two replies.
     fn tell(&mut self) {
         for event in self.subscription.iter_mut().flat_map(Subscription::take) {
             FrontCounters::count(&self.front.counters.events);
@@ -588,18 +594,19 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         ReplyWriter::new(&mut self.out, stream).of_version(version).compressed(compression)
     }
 
-    /// Reads on for a moment after the last answer, for a reset would take that answer away.
+    /// Drains the socket briefly after the last reply. Closing with unread input would cause a TCP
+    /// reset, which can discard that reply.
     async fn linger(&mut self) {
         let drain = async {
             let mut sink = [0; 1024];
             while self.reader.read(&mut sink).await.is_ok_and(|count| count > 0) {}
         };
-        // Ends by the timeout, or because the client has closed.
+        // This ends at the timeout, or when the client closes the connection.
         let _ = timeout(LINGER, drain).await;
     }
 }
 
-/// Waits for events: forever where the client has not asked for any.
+/// Waits until there may be events. Never returns if the client has not registered for any.
 async fn news(subscription: &mut Option<Subscription>) {
     match subscription {
         Some(subscription) => subscription.changed().await,

@@ -1,6 +1,6 @@
-//! The requests that took long: the last ones are remembered with their statements.
+//! The slow query log: the most recent slow requests, with their statements.
 //!
-//! Law: a request that is not slow pays one comparison. Callers: whatever answers a client.
+//! A request that is not slow costs one comparison.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -13,17 +13,17 @@ use super::Front;
 use super::request::RequestContext;
 use super::traced::shown;
 
-/// How many are remembered.
+/// How many slow requests are kept.
 const KEPT_MAX: usize = 100;
 
-/// The last slow requests, the newest last.
+/// The most recent slow requests, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct SlowQueries(Mutex<Kept>);
 
 #[derive(Debug, Default)]
 struct Kept {
     queries: VecDeque<SlowQuery>,
-    /// How many there were since the start.
+    /// The number of slow requests since the node started.
     count: u64,
 }
 
@@ -38,12 +38,12 @@ impl SlowQueries {
         kept.queries.push_back(query);
     }
 
-    /// How many there were since the start.
+    /// Returns the number of slow requests since the node started.
     pub(super) fn count(&self) -> u64 {
         self.0.lock().expect("nothing panics while it holds this lock").count
     }
 
-    /// Those that are remembered.
+    /// Returns the requests in the log.
     pub(super) fn all(&self) -> Vec<SlowQuery> {
         let kept = self.0.lock().expect("nothing panics while it holds this lock");
         kept.queries.iter().cloned().collect()
@@ -51,7 +51,7 @@ impl SlowQueries {
 }
 
 impl Front {
-    /// Remembers a request if it took long.
+    /// Adds a request to the log if it was slow.
     pub(super) fn note_slow(
         &self,
         took: Duration,
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ones_are_kept_and_all_are_counted() {
+    fn the_latest_slow_queries_are_kept_and_all_are_counted() {
         let slow = SlowQueries::default();
         for _ in 0..250 {
             slow.keep(SlowQuery {

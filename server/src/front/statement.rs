@@ -1,12 +1,13 @@
-//! Statements: from text to something that can be bound, remembered where the client asks for it.
+//! The prepared statement cache.
 //!
-//! A prepared statement is kept with its syntax tree, and planned again when the metadata have
-//! moved on. Its id follows from keyspace, text and types, so it is the same on every node; one
-//! that fell out of the cache is prepared again by its driver.
+//! A prepared statement keeps its syntax tree, and is planned again when the metadata epoch
+//! changes. Its id is derived from its keyspace, text and bind marker types, so it is the same on
+//! every node. If a statement is evicted, the driver prepares it again.
 //!
-//! Drivers remember the columns of a result from when they prepared the statement. So where those change, the
-//! statement has to be prepared again: once on each connection, for nobody knows which of them are one client's.
-//! From version 5 of the protocol on the rows tell of other columns, and only other types of its markers are news.
+//! Drivers cache the result columns from the PREPARE response. If the columns change, the statement
+//! must be prepared again. That is required once per connection, because the node cannot tell which
+//! connections belong to one client. In protocol v5, results carry the changed columns, so only
+//! changed bind markers require a new PREPARE.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,32 +24,32 @@ use wire::{ErrorKind, ErrorReply};
 /// The id of a prepared statement.
 pub(super) type StatementId = [u8; 16];
 
-/// How many statements a connection remembers that it has been told of.
+/// The maximum number of changed statements that one connection tracks.
 const SENT_COLUMNS_MAX: usize = 1_000;
 
 /// A statement that was parsed and planned.
 #[derive(Debug)]
 pub(super) struct KnownStatement {
-    /// Equal on all nodes.
+    /// The id, which is the same on all nodes.
     pub(super) id: StatementId,
-    /// As it was sent.
+    /// The text as the client sent it.
     pub(super) text: Box<str>,
     keyspace: Option<Arc<str>>,
     syntax: sql::Statement,
     prepared: ArcSwap<Prepared>,
-    /// How often its columns or markers have changed since this node knows it.
+    /// How often its result columns or bind markers have changed since this node cached it.
     changes: u32,
-    /// How often its markers have.
+    /// How often its bind markers have changed.
     marker_changes: u32,
-    /// Whether it has other columns or types by now, and so is of no use any more.
+    /// Whether a schema change has altered its columns or types, which invalidates this entry.
     is_over: AtomicBool,
 }
 
 impl KnownStatement {
-    /// The statement as planned under the epoch of `snapshot`.
+    /// Returns the statement as planned under the metadata epoch of `snapshot`.
     ///
     /// # Errors
-    /// [`ErrorKind::Unprepared`] where it has other columns or types by now.
+    /// [`ErrorKind::Unprepared`] if its columns or types have changed.
     pub(super) fn under(&self, snapshot: &Snapshot) -> Result<Arc<Prepared>, ErrorReply> {
         let prepared = self.prepared.load_full();
         if prepared.epoch() == snapshot.epoch() {
@@ -64,7 +65,7 @@ impl KnownStatement {
         Ok(prepared)
     }
 
-    /// Whether it has to be prepared again.
+    /// Whether the statement must be prepared again.
     pub(super) fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Relaxed)
     }
@@ -78,7 +79,7 @@ pub(super) struct StatementCache {
 
 impl StatementCache {
     pub(super) fn new(statements_max: u32) -> Self {
-        // The last client has prepared it to use it: what is not used any more makes room.
+        // With LRU, a newly prepared statement is always admitted, and an unused one is evicted.
         let known = Cache::builder()
             .max_capacity(statements_max.into())
             .eviction_policy(EvictionPolicy::lru());
@@ -89,7 +90,7 @@ impl StatementCache {
         self.known.get(&StatementId::try_from(id).ok()?)
     }
 
-    /// Parses and plans a statement and remembers it.
+    /// Parses, plans and caches a statement.
     pub(super) fn prepare(
         &self,
         text: &str,
@@ -128,10 +129,10 @@ impl StatementCache {
         Ok(known)
     }
 
-    /// The statement with the columns that it has by now, for a client that is told of them with the rows.
+    /// Prepares a statement again with its current result columns, for a protocol v5 client.
     ///
     /// # Errors
-    /// [`ErrorKind::Unprepared`] where its markers are others too.
+    /// [`ErrorKind::Unprepared`] if its bind markers have changed too.
     pub(super) fn renew(
         &self,
         known: &KnownStatement,
@@ -145,16 +146,16 @@ impl StatementCache {
     }
 }
 
-/// Which statements with other columns than before a connection has been told of.
+/// For each changed statement, the number of changes that one connection's client knows of.
 #[derive(Debug, Default)]
 pub(super) struct SentColumns {
     sent: BTreeMap<StatementId, u32>,
-    /// Whether the client is told of other columns with the rows, so that only other markers count.
+    /// Whether results carry changed columns (protocol v5), so that only bind marker changes count.
     come_with_rows: bool,
 }
 
 impl SentColumns {
-    /// The connection has prepared the statement, and so knows its columns.
+    /// Records that the client has prepared the statement, and so knows its current columns.
     pub(super) fn note(&mut self, known: &KnownStatement) {
         if known.changes > 0 {
             if self.sent.len() >= SENT_COLUMNS_MAX {
@@ -164,7 +165,7 @@ impl SentColumns {
         }
     }
 
-    /// Counts changes of markers only from now on.
+    /// Counts only bind marker changes from now on.
     pub(super) fn come_with_rows(&mut self) {
         self.come_with_rows = true;
     }
@@ -173,7 +174,7 @@ impl SentColumns {
         if self.come_with_rows { known.marker_changes } else { known.changes }
     }
 
-    /// Whether the client may have columns in mind that the statement has no more. It is told only once.
+    /// Whether the client may have cached outdated columns. This returns `true` once per change.
     pub(super) fn is_news(&mut self, known: &KnownStatement) -> bool {
         let is_news = known.changes > 0
             && self.changes_of(known) > 0
@@ -183,7 +184,7 @@ impl SentColumns {
     }
 }
 
-/// The driver has to prepare the statement of this id again, which it does by itself.
+/// Returns the error that makes a driver prepare the statement again automatically.
 pub(super) fn unprepared(id: &[u8]) -> ErrorReply {
     ErrorKind::Unprepared { id: Bytes::copy_from_slice(id) }.into()
 }

@@ -1,5 +1,7 @@
-//! Static columns of rows that are answered one by one: the static row of a partition is read beside the
-//! row that shows something of it, and taken from a write where that has written it too.
+//! Adds static columns to single-row results: point reads, and writes with `RETURNING`.
+//!
+//! Static columns are stored in a separate static row of the CQL partition. It is read along with
+//! the requested row, unless the same write has just produced it.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use wire::ErrorReply;
 use super::errors;
 use crate::coord::{Coordinator, FoundRow, ReadError, WriteResult, WrittenRow};
 
-/// Reads a row and, where the answer shows something of it, its partition's static row.
+/// Reads a row, and concurrently its static row if the result includes static columns.
 pub(super) async fn read_with_static_row(
     read: RowRead,
     answer: &mut ResultFormat,
@@ -30,17 +32,17 @@ pub(super) async fn read_with_static_row(
     found
 }
 
-/// What a write returns, before it is carried out.
+/// The data needed to complete a `RETURNING` result after the write.
 pub(super) struct Returning {
     table: Arc<Table>,
     level: Consistency,
-    /// The rows that are written, in order.
+    /// The keys of the written rows, in order.
     keys: Vec<Bytes>,
 }
 
 impl Returning {
-    /// What is to be put in order of a write that shows this row: nothing where it writes that row alone
-    /// and shows no static column.
+    /// Prepares to complete the result of `writes`. Returns `None` if they write only the `shown`
+    /// row and the result has no static columns.
     pub(super) fn of(writes: &[PartitionWrite], shown: &(RowKey, ResultFormat)) -> Option<Self> {
         let (key, answer) = shown;
         let [write] = writes else { return None };
@@ -51,8 +53,8 @@ impl Returning {
         (!is_plain).then_some(Self { table, level: write.level, keys })
     }
 
-    /// Puts the row that is shown first among those that were written, and gives the answer the static
-    /// row; what was not written is read.
+    /// Moves the returned row to the front of the written rows, and adds the static row to the
+    /// result. A row that was not written is read.
     pub(super) async fn settle(
         self,
         carried: &mut WriteResult,

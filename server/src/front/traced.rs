@@ -1,7 +1,6 @@
-//! Requests whose clients want to know how they are carried out.
+//! Request tracing in `front`: starts and ends traces, and looks them up for clients.
 //!
-//! Law: a request that is not traced is not slower for this: its trace is none, which is one test of a
-//! pointer wherever something could be noted.
+//! An untraced request costs only one pointer test wherever an event could be recorded.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use crate::coord::Coordinator;
 use crate::trace::{Asked, Component, Kept, Trace, TracedSession};
 
-/// The longest text of a statement that is kept beside its trace.
+/// The maximum length of the statement text that a trace stores.
 const STATEMENT_BYTES_MAX: usize = 4 << 10;
 
 /// A request that is traced.
@@ -27,14 +26,14 @@ pub(super) struct Traced {
 }
 
 impl RequestContext {
-    /// Notes a step of the request, where it is traced.
+    /// Adds an event to the trace, if the request is traced.
     pub(super) fn note(&self, activity: impl FnOnce() -> String) {
         if let Some(traced) = &self.traced {
             traced.session.trace.note(Component::Front, activity);
         }
     }
 
-    /// Says what the client asks for, where that is traced: a kind of request and a statement.
+    /// Records the kind of request and its statement, if the request is traced.
     pub(super) fn note_asked(&self, request: &str, text: &str, params: Option<&QueryParams>) {
         let Some(Traced { session, client, .. }) = self.traced.as_deref() else { return };
         let text = shown(text);
@@ -49,14 +48,14 @@ impl RequestContext {
         self.note(|| format!("Received: {text}"));
     }
 
-    /// The name of the trace; none where there is no trace.
+    /// Returns the trace id, or `None` if the request is not traced.
     pub(super) fn tracing_id(&self) -> Option<Uuid> {
         self.traced.as_ref().map(|traced| traced.session.id)
     }
 }
 
 impl Front {
-    /// Begins to trace a request.
+    /// Starts the trace of a request.
     pub(super) fn begin_trace(&self, client: IpAddr) -> Arc<Traced> {
         let parts = &self.parts;
         let id = uuid::Builder::from_random_bytes(parts.random.next_u128().to_be_bytes());
@@ -68,7 +67,7 @@ impl Front {
         Arc::new(Traced { session, coordinator, client })
     }
 
-    /// The client of a request is answered now.
+    /// Ends the trace of a request whose reply has `bytes` bytes.
     pub(super) fn end_trace(&self, context: &RequestContext, bytes: usize) {
         let Some(traced) = &context.traced else { return };
         context.note(|| format!("Answering with {bytes} bytes"));
@@ -104,15 +103,15 @@ impl Front {
         traced.map_or(&self.parts.coordinator, |traced| &traced.coordinator)
     }
 
-    /// The traces of these names, from the nodes that coordinated the requests; those of this
-    /// node's clients where none is named.
+    /// Returns the traces with the `named` ids, from whichever nodes coordinated the requests.
+    /// Without ids, it returns all traces of this node.
     pub(super) async fn traces(&self, named: Option<Vec<Uuid>>) -> Vec<Kept> {
         let (traces, now) = (&self.parts.traces, self.parts.clock.now());
         let Some(named) = named else {
             return traces.all(now).iter().map(|session| session.show()).collect();
         };
-        // One after the other, as far as the time of a read goes: a client may name any number, and
-        // each that is not kept here costs a question to every node.
+        // Look the ids up one by one, within the read timeout. A client may name any number of
+        // them, and each one that is not local costs a request to every node.
         let coordinator = &self.parts.coordinator;
         let (deadline, mut kept) = (now + coordinator.timeouts.read, Vec::new());
         for id in named {
@@ -128,7 +127,8 @@ impl Front {
     }
 }
 
-/// A statement as a trace keeps it: its begin, and nothing where it may tell a password.
+/// Returns the statement text for a trace or the slow log. It is truncated, and it is redacted if
+/// it may contain a password.
 pub(super) fn shown(text: &str) -> &str {
     let text = &text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)];
     let words = text.to_ascii_lowercase();

@@ -1,14 +1,15 @@
-//! TRUNCATE, and what it means to statements that run meanwhile.
+//! TRUNCATE, and its effect on concurrent statements.
 //!
 //! ```text
-//! all members alive -> the register ends the table epoch of the rows -> every member knows it -> void
+//! check that all members are live -> end the table epoch in the register -> wait for all members
 //! ```
 //!
-//! Law: after the answer no node shows a row of the ended table epoch, nor acknowledges a write of
-//! one. A statement that was planned for a table epoch which has ended when it has been carried out
-//! is planned and carried out again: what it wrote is gone, what it read was gone already. That is
-//! also the way of a coordinator that is behind: the first replica that refuses it gives it the
-//! newer metadata.
+//! If a statement's table epoch has ended by the time it finishes, it is planned and executed
+//! again, because the rows that it wrote or read are gone. This also covers a coordinator with old
+//! metadata: it fetches the new metadata from the first replica that refuses its request.
+//!
+//! Invariant: after TRUNCATE returns, no node returns a row of the ended table epoch or
+//! acknowledges a write to it.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +22,11 @@ use wire::{ErrorKind, ErrorReply};
 use super::{Front, FrontCounters, errors};
 use crate::register::Proposed;
 
-/// How often a statement is carried out while its table is truncated under it again and again.
+/// The maximum number of attempts for a statement whose table keeps being truncated.
 pub(super) const ATTEMPTS_MAX: usize = 3;
 
 impl Front {
-    /// Takes all rows of a table away.
+    /// Removes all rows of a table.
     pub(super) async fn truncate(&self, plan: TruncatePlan) -> Result<(), ErrorReply> {
         FrontCounters::count(&self.counters.schema_changes);
         let serving = self.snapshot()?;
@@ -45,7 +46,7 @@ impl Front {
         spread.map_err(|lacking| not_told(&name, &snapshot, &lacking))
     }
 
-    /// Whether the rows that a statement is about are the living ones of their tables now.
+    /// Whether none of the table epochs for which a statement was planned has ended.
     pub(super) fn is_current(&self, prepared: &Prepared) -> bool {
         let Some(snapshot) = self.parts.cluster.snapshot() else { return true };
         prepared
@@ -55,14 +56,14 @@ impl Front {
     }
 }
 
-/// The answer where the tables of a statement ended each time it was carried out.
+/// Returns the error for a statement whose table was truncated during every attempt.
 pub(super) fn truncated_repeatedly() -> ErrorReply {
     let text =
         format!("table was truncated during the statement; gave up after {ATTEMPTS_MAX} attempts");
     ErrorReply::new(ErrorKind::Overloaded, text)
 }
 
-/// A member that is down would continue with the old rows.
+/// Fails if a member is down, because it would go on serving the old rows.
 fn refuse_absence(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Result<(), ErrorReply> {
     let members = &snapshot.value.members;
     let absent: Vec<&Member> =

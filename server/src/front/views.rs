@@ -1,4 +1,4 @@
-//! What clients and operators read of the node itself: traces, the ring, hints, requests, settings.
+//! Virtual tables that describe this node: traces, the ring, hints, requests and settings.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,50 +20,50 @@ use super::Front;
 use super::request::{Done, Outcome};
 use super::statement::parse;
 
-/// How long one view may be looked for, and how many rows it may have.
+/// The time limit and the row limit of [`Front::view`].
 const VIEW_TIME: Duration = Duration::from_secs(2);
 const VIEW_ROWS: usize = 10_000;
 
-/// What the node has could not be read.
+/// A view could not be read from the local store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the node's store cannot be read")]
 pub struct ViewFailure;
 
-/// What a node knows of itself that no request brings with it.
+/// Statistics from the parts of the node that `front` does not depend on.
 #[async_trait]
 pub trait NodeViews: fmt::Debug + Send + Sync {
-    /// The hints that it keeps.
+    /// Returns statistics on the stored hints.
     ///
     /// # Errors
     /// [`ViewFailure`].
     async fn hints(&self) -> Result<Vec<HintStats>, ViewFailure>;
 
-    /// How its exchanges get on.
+    /// Returns the progress of anti-entropy.
     fn exchanges(&self) -> Vec<RepairStats>;
 
-    /// What each table takes of its disk.
+    /// Returns the disk usage of each table.
     fn table_sizes(&self) -> Vec<TableSize>;
 }
 
-/// The rows of a table of `system_views`, as operators read them.
+/// The contents of a `system_views` table, for the admin API.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct View {
-    /// The columns in their order.
+    /// The column names, in order.
     pub columns: Vec<&'static str>,
     /// The rows, each with all columns.
     pub rows: Vec<Map<String, Json>>,
-    /// Whether these are all.
+    /// Whether `rows` is the whole table.
     pub is_complete: bool,
 }
 
 impl Front {
-    /// Answers with what this node does and keeps.
+    /// Executes a query of a virtual table.
     pub(super) async fn node_rows(&self, query: NodeQuery) -> Result<Done, ErrorReply> {
         let records = self.records(query.table(), query.sessions()).await?;
         Ok(Outcome::Rows(query.answer(records)?).into())
     }
 
-    /// What a table shows; of traces those with these names, where any are named.
+    /// Returns the records of a virtual table. `named` restricts the trace tables to these ids.
     async fn records(
         &self,
         table: NodeTable,
@@ -84,12 +84,12 @@ impl Front {
             NodeTable::SlowQueries => records::slow_queries(&self.slow.all()),
             NodeTable::DiskUsage => records::disk_usage(&views.table_sizes()),
             NodeTable::Settings => records::settings(&self.parts.config.settings()),
-            // Looked for in rounds: see `conflicts`.
+            // This table is scanned in rounds; see `conflicts`.
             NodeTable::Conflicts => Vec::new(),
         })
     }
 
-    /// Looks through this node's own copies for rows with siblings, as far as one page may.
+    /// Scans the local replica for rows with siblings, up to the limit of one page.
     pub(super) async fn conflicts(&self, mut op: ConflictsOp) -> Result<Done, ErrorReply> {
         let replica = Arc::clone(&self.parts.coordinator.replica);
         while let Some(round) = op.next_round() {
@@ -97,23 +97,23 @@ impl Front {
             let page = replica.fetch_range(conflict, &round.range, Order::Forward, round.rows_max);
             let page = page.map_err(|_| ErrorReply::from(ViewFailure))?;
             op.on_rows(&page.rows, page.has_more)?;
-            // Other requests of the connection, and of the thread, have their turn.
+            // Let other requests on this connection and thread run.
             tokio::task::yield_now().await;
         }
         Ok(Outcome::Rows(op.finish()?).into())
     }
 
-    /// The rows that clients read by `SELECT * FROM system_views.name`; none where there is no such
+    /// Returns the result of `SELECT * FROM system_views.name`, or `None` if there is no such
     /// table.
     ///
     /// # Errors
-    /// What a client would be told.
+    /// The error that a CQL client would get.
     pub async fn view(&self, name: &str) -> Result<Option<View>, ErrorReply> {
         let Some((name, _, columns)) = plan::views().find(|(known, ..)| *known == name) else {
             return Ok(None);
         };
         let names: Vec<&str> = columns.iter().map(|(name, _)| *name).collect();
-        // In quotes, for some are words of the language.
+        // Quote the names, because some are CQL keywords.
         let quoted = format!("\"{}\"", names.join("\", \""));
         let select = parse(&format!("SELECT {quoted} FROM system_views.{name}"))?;
         let until = self.parts.clock.now() + VIEW_TIME;

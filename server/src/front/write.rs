@@ -122,8 +122,8 @@ impl ReadyWrites {
     }
 }
 
-/// Whether a batch was logged, so that it must not be carried out again: what belongs to tables
-/// that were truncated meanwhile is gone, as if it had come first.
+/// Whether the request was a batch that has been logged, and so must not be executed again. Its
+/// rows in tables that were truncated meanwhile are gone, as if the batch had run first.
 pub(super) fn is_logged(done: &Result<Done, ErrorReply>) -> bool {
     match done {
         Ok(done) => done.is_logged,
@@ -133,7 +133,7 @@ pub(super) fn is_logged(done: &Result<Done, ErrorReply>) -> bool {
     }
 }
 
-/// Reads what has to be known before anything is written.
+/// Executes the reads that the statements need before they can write.
 async fn read_for(
     first: ChangesRead,
     changes: &mut ChangesOp,
@@ -202,12 +202,12 @@ async fn write_all(
     }
 }
 
-/// What the client is warned of after a write of a row.
+/// Returns the client's warnings for one written row.
 fn warnings_of(written: &WrittenRow) -> Vec<String> {
     let mut warnings = Vec::new();
     if written.is_crowded {
         let siblings = written.row.versions().len();
-        // In the words of the refusal that comes where nobody heeds this.
+        // Use the text of the error that follows if the siblings keep accumulating.
         warnings.push(RowError::TooManySiblings { siblings }.to_string());
     }
     if written.has_equal_sibling {

@@ -1,8 +1,7 @@
-//! From two states of the cluster to the events between them.
+//! Computes the events between two states of the cluster.
 //!
-//! Nodes come first, those that left before those that came, then what became of their liveness;
-//! keyspaces and tables last, in the order in which Cassandra tells of them: a keyspace before the
-//! tables that came with it, and after those that went with it. Pure.
+//! The order is: removed nodes, new nodes, status changes, schema changes. As in Cassandra, a
+//! keyspace is created before its tables and dropped after them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,7 +13,7 @@ use wire::{Event, Schema, SchemaChange, StatusChange, TopologyChange};
 
 use super::View;
 
-/// The events that lead from `before` to `after`, for clients of the node `me`.
+/// Returns the events that lead from `before` to `after`, for clients of the node `me`.
 pub(super) fn events(before: &View, after: &View, me: HostId) -> Vec<Event> {
     let mut events = Vec::new();
     let (old, new) = (nodes(&before.snapshot, me), nodes(&after.snapshot, me));
@@ -38,12 +37,12 @@ pub(super) fn events(before: &View, after: &View, me: HostId) -> Vec<Event> {
     events
 }
 
-/// Where clients reach the nodes that they are told of.
+/// Returns the CQL address of each peer that clients can see.
 fn nodes(snapshot: &Snapshot, me: HostId) -> BTreeMap<HostId, SocketAddr> {
     snapshot.value.peers_of(me).map(|peer| (peer.host, peer.cql)).collect()
 }
 
-/// A node with another address is another node to clients.
+/// Clients identify nodes by address, so a node whose address changes is removed and added again.
 fn topology(
     old: &BTreeMap<HostId, SocketAddr>,
     new: &BTreeMap<HostId, SocketAddr>,
@@ -78,7 +77,7 @@ fn schema<'a>(
         let types = |keyspace: Option<&'a Keyspace>| keyspace.map_or(NO_TYPES, |it| &it.types);
         let (old_types, new_types) = (types(before), types(after));
         let of_type = |of: &String| Schema::Type { keyspace: name.clone(), name: of.clone() };
-        // A type is there before the tables that use it, and goes after them.
+        // A type is created before the tables that use it, and dropped after them.
         changes.extend(new_types.iter().filter_map(|(of, kind)| match old_types.get(of) {
             None => Some(SchemaChange::Created(of_type(of))),
             Some(before) => (before != kind).then(|| SchemaChange::Updated(of_type(of))),
@@ -109,7 +108,7 @@ fn table_changes(
                 }
             }
             (before, after) => {
-                // One that was dropped and created again is another one of the same name.
+                // A table that was dropped and recreated has a new id, and gets both events.
                 changes.extend(before.map(|_| SchemaChange::Dropped(table())));
                 changes.extend(after.map(|_| SchemaChange::Created(table())));
             }
@@ -124,14 +123,14 @@ fn union<'a, T>(
     old.keys().chain(new.keys()).collect()
 }
 
-/// Whether two keyspaces of one name differ in their tables and types at most.
+/// Whether two states of a keyspace are equal apart from their tables and types.
 fn has_same_options(before: &Keyspace, after: &Keyspace) -> bool {
     let Keyspace { strategy, durable_writes, conflict, sloppy_quorum, .. } = before;
     (strategy, durable_writes) == (&after.strategy, &after.durable_writes)
         && (conflict, sloppy_quorum) == (&after.conflict, &after.sloppy_quorum)
 }
 
-/// Whether clients see no difference between two states of one table: TRUNCATE makes none.
+/// Whether two states of a table look the same to clients. A TRUNCATE is not a visible change.
 fn has_same_shape(before: &Table, after: &Table) -> bool {
     let same_epoch = Table { epoch: after.epoch, ..before.clone() };
     same_epoch == *after

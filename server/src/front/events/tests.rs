@@ -1,4 +1,4 @@
-//! What a client is told when the cluster goes from one state to another.
+//! Tests of the events that a client receives when the cluster state changes.
 
 use std::net::SocketAddr;
 
@@ -38,7 +38,7 @@ fn member(number: u8) -> Member {
     }
 }
 
-/// A cluster of node 1.
+/// A cluster that consists of node 1.
 pub(in crate::front) fn founded() -> ClusterMetadata {
     let founding = InitialMetadata {
         cluster_id: Uuid::from_u128(7),
@@ -92,7 +92,7 @@ pub(in crate::front) fn drop_keyspace(name: &str) -> MetadataChange {
     MetadataChange::DropKeyspace { name: name.to_owned(), if_exists: false }
 }
 
-/// A node, and the client of it that has registered.
+/// A node and one registered client.
 struct World {
     cluster: Arc<Cluster>,
     value: ClusterMetadata,
@@ -100,7 +100,7 @@ struct World {
 }
 
 impl World {
-    /// The client wants everything, and knows node 1 alone.
+    /// The client subscribes to all events, and knows only node 1.
     fn new() -> Self {
         let cluster = Arc::new(Cluster::new(host(1)));
         let value = founded();
@@ -110,7 +110,7 @@ impl World {
         Self { cluster, value, client }
     }
 
-    /// The node learns of the state after all these changes at once.
+    /// Installs the metadata after all `changes`, skipping the epochs in between.
     fn skip_to(&mut self, changes: &[MetadataChange]) -> &mut Self {
         for change in changes {
             let id = ChangeId(u128::from(self.value.epoch));
@@ -120,7 +120,7 @@ impl World {
         self
     }
 
-    /// The node hears of a state of its own making, one epoch later.
+    /// Installs directly edited metadata as the next epoch.
     fn see(&mut self, edit: impl FnOnce(&mut ClusterMetadata)) -> &mut Self {
         edit(&mut self.value);
         self.value.epoch += 1;
@@ -169,7 +169,7 @@ fn status(change: StatusChange, number: u8) -> Event {
 }
 
 #[test]
-fn a_node_that_was_behind_tells_all_that_it_skipped() {
+fn the_changes_of_skipped_epochs_are_all_reported() {
     let mut world = World::new();
     world.skip_to(&[
         create_keyspace("a", 1),
@@ -183,7 +183,7 @@ fn a_node_that_was_behind_tells_all_that_it_skipped() {
 }
 
 #[test]
-fn a_keyspace_goes_after_its_tables() {
+fn a_keyspace_is_dropped_after_its_tables() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
     world.told();
@@ -192,7 +192,7 @@ fn a_keyspace_goes_after_its_tables() {
 }
 
 #[test]
-fn a_table_made_anew_under_its_name_goes_and_comes() {
+fn a_recreated_table_is_reported_as_dropped_and_created() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
     world.told();
@@ -201,14 +201,14 @@ fn a_table_made_anew_under_its_name_goes_and_comes() {
 }
 
 #[test]
-fn what_came_and_went_unseen_is_not_told() {
+fn changes_that_cancel_out_produce_no_events() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), drop_keyspace("a")]);
     assert_eq!(world.told(), []);
 }
 
 #[test]
-fn options_are_updates_and_a_truncated_table_is_the_same_one() {
+fn changed_options_are_updates_and_truncate_is_not() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
     world.told();
@@ -241,18 +241,18 @@ fn a_node_comes_up_when_it_serves_clients_and_not_before() {
     assert_eq!(world.told(), [status(StatusChange::Down, 2)]);
     world.up(&[2]);
     world.cluster.set_serving(BTreeSet::new());
-    assert_eq!(world.told(), [], "it was up too shortly to be told of");
+    assert_eq!(world.told(), [], "it was up too briefly to be reported");
 }
 
 #[test]
-fn only_nodes_that_own_partitions_are_told_of() {
+fn only_nodes_that_own_ring_partitions_are_reported() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), MetadataChange::Join(member(2))]).up(&[2]);
     assert_eq!(world.told(), [created(keyspace("a"))]);
 }
 
 #[test]
-fn a_node_that_moved_goes_at_its_old_address_and_comes_up_at_the_new_one() {
+fn a_node_with_a_new_address_is_removed_and_added_again() {
     let mut world = World::new();
     world.skip_to(&[MetadataChange::Join(member(2))]).up(&[2]);
     world.told();
@@ -267,7 +267,7 @@ fn a_node_that_moved_goes_at_its_old_address_and_comes_up_at_the_new_one() {
 }
 
 #[test]
-fn a_client_hears_of_the_kinds_that_it_asked_for_from_then_on() {
+fn a_client_gets_an_event_kind_only_after_registering_for_it() {
     let mut world = World::new();
     world.client = Subscription::new(&world.cluster).unwrap();
     world.client.add(&BTreeSet::from([EventKind::StatusChange]));
@@ -279,7 +279,7 @@ fn a_client_hears_of_the_kinds_that_it_asked_for_from_then_on() {
 }
 
 #[tokio::test]
-async fn whatever_changes_wakes_the_client() {
+async fn metadata_and_liveness_changes_wake_the_subscription() {
     let mut world = World::new();
     world.skip_to(&[MetadataChange::Join(member(2))]);
     world.client.changed().await;
@@ -289,7 +289,7 @@ async fn whatever_changes_wakes_the_client() {
     assert_eq!(world.told(), [status(StatusChange::Up, 2)]);
 }
 
-/// Names of keyspaces and tables, as a client keeps them that believes what it is told.
+/// The keyspace and table names that a client derives from its events.
 type Known = BTreeSet<(String, Option<String>)>;
 
 fn believe(known: &mut Known, events: &[Event]) {
@@ -334,7 +334,7 @@ fn change() -> impl Strategy<Value = MetadataChange> {
 
 proptest! {
     #[test]
-    fn a_client_that_believes_all_events_knows_the_schema(
+    fn a_client_that_applies_all_events_knows_the_schema(
         batches in prop::collection::vec(prop::collection::vec(change(), 0..8), 1..8),
     ) {
         let mut world = World::new();

@@ -1,4 +1,4 @@
-//! One connection of a client, without a network.
+//! Tests of one client connection, over an in-memory pipe.
 
 use std::net::SocketAddr;
 
@@ -42,7 +42,7 @@ const ERROR: u8 = 0x00;
 const SUPPORTED: u8 = 0x06;
 const RESULT: u8 = 0x08;
 
-/// A node that keeps no hints and exchanges nothing.
+/// Views of a node without hints, anti-entropy or tables.
 #[derive(Debug)]
 struct NoViews;
 
@@ -81,7 +81,7 @@ impl Introduce for Local {
     fn met(&self, _: &Hello) {}
 }
 
-/// The front of a node that knows no cluster yet.
+/// The CQL server of a node that has no metadata yet.
 fn front() -> Arc<Front> {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
     let engine = Arc::clone(&opened.engine);
@@ -179,7 +179,7 @@ impl Connected {
         Self { front, reader, writer, session }
     }
 
-    /// A client that has registered with a node of a cluster of its own.
+    /// A client of a single-node cluster that has registered for schema events.
     async fn registered_over_a_pipe_of(bytes: usize) -> (Self, ClusterMetadata) {
         let mut client = Self::over_a_pipe_of(bytes);
         let value = founded();
@@ -192,7 +192,7 @@ impl Connected {
         (client, value)
     }
 
-    /// The node's keyspaces `a` to `h` come and go in turn, `count` times.
+    /// Makes `count` schema changes, which create and drop the keyspaces `a` to `h` in turn.
     async fn change_schema(&self, value: &mut ClusterMetadata, count: u32) {
         for n in 0..count {
             let name = ["a", "b", "c", "d", "e", "f", "g", "h"][n as usize % 8];
@@ -209,7 +209,7 @@ impl Connected {
         self.writer.write_all(&frame).await.unwrap();
     }
 
-    /// Stream and opcode of the next answer.
+    /// Returns the stream and opcode of the next reply.
     async fn answer(&mut self) -> (u8, u8) {
         let mut head = [0; 9];
         self.reader.read_exact(&mut head).await.unwrap();
@@ -218,7 +218,7 @@ impl Connected {
         (head[3], head[4])
     }
 
-    /// The session has closed the connection and has ended.
+    /// Asserts that the session has closed the connection and ended.
     async fn ended(mut self) {
         assert_eq!(self.reader.read(&mut [0]).await.unwrap(), 0);
         drop((self.reader, self.writer));
@@ -232,7 +232,7 @@ fn frame(stream: u8, opcode: u8, body: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn requests_that_come_together_are_answered_under_their_streams() {
+async fn pipelined_requests_are_answered_on_their_streams() {
     let mut client = Connected::over_a_pipe_of(1 << 16);
     for stream in 1..=3 {
         client.send(stream, OPTIONS, b"").await;
@@ -243,14 +243,14 @@ async fn requests_that_come_together_are_answered_under_their_streams() {
 }
 
 #[tokio::test]
-async fn nothing_is_carried_out_before_startup() {
+async fn nothing_is_executed_before_startup() {
     let mut client = Connected::over_a_pipe_of(1 << 16);
     client.send(7, QUERY, b"\0\0\0\x08SELECT 1\0\x01\0").await;
     assert_eq!(client.answer().await, (7, ERROR));
 }
 
 #[tokio::test]
-async fn a_client_that_has_sent_its_last_request_gets_the_answer_to_it() {
+async fn a_half_closed_connection_still_gets_its_reply() {
     let mut client = Connected::over_a_pipe_of(1 << 16);
     client.send(1, OPTIONS, b"").await;
     client.writer.shutdown().await.unwrap();
@@ -275,7 +275,7 @@ async fn a_client_that_never_pauses_does_not_keep_the_node_from_stopping() {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_no_answers_is_read_no_further() {
+async fn a_client_that_reads_no_replies_gets_backpressure() {
     let mut client = Connected::over_a_pipe_of(1 << 10);
     let frames = frame(1, OPTIONS, b"").repeat(10);
     let mut sent = 0;
@@ -307,13 +307,13 @@ async fn events_come_as_whole_frames_between_answers() {
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_read_costs_no_memory_and_is_told_the_difference() {
+async fn events_for_a_client_that_does_not_read_are_coalesced() {
     let (mut client, mut value) = Connected::registered_over_a_pipe_of(1 << 10).await;
     client.change_schema(&mut value, 5_001).await;
     let mut bytes = Vec::new();
     let wait_max = Duration::from_millis(200);
     while let Ok(read) = timeout(wait_max, client.reader.read_buf(&mut bytes)).await {
-        assert_ne!(read.unwrap(), 0, "the connection lives");
+        assert_ne!(read.unwrap(), 0, "the connection stays open");
     }
     assert!(bytes.len() < TELL_MAX + (4 << 10), "{} bytes of events", bytes.len());
     let created = bytes.windows(7).filter(|window| window == b"CREATED").count();
@@ -322,14 +322,14 @@ async fn a_client_that_does_not_read_costs_no_memory_and_is_told_the_difference(
 }
 
 #[tokio::test]
-async fn a_traced_request_is_answered_with_the_name_of_its_trace_and_no_other_is_kept() {
+async fn only_a_traced_request_gets_a_trace_and_its_id() {
     let (mut client, _) = Connected::registered_over_a_pipe_of(1 << 16).await;
     let statement = b"SELECT key FROM system.local";
     let body = [&[0, 0, 0, 28][..], statement, b"\0\x01\0"].concat();
     client.send(3, QUERY, &body).await;
     assert_eq!(client.answer().await, (3, RESULT));
     let now = client.front.parts.clock.now();
-    assert!(client.front.parts.traces.all(now).is_empty(), "nobody asked for a trace");
+    assert!(client.front.parts.traces.all(now).is_empty(), "the request was not traced");
     let mut traced = frame(4, QUERY, &body);
     traced[1] = 0x02;
     client.writer.write_all(&traced).await.unwrap();
@@ -338,7 +338,7 @@ async fn a_traced_request_is_answered_with_the_name_of_its_trace_and_no_other_is
     assert_eq!((head[1], head[3], head[4]), (0x02, 4, RESULT));
     let id = Uuid::from_slice(&head[9..]).unwrap();
     let kept = client.front.parts.traces.find(id, now).unwrap().show();
-    assert!(kept.duration_us.is_some(), "the trace is over before the client is answered");
+    assert!(kept.duration_us.is_some(), "the trace ends before the reply is sent");
     let asked = kept.asked.unwrap();
     assert_eq!((asked.client, asked.request.as_str()), (ADDRESS.ip(), "Execute CQL3 query"));
     let query = ("query".to_owned(), String::from_utf8(statement.to_vec()).unwrap());
