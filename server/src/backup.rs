@@ -1,33 +1,35 @@
-//! Backups of a cluster, and rows of a backup on their way into another one.
+//! Backup of a cluster, and restore of a backup into the same cluster or another one.
 //!
 //! ```text
-//! take     every node links its table files into a folder on its own disk     DIR/node-HOST
-//! parts    whoever has these folders reads them side by side                  sorted merge, one row a key
-//! restore  a node of the target has all replicas of a row merge it            as it was stored
+//! take     each node hard-links its SSTables into a local directory   DIR/node-HOST (a "part")
+//! parts    the restore tool reads all parts side by side              one merged row per key
+//! restore  a target node has all replicas of each row merge it        in its stored form
 //! ```
 //!
-//! **What is in it.** A node copies its store after it was asked. So every write that was acknowledged before
-//! the backup began is in the copy of each node that acknowledged it, at QUORUM of a majority; of writes under
-//! way some nodes have more than others, and a merge of their copies is what a read of all of them would see.
+//! **Contents.** A node copies its store after it receives the request. So a write that was
+//! acknowledged before the backup began is in the copy of every node that acknowledged it, which at
+//! QUORUM is a majority. A write in flight may be in only some copies. Merging the copies gives
+//! what a read from all replicas would return.
 //!
-//! **Nothing is lost.** Rows are merged, never put: versions, removals and range tombstones join in any
-//! order, any number of times. So pieces may be sent again, and parts may hold a row as often as they
-//! like. A partition that moved while the copies were made may be in none of them: where it did, no backup
-//! comes of them ([`parts`] checks it, by the epoch that each node knew).
+//! **No row is lost.** A restore merges rows and never overwrites them. Versions, tombstones and
+//! range tombstones can be merged in any order and any number of times. So a piece may be sent
+//! again, and several parts may hold the same row. A ring partition that moved while the copies
+//! were made may be missing from all of them. Such a backup is rejected: [`parts`] checks the
+//! metadata epoch that each node knew.
 //!
-//! **Nothing comes back.** What removes a row may be purged only when all replicas hold it and nobody has an
-//! older copy, so the copies of one moment cannot hold the row without it. Copies that were made at different
-//! times can: they are taken together only within half of `gc.age`, which is less than a purge takes. Nor may
-//! a node take part that is behind its fence, for its directory may have gone back. Rows that are merged into
-//! the very table that they were copied from are like any state that was read long ago: refused after half of
-//! `gc.age`, for the removals of younger days may be purged by then.
+//! **No deleted row reappears.** A tombstone is purged only when all replicas hold it and no node
+//! has an older copy of the row. So copies made at the same moment cannot hold the row without its
+//! tombstone. Copies made at different times can, so they are combined only if they are at most
+//! half of `gc.age` apart, which is less than a purge takes. A fenced node cannot take part,
+//! because its data directory may have been rolled back. Restoring rows into the table that they
+//! were copied from is like applying any stale state. It is refused after half of `gc.age`, because
+//! later tombstones may have been purged by then.
 //!
-//! **No dot is minted twice.** Rows bring the dots of the stores that stamped them. In another cluster nobody
-//! counts on under those. In the same one they arrive at `replica::apply` like the row of any peer: a store that
-//! finds an entry of its own which its copy lacks takes a fresh epoch for the row, in the same batch, and
-//! epochs are never dealt out twice, whatever the table.
-//!
-//! Callers: `admin`, the handler of peers' requests, and `starling restore`, which runs where the folders are.
+//! **No dot is minted twice.** Restored rows keep the dots of the stores that stamped them. In
+//! another cluster, no store mints dots as those actors. In the same cluster, the rows arrive at
+//! `replica::apply` like rows from any peer. If a store finds one of its own version vector entries
+//! that its copy lacks, it takes a fresh actor epoch for the row in the same batch. An actor epoch
+//! is never issued twice, not even for different tables.
 
 mod manifest;
 mod parts;

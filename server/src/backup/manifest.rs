@@ -1,14 +1,15 @@
-//! The part of one node: its files, and the list that says whether they are whole.
+//! One node's part of a backup: its files, and the manifest that verifies them.
 //!
 //! ```text
-//! DIR/node-HOST/MANIFEST    a line of JSON, and the BLAKE3 of that line in hexadecimal digits
-//!               metadata    the cluster's, in the form in which nodes store it, without its secrets
+//! DIR/node-HOST/MANIFEST    a line of JSON, then the BLAKE3 hash of that line in hexadecimal
+//!               metadata    the cluster metadata in its stored form, without secrets
 //!               rows/       a copy of the store, see store/rocks/checkpoint
-//! DIR/node-HOST.partial/    one that is being made, or never was finished
+//! DIR/node-HOST.partial/    a part that is being written or was never finished
 //! ```
 //!
-//! Table files are listed with their lengths: each of their blocks has a checksum, and hashing all of them
-//! would take as long as reading everything. All other files are small and listed with their digests.
+//! The manifest lists only the length of an `SSTable`: each of its blocks has a checksum, and
+//! hashing it would mean reading all the data. All other files are small and are listed with their
+//! digests.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,71 +20,72 @@ use schema::{ClusterMetadata, DecodeError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The form of the list, and the only one so far.
+/// The format version of the manifest.
 const FORMAT: u32 = 1;
 
 const MANIFEST: &str = "MANIFEST";
 const METADATA: &str = "metadata";
 
-/// The copy of the store within the folder of a part.
+/// The subdirectory of a part that holds the copy of the store.
 pub(super) const ROWS: &str = "rows";
 
-/// What the folders of parts are called, before the host id.
+/// The name of a part's directory is this prefix followed by the host id.
 const PREFIX: &str = "node-";
 
-/// What stands behind it until the part is finished.
+/// The suffix of a part's directory until the part is finished.
 const PARTIAL: &str = ".partial";
 
-/// No list of files is longer, and no metadata.
+/// The maximum size of a manifest or metadata file.
 const SMALL_BYTES_MAX: u64 = 256 << 20;
 
-/// A node, as backups name it.
+/// Identifies a node in a backup.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeName {
     /// Its host id.
     pub host: String,
-    /// Where other nodes reached it.
+    /// Its internode address.
     pub address: String,
 }
 
-/// What is said of a part.
+/// Describes a part and lists its files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
     format: u32,
-    /// Drawn for each run of a backup: the parts that it makes have the same.
+    /// A random id that all parts from one backup run share.
     pub(super) backup: Uuid,
     /// The name of the cluster.
     pub(super) cluster: String,
     /// The id of the cluster.
     pub(super) cluster_id: Uuid,
-    /// Whose part it is.
+    /// The node that wrote this part.
     pub(super) node: NodeName,
-    /// All members of the cluster: a whole backup has a part of each.
+    /// All members of the cluster. A complete backup has a part from each.
     pub(super) members: Vec<NodeName>,
-    /// Before the copy was made, in microseconds since the Unix epoch.
+    /// The time just before the copy was made, in microseconds since the Unix epoch.
     pub(super) taken_us: i64,
-    /// The epoch of the metadata that the node knew by then.
+    /// The node's metadata epoch at that time.
     pub(super) epoch: u64,
-    /// How long the cluster keeps tombstones at least, in microseconds.
+    /// The minimum time for which the cluster keeps tombstones, in microseconds.
     pub(super) gc_age_us: i64,
     files: BTreeMap<String, FileMark>,
 }
 
-/// In which form it is said: other forms may say other things.
+/// Only the format version of a manifest. It is parsed first, because other formats may have other
+/// fields.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
 }
 
-/// What a file has to be.
+/// The expected length and digest of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct FileMark {
     bytes: u64,
-    /// In hexadecimal digits; none of a table file.
+    /// In hexadecimal; `None` for an `SSTable`.
     blake3: Option<String>,
 }
 
-/// What a part is of, before its files are known.
+/// The fields of a manifest that are known before the files are written.
 pub(super) struct Heading {
     pub(super) backup: Uuid,
     pub(super) node: NodeName,
@@ -93,40 +95,40 @@ pub(super) struct Heading {
     pub(super) gc_age_us: i64,
 }
 
-/// Why a folder is no part of a backup.
+/// Why a part of a backup cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartError {
-    /// The operating system refused.
+    /// A file operation failed.
     #[error("cannot {doing} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation.
         doing: &'static str,
-        /// With what.
+        /// The file or directory.
         path: PathBuf,
-        /// Its own words.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The list of files, or the metadata, is not what was written.
+    /// The manifest is corrupt, or a file does not match its digest.
     #[error("{} is damaged", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
     },
-    /// The metadata cannot be read, as those of a later release.
+    /// The metadata cannot be decoded, for example because a later release wrote it.
     #[error("{}: {source}", path.display())]
     Metadata {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The decoding error.
         source: DecodeError,
     },
-    /// A later release wrote it.
+    /// A later release wrote the manifest.
     #[error("{} has format {found}, this release reads {FORMAT}", path.display())]
     Newer {
-        /// The list of files.
+        /// The manifest.
         path: PathBuf,
-        /// Its form.
+        /// Its format version.
         found: u32,
     },
     /// A file is missing.
@@ -135,14 +137,17 @@ pub enum PartError {
         /// The file.
         path: PathBuf,
     },
-    /// A file has another length.
-    #[error("{} has {found} bytes, and had {wanted}: copy the whole folder again", path.display())]
+    /// A file's length differs from that in the manifest.
+    #[error(
+        "{} has {found} bytes instead of {wanted}: copy the whole folder again",
+        path.display()
+    )]
     Length {
         /// The file.
         path: PathBuf,
-        /// How many bytes it has.
+        /// The actual length in bytes.
         found: u64,
-        /// How many it had.
+        /// The length in the manifest.
         wanted: u64,
     },
 }
@@ -152,18 +157,18 @@ pub(super) fn failed(doing: &'static str, path: &Path) -> impl FnOnce(io::Error)
     move |source| PartError::Io { doing, path, source }
 }
 
-/// The folder of a node's part, and that in which it is made.
+/// Returns the final and the temporary directory of a node's part.
 pub(super) fn places(folder: &Path, host: &str) -> [PathBuf; 2] {
     ["", PARTIAL].map(|end| folder.join(format!("{PREFIX}{host}{end}")))
 }
 
-/// Whether a name is that of a part, finished or not, of one of these nodes.
+/// Whether `name` is the name of a finished or unfinished part of one of these nodes.
 pub(super) fn is_part_of(name: &str, nodes: &[NodeName]) -> bool {
     let host = name.strip_prefix(PREFIX).map(|rest| rest.strip_suffix(PARTIAL).unwrap_or(rest));
     host.is_some_and(|host| nodes.iter().any(|node| node.host == host))
 }
 
-/// The finished parts that a folder holds, or is.
+/// Returns the finished parts in `folder`, or `folder` itself if it is a part.
 pub(super) fn parts_in(folder: &Path) -> Result<Vec<PathBuf>, PartError> {
     if folder.join(MANIFEST).exists() {
         return Ok(vec![folder.to_owned()]);
@@ -181,7 +186,8 @@ pub(super) fn parts_in(folder: &Path) -> Result<Vec<PathBuf>, PartError> {
 }
 
 impl Manifest {
-    /// Writes the metadata into the folder of a part, then the list of all its files, durably.
+    /// Durably writes the metadata and then the manifest into a part. Returns the part's size in
+    /// bytes.
     pub(super) fn write(
         part: &Path,
         heading: Heading,
@@ -208,7 +214,7 @@ impl Manifest {
             gc_age_us,
             files,
         };
-        let line = serde_json::to_string(&manifest).expect("a value in memory can be written");
+        let line = serde_json::to_string(&manifest).expect("encoding to memory cannot fail");
         let text = format!("{line}\n{}\n", blake3::hash(line.as_bytes()));
         write_synced(&part.join(MANIFEST), text.as_bytes())?;
         for folder in [&rows, part] {
@@ -217,15 +223,16 @@ impl Manifest {
         Ok(manifest.bytes())
     }
 
-    /// How many bytes the files of the part have.
+    /// The total size of the part's files.
     pub(super) fn bytes(&self) -> u64 {
         self.files.values().map(|file| file.bytes).sum()
     }
 
-    /// Reads the list of a part, and holds its files against it; with the metadata of the cluster.
+    /// Reads a part's manifest and verifies the files against it. Also returns the cluster
+    /// metadata.
     ///
     /// # Errors
-    /// [`PartError`] where anything is not as it was written.
+    /// [`PartError`] if a file is missing or has changed.
     pub(super) fn read(part: &Path) -> Result<(Self, ClusterMetadata), PartError> {
         let path = part.join(MANIFEST);
         let damaged = || PartError::Damaged { path: path.clone() };

@@ -1,14 +1,16 @@
-//! The parts of a backup, opened side by side, and their rows merged.
+//! Reads the parts of a backup side by side and merges their rows (a k-way merge).
 //!
 //! ```text
-//! node A   k1 k2 k3 … k9 |more        of each part a page of keys is read from the same place on;
-//! node B   k1    k3 … k7 |more        up to where all have come (k7) each key is given once,
-//! node C      k2      k8 k9 end       with the join of all copies
+//! node A   k1 k2 k3 … k9 |more        one page is read from each part, from the same start key;
+//! node B   k1    k3 … k7 |more        up to the last key that all pages cover (k7), each key is
+//! node C      k2      k8 k9 end       returned once, with the merge of all its copies
 //! ```
 //!
-//! Most rows lie in several parts, and mostly they are equal there. Rows that nodes held for others are
-//! rows here like all, and hints are left out: the target has replicas of its own. What cannot be read is an
-//! error that names the part, never a row that is not there.
+//! Most rows are in several parts, and the copies are usually equal. Rows that a node held as a
+//! stand-in are treated like all others. Hints are skipped, because the target cluster has
+//! different replicas.
+//!
+//! Invariant: unreadable data is an error that names the part, never a missing row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,64 +25,64 @@ use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
 use crate::store::engine::EngineError;
 use crate::store::rocks::CopiedRows;
 
-/// How many bytes of rows are read of each part at a time, about.
+/// The approximate number of bytes read from each part at a time.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// The table and its epoch, which a row has anew where it is restored.
+/// The length of the key prefix with the table id and table epoch, which a restore replaces.
 const TABLE_BYTES: usize = 8;
 
-/// Why folders are no backup.
+/// Why a set of directories is not a usable backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartsError {
-    /// One of them is no part, or not whole.
+    /// A directory is not a part, or the part is incomplete.
     #[error(transparent)]
     Part(#[from] PartError),
-    /// There is none in a folder.
-    #[error("{} holds no part of a backup", folder.display())]
+    /// A directory contains no part.
+    #[error("{} contains no backup part", folder.display())]
     None {
-        /// The folder.
+        /// The directory.
         folder: PathBuf,
     },
-    /// Parts of other clusters do not belong together.
-    #[error("{} is of another cluster than {}", one.display(), other.display())]
+    /// Two parts are from different clusters.
+    #[error("{} and {} are from different clusters", one.display(), other.display())]
     Clusters {
         /// A part.
         one: PathBuf,
-        /// Another one.
+        /// The other part.
         other: PathBuf,
     },
-    /// A node has two parts.
-    #[error("{} and {} are of the same node: leave the older one out", one.display(), other.display())]
+    /// Two parts are from the same node.
+    #[error("{} and {} are from the same node: omit the older one", one.display(), other.display())]
     Twice {
         /// A part.
         one: PathBuf,
-        /// Another one.
+        /// The other part.
         other: PathBuf,
     },
-    /// Nodes lack.
+    /// The parts of some nodes are missing.
     #[error(
-        "no part of {}: copy it from that machine, or --accept-missing goes on without the writes \
-         that nobody else had",
+        "missing backup part of {}: copy it from that machine, or use --accept-missing to \
+         restore without the writes that no other node had",
         nodes.join(", ")
     )]
     Missing {
-        /// Where they were reached.
+        /// The addresses of those nodes.
         nodes: Vec<String>,
     },
-    /// What was deleted and purged between two copies would come back.
+    /// The copies are so far apart that rows deleted and purged between them would reappear.
     #[error(
-        "the parts were made {hours} hours apart: rows that were deleted in between may come back. \
-         Take parts of one backup"
+        "the parts were made {hours} hours apart, so rows deleted in between may reappear: use \
+         parts from a single backup"
     )]
     Apart {
-        /// How far apart.
+        /// The time between the first and the last copy.
         hours: i64,
     },
-    /// Rows may be in none of the parts.
+    /// Ring partitions moved during the backup, so rows may be missing from all parts.
     #[error(
-        "partitions moved from node to node while the parts were made, and rows may be missing: \
-         take another backup"
+        "partitions moved between nodes while the parts were made, so rows may be missing: take \
+         another backup"
     )]
     Moved,
     /// A copy of a store cannot be read.
@@ -88,15 +90,15 @@ pub enum PartsError {
     Store {
         /// The part.
         part: PathBuf,
-        /// What the store says.
+        /// The engine's error.
         source: EngineError,
     },
-    /// A row is not what was written.
+    /// A row is corrupt.
     #[error("{} has a damaged row in {table}", part.display())]
     Row {
         /// The part.
         part: PathBuf,
-        /// The table with its keyspace.
+        /// The qualified table name.
         table: String,
     },
 }
@@ -113,21 +115,21 @@ struct Part {
     rows: CopiedRows,
 }
 
-/// Some rows of a table in the order of their keys.
+/// A page of a table's rows, in key order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Piece {
-    /// What stands in their keys behind the table's epoch, and the rows as they are stored.
+    /// Each row's key without the table id and table epoch, and its stored value.
     pub rows: Vec<(Bytes, Bytes)>,
-    /// Where the next piece begins; none where this is the last.
+    /// The start of the next piece, or `None` if this is the last.
     pub rest: Option<Bytes>,
 }
 
 impl Parts {
-    /// Opens the parts that lie in these folders, or are these folders; `accepts_missing` says that some nodes
-    /// may lack.
+    /// Opens the parts in these directories. A directory may also be a part itself. With
+    /// `accepts_missing`, the parts of some nodes may be missing.
     ///
     /// # Errors
-    /// [`PartsError`] where anything is not whole, or does not belong together.
+    /// [`PartsError`] if a part is incomplete or the parts do not belong together.
     pub fn open(folders: &[PathBuf], accepts_missing: bool) -> Result<Self, PartsError> {
         let mut found = BTreeSet::new();
         for folder in folders {
@@ -160,7 +162,7 @@ impl Parts {
         Ok(Self { parts, metadata })
     }
 
-    /// What the cluster had agreed on when the backup was taken.
+    /// The cluster metadata at the time of the backup.
     pub fn metadata(&self) -> &ClusterMetadata {
         &self.metadata
     }
@@ -170,22 +172,23 @@ impl Parts {
         self.parts.iter().map(|part| part.manifest.taken_us).min().unwrap_or(0)
     }
 
-    /// A name that no other set of parts has.
+    /// A hash that identifies this set of parts.
     pub fn name(&self) -> String {
         let part = |part: &Part| format!("{}/{}", part.manifest.backup, part.manifest.node.host);
         let parts: Vec<_> = self.parts.iter().map(part).collect();
         blake3::hash(parts.join(" ").as_bytes()).to_string()
     }
 
-    /// The next rows of a table, from a place on that [`Piece::rest`] has named; all of them begin at none.
+    /// Returns the next rows of a table. `from` is the previous [`Piece::rest`], or `None` for the
+    /// first piece.
     ///
     /// # Errors
-    /// [`PartsError::Store`] or [`PartsError::Row`] where something cannot be read.
+    /// [`PartsError::Store`] or [`PartsError::Row`] if data cannot be read.
     pub fn piece(&self, table: &Table, from: Option<&[u8]>) -> Result<Piece, PartsError> {
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
-        // The copies of each key, with the part that they are from.
+        // The copies of each key, each with the index of its part.
         let mut copies: BTreeMap<Bytes, Vec<(usize, Bytes)>> = BTreeMap::new();
         let mut horizon: Option<Bytes> = None;
         for (at, part) in self.parts.iter().enumerate() {
@@ -201,7 +204,7 @@ impl Parts {
         }
         let rest = horizon.map(|last| range.after(&last).start().clone());
         if let Some(rest) = &rest {
-            // Others may have more copies of what lies behind.
+            // Parts whose pages ended earlier may have more copies of the later keys.
             copies.split_off(rest);
         }
         let merged = |(key, copies): (Bytes, Vec<(usize, Bytes)>)| {
@@ -216,7 +219,7 @@ impl Parts {
     }
 }
 
-/// The join of all copies of a row; else the number of the part whose copy cannot be read.
+/// Merges all copies of a row. The error is the index of the part whose copy is unreadable.
 fn merged(copies: &[(usize, Bytes)]) -> Result<Bytes, usize> {
     let (first_part, first) = &copies[0];
     if let Some((part, _)) = copies.iter().find(|(_, row)| !is_sound(row)) {
@@ -237,7 +240,7 @@ fn merged(copies: &[(usize, Bytes)]) -> Result<Bytes, usize> {
     Ok(row.encode().into())
 }
 
-/// Refuses parts of several clusters, two of one node, and copies that were made too far apart.
+/// Rejects parts from different clusters, two parts from one node, and copies made too far apart.
 fn belong_together<'a>(
     parts: impl Iterator<Item = (&'a Path, &'a Manifest)>,
 ) -> Result<(), PartsError> {

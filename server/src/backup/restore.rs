@@ -1,13 +1,14 @@
-//! Rows of a backup, taken in by a node of the cluster that they are restored to.
+//! The receiving side of a restore: a node of the target cluster merges the rows of a backup.
 //!
 //! ```text
-//! begin   which tables: made where they lack, compared where they are
-//! merge   a piece of rows ──> grouped by partition ──> merged by all replicas, on disk at a quorum of each
+//! begin   creates the missing tables and checks that the existing ones are compatible
+//! merge   a piece ──> grouped by ring partition ──> merged by all replicas, durable on a quorum
 //! ```
 //!
-//! Law: rows enter as any replica's do, by way of `coord` and `replica::apply`, with hints for replicas that
-//! miss them. Nothing of a piece is remembered here: who sends it again has it merged once more, and who has
-//! heard that it is done need not. One piece at a time bounds the memory, and a quorum's fsync the pace.
+//! Invariant: restored rows take the normal replication path, through `coord` and `replica::apply`,
+//! with hints for replicas that miss them. The node keeps no state about a piece. A piece that is
+//! sent again is merged again, and an acknowledged piece need not be resent. Merging one piece at a
+//! time bounds memory use, and waiting for a quorum's fsync limits the rate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,36 +33,36 @@ use crate::coord::{Coordinator, WriteError};
 use crate::peer::RowList;
 use crate::register::{Proposals, ProposeFailure};
 
-/// How long a change of the schema may take.
+/// The timeout of a schema change.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
 
-/// How long replicas have to merge rows.
+/// The timeout for replicas to merge a group of rows.
 const MERGE_MAX: Duration = Duration::from_secs(10);
 
-/// This many rows are merged in one commit at most: writes of clients wait behind them.
+/// The maximum number of rows per commit. Client writes queue behind them.
 const TOGETHER: usize = 500;
 
-/// This many commits of one piece are under way at most.
+/// The maximum number of concurrent commits for one piece.
 const AT_ONCE: usize = 8;
 
-/// The longest name of a keyspace or table.
+/// The maximum length of a keyspace or table name.
 const NAME_BYTES_MAX: usize = 48;
 
-/// The parts of a node that take rows in.
+/// The dependencies of [`Restore`].
 pub struct RestoreParts {
     /// The newest metadata.
     pub cluster: Arc<Cluster>,
-    /// Changes of the schema.
+    /// Proposes schema changes.
     pub proposals: Arc<Proposals>,
-    /// The way to all replicas.
+    /// Sends rows to their replicas.
     pub coordinator: Arc<Coordinator>,
-    /// How old a backup is.
+    /// Used for deadlines and the age of a backup.
     pub clock: Arc<dyn Clock>,
-    /// Rows that were read longer ago do not go back into their own table.
+    /// An older backup cannot be restored into the table that it was taken from.
     pub age_max: Duration,
 }
 
-/// Takes in rows of backups.
+/// Restores the rows of backups.
 pub struct Restore {
     parts: RestoreParts,
     merging: Mutex<()>,
@@ -72,69 +73,72 @@ pub struct Restore {
 pub struct Selection {
     /// Only this keyspace.
     pub keyspace: Option<String>,
-    /// Only this table of it.
+    /// Only this table of that keyspace.
     pub table: Option<String>,
-    /// The keyspace that takes its place, and the table.
+    /// The target, as `keyspace` or `keyspace.table`.
     pub into: Option<String>,
 }
 
-/// A table of the backup, and the one that takes its rows.
+/// A table in the backup, and the target table for its rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Restored {
     /// The keyspace in the backup.
     pub keyspace: String,
     /// The table in the backup.
     pub name: String,
-    /// What it is called here, with its keyspace.
+    /// The qualified name of the target table.
     pub into: String,
-    /// Its number here.
+    /// The id of the target table.
     pub table: u32,
-    /// Its epoch here.
+    /// The table epoch of the target table.
     pub epoch: u32,
-    /// Whether it is the very table that the rows were copied from, which has lived on.
+    /// Whether the target is the table that was backed up, neither dropped nor truncated since.
     pub lives_on: bool,
 }
 
-/// Why rows are not taken in.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
     /// The backup has no such table.
     #[error("the backup has no {wanted}")]
     NotInBackup {
-        /// What was asked for.
+        /// A description of the requested tables.
         wanted: String,
     },
-    /// No keyspace or table can be called so.
-    #[error("{name:?} is no name for a keyspace or a table")]
+    /// The target name is invalid or reserved.
+    #[error(
+        "invalid keyspace or table name {name:?}: expected 1 to {NAME_BYTES_MAX} letters, digits \
+         or underscores, outside the system keyspaces"
+    )]
     Name {
         /// The name.
         name: String,
     },
-    /// The table that is there cannot take the rows.
+    /// The existing table is incompatible with the backup.
     #[error(
-        "table {into} cannot take the rows of the backup: {why}. Drop it, or restore into another \
+        "table {into} is incompatible with the backup: {why}. Drop it, or restore into another \
          table with --into"
     )]
     SchemaMismatch {
-        /// The table that is there.
+        /// The existing table.
         into: String,
-        /// Why.
+        /// The difference.
         why: SchemaMismatch,
     },
-    /// The user-defined type that is there cannot take the values.
+    /// An existing user-defined type is incompatible with the backup.
     #[error(
-        "type {kind} has other fields than that of the backup. Drop it, or restore into another \
+        "type {kind} has other fields than in the backup. Drop it, or restore into another \
          keyspace with --into"
     )]
     OtherType {
-        /// The type that is there.
+        /// The existing type.
         kind: String,
     },
-    /// What was deleted and purged since would come back.
+    /// The backup is so old that rows deleted and purged since then would reappear.
     #[error(
-        "table {into} has lived on since this backup was taken, {days} days ago: rows that were \
-         deleted since may come back. TRUNCATE it first, or restore into another table with --into"
+        "this backup of table {into} is {days} days old, so rows deleted from the table since \
+         then may reappear. TRUNCATE it first, or restore into another table with --into"
     )]
     TooOld {
         /// The table.
@@ -143,26 +147,26 @@ pub enum RestoreError {
         days: i64,
     },
     /// The schema could not be changed.
-    #[error("cannot make {what}: {why}")]
+    #[error("cannot create {what}: {why}")]
     NotMade {
         /// The keyspace, the type or the table.
         what: String,
-        /// What the register says.
+        /// The error from the metadata register.
         why: ProposeFailure,
     },
     /// The table was truncated or dropped.
-    #[error("the table was truncated or dropped meanwhile")]
+    #[error("the table was truncated or dropped during the restore")]
     Ended,
-    /// What was sent is no list of rows of the table.
-    #[error("damaged rows were sent: nothing of them was merged")]
+    /// The piece is not a valid list of rows for the table.
+    #[error("the request contains damaged rows: none of its rows were merged")]
     Damaged,
-    /// The replicas did not all merge the rows.
+    /// Too few replicas merged the rows.
     #[error("{0}")]
     Write(#[from] WriteError),
 }
 
 impl RestoreError {
-    /// Whether the same piece may be taken in a moment later.
+    /// Whether a retry of the same piece may succeed.
     pub fn is_temporary(&self) -> bool {
         use WriteError::{NotReady, Overloaded, Timeout, Unavailable};
         let Self::Write(error) = self else { return false };
@@ -171,16 +175,16 @@ impl RestoreError {
 }
 
 impl Restore {
-    /// Has taken nothing in yet.
+    /// Creates the restore service.
     pub fn new(parts: RestoreParts) -> Self {
         Self { parts, merging: Mutex::default() }
     }
 
-    /// Sees to it that there are tables for the rows of a backup: `stored` is what its cluster had agreed on
-    /// when it was taken.
+    /// Ensures that the target tables of a restore exist. `stored` is the cluster metadata in the
+    /// backup.
     ///
     /// # Errors
-    /// [`RestoreError`]: where a table does not fit, nothing was made.
+    /// [`RestoreError`]. If an existing table is incompatible, nothing has been created.
     pub async fn begin(
         &self,
         stored: &ClusterMetadata,
@@ -230,7 +234,7 @@ impl Restore {
         self.parts.cluster.snapshot().ok_or(RestoreError::Write(WriteError::NotReady))
     }
 
-    /// Refuses a table that is there and cannot take the rows.
+    /// Rejects an existing table that cannot accept the rows.
     fn check(
         &self,
         now: &Snapshot,
@@ -243,7 +247,7 @@ impl Restore {
         if lives_on(now, stored, table, there) {
             return self.refuse_old(there, taken_us);
         }
-        // Of the same table no number of a column is ever given to another one.
+        // A table never reuses a column id, so it always accepts its own rows.
         let is_same = now.value.cluster_id == stored.cluster_id && there.id == table.id;
         let fits = if is_same { Ok(()) } else { there.accepts_rows_of(table) };
         let into = || format!("{}.{}", into.keyspace, into.name);
@@ -265,12 +269,14 @@ impl Restore {
         proposed.map(drop).map_err(|why| RestoreError::NotMade { what, why })
     }
 
-    /// Has all replicas merge a piece: a [`RowList`] of what stands in keys behind the table's epoch, and of
-    /// rows as they are stored. `taken_us`: when the backup was taken, if the table is the very one that the
-    /// rows were copied from. Answers how many there are, when a quorum of the replicas of each has it on disk.
+    /// Merges a piece on all replicas. Returns the number of rows once each is durable on a quorum.
+    ///
+    /// The piece is a [`RowList`] of keys without the table id and table epoch, and of stored
+    /// values. `taken_us` is the time of the backup, and is set if the target is the table that was
+    /// backed up.
     ///
     /// # Errors
-    /// [`RestoreError`]: some may be merged all the same.
+    /// [`RestoreError`]. Some rows may have been merged anyway.
     pub async fn merge(
         &self,
         table_epoch: TableEpoch,
@@ -300,12 +306,12 @@ impl Restore {
 
 const DAY_US: i64 = 24 * 3_600_000_000;
 
-/// Whether a table that is there is in the very life in which the rows of `stored` were copied.
+/// Whether `there` is the table that was backed up: same cluster, table id and table epoch.
 fn lives_on(now: &Snapshot, stored: &ClusterMetadata, table: &Table, there: &Table) -> bool {
     now.value.cluster_id == stored.cluster_id && (there.id, there.epoch) == (table.id, table.epoch)
 }
 
-/// Rows of a table, under the keys that they have in it; none where something is no such row.
+/// Decodes a piece and prefixes its keys for `table`. Returns `None` if any row is invalid.
 fn read(table: &Table, piece: Bytes) -> Option<Vec<(RowKey, Bytes)>> {
     let [id, epoch] = [table.id.0, table.epoch].map(u32::to_be_bytes);
     let read = |(rest, row): (Bytes, Bytes)| {
@@ -316,14 +322,14 @@ fn read(table: &Table, piece: Bytes) -> Option<Vec<(RowKey, Bytes)>> {
             Kind::Ranges => table.conflict == Conflict::Lww && key.clustering().is_empty(),
             Kind::Poisoned => false,
         };
-        // A row in the place of another token would never be found, nor repaired.
+        // A row stored under the wrong token would never be read or repaired.
         let is_placed = Token::of_key(&key.partition_key()) == key.token();
         (is_of_table && is_placed && is_sound(&row)).then_some((key, row))
     };
     RowList::read(piece)?.into_iter().map(read).collect()
 }
 
-/// Keys and rows that are merged together: of one partition of the ring.
+/// Keys and rows from one ring partition that are merged in one commit.
 type Group = (Token, Vec<(Bytes, Bytes)>);
 
 fn groups(snapshot: &Snapshot, rows: Vec<(RowKey, Bytes)>) -> Vec<Group> {
@@ -344,7 +350,7 @@ fn groups(snapshot: &Snapshot, rows: Vec<(RowKey, Bytes)>) -> Vec<Group> {
 }
 
 impl Selection {
-    /// The tables that are meant, each as it is stored and as it is to be called.
+    /// Returns each selected table twice: as it is in the backup, and with its target name.
     fn tables(&self, stored: &ClusterMetadata) -> Result<Vec<(Table, Table)>, RestoreError> {
         let is_meant = |table: &&Table| {
             self.keyspace.as_ref().is_none_or(|wanted| *wanted == table.keyspace)
@@ -355,7 +361,7 @@ impl Selection {
         if meant.is_empty() {
             let wanted = match (&self.keyspace, &self.table) {
                 (Some(keyspace), Some(table)) => format!("table {keyspace}.{table}"),
-                (Some(keyspace), None) => format!("tables in a keyspace {keyspace}"),
+                (Some(keyspace), None) => format!("tables in keyspace {keyspace}"),
                 _ => "tables".to_owned(),
             };
             return Err(RestoreError::NotInBackup { wanted });
@@ -363,8 +369,9 @@ impl Selection {
         meant.into_iter().map(|table| Ok((table.clone(), self.renamed(table)?))).collect()
     }
 
-    /// What has to be made before tables of `stored` can be in the keyspace `into`, each with its name: the
-    /// keyspace, and its types, inner ones first. One table brings only the types that it uses.
+    /// Returns the schema changes that keyspace `into` needs for the tables of `stored`, each with
+    /// a description. The keyspace comes first, then its types, innermost first. If a single table
+    /// is selected, only the types that it uses are created.
     fn keyspace_changes(
         &self,
         now: &Snapshot,
@@ -443,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_taken_under_their_own_names_or_others() {
+    fn tables_are_selected_and_optionally_renamed() {
         for (words, wanted) in [
             ([None; 3], "app.t"),
             ([Some("app"), None, Some("copy")], "copy.t"),
@@ -454,17 +461,17 @@ mod tests {
         }
         for (words, why) in [
             ([Some("app"), Some("u"), None], "the backup has no table app.u"),
-            ([Some("nosuch"), None, None], "the backup has no tables in a keyspace nosuch"),
-            ([None, None, Some("system")], "is no name"),
-            ([Some("app"), None, Some("a.b")], "is no name"),
-            ([Some("app"), Some("t"), Some("app.a b")], "is no name"),
+            ([Some("nosuch"), None, None], "the backup has no tables in keyspace nosuch"),
+            ([None, None, Some("system")], "invalid keyspace or table name"),
+            ([Some("app"), None, Some("a.b")], "invalid keyspace or table name"),
+            ([Some("app"), Some("t"), Some("app.a b")], "invalid keyspace or table name"),
         ] {
             let refused = renamed(words).unwrap_err();
             assert!(refused.contains(why), "{words:?}: {refused}");
         }
     }
 
-    /// What is sent of a row: its key behind the table's epoch.
+    /// A piece with one row, whose key lacks the table id and table epoch.
     fn piece(token: Token, key: &[u8], clustering: &[u8], row: &[u8]) -> Bytes {
         let key = RowKey::new(TableEpoch { table: 9, epoch: 9 }, token, key, clustering);
         let mut list = RowList::default();
@@ -473,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn only_rows_that_belong_where_they_lie_are_taken_in() {
+    fn only_valid_rows_with_the_right_token_are_accepted() {
         let siblings = stored().schema.keyspaces["app"].tables["t"].clone();
         let lww = Table { conflict: Conflict::Lww, ..siblings.clone() };
         let (row, ranges) = (Row::default().encode(), Ranges::default().encode());
@@ -483,12 +490,8 @@ mod tests {
         assert_eq!(taken[0].0, RowKey::new(own, token, b"k", b""));
         assert!(read(&lww, piece(token, b"k", b"", &ranges)).is_some());
         assert_eq!(read(&lww, piece(token, b"k", b"c", &ranges)), None);
-        assert_eq!(
-            read(&siblings, piece(token, b"k", b"", &row)),
-            None,
-            "of another kind of table"
-        );
-        assert_eq!(read(&lww, piece(Token::new(1), b"k", b"", &row)), None, "of another token");
+        assert_eq!(read(&siblings, piece(token, b"k", b"", &row)), None, "wrong kind of table");
+        assert_eq!(read(&lww, piece(Token::new(1), b"k", b"", &row)), None, "wrong token");
         assert_eq!(read(&lww, piece(token, b"k", b"", &row[1..])), None, "damaged");
     }
 }

@@ -1,8 +1,8 @@
-//! Taking a backup: each node copies its own store, into a folder of its own machine.
+//! Takes a backup: each node copies its store into a directory on its own machine.
 //!
-//! Law: a part is there whole or not at all, for it gets its name when all of it is on disk; nothing that
-//! was there before is touched, but for a node's own unfinished part where a backup is resumed. Whoever asks names
-//! a new folder, and nodes that share a machine share it.
+//! Invariant: a part is complete or absent, because it gets its final name only when all of it is
+//! durable. Existing files are never modified, except that a resumed backup replaces the node's own
+//! unfinished part. The operator names a new directory, and nodes on one machine share it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
@@ -27,27 +27,27 @@ use crate::register::MetadataCache;
 use crate::replica::Replica;
 use crate::store::engine::EngineError;
 
-/// How long the copies of all nodes may take: links are made in seconds.
+/// The timeout for the copies of all nodes. Creating the hard links takes seconds.
 const TAKE_MAX: Duration = Duration::from_mins(2);
 
-/// No path is longer.
+/// The maximum length of a backup path.
 const PATH_BYTES_MAX: usize = 4096;
 
-/// The parts of a node that backups need.
+/// The dependencies of [`Backups`].
 pub struct BackupParts {
-    /// Who is a member, and who is alive.
+    /// Membership and liveness.
     pub cluster: Arc<Cluster>,
-    /// Newer metadata.
+    /// Fetches newer metadata.
     pub metadata_cache: Arc<MetadataCache>,
-    /// The other nodes.
+    /// Connections to the other nodes.
     pub pool: Arc<Pool>,
-    /// This node's copies.
+    /// The local replica.
     pub replica: Arc<Replica>,
-    /// When a copy was made.
+    /// Used for deadlines and the time of a copy.
     pub clock: Arc<dyn Clock>,
-    /// The names of backups.
+    /// Generates backup ids.
     pub random: Random,
-    /// How long tombstones are kept at least.
+    /// The minimum time for which tombstones are kept.
     pub gc_age: Duration,
 }
 
@@ -58,7 +58,7 @@ pub struct Backups {
     copying: Arc<Mutex<()>>,
 }
 
-/// Where a backup goes, and of whom it is.
+/// The target directory of a backup, and the nodes to include.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BackupRequest {
@@ -66,15 +66,16 @@ pub struct BackupRequest {
     /// Whether only this node's store is copied.
     #[serde(default)]
     this_node: bool,
-    /// Whether members may lack.
+    /// Whether to proceed without members that are down.
     #[serde(default)]
     accept_missing: bool,
-    /// Whether finished parts in the folder count. Never unasked: an old backup would pass for a new one.
+    /// Whether to reuse finished parts in the directory. Never the default, because an old backup
+    /// would be mistaken for a new one.
     #[serde(default)]
     resume: bool,
 }
 
-/// What each node is asked for.
+/// The request that each node receives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyOrder {
     folder: String,
@@ -83,94 +84,103 @@ pub struct CopyOrder {
     resume: bool,
 }
 
-/// The copy of one node.
+/// Describes the finished copy of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copied {
-    /// Where other nodes reach it.
+    /// The node's internode address.
     pub node: String,
-    /// Its folder, on its own machine.
+    /// The part's directory on the node's machine.
     pub folder: String,
-    /// How many bytes its files have.
+    /// The total size of the part's files.
     pub bytes: u64,
-    /// The epoch of its metadata before the copy was made.
+    /// The node's metadata epoch before the copy was made.
     epoch: u64,
-    /// When that was, in microseconds since the Unix epoch.
+    /// The time of the copy, in microseconds since the Unix epoch.
     taken_us: i64,
 }
 
-/// Why there is no backup.
+/// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// The path leads to different places on different machines, or up.
-    #[error("{folder} is no absolute path: name a new folder on the disk of each node")]
+    /// The path is relative, is the root, contains `..` or is too long.
+    #[error("{folder} is not a plain absolute path: name a new folder on the disk of each node")]
     NotAbsolute {
-        /// What was named.
+        /// The requested path.
         folder: String,
     },
-    /// There is something already.
-    #[error("{} is there already: name a new folder", path.display())]
+    /// The path exists and is not a directory of backup parts.
+    #[error("{} already exists: name a new folder", path.display())]
     Exists {
-        /// What is there.
+        /// The existing path.
         path: PathBuf,
     },
-    /// This node has begun or finished a part there.
-    #[error("{} is there already: name a new folder, or --resume finishes that backup", path.display())]
+    /// The directory already has a finished or unfinished part from this node.
+    #[error(
+        "{} already exists: name a new folder, or use --resume to finish that backup",
+        path.display()
+    )]
     Begun {
         /// The part.
         path: PathBuf,
     },
-    /// Rows of this node may be older than their removal, and others be missing.
+    /// The node is fenced: it may hold rows that were deleted, and lack others.
     #[error("the node is recovering rows from the other replicas: wait until it is ready")]
     Recovering,
-    /// Another backup is being made.
-    #[error("another backup is being made")]
+    /// Another backup is in progress.
+    #[error("another backup is in progress")]
     Busy,
-    /// This node is in no cluster yet.
-    #[error("the node is in no cluster yet")]
+    /// This node has not joined a cluster yet.
+    #[error("the node has not joined a cluster yet")]
     NoCluster,
-    /// The store refuses.
+    /// The store could not be copied.
     #[error("{0}")]
     Store(#[from] EngineError),
-    /// The disk refuses.
+    /// The part could not be read or written.
     #[error(transparent)]
     Part(#[from] PartError),
-    /// The node is about to end.
-    #[error("the node stops")]
+    /// The node is shutting down.
+    #[error("the node is shutting down")]
     Stopping,
     /// Some nodes are down.
     #[error(
-        "{} down: start them, or --accept-missing goes on without the writes that nobody else has",
+        "{} down: start them, or use --accept-missing to back up without the writes that no \
+         other node has",
         nodes.join(", ")
     )]
     Down {
-        /// Where they were reached.
+        /// Their internode addresses.
         nodes: Vec<String>,
     },
-    /// Some nodes have made no copy.
-    #[error("no backup yet, for nodes have made no copy: {}. Mend that, and run it again with --resume", nodes.join("; "))]
+    /// Some nodes failed to make their copy.
+    #[error(
+        "the backup is incomplete, because some nodes made no copy: {}. Fix the cause, and run \
+         it again with --resume",
+        nodes.join("; ")
+    )]
     Failed {
-        /// Where each is reached, and why it has none.
+        /// The address and the error of each such node.
         nodes: Vec<String>,
     },
-    /// Rows may have been on their way past all copies.
-    #[error("partitions moved from node to node meanwhile: take another backup")]
+    /// Ring partitions moved during the backup, so rows may be missing from all copies.
+    #[error("partitions moved between nodes during the backup: take another backup")]
     Moved,
-    /// What was deleted and purged between two copies would come back.
+    /// The copies are so far apart that rows deleted and purged between them would reappear.
     #[error("the copies were made more than half of gc.age apart: take another backup")]
     Apart,
 }
 
 impl Backups {
-    /// Takes none yet.
+    /// Creates the backup service.
     pub fn new(parts: BackupParts) -> Self {
         Self { parts, copying: Arc::default() }
     }
 
-    /// Has all members copy their stores into a folder, each on its own machine, or this node alone.
+    /// Has all members, or only this node, copy their stores into a directory on their own
+    /// machines.
     ///
     /// # Errors
-    /// [`BackupError`]: some nodes may have made their copies all the same, which are no whole backup.
+    /// [`BackupError`]. Some nodes may have made their copies anyway, but the backup is incomplete.
     pub async fn take(&self, request: BackupRequest) -> Result<Vec<Copied>, BackupError> {
         let BackupRequest { folder, this_node, accept_missing, resume } = request;
         checked(&folder)?;
@@ -220,33 +230,33 @@ impl Backups {
             return self.copy(order.clone()).await.map_err(|error| error.to_string());
         }
         let deadline = self.parts.clock.now() + TAKE_MAX;
-        let body = postcard::to_stdvec(order).expect("an order in memory can be written");
+        let body = postcard::to_stdvec(order).expect("encoding to memory cannot fail");
         let target = Target { address: member.internode, host: Some(member.host) };
         let (epoch, body) = (snapshot.epoch(), Body::from_iter([Bytes::from(body)]));
         let request = PeerRequest::Copy;
         let call = self.parts.pool.call(target, Class::Control, epoch, request, body, deadline);
         let reply = call.await.map_err(|error| error.to_string())?;
-        // What it has learnt meanwhile may be that rows have moved.
+        // The member may have newer metadata that shows that ring partitions have moved.
         self.parts.metadata_cache.catch_up(member.internode, reply.epoch, deadline).await;
         match reply.answer {
             PeerAnswer::Copied => postcard::from_bytes(&reply.body)
-                .unwrap_or_else(|_| Err("it sent an unexpected answer".to_owned())),
+                .unwrap_or_else(|_| Err("it sent an unexpected response".to_owned())),
             PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
-            _ => Err("it sent an unexpected answer".to_owned()),
+            _ => Err("it sent an unexpected response".to_owned()),
         }
     }
 
-    /// Carries out what another node has asked for; the answer is for [`PeerAnswer::Copied`]. None where the
-    /// order cannot be read.
+    /// Executes another node's copy request and returns the body for [`PeerAnswer::Copied`].
+    /// Returns `None` if the request cannot be decoded.
     pub async fn copy_for(&self, order: &[u8]) -> Option<Bytes> {
         let order = postcard::from_bytes(order).ok()?;
         let copied = self.copy(order).await.map_err(|error| error.to_string());
-        Some(postcard::to_stdvec(&copied).expect("an answer in memory can be written").into())
+        Some(postcard::to_stdvec(&copied).expect("encoding to memory cannot fail").into())
     }
 
     /// Copies this node's store.
     async fn copy(&self, order: CopyOrder) -> Result<Copied, BackupError> {
-        // It goes on to its end, and holds others off, also where nobody waits for it any more.
+        // The copy runs to completion and holds the lock even if this future is dropped.
         let turn = Arc::clone(&self.copying).try_lock_owned().map_err(|_| BackupError::Busy)?;
         let BackupParts { cluster, replica, clock, gc_age, .. } = &self.parts;
         if replica.is_fenced() {
@@ -271,14 +281,14 @@ impl Backups {
         let copied = copied.await.map_err(|_| BackupError::Stopping)?;
         match &copied {
             Ok(Copied { folder, bytes, .. }) => tracing::info!(folder, bytes, "copied the store"),
-            // Who has asked for it is told, and sees to it.
+            // Logged at info level, because the requester receives the error and handles it.
             Err(error) => tracing::info!(%error, "could not copy the store for a backup"),
         }
         copied
     }
 }
 
-/// A copy that is being made.
+/// A copy in progress.
 struct Copying {
     node: NodeName,
     taken_us: i64,
@@ -297,14 +307,14 @@ impl Copying {
         let (node, shown) = (self.node.address.clone(), part.display().to_string());
         if self.order.resume && part.exists() {
             let (kept, _) = Manifest::read(&part)?;
-            // The node may have ended between the part's getting its name and the sync of that.
+            // The node may have crashed between renaming the part and syncing the directory.
             sync_folder(&folder)?;
             let (bytes, epoch, taken_us) = (kept.bytes(), kept.epoch, kept.taken_us);
             return Ok(Copied { node, folder: shown, bytes, epoch, taken_us });
         }
         let made = self.make(&part, &partial);
         if made.is_err() && is_new {
-            // Another node may have put its own part there: then it stays.
+            // This fails, as intended, if another node has put its part there.
             let _ = fs::remove_dir(&folder);
         }
         Ok(Copied { node, folder: shown, bytes: made?, epoch: self.epoch, taken_us: self.taken_us })
@@ -323,7 +333,7 @@ impl Copying {
             Ok(bytes)
         });
         if filled.is_err() {
-            // It was made here a moment ago.
+            // Safe to remove: this call created it.
             let _ = fs::remove_dir_all(partial);
         }
         let bytes = filled?;
@@ -333,7 +343,8 @@ impl Copying {
 
     fn fill(&self, partial: &Path) -> Result<u64, BackupError> {
         self.replica.engine().copy_to(&partial.join(ROWS))?;
-        // As it is after the copy: what this node has dropped by then had moved before.
+        // Read after the copy, so that it shows the move of any rows that cleanup had dropped by
+        // then.
         let snapshot = self.cluster.snapshot().ok_or(BackupError::NoCluster)?;
         let heading = Heading {
             backup: Uuid::from_u128(self.order.backup),
@@ -356,7 +367,7 @@ fn name_of(member: &Member) -> NodeName {
     NodeName { host: host.to_string(), address: member.internode.to_string() }
 }
 
-/// The folder that is named, if the same is meant by it everywhere.
+/// Validates that `folder` is a plain absolute path, which means the same on every node.
 fn checked(folder: &str) -> Result<PathBuf, BackupError> {
     let path = Path::new(folder);
     let is_plain = |it: Component<'_>| matches!(it, Component::RootDir | Component::Normal(_));
@@ -370,7 +381,8 @@ fn checked(folder: &str) -> Result<PathBuf, BackupError> {
     Err(BackupError::NotAbsolute { folder: folder.chars().take(PATH_BYTES_MAX).collect() })
 }
 
-/// Makes the folder of all parts, or finds it with parts of other nodes and nothing else; whether it was made.
+/// Creates the backup directory, or accepts an existing one that holds only parts of these members.
+/// Returns whether it was created.
 fn make_folder(folder: &Path, members: &[NodeName]) -> Result<bool, BackupError> {
     match make_new(folder) {
         Err(BackupError::Exists { path }) => {
@@ -388,13 +400,13 @@ fn make_folder(folder: &Path, members: &[NodeName]) -> Result<bool, BackupError>
     }
 }
 
-/// Makes a folder that only this user may look into: what is in it was nobody else's either.
+/// Creates a directory that only this user can access, because it will hold the node's data.
 fn make_new(folder: &Path) -> Result<(), BackupError> {
     match DirBuilder::new().mode(0o700).create(folder) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
             Err(BackupError::Exists { path: folder.to_owned() })
         }
-        made => Ok(made.map_err(failed("make", folder))?),
+        made => Ok(made.map_err(failed("create", folder))?),
     }
 }
 
@@ -403,7 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_path_that_means_the_same_everywhere_is_taken() {
+    fn only_plain_absolute_paths_are_accepted() {
         assert_eq!(checked("/var/lib/x").unwrap(), Path::new("/var/lib/x"));
         let long = format!("/{}", "x".repeat(PATH_BYTES_MAX));
         for refused in ["", "x", "./x", "/", "/x/../y", "~/x", &long] {
@@ -412,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_new_or_has_parts_of_other_nodes_alone() {
+    fn the_directory_must_be_new_or_hold_only_parts() {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join("monday");
         let members = ["a", "b"].map(|host| NodeName { host: host.into(), address: host.into() });

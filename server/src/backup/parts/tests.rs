@@ -1,4 +1,4 @@
-//! Which copies are joined, and which sets of parts are refused.
+//! Tests how copies are merged, and which sets of parts are rejected.
 
 use repair::cells::Row;
 use schema::testing::founded;
@@ -14,7 +14,7 @@ fn name(node: &str) -> NodeName {
     NodeName { host: node.to_owned(), address: format!("{node}:7000") }
 }
 
-/// A part of a cluster of the nodes a and b, of a store with these rows of the table 0.
+/// Writes the part of node a or b of a two-node cluster, with these rows in table 0.
 fn part(home: &Path, node: &str, taken_us: i64, rows: &[(&str, i64)]) -> PathBuf {
     let store = RocksEngine::open(&home.join(format!("{node}.store")), RocksOptions::default());
     let (store, mut batch) = (store.unwrap(), Batch::default());
@@ -57,7 +57,7 @@ fn refusal(folders: &[PathBuf]) -> String {
 }
 
 #[test]
-fn each_key_is_given_once_with_the_join_of_all_copies() {
+fn each_key_is_returned_once_with_all_copies_merged() {
     let home = tempfile::tempdir().unwrap();
     part(home.path(), "a", 5, &[("k1", 1), ("k3", 3)]);
     part(home.path(), "b", 7, &[("k1", 2), ("k2", 2), ("k3", 3)]);
@@ -75,17 +75,17 @@ fn each_key_is_given_once_with_the_join_of_all_copies() {
 }
 
 #[test]
-fn a_missing_part_is_named_and_can_be_gone_without() {
+fn a_missing_part_is_reported_and_can_be_skipped() {
     let home = tempfile::tempdir().unwrap();
     let one = part(home.path(), "a", 0, &[]);
-    assert!(refusal(std::slice::from_ref(&one)).starts_with("no part of b:7000: "));
+    assert!(refusal(std::slice::from_ref(&one)).starts_with("missing backup part of b:7000: "));
     Parts::open(&[one], true).unwrap();
     std::fs::create_dir(home.path().join("empty")).unwrap();
-    assert!(refusal(&[home.path().join("empty")]).ends_with("holds no part of a backup"));
+    assert!(refusal(&[home.path().join("empty")]).ends_with("contains no backup part"));
 }
 
 #[test]
-fn copies_of_different_times_are_not_joined() {
+fn copies_made_too_far_apart_are_rejected() {
     let home = tempfile::tempdir().unwrap();
     part(home.path(), "a", 0, &[]);
     part(home.path(), "b", 5 * DAY_US + 1, &[]);
@@ -93,7 +93,7 @@ fn copies_of_different_times_are_not_joined() {
 }
 
 #[test]
-fn every_file_is_held_against_the_list() {
+fn every_file_is_verified_against_the_manifest() {
     let home = tempfile::tempdir().unwrap();
     part(home.path(), "a", 0, &[("k", 1)]);
     let part = part(home.path(), "b", 0, &[("k", 1)]);
@@ -103,7 +103,7 @@ fn every_file_is_held_against_the_list() {
     let files = files.chain([part.join("metadata"), part.join("MANIFEST")]);
     for file in files {
         let content = std::fs::read(&file).unwrap();
-        // Table files have links elsewhere, so that they are replaced and not written to.
+        // SSTables are hard links, so replace the file instead of writing to it.
         let replace = |content: &[u8]| {
             std::fs::remove_file(&file).unwrap();
             std::fs::write(&file, content).unwrap();
