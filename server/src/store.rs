@@ -1,21 +1,20 @@
-//! Ordered rows on one disk, changed in atomic batches that are acknowledged only after their fsync.
+//! Local storage: ordered rows, changed in atomic batches that are acknowledged after their fsync.
 //!
-//! One [`engine::Engine`] holds all rows of a node. Reads go to it directly, from any thread;
-//! every change goes through the one commit loop of [`commit`], which gathers what waits into one
-//! batch with one fsync. [`identity`] says whose store this is and deals out the epochs under
-//! which its dots are minted.
+//! One [`engine::Engine`] holds all rows of a node. Any thread may read from it directly. All
+//! changes go through the commit loop in [`commit`], which writes the queued changes as one batch
+//! with one fsync (group commit). [`identity`] holds the host id and the store id, and issues the
+//! actor epochs under which the store mints dots.
 //!
 //! ```text
-//! data_dir/lock        held by the process that serves it
-//!          identity    host id, store id, lease of epochs
+//! data_dir/lock        locked by the process that uses the directory
+//!          identity    host id, store id, lease of actor epochs
 //!          rows/       RocksDB: rows, marks, hints, register, local
-//!              WATERMARK   the log was synced at least up to here
-//!              DAMAGED     damage was found: the next start salvages what can be read
-//!          rows.damaged-3/ what was salvaged last, for people to look at
+//!              WATERMARK   the WAL was synced at least up to this point
+//!              DAMAGED     corruption was found: the next start salvages the readable rows
+//!          rows.damaged-3/ the most recent damaged store, kept for inspection
 //! ```
 //!
-//! Callers: `replica` reads and commits rows, `metadata` keeps its register here, `node` opens and
-//! closes it. No clock; randomness is an argument.
+//! This module does not read the clock, and takes randomness as an argument.
 
 pub mod clock_bound;
 pub mod commit;
@@ -47,25 +46,25 @@ use memory::MemoryDisk;
 use rocks::RocksOptions;
 use salvage::Salvage;
 
-/// A store that is open: the rows, and whose they are.
+/// An open store: the engine and the store's identity.
 pub struct Opened {
-    /// The rows; shared by everybody who reads.
+    /// The storage engine, shared by all readers.
     pub engine: Arc<dyn Engine>,
-    /// Whose store it is; belongs to the commit loop from now on.
+    /// The store's identity. The commit loop takes ownership of it.
     pub identity: Identity,
 }
 
-/// Why a data directory cannot be served.
+/// Why a data directory cannot be opened.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The directory itself cannot be had.
+    /// The directory cannot be created or locked.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The rows cannot be read.
     #[error("the store cannot be opened: {0}")]
     Engine(#[from] EngineError),
-    /// It cannot be said whose store it is.
+    /// The store's identity cannot be determined.
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
@@ -78,14 +77,15 @@ impl OpenError {
     }
 }
 
-/// Opens the store in the data directory `path`, which is made when it is missing. A damaged store is
-/// salvaged: it is opened with what could be read of it, under a new store id.
+/// Opens the store in the data directory `path`, and creates the directory if it is missing. A
+/// damaged store is salvaged: its readable rows are opened under a new store id.
 ///
-/// The directory stays locked for as long as the identity lives. `fresh` gives 128 random bits.
+/// The directory stays locked until the identity is dropped. `fresh` returns 128 random bits.
 ///
 /// # Errors
-/// [`DirectoryError::Held`] while another process serves the directory,
-/// [`IdentityError::NewerFormat`] when a later release wrote it; the rest are errors of the disk.
+/// [`DirectoryError::Held`] if another process uses the directory, [`IdentityError::NewerFormat`]
+/// if a later release wrote it, [`IdentityError::TwoNodes`] if it mixes the files of two nodes. All
+/// other errors are disk errors.
 pub fn open(
     path: &Path,
     options: &RocksOptions,
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn second_process_is_told_who_serves_the_directory() {
+    fn second_process_cannot_open_the_directory() {
         let home = tempfile::tempdir().unwrap();
         let serving = open_at(home.path(), 1).unwrap();
         let refused = open_at(home.path(), 2).err().unwrap();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn log_cut_short_costs_the_store_its_id_and_the_node_not_its_name() {
+    fn truncated_wal_changes_the_store_id_but_not_the_host_id() {
         let home = tempfile::tempdir().unwrap();
         let mut committer = open_at(home.path(), 1).unwrap();
         write(&mut committer).unwrap();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn emptied_directory_of_rows_costs_the_store_its_id() {
+    fn deleted_rows_directory_changes_the_store_id() {
         let home = tempfile::tempdir().unwrap();
         let old = open_at(home.path(), 1).unwrap().store_identity();
         std::fs::remove_dir_all(home.path().join("rows")).unwrap();

@@ -1,23 +1,25 @@
-//! Below which bound this node may have given write times: the record that keeps its clock from
-//! going back over a restart.
+//! A durable upper bound on this node's write timestamps, which keeps its clock monotonic across
+//! restarts.
 //!
-//! The bound is on disk before a time near it is given, so a start that gives nothing at or below
-//! the bound repeats nothing, wherever the wall clock stands by then. But the bound lies up to a lease
-//! in the future, and a write with such a time would win against later ones of other nodes. So a start
-//! begins at the bound only if the wall clock is behind the moment at which the bound was made. The price:
-//! a clock that was set back by less than a lease is believed, as that of another node would be.
+//! The bound is on disk before the clock issues a timestamp near it. So a restarted node that
+//! issues only timestamps above the bound repeats none, whatever the wall clock says. But the bound
+//! is up to one lease in the future, and a write with such a timestamp would win against later
+//! writes on other nodes. So a node starts at the bound only if the wall clock is behind the time
+//! at which the bound was written. The cost is that a clock that was set back by less than a lease
+//! is trusted, as another node's clock would be.
 //!
-//! Other nodes are told of it as well, once it is on disk as "told-bound": a store whose record lies below
-//! what they remember was rolled back, however little was written since. A start leaves that record as it
-//! is, so that it may be compared at the next one where nobody answers at this.
+//! The bound is also announced to other nodes, once it is on disk as "told-bound". If a store's
+//! record is below the bound that its peers remember, the store was rolled back, however few writes
+//! were lost. Startup does not change that record. If no peer responds during one start, the next
+//! start can still compare it.
 //!
 //! ```text
-//! local: "clock-bound"          -> version 1 (u8), microseconds since the Unix epoch i64, crc32 u32
-//!        "told-bound"           -> the same, of which others may know
-//!        "peer-bound/" store id -> the same, of a store of another node: a minute behind at most
+//! local: "clock-bound"          -> version 1 (u8), Unix time in microseconds i64, crc32 u32
+//!        "told-bound"           -> same layout: the bound that peers may know
+//!        "peer-bound/" store id -> same layout: a peer store's bound, at most a minute behind
 //! ```
 //!
-//! Callers: `node` at its start, `upkeep` renews. No clock: times are arguments.
+//! `node` calls [`boot`] and `upkeep` renews the bound. Times are passed in as arguments.
 
 use bytes::Bytes;
 use ring::StoreId;
@@ -29,28 +31,28 @@ const KEY: &str = "clock-bound";
 const TOLD: &str = "told-bound";
 const PEER: &[u8] = b"peer-bound/";
 
-/// The bounds of other stores are kept when they have risen by so much, in microseconds.
+/// A peer's bound is written again only when it has risen by this many microseconds.
 const PEER_STEP_US: i64 = 60_000_000;
 const VERSION: u8 = 1;
 
-/// What a hybrid clock starts with.
+/// The initial state of a hybrid clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClockStart {
-    /// It gives nothing at or below this.
+    /// The clock issues only timestamps above this.
     pub floor_us: i64,
-    /// Nor, before a renewal, anything above this.
+    /// The clock issues no timestamp above this until the bound is renewed.
     pub bound_us: i64,
-    /// The highest bound that others may have been told of.
+    /// The highest bound that may have been announced to peers.
     pub told_us: i64,
 }
 
-/// Reads the bound and puts one on disk that lies `lease_us` ahead of the first write time,
-/// before the commit loop runs.
+/// Reads the bound and writes a new one, `lease_us` ahead of the first write timestamp. Runs before
+/// the commit loop starts.
 ///
-/// A record that cannot be read is logged and counts as none: the wall clock is then what is left.
+/// An unreadable record is logged and treated as missing, so the node relies on the wall clock.
 ///
 /// # Errors
-/// [`EngineError`]: no time may be given.
+/// [`EngineError`]: the clock must not issue timestamps.
 pub fn boot(engine: &dyn Engine, wall_us: i64, lease_us: i64) -> Result<ClockStart, EngineError> {
     let found = engine.get(Family::Local, KEY.as_bytes())?;
     let known = found.as_ref().map(|bytes| decode(bytes));
@@ -69,7 +71,7 @@ pub fn boot(engine: &dyn Engine, wall_us: i64, lease_us: i64) -> Result<ClockSta
     Ok(ClockStart { floor_us, bound_us, told_us })
 }
 
-/// The highest bound that a store of another node is known to have had; none where it is not known.
+/// Returns the highest recorded bound of another node's store, if any.
 ///
 /// # Errors
 /// The disk cannot be read.
@@ -77,17 +79,18 @@ pub fn peer_bound(engine: &dyn Engine, store: StoreId) -> Result<Option<i64>, En
     Ok(engine.get(Family::Local, &peer_key(store))?.and_then(|bytes| decode(&bytes)))
 }
 
-/// Puts a higher bound on disk; it counts once the commit is answered.
+/// Writes a higher bound. The bound may be used once the commit is acknowledged.
 #[derive(Debug, Clone)]
 pub struct RaiseBound {
     /// The bound.
     pub bound_us: i64,
-    /// What is known of the bounds of other stores.
+    /// The latest known bounds of other stores.
     pub others: Vec<(StoreId, i64)>,
 }
 
 impl Mutation for RaiseBound {
-    /// The store whose bound it is, of which others may be told now: not before a peer has confirmed it.
+    /// The store id under which the bound may now be announced. `None` until a peer has confirmed
+    /// the store.
     type Answer = Option<StoreId>;
 
     fn size(&self) -> usize {
@@ -168,7 +171,7 @@ mod tests {
         }
     }
 
-    /// A node's clock and the store that keeps its bound.
+    /// A node's clock and the store that holds its bound.
     struct Node {
         wall: Arc<Wall>,
         disk: MemoryDisk,
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn write_times_go_on_rising_when_the_wall_clock_was_set_back_an_hour_before_a_restart() {
+    fn timestamps_keep_rising_after_a_restart_with_the_clock_set_back_an_hour() {
         let mut node = node(10 * HOUR_US);
         assert_eq!(node.clock.tick_us(), 10 * HOUR_US);
         node.pass(LEASE_US / 2 + 1);
@@ -230,11 +233,11 @@ mod tests {
         node.renew();
         node.pass(2 * HOUR_US);
         node.renew();
-        assert_eq!(node.clock.tick_us(), node.wall.wall_us(), "it is right again");
+        assert_eq!(node.clock.tick_us(), node.wall.wall_us(), "it follows the wall clock again");
     }
 
     #[test]
-    fn write_times_are_not_in_the_future_after_restarts_however_quick() {
+    fn timestamps_are_not_in_the_future_after_quick_restarts() {
         let mut node = node(HOUR_US);
         for _ in 0..100 {
             node = node.crash();
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_that_a_crash_took_was_never_used() {
+    fn a_bound_lost_in_a_crash_was_never_used() {
         let node = node(HOUR_US);
         node.pass(HOUR_US);
         let last = (0..1_000).map(|_| node.clock.tick_us()).last().unwrap();
@@ -257,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_bound_counts_as_none_and_every_bit_is_looked_at() {
+    fn any_flipped_bit_is_detected_and_the_bound_counts_as_missing() {
         let bytes = encode(HOUR_US);
         assert_eq!(decode(&bytes), Some(HOUR_US));
         assert_eq!(bytes[..9], [1, 0, 0, 0, 0, 0xd6, 0x93, 0xa4, 0]);
@@ -278,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_told_what_is_on_disk_and_a_start_leaves_it_as_it_is() {
+    fn the_announced_bound_is_durable_and_unchanged_by_a_restart() {
         let disk = MemoryDisk::new();
         let start = || {
             let opened = open_in_memory(&disk, &mut || 7).unwrap();
@@ -290,7 +293,11 @@ mod tests {
         for _ in 0..2 {
             let (told_us, mut committer) = start();
             assert_eq!(told_us, 9_000_000);
-            assert_eq!(committer.run(raise(99_000_000)).unwrap(), None, "nobody has confirmed it");
+            assert_eq!(
+                committer.run(raise(99_000_000)).unwrap(),
+                None,
+                "the store is not confirmed"
+            );
         }
         let (_, mut committer) = start();
         committer.confirm(StoreId(7), None, StoreId(8)).unwrap();
@@ -299,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bounds_of_others_are_kept_a_minute_behind_at_most() {
+    fn stored_peer_bounds_lag_by_at_most_a_minute() {
         let disk = MemoryDisk::new();
         let opened = open_in_memory(&disk, &mut || 7).unwrap();
         let engine = Arc::clone(&opened.engine);
@@ -312,7 +319,7 @@ mod tests {
         assert_eq!(peer_bound(engine.as_ref(), StoreId(10)), Ok(None));
     }
 
-    /// Ticks, jumps of the wall clock in both directions, renewals that are late or lost, crashes.
+    /// Mixes ticks, wall clock jumps in both directions, late or lost renewals, and crashes.
     #[test]
     fn times_rise_unless_a_start_finds_the_wall_clock_set_back_by_less_than_a_lease() {
         for seed in 0..200 {
@@ -331,7 +338,7 @@ mod tests {
                     1 => node.pass(i64::from(random.next_u32()) - i64::from(random.next_u32())),
                     2..5 => node.renew(),
                     5 => {
-                        // On disk, but the clock has not heard of it.
+                        // The bound reaches the disk, but the clock is not updated.
                         if let Some(bound_us) = node.clock.wanted_bound_us() {
                             node.committer.run(raise(bound_us)).unwrap();
                         }

@@ -1,22 +1,24 @@
-//! The one road by which rows change: waiting mutations become one batch, one fsync, many answers.
+//! Group commit: queued mutations are written as one batch with one fsync.
 //!
-//! A mutation runs inside the loop. It reads rows through the batch being built, so there is no
-//! lock per row: `n` writers of one row in one group see one another, get `n` different dots and
-//! pay for one fsync. No answer leaves before that fsync, not even one that wrote nothing, for it
-//! may have read what the group is about to write.
+//! All row changes go through this loop. A mutation runs inside the loop and reads through the
+//! pending batch, so rows need no locks: `n` writers of one row in one group see each other's
+//! changes, get `n` different dots and share one fsync.
 //!
 //! ```text
-//! submit ─> queue ─> group ─> run each: read through the batch, put into it ─> commit ─> answers
-//!           bounded  bounded            View        └─> what was made may be sent    one fsync
+//! submit ─> queue ─> group ─> run each: read through the batch, write to it ─> commit ─> results
+//!           bounded  bounded            View        └─> output may be sent     one fsync
 //! ```
 //!
-//! What a mutation has made may be sent to other replicas before the fsync ([`Listener::on_made`]), which answer
-//! for their own disks; `identity` says what a crash means then.
+//! Invariant: no mutation is acknowledged before its group's fsync. This includes a mutation that
+//! wrote nothing, because it may have read what the group is about to write.
 //!
-//! After a failed sync nobody can say what is on disk: the loop answers nothing more and ends with
-//! a [`CommitFailure`], and the process must stop. [`Committer`] is the loop's synchronous heart
-//! and runs without queue or thread in tests. No clock. Callers: `replica` submits, `node` starts
-//! the loop.
+//! A mutation's output may be sent to other replicas before the fsync ([`Listener::on_made`]). Each
+//! of them acknowledges only its own disk. `identity` describes what this means after a crash.
+//!
+//! After a failed fsync the state of the disk is unknown. The loop then acknowledges nothing more
+//! and ends with a [`CommitFailure`], and the process must exit. [`Committer`] is the synchronous
+//! core of the loop, which tests run without a queue or thread. This module does not read the
+//! clock.
 
 mod job;
 mod queue;
@@ -41,26 +43,27 @@ use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
 use crate::faults::{Fault, Faults};
 
-/// A change of rows that is made as a whole.
+/// An atomic change to the store.
 pub trait Mutation: Send + 'static {
-    /// What the submitter learns once the change is durable.
+    /// The result that the submitter receives once the change is durable.
     type Answer: Send + 'static;
 
-    /// About how many bytes the change takes in the queue and in the log; always the same.
+    /// The approximate size of the change in the queue and the WAL, in bytes. Must not vary between
+    /// calls.
     fn size(&self) -> usize;
 
-    /// Whether it may continue when only the disk's reserve is left: deletions and the register.
+    /// Whether it may run when only the disk's reserve is left, as deletes and register writes do.
     fn may_use_reserve(&self) -> bool {
         false
     }
 
-    /// Makes the change. It may not block.
+    /// Applies the change to the pending batch. Must not block.
     ///
-    /// What was put stays put, whatever the answer: decide first, put last.
+    /// Writes are not rolled back, whatever the result. So do all checks before the first write.
     fn run(self, view: &mut View<'_>) -> Self::Answer;
 }
 
-/// The rows as a mutation sees them: those on disk under the batch being built.
+/// The store as a mutation sees it: the pending batch on top of the committed data.
 pub struct View<'a> {
     /// Injected faults.
     pub faults: Faults,
@@ -75,7 +78,7 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
-    /// The value of `key`, with what this group has already put or deleted.
+    /// Returns the value of `key`, including this group's pending changes.
     pub fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         match self.batch.get(family, key) {
             None => self.engine.get(family, key),
@@ -87,8 +90,8 @@ impl View<'_> {
         }
     }
 
-    /// The same, but of rows that this group has not changed what is stored, whatever a cache remembers: a
-    /// remembered row is no reason not to write it.
+    /// Like [`View::get`], but bypasses the row cache for keys that this group has not changed. A
+    /// cached row may be missing on disk, so it is not a reason to skip a write.
     pub fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         match self.batch.get(family, key) {
             None => self.engine.get_stored(family, key),
@@ -101,7 +104,7 @@ impl View<'_> {
         self.batch.put(family, key, value);
     }
 
-    /// Joins `operand` into the value of `key`, without reading it.
+    /// Merges `operand` into the value of `key` without reading the disk.
     pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
         let key = key.into();
         if self.batch.get(family, &key).is_none() {
@@ -114,12 +117,12 @@ impl View<'_> {
         self.batch.merge(family, key, operand);
     }
 
-    /// Takes `key` away, whatever it holds; see [`View::delete_if`] for what others may change.
+    /// Deletes `key` unconditionally. Use [`View::delete_if`] if other writers may change it.
     pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
         self.batch.delete(family, key);
     }
 
-    /// Takes `key` away if it still holds what was `seen`; returns whether it did.
+    /// Deletes `key` if its value still equals `seen` (compare-and-delete). Returns whether it did.
     pub fn delete_if(
         &mut self,
         family: Family,
@@ -134,88 +137,89 @@ impl View<'_> {
         Ok(is_as_seen)
     }
 
-    /// The store under which dots are minted.
+    /// The store id under which dots are minted.
     pub fn store(&self) -> StoreId {
         self.identity.store_identity().store
     }
 
-    /// Whether the store may mint dots: not after a start until a peer has confirmed it.
+    /// Whether the store may mint dots. After a restart, a peer must first confirm the store.
     pub fn is_confirmed(&self) -> bool {
         self.identity.store_identity().is_confirmed
     }
 
-    /// Whether rows are taken: not while the node is about to leave its cluster.
+    /// Whether the store accepts rows. It does not while the node is about to leave its cluster.
     pub fn is_open(&self) -> bool {
         !self.identity.is_closed
     }
 
-    /// Says whether rows are taken by whatever comes after this.
+    /// Sets whether later mutations may write rows.
     pub fn set_open(&mut self, is_open: bool) {
         self.identity.is_closed = !is_open;
     }
 
-    /// An epoch of [`View::store`] that was never dealt out.
+    /// Issues a new actor epoch of [`View::store`].
     pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
         let epoch = self.identity.next_epoch();
         count(&self.counters.lease_waits, u64::from(epoch == Err(EpochError::LeaseUsedUp)));
         epoch
     }
 
-    /// Remembers on disk that a dot of this store and epoch was seen.
+    /// Records on disk that a dot with this store id and actor epoch was seen.
     pub fn note_epoch(&mut self, store: StoreId, epoch: u64) {
         if store != self.store() {
             self.peers.note(store, epoch);
         }
     }
 
-    /// The first epoch in which rows of this store may count on.
+    /// The first actor epoch of this store under which a row's counter may still be incremented.
     pub fn first_safe_epoch(&self) -> u64 {
         self.identity.first_safe_epoch()
     }
 
-    /// The sequence number of this group's writes: greater than that of every group before it,
-    /// and than what [`Engine::sequence`] said before the group was on disk.
+    /// The sequence number of this group's writes. It is greater than that of every earlier group,
+    /// and greater than any value that [`Engine::sequence`] returned before this group was
+    /// committed.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 }
 
-/// Why a mutation has no answer.
+/// Why a mutation has no result.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitError {
-    /// Too much is waiting already; nothing was done.
+    /// The queue is full; the mutation was not applied.
     #[error("{queued} writes of {queued_bytes} bytes are already waiting")]
     Overloaded {
-        /// How many mutations wait.
+        /// The number of queued mutations.
         queued: usize,
-        /// How many bytes they have.
+        /// Their total size.
         queued_bytes: usize,
     },
-    /// The disk is nearly full; nothing was done.
-    #[error("the disk is full: {free_bytes} bytes are free, {kept_bytes} are kept back")]
+    /// The disk is nearly full; the mutation was not applied.
+    #[error("the disk is full: {free_bytes} bytes are free, {kept_bytes} are reserved")]
     NoSpace {
-        /// What the disk has left.
+        /// The free disk space.
         free_bytes: u64,
-        /// What is kept back from such writes.
+        /// The space that such writes must leave free.
         kept_bytes: u64,
     },
-    /// The loop has ended; nothing was done.
+    /// The loop has ended; the mutation was not applied.
     #[error("the store no longer accepts writes")]
     Stopped,
-    /// The log failed under this mutation.
+    /// The commit of this mutation's group failed.
     #[error("the write may be lost: {source}")]
     Failed {
-        /// How the log failed.
+        /// The engine's error.
         source: EngineError,
     },
-    /// The loop ended without a message.
+    /// The loop ended without reporting a result.
     #[error("the write may be lost: the store has stopped")]
     Lost,
 }
 
 impl CommitError {
-    /// Whether the change may be on disk all the same.
+    /// Whether the change may have been applied despite the error.
     pub fn may_have_applied(&self) -> bool {
         match self {
             Self::Overloaded { .. } | Self::NoSpace { .. } | Self::Stopped => false,
@@ -223,17 +227,17 @@ impl CommitError {
         }
     }
 
-    /// Whether all that was wrong is a disk without room: the store goes on, and a later try may succeed.
+    /// Whether the only problem is a full disk. The store keeps running, and a retry may succeed.
     pub fn is_for_want_of_room(&self) -> bool {
         matches!(self, Self::NoSpace { .. } | Self::Failed { source: EngineError::NoSpace { .. } })
     }
 }
 
-/// Why the loop ended, although nobody asked it to: the process must stop.
+/// Why the loop ended unexpectedly. The process must exit.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitFailure {
-    /// The log cannot be trusted any more.
+    /// The WAL can no longer be trusted.
     #[error(transparent)]
     Log(#[from] EngineError),
     /// A mutation broke an invariant.
@@ -244,26 +248,26 @@ pub enum CommitFailure {
 /// With [`Fault::AcknowledgeBeforeSync`], the loop syncs once in this many groups.
 const PLANTED_SYNC_EVERY: u64 = 8;
 
-/// What the loop has done, for metrics.
+/// Metrics of the commit loop.
 #[derive(Debug, Default)]
 pub struct CommitCounters {
     /// Groups that were run.
     pub groups: AtomicU64,
-    /// Groups by size: the `i`-th counts those of 2ⁱ up to, but without, 2ⁱ⁺¹ mutations.
+    /// A histogram of group sizes: bucket `i` counts groups of 2ⁱ to 2ⁱ⁺¹ - 1 mutations.
     pub group_sizes: [AtomicU64; 16],
     /// Mutations that were run.
     pub mutations: AtomicU64,
-    /// Mutations that were refused because too many were waiting.
+    /// Mutations that were refused because the queue was full.
     pub overloads: AtomicU64,
     /// Mutations that were refused because the disk is nearly full.
     pub refusals_for_space: AtomicU64,
-    /// Fsyncs of the log that were asked for; groups that wrote nothing need none.
+    /// WAL fsyncs that were requested. A group that wrote nothing needs none.
     pub log_syncs: AtomicU64,
-    /// Bytes of keys and values that were put into the log.
+    /// Bytes of keys and values written to the WAL.
     pub bytes: AtomicU64,
-    /// Leases of epochs that were renewed.
+    /// Renewals of the actor epoch lease.
     pub lease_renewals: AtomicU64,
-    /// Times that a mutation found the lease used up.
+    /// Times that a mutation found the lease exhausted.
     pub lease_waits: AtomicU64,
 }
 
@@ -271,29 +275,29 @@ fn count(counter: &AtomicU64, by: u64) {
     counter.fetch_add(by, Ordering::Relaxed);
 }
 
-/// Jobs that have run, and what they want committed.
+/// Jobs that have run, and their pending batch.
 struct Group {
     batch: Batch,
     done: Vec<Job>,
-    /// Whether others have heard of some of it.
+    /// Whether any of the group's output was sent to other nodes before the fsync.
     is_told: bool,
 }
 
-/// The loop without queue and thread: commits one group at a time.
+/// The core of the commit loop, without queue or thread. Commits one group at a time.
 pub struct Committer {
     engine: Arc<dyn Engine>,
     identity: Identity,
     peers: PeerEpochs,
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
-    /// The slices of the ranges that the group being made removes.
+    /// The slices covered by the range deletions of the pending group.
     emptied: Vec<(TableEpoch, Slice)>,
     faults: Faults,
     failure: Option<EngineError>,
 }
 
 impl Committer {
-    /// A committer on a store that was just opened.
+    /// Creates a committer for a store that was just opened.
     pub fn new(opened: Opened, faults: Faults) -> Result<Self, EngineError> {
         let Opened { engine, identity } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
@@ -301,42 +305,43 @@ impl Committer {
         Ok(Self { engine, identity, peers, counters, marks, emptied, faults, failure: None })
     }
 
-    /// Whose store it is.
+    /// The store's current identity.
     pub fn store_identity(&self) -> StoreIdentity {
         self.identity.store_identity()
     }
 
-    /// What was done so far.
+    /// The commit metrics.
     pub fn counters(&self) -> &Arc<CommitCounters> {
         &self.counters
     }
 
-    /// When which slices were last written.
+    /// The sequence number of the last write to each slice.
     pub fn marks(&self) -> &Arc<Marks> {
         &self.marks
     }
 
-    /// Runs one mutation as a group of its own.
+    /// Runs and commits a single mutation.
     pub fn run<M: Mutation>(&mut self, mutation: M) -> Result<M::Answer, CommitError> {
         let (job, answer) = Job::new(mutation);
-        // The answer tells of a failure too.
+        // The job's result also reports a failure.
         let _ = self.run_group([job]);
         answer.into_ready()
     }
 
-    /// Runs every job, commits what they put as one batch, and only then answers them all.
+    /// Runs every job, commits their writes as one batch, and only then reports their results.
     ///
     /// # Errors
-    /// The log failed: every job was told that it may be lost, and every later one is refused.
+    /// The WAL failed. Every job has received an error that its write may be lost, and all later
+    /// jobs are refused.
     pub fn run_group(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<(), EngineError> {
         let group = self.make_group(jobs)?;
         self.commit_group(group)
     }
 
-    /// Runs every job.
+    /// Runs every job and collects the writes in a batch.
     ///
     /// # Errors
-    /// The log has failed: every job was refused.
+    /// The WAL failed earlier: every job was refused.
     fn make_group(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<Group, EngineError> {
         if let Some(failure) = &self.failure {
             jobs.into_iter().for_each(|job| job.refuse(CommitError::Stopped));
@@ -360,17 +365,18 @@ impl Committer {
         Ok(Group { batch, done, is_told })
     }
 
-    /// Commits what the jobs of a group have put, and answers them.
+    /// Commits a group's batch and reports the result to its jobs.
     ///
     /// # Errors
-    /// As [`Committer::run_group`].
+    /// See [`Committer::run_group`].
     fn commit_group(&mut self, group: Group) -> Result<(), EngineError> {
         let Group { mut batch, done, is_told } = group;
         let made = self.make_durable(&mut batch);
         self.count_group(done.len(), &batch);
         for mut job in done {
             job.0.end(made.as_ref().copied().map_err(|error| match error {
-                // Nothing of it is here, but a row that was sent may hold what another job has made.
+                // The batch is not stored here, but a row that was already sent may include another
+                // job's write.
                 lost if is_told => CommitError::Failed { source: lost.clone() },
                 refused => refusal(refused),
             }));
@@ -388,7 +394,8 @@ impl Committer {
         }
     }
 
-    /// Takes in what a peer has seen of `store`; see [`Identity::confirm`].
+    /// Checks `store` against the highest actor epoch that a peer has seen; see
+    /// [`Identity::confirm`].
     pub fn confirm(
         &mut self,
         store: StoreId,
@@ -399,19 +406,19 @@ impl Committer {
         Ok(self.store_identity())
     }
 
-    /// Gives up the store id for `fresh`; see [`Identity::renew`].
+    /// Replaces the store id with `fresh`; see [`Identity::renew`].
     pub fn renew(&mut self, fresh: StoreId) -> Result<StoreIdentity, EngineError> {
         self.identity.renew(self.engine.as_ref(), Renewal::Asked, fresh)?;
         Ok(self.store_identity())
     }
 
-    /// The last thing a loop does.
+    /// Records a clean shutdown. This is the loop's last action.
     fn finish(&self) -> Result<(), EngineError> {
         if self.failure.is_some() {
             return Ok(());
         }
         match self.identity.stop(self.engine.as_ref()) {
-            // The next start takes it for a crash, which costs some epochs.
+            // The next start assumes a crash, which only costs some actor epochs.
             Err(EngineError::NoSpace { .. }) => self.engine.sync(),
             stopped => stopped,
         }
@@ -446,7 +453,7 @@ impl Committer {
             return Ok(());
         }
         let committed = self.engine.commit(batch, durability);
-        // Also where it failed: nobody knows then what of it is there.
+        // Raise the marks after a failed commit too, because the batch may have been applied.
         let sequence = self.engine.sequence();
         self.marks.raise(batch, sequence);
         self.marks.raise_slices(self.emptied.drain(..), sequence);
@@ -471,7 +478,7 @@ impl Committer {
     }
 }
 
-/// What an error of the engine means to a mutation.
+/// Converts an engine error into the error that a mutation receives.
 fn refusal(error: &EngineError) -> CommitError {
     match error {
         EngineError::NoSpace { free_bytes, kept_bytes } => {

@@ -1,10 +1,9 @@
-//! The data directory of a node: who serves it, and small files that are replaced as a whole.
+//! A node's data directory: its lock, and small files that are replaced atomically.
 //!
-//! The lock belongs to an open file, so it ends with the process, however that ends. A file is
-//! replaced by `write aside, fsync, rename, fsync of the directory`: after a crash at any moment
-//! it holds the old content or the new one.
+//! The lock belongs to an open file, so it is released however the process ends. A file is replaced
+//! by writing a temporary file, syncing it, renaming it and syncing the directory.
 //!
-//! Callers: [`super::open`], [`super::identity`], and [`super::rocks`] for its watermark.
+//! Invariant: after a crash at any moment, a replaced file has either its old or its new content.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -12,39 +11,39 @@ use std::path::{Path, PathBuf};
 
 use super::engine::EngineError;
 
-/// Where small files live that must never be seen half written.
+/// Stores small files that must never be seen half written.
 pub trait Directory: Send + 'static {
-    /// The content of the file, if it is there.
+    /// Returns the content of the file, or `None` if it does not exist.
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>, EngineError>;
 
-    /// Replaces the file, durably, by one with this content.
+    /// Atomically and durably replaces the content of the file.
     ///
     /// # Errors
-    /// [`EngineError::Io`]: the old file is still there. [`EngineError::SyncFailed`]: nobody can
-    /// say which of the two is.
+    /// [`EngineError::Io`]: the old content remains. [`EngineError::SyncFailed`]: either the old or
+    /// the new content may be on disk.
     fn replace(&self, name: &str, content: &[u8]) -> Result<(), EngineError>;
 }
 
-/// Why a data directory cannot be had.
+/// Why a data directory cannot be locked.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DirectoryError {
-    /// Another process serves it.
+    /// Another process holds the lock.
     #[error("{} is in use by {}", path.display(), holder(*pid))]
     Held {
         /// The data directory.
         path: PathBuf,
-        /// The process that holds it, if it has said so yet.
+        /// The id of that process, if it has written it to the lock file yet.
         pid: Option<u32>,
     },
-    /// The operating system refused.
+    /// A file operation failed.
     #[error("cannot open the data directory {}: {reason}", path.display())]
     Io {
         /// The data directory.
         path: PathBuf,
-        /// How it refused.
+        /// The kind of error.
         kind: io::ErrorKind,
-        /// Its own words.
+        /// The operating system's message.
         reason: String,
     },
 }
@@ -53,19 +52,19 @@ fn holder(pid: Option<u32>) -> String {
     pid.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"))
 }
 
-/// A data directory that this process holds until the value is dropped.
+/// A data directory that this process has locked until the value is dropped.
 #[derive(Debug)]
 pub struct DataDirectory {
     path: PathBuf,
-    /// Open for as long as the lock must hold.
+    /// Closing this file releases the lock.
     _lock: File,
 }
 
 impl DataDirectory {
-    /// Takes the directory, which is made when it is missing.
+    /// Locks the directory, and creates it if it is missing.
     ///
     /// # Errors
-    /// [`DirectoryError::Held`] with the process that holds it.
+    /// [`DirectoryError::Held`] with the process that holds the lock.
     pub fn lock(path: &Path) -> Result<Self, DirectoryError> {
         let refused = |error: io::Error| DirectoryError::Io {
             path: path.to_owned(),
@@ -90,23 +89,24 @@ impl DataDirectory {
         Ok(Self { path: path.to_owned(), _lock: file })
     }
 
-    /// The data directory itself.
+    /// The path of the data directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where the engine keeps the rows.
+    /// The directory in which the engine keeps the rows.
     pub fn rows_path(&self) -> PathBuf {
         self.path.join("rows")
     }
 
-    /// Removes the store of a node that has left its cluster, so that the next start is that of a new one. Files
-    /// that are not the store's stay.
+    /// Deletes the store of a node that has left its cluster, so that it next starts as a new node.
+    /// Files that do not belong to the store are kept.
     ///
     /// # Errors
-    /// Something cannot be removed.
+    /// A file cannot be deleted.
     pub fn empty(self) -> io::Result<()> {
-        // Whose rows they were first: what a crash leaves behind is taken for nobody's.
+        // Delete the identity file first, so that rows left by a crash are not taken for a valid
+        // store.
         let identity = self.path.join("identity");
         if identity.exists() {
             fs::remove_file(identity)?;
@@ -123,14 +123,14 @@ impl DataDirectory {
     }
 }
 
-/// Writes into the lock file who holds it.
+/// Writes this process's id into the lock file.
 fn sign(file: &mut File) -> io::Result<()> {
     file.set_len(0)?;
     file.rewind()?;
     writeln!(file, "{}", std::process::id())
 }
 
-/// Who holds the lock file, as far as it can be read.
+/// Returns the process id in the lock file, if it can be read.
 fn signer(file: &mut File) -> Option<u32> {
     let mut text = String::new();
     file.take(20).read_to_string(&mut text).ok()?;
@@ -147,10 +147,10 @@ impl Directory for DataDirectory {
     }
 }
 
-/// No small file is longer; a longer one is read up to here and then found to be damaged.
+/// The maximum size of a small file. A longer file is read only this far and fails validation.
 const SMALL_BYTES_MAX: u64 = 64 * 1024;
 
-/// The content of a small file, if it is there.
+/// Returns the content of a small file, or `None` if it does not exist.
 pub(super) fn read_small(path: &Path) -> Result<Option<Vec<u8>>, EngineError> {
     let failed = |error: io::Error| EngineError::io(&error, &format!("read {}", path.display()));
     let file = match File::open(path) {
@@ -174,7 +174,7 @@ pub(super) fn replace(directory: &Path, name: &str, content: &[u8]) -> Result<()
     sync_directory(directory)
 }
 
-/// Makes the names in `directory` durable.
+/// Makes the entries of `directory` durable.
 pub(super) fn sync_directory(directory: &Path) -> Result<(), EngineError> {
     File::open(directory)
         .and_then(|handle| handle.sync_all())
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn second_holder_is_told_who_holds_the_directory() {
+    fn second_lock_fails_with_the_pid_of_the_holder() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("made/when/missing");
         let held = DataDirectory::lock(&path).unwrap();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_directory_has_nothing_of_the_store_and_all_else() {
+    fn emptying_deletes_the_store_and_keeps_other_files() {
         let home = tempfile::tempdir().unwrap();
         let directory = DataDirectory::lock(home.path()).unwrap();
         directory.replace("identity", b"somebody").unwrap();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn replaced_file_is_read_whole_and_nothing_stays_beside_it() {
+    fn replacing_a_file_leaves_no_old_content_or_temporary_file() {
         let home = tempfile::tempdir().unwrap();
         let directory = DataDirectory::lock(home.path()).unwrap();
         assert_eq!(directory.read("identity").unwrap(), None);

@@ -1,13 +1,16 @@
-//! What every store engine does: ordered rows in fixed families, changed by atomic batches.
+//! The storage engine interface: ordered rows in fixed column families, changed by atomic batches.
 //!
-//! The law, which `suite` holds every engine to: a batch is on disk whole or not at all, over all
-//! families; a batch committed as [`Durability::Synced`] outlives any crash; readers see whole
-//! batches only; a row that cannot be read is an error, never a row that is not there. A merge is a
-//! write without a read: readers see the join of all that was merged into a key since it was last
-//! put or deleted, in whatever order it came.
+//! Invariants, which `suite` tests for every engine:
 //!
-//! Callers: everybody reads; only the commit loop and the boot of the identity commit. All calls
-//! block; none waits for another reader.
+//! - A batch reaches the disk completely or not at all, across all column families.
+//! - A batch committed as [`Durability::Synced`] survives any crash.
+//! - Readers see only complete batches.
+//! - An unreadable row is an error, never a missing row.
+//! - A merge is a write without a read. Readers see the join of all operands merged into a key
+//!   since its last put or delete, regardless of their order.
+//!
+//! Any thread may read. Once the node has started, writes come from the commit loop, except for
+//! [`Engine::remove_range`]. All calls block, but none waits for another reader.
 
 mod batch;
 
@@ -24,18 +27,18 @@ pub use batch::{Batch, StoreOp};
 
 use crate::durations::Durations;
 
-/// A fixed part of the store with an order of keys of its own.
+/// A column family: a separate, ordered key space in the store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Family {
     /// The rows of all tables, in the order of [`schema::RowKey`].
     Rows,
-    /// Free: dirty marks live in memory, see [`super::marks`].
+    /// Unused: dirty marks are kept in memory, see [`super::marks`].
     Marks,
-    /// Which rows a silent replica has missed.
+    /// Hints: the rows that unresponsive replicas have missed.
     Hints,
-    /// What this node promised, accepted and learnt of the cluster's metadata.
+    /// The cluster metadata that this node has promised, accepted and learned.
     Register,
-    /// What concerns this node alone: its identity, its leases, the epochs of its peers.
+    /// Node-local state: its identity, its leases and the actor epochs of its peers.
     Local,
 }
 
@@ -43,7 +46,7 @@ impl Family {
     /// Every family, in the order of [`Family::index`].
     pub const ALL: [Self; 5] = [Self::Rows, Self::Marks, Self::Hints, Self::Register, Self::Local];
 
-    /// The name under which the family is kept on disk.
+    /// The name of the column family on disk.
     pub fn name(self) -> &'static str {
         match self {
             Self::Rows => "rows",
@@ -60,7 +63,7 @@ impl Family {
         matches!(self, Self::Rows | Self::Hints | Self::Register | Self::Local)
     }
 
-    /// Where the family stands in [`Family::ALL`].
+    /// The position of the family in [`Family::ALL`].
     pub fn index(self) -> usize {
         self as usize
     }
@@ -69,55 +72,54 @@ impl Family {
 /// What a commit waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
-    /// The fsync of the log: the batch outlives a power cut.
+    /// Waits for the fsync of the WAL. The batch survives a power cut.
     Synced,
-    /// Nothing: the batch outlives this process, but a power cut only after the next sync.
+    /// Does not wait. The batch survives a process crash, but a power cut only after the next sync.
     Unsynced,
 }
 
-/// Whether the log was found as it was left.
+/// The state in which the WAL was found when the store was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recovery {
-    /// Everything that was ever synced is there.
+    /// All synced writes are present.
     Whole,
-    /// Something that was synced may be missing: a node that minted dots here must not continue
-    /// under the same store id.
+    /// Synced writes may be missing. A node that minted dots here must not keep its store id.
     Damaged,
-    /// This is what could be read of a damaged store; see [`super::salvage`].
+    /// The store holds the readable rows of a damaged store; see [`super::salvage`].
     Salvaged,
 }
 
-/// Why the store could not do what it was asked.
+/// Why a store operation failed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EngineError {
     /// The disk is (nearly) full; nothing was written.
-    #[error("the disk is full: {free_bytes} bytes are free, {kept_bytes} are kept back")]
+    #[error("the disk is full: {free_bytes} bytes are free, {kept_bytes} are reserved")]
     NoSpace {
-        /// What the disk has left.
+        /// The free disk space.
         free_bytes: u64,
-        /// What must stay free after this commit.
+        /// The space that must stay free after this commit.
         kept_bytes: u64,
     },
-    /// Bytes on disk are not those that were written.
+    /// Data on disk is corrupt.
     #[error("the store is damaged: {reason}")]
     Corrupt {
-        /// What the engine says of it; never holds row data.
+        /// The engine's message. Never contains row data.
         reason: String,
     },
-    /// The operating system refused.
+    /// A file operation failed.
     #[error("the disk failed: {reason}")]
     Io {
-        /// How it refused.
+        /// The kind of error.
         kind: io::ErrorKind,
-        /// What the engine says of it.
+        /// The engine's message.
         reason: String,
     },
-    /// The log could not be written or synced: nobody can say what of it is on disk, not even
-    /// after a retry that succeeds. The process must stop.
+    /// The WAL could not be written or synced. Its state on disk is unknown, even if a retry
+    /// succeeds. The process must exit.
     #[error("the log could not be synced: {reason}")]
     SyncFailed {
-        /// What the engine says of it.
+        /// The engine's message.
         reason: String,
     },
     /// The engine was closed, or its simulated machine has crashed.
@@ -126,36 +128,36 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// An error of the operating system while `doing` something.
+    /// Wraps an operating system error. `doing` describes the operation that failed.
     pub fn io(error: &io::Error, doing: &str) -> Self {
         Self::Io { kind: error.kind(), reason: format!("{doing}: {error}") }
     }
 }
 
-/// What an engine has done since it was opened.
+/// Metrics of an engine since it was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EngineStats {
     /// Batches that were committed.
     pub commits: u64,
-    /// Fsyncs of the log.
+    /// Fsyncs of the WAL.
     pub log_syncs: u64,
-    /// Bytes of keys, values and operands that were put into the log.
+    /// Bytes of keys, values and operands written to the WAL.
     pub log_bytes: u64,
-    /// Rows that were read by their key, found or not.
+    /// Point reads of rows, whether or not the row was found.
     pub reads: u64,
-    /// Rows that scans have shown.
+    /// Rows returned by scans.
     pub rows_read: u64,
-    /// Operands that were joined into values when those were read, flushed or compacted.
+    /// Operands merged into values during reads, flushes and compactions.
     pub operands_merged: u64,
-    /// Values and operands that a merge found unreadable, each time it found them.
+    /// Unreadable values and operands, counted each time that a merge encounters them.
     pub unreadable_operands: u64,
     /// How often the store was found damaged and salvaged, over all starts.
     pub salvages: u64,
-    /// Bytes of table files that are to be compacted, about.
+    /// The estimated bytes of `SSTables` that await compaction.
     pub compaction_bytes: u64,
 }
 
-/// Counts what is read of [`Family::Rows`]; the other families are small and the node's own.
+/// Counts reads of [`Family::Rows`] only. The other families are small and internal to the node.
 #[derive(Debug, Default)]
 pub(super) struct ReadCounters {
     reads: AtomicU64,
@@ -177,38 +179,39 @@ impl ReadCounters {
     }
 }
 
-/// How much room the store takes and has.
+/// The disk usage of the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Space {
-    /// Bytes that the store holds, about.
+    /// The approximate size of the store.
     pub used_bytes: u64,
-    /// Bytes that its disk has left.
+    /// The free space on its disk.
     pub free_bytes: u64,
 }
 
-/// One row as a scan shows it: it returns whether to continue.
+/// The callback for each row of a scan. Returns whether to continue.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// Ordered rows with atomic batches. See the head of this module for the law.
+/// Ordered rows with atomic batches. The module documentation lists the invariants.
 pub trait Engine: Send + Sync + 'static {
-    /// The value of `key`.
+    /// Returns the value of `key`.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
-    /// The value of `key` as it is stored, whatever a cache remembers of it: for those that compare
-    /// or mend copies.
+    /// Like [`Engine::get`], but bypasses the row cache. Used to compare and repair replicas.
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.get(family, key)
     }
 
-    /// The value of `key`, or that there is none, where a cache has it and it is worth while to join what is
-    /// written with it. For the commit loop, between two commits.
+    /// Returns the cached state of `key` if a merge should be folded into it right away.
+    /// `Some(None)` means that the key is known to be absent. Only for the commit loop, between
+    /// commits.
     fn known(&self, _family: Family, _key: &[u8]) -> Option<Option<Bytes>> {
         None
     }
 
-    /// Shows the rows of `range` to `visit`, as they were when the scan began, until it breaks.
+    /// Passes the rows of `range` to `visit` until it breaks. The scan reads a snapshot taken at
+    /// its start.
     ///
-    /// `visit` must not call the engine: an engine may hold a lock meanwhile.
+    /// `visit` must not call the engine, which may hold a lock during the scan.
     fn scan(
         &self,
         family: Family,
@@ -217,8 +220,8 @@ pub trait Engine: Send + Sync + 'static {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError>;
 
-    /// The same for callers that read much, and once: nothing of it takes the place of what clients
-    /// read.
+    /// Like [`Engine::scan`], but does not fill the cache, so that bulk reads do not evict the data
+    /// that clients use.
     fn scan_once(
         &self,
         family: Family,
@@ -229,106 +232,107 @@ pub trait Engine: Send + Sync + 'static {
         self.scan(family, range, order, visit)
     }
 
-    /// Reads all rows from the disk itself, past every cache, and tells of damage as any reader
-    /// does. It takes long: `rest` is called now and then.
+    /// Scrubs the store: reads all rows from disk, bypassing every cache, and reports corruption
+    /// like any other read. This is slow, so it calls `rest` periodically.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk error or corruption.
     fn reread(&self, _rest: &mut dyn FnMut()) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// Makes all changes of `batch` at once.
+    /// Applies all changes in `batch` atomically.
     ///
     /// # Errors
-    /// [`EngineError::NoSpace`]: nothing was written and the store continues. Any other error: the
-    /// batch may or may not be on disk, and every later commit fails too.
+    /// [`EngineError::NoSpace`]: nothing was written and the store keeps running. After any other
+    /// error the batch may or may not be on disk, and every later commit fails too.
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError>;
 
-    /// Takes all rows of `range` away at once, beside the commit loop: those of a table that has ended.
+    /// Atomically deletes all rows in `range`, outside the commit loop. Used for dropped and
+    /// truncated tables.
     ///
-    /// Waits for no sync: a power cut may bring all of them back, never some.
+    /// Does not wait for a sync. A power cut may bring back all of the rows, but never only some.
     ///
     /// # Errors
-    /// As [`Engine::commit`].
+    /// See [`Engine::commit`].
     fn remove_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
         let mut batch = Batch::default();
         batch.remove_range(family, range.clone());
         self.commit(&batch, Durability::Unsynced)
     }
 
-    /// Gives the room back of a range that was removed, as far as that is quickly done. After this no power cut
-    /// brings it back.
+    /// Frees as much of the disk space of a deleted range as can be freed quickly. Also makes the
+    /// deletion durable.
     ///
     /// # Errors
-    /// As [`Engine::commit`].
+    /// See [`Engine::commit`].
     fn give_back(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// Where there is no room for ordinary writes any more: joins what was written again, or removed, with what
-    /// was there before, until there is. It takes long.
+    /// If the disk is too full for ordinary writes, compacts overwritten and deleted rows until
+    /// there is space again. This is slow.
     ///
     /// # Errors
-    /// What the disk says.
+    /// A disk error.
     fn make_room(&self) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// Copies all that is committed, as it is at one moment, into a new folder on the disk of the store; see
-    /// [`super::rocks::CopiedRows`]. Commits go on meanwhile.
+    /// Writes a point-in-time copy of all committed data into a new directory on the store's file
+    /// system; see [`super::rocks::CopiedRows`]. Commits continue meanwhile.
     ///
     /// # Errors
-    /// [`EngineError::NoSpace`] where only the reserve is left, and what the folder's disk says: something may be
-    /// in the folder then.
+    /// [`EngineError::NoSpace`] if only the reserve is left, or a disk error. The directory may
+    /// then hold a partial copy.
     fn copy_to(&self, _folder: &Path) -> Result<(), EngineError> {
         let reason = "a store in memory has no files".to_owned();
         Err(EngineError::Io { kind: io::ErrorKind::Unsupported, reason })
     }
 
-    /// Makes everything committed so far outlive a power cut.
+    /// Makes all earlier commits durable.
     fn sync(&self) -> Result<(), EngineError>;
 
-    /// The number of changes ever committed: grows with every batch and never goes back, but for
-    /// what a crash took from an unsynced tail or damage from the log.
+    /// The number of changes ever committed. It grows with every batch, and decreases only if a
+    /// crash loses the unsynced tail of the WAL or the WAL is damaged.
     fn sequence(&self) -> u64;
 
-    /// Whether this store was found as it was left.
+    /// The state in which the store was found when it was opened.
     fn recovery(&self) -> Recovery;
 
-    /// Forgets damage that was found at opening: the new store id is on disk.
+    /// Clears the damage that was found at startup. Call this once the new store id is on disk.
     fn settle(&self) -> Result<(), EngineError>;
 
-    /// Tells how the store is damaged once that was found: the reader that meets damage tells
-    /// everybody. What is read is sound all the same, or an error.
+    /// Subscribes to the description of corruption, which the first reader that hits it publishes.
+    /// Even after corruption, a read returns correct data or an error.
     fn watch_damage(&self) -> watch::Receiver<Option<String>> {
-        watch::channel(None).1 // An engine that cannot be damaged.
+        watch::channel(None).1 // This engine cannot be corrupted.
     }
 
-    /// Whether there is room for ordinary writes: a reserve is kept for those that must not fail
-    /// (deletes, leases, the register) and for compaction.
+    /// Checks that there is disk space for ordinary writes. A reserve is kept for compaction and
+    /// for writes that must not fail (deletes, leases, the register).
     ///
     /// # Errors
-    /// [`EngineError::NoSpace`] when only the reserve is left.
+    /// [`EngineError::NoSpace`] if only the reserve is left.
     fn room(&self) -> Result<(), EngineError>;
 
-    /// How much room the store takes and has.
+    /// Returns the used and the free disk space.
     fn space(&self) -> Result<Space, EngineError>;
 
-    /// What the rows of a range take of the disk, about; nothing where no disk is.
+    /// The approximate size of a range on disk, or 0 if the engine has no disk.
     fn bytes_of(&self, _family: Family, _range: &KeyRange) -> u64 {
         0
     }
 
-    /// What the engine has done since it was opened.
+    /// The engine's metrics since it was opened.
     fn stats(&self) -> EngineStats;
 
-    /// How long commits took that were synced; none where no real disk is.
+    /// The latencies of synced commits, or `None` if the engine has no real disk.
     fn sync_times(&self) -> Option<&Durations> {
         None
     }
 
-    /// The first `limit` rows of `range` in `order`.
+    /// Returns the first `limit` rows of `range` in `order`.
     fn rows(
         &self,
         family: Family,

@@ -1,12 +1,15 @@
-//! When this store held all that another replica held of a table: kept over restarts, for who has seen a row
-//! and has it no more has seen it purged (`upkeep/anti_entropy/suspect_ranges`).
+//! Records when anti-entropy last gave this store everything that another replica held of a table.
+//!
+//! The times survive restarts. If a store has seen a row and no longer has it, the row was purged.
+//! `upkeep/anti_entropy/suspect_ranges` relies on this.
 //!
 //! ```text
-//! local: "exchanged-with/" table u32, epoch u32, host 16 bytes -> version 1 (u8), store 16 bytes, time i64
+//! local: "exchanged-with/" table u32, epoch u32, host 16 bytes
+//!            -> version 1 (u8), store 16 bytes, time i64
 //! ```
 //!
-//! A note speaks of the store that it names: one that took its place may have lost what that had.
-//! Times are microseconds since the Unix epoch. Caller: `upkeep/anti_entropy/ledger`.
+//! A record is valid only for the store id in it, because a successor store may have lost data.
+//! Times are in microseconds since the Unix epoch.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -22,10 +25,10 @@ const PREFIX: &[u8] = b"exchanged-with/";
 const VERSION: u8 = 1;
 const NOTE_BYTES: usize = 1 + 16 + 8;
 
-/// By table and peer, when all of their partitions had been exchanged completely.
+/// For each table and peer, the time by which all shared ring partitions had been fully repaired.
 pub type ExchangeTimes = BTreeMap<(TableEpoch, HostId), i64>;
 
-/// What is noted of `store`. Notes that cannot be read are left out.
+/// Returns the times recorded by `store`. Unreadable records are skipped.
 ///
 /// # Errors
 /// The disk cannot be read.
@@ -43,7 +46,7 @@ pub fn exchange_times(engine: &dyn Engine, store: StoreId) -> Result<ExchangeTim
     Ok(times)
 }
 
-/// Notes times of the present store; those without one are forgotten.
+/// Records times under the current store id. A time of `None` deletes the record.
 #[derive(Debug)]
 pub struct NoteExchangeTimes(pub Vec<(TableEpoch, HostId, Option<i64>)>);
 
@@ -111,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn times_outlive_a_restart_and_speak_of_one_store_alone() {
+    fn times_survive_a_restart_and_apply_to_one_store_id() {
         let disk = MemoryDisk::new();
         let opened = open_in_memory(&disk, &mut || 7).unwrap();
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
@@ -128,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn note_has_its_bytes_for_ever_and_a_damaged_one_is_left_out() {
+    fn record_format_is_stable_and_a_damaged_record_is_skipped() {
         assert_eq!(
             key(TABLE_EPOCH, host(3))[..PREFIX.len() + 8],
             *b"exchanged-with/\0\0\0\x01\0\0\0\x02"

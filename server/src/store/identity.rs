@@ -1,26 +1,29 @@
-//! Whose store this is, and the epochs under which it mints dots.
+//! The identity of a store, and the actor epochs under which it mints dots.
 //!
-//! A node keeps its host id permanently. Its store id names one life of one data directory: it is
-//! drawn again whenever somebody could remember a dot of this store that the store itself does not,
-//! because the directory is new, was restored or damaged, or a peer has seen an epoch that was
-//! never dealt out. Epochs are leased in blocks; a block is on disk before its first epoch is
-//! used, and a start skips the rest of the last one: no epoch of one store id is dealt out twice.
+//! A node keeps its host id permanently. Its store id names one incarnation of its data directory.
+//! A new store id is generated whenever another node could remember a dot of this store that the
+//! store has lost: the directory is new, restored or damaged, or a peer has seen an epoch that was
+//! never issued. The mechanism follows Riak's vnode ids with leased counters. `replica::stamp`
+//! decides when a row needs a fresh epoch.
 //!
-//! How far a block was used is on disk too, with the rows that use it (`issued`): that tells a store
-//! that was rolled back within one lease from one that merely crashed. Rows leave while they are being
-//! synced, so after a crash others may have seen up to [`EARLY_MAX`] epochs more (`stop`). A rollback that lost
-//! no more than that is told by the bound of write times (`upkeep/membership`).
+//! Invariant: no epoch is issued twice under one store id. Epochs are leased in blocks. A lease is
+//! on disk before its first epoch is used, and a restart skips the rest of the last lease.
 //!
-//! The same record is kept twice, and the two must agree:
+//! The end of the issued epochs is also stored, in the same batch as the rows that use them
+//! (`issued`). This distinguishes a rollback within one lease from a crash. Rows are sent to other
+//! replicas during their fsync, so after a crash peers may have seen up to [`EARLY_MAX`] more
+//! epochs (`stop`). A rollback that lost no more than that is detected by the bound on write
+//! timestamps (`upkeep/membership`).
+//!
+//! The identity record is stored twice, and the copies must agree:
 //!
 //! ```text
-//! local: "identity"   rides in a commit batch, first       "STARLING", format u32, host 16 bytes,
-//! file   identity     replaced after it                     store 16 bytes, lease end u64, crc32
+//! local: "identity"   written first, in a batch    "STARLING", format u32, host 16 bytes,
+//! file   identity     replaced afterwards          store 16 bytes, lease end u64, crc32
 //! ```
 //!
-//! A crash between the two leaves the file behind the record; a file *ahead* of its record means
-//! that the rows went back in time. Source: Riak's vnode ids with leased counters; `replica::stamp`
-//! says when a row needs a fresh epoch. Callers: [`super::open`], the commit loop.
+//! A crash between the two writes leaves the file behind the record. A file that is *ahead* of the
+//! record means that the rows were rolled back.
 
 mod issued;
 mod stop;
@@ -36,11 +39,11 @@ use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
 use super::suspect_ranges;
 use stop::Left;
 
-/// How many epochs are leased at a time; the next block is leased when half of one is left.
+/// The number of epochs in a lease. The lease is extended when half a block is left.
 pub const LEASE_BLOCK: u64 = 1 << 20;
 
-/// How many epochs may be in use before the disk has them: a row that needs a later one is sent when it is
-/// synced. As many as a group has mutations.
+/// How many epochs may be sent to peers before they are recorded on disk. A row with a later epoch
+/// is sent only after its fsync. Equals the default maximum number of mutations in a group.
 pub const EARLY_MAX: u64 = 1 << 10;
 
 /// The format of data directories that this release writes.
@@ -51,7 +54,7 @@ const MAGIC: &[u8; 8] = b"STARLING";
 const RECORD_BYTES: usize = 8 + 4 + 16 + 16 + 8 + 4;
 const FIRST_EPOCH: u64 = 1;
 
-/// Why it cannot be said whose store this is.
+/// Why the identity of a store cannot be determined.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
@@ -60,10 +63,10 @@ pub enum IdentityError {
     NewerFormat {
         /// The format found.
         found: u32,
-        /// The newest that this release knows.
+        /// The newest format that this release supports.
         known: u32,
     },
-    /// The file and the rows belong to two nodes: somebody mixed two data directories.
+    /// The identity file and the rows belong to different nodes: two data directories were mixed.
     #[error("the file `identity` belongs to node {file}, but the rows to node {rows}")]
     TwoNodes {
         /// The host in the file.
@@ -76,49 +79,49 @@ pub enum IdentityError {
     Engine(#[from] EngineError),
 }
 
-/// Why an epoch cannot be dealt out now. Nothing was minted; later it may be.
+/// Why an epoch cannot be issued now. No dot was minted, and a retry may succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EpochError {
-    /// No peer has said yet which epochs of this store it has seen.
+    /// No peer has reported yet which epochs of this store it has seen.
     #[error("no peer has confirmed yet that this store was not rolled back")]
     Unconfirmed,
-    /// The lease is used up and could not be renewed.
+    /// The lease is exhausted and could not be renewed.
     #[error("the lease of write epochs is used up")]
     LeaseUsedUp,
-    /// The store is behind its fence.
+    /// The store is fenced.
     #[error("still recovering rows from the other replicas")]
     Fenced,
-    /// The node takes no rows any more, for it leaves its cluster.
+    /// The node no longer accepts rows, because it is leaving its cluster.
     #[error("about to leave the cluster")]
     Leaving,
 }
 
-/// Why a store id was drawn.
+/// Why a new store id was generated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Renewal {
     /// There was no store in the directory.
     NewDirectory,
-    /// The file is missing.
+    /// The identity file is missing.
     FileMissing,
-    /// The file cannot be read.
+    /// The identity file is corrupt.
     FileDamaged,
-    /// The rows do not say whose they are.
+    /// The identity record in the rows is missing.
     RecordMissing,
-    /// What the rows say of it cannot be read.
+    /// The identity record in the rows is corrupt.
     RecordDamaged,
     /// The file and the rows name different stores.
     StoresDiffer,
     /// The rows are older than the file.
     RolledBack,
-    /// Something that was synced is missing from the log.
+    /// Synced writes are missing from the WAL.
     LogDamaged,
-    /// The rows are what could be read of a damaged store.
+    /// The rows were salvaged from a damaged store.
     Salvaged,
-    /// A peer has seen an epoch that this store has not dealt out, or something else that it lacks.
+    /// A peer has seen an epoch that this store has not issued, or other state that it lacks.
     PeerSawMore,
-    /// The node asked for it.
+    /// The node requested a new store id.
     Asked,
 }
 
@@ -140,64 +143,64 @@ impl fmt::Display for Renewal {
     }
 }
 
-/// Where the present store id comes from.
+/// Where the current store id comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// It was this store's already.
+    /// It was read from disk at startup.
     Kept,
-    /// It was drawn since this process began.
+    /// This process generated it.
     Drawn {
-        /// Why.
+        /// Why it was generated.
         reason: Renewal,
-        /// The store id in whose place it came, if that is known.
+        /// The store id that it replaced, if known.
         retired: Option<StoreId>,
     },
 }
 
-/// Whose store it is, as everybody may know it.
+/// The public identity of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoreIdentity {
-    /// The node; it never changes.
+    /// The node's host id, which never changes.
     pub host: HostId,
-    /// The store, for this life of the data directory.
+    /// The id of this incarnation of the data directory.
     pub store: StoreId,
     /// Where the store id comes from.
     pub origin: Origin,
-    /// Whether the store may mint dots: always under a drawn store id, else once a peer has said
-    /// which epochs it saw.
+    /// Whether the store may mint dots. Always true for a newly generated store id, and otherwise
+    /// true once a peer has reported which epochs it saw.
     pub is_confirmed: bool,
 }
 
-/// Whose store it is, and the epochs that it may still deal out. The commit loop owns it.
+/// The identity of a store and its lease of actor epochs. The commit loop owns it.
 pub struct Identity {
     files: Box<dyn Directory>,
     current: StoreIdentity,
     next_epoch: u64,
     lease_end: u64,
-    /// The first epoch after all that were dealt out. After a start it lies before `next_epoch`,
-    /// by what is left of earlier leases.
+    /// One past the last issued epoch. After a restart it is below `next_epoch` by the unused rest
+    /// of earlier leases.
     issued_end: u64,
-    /// The same, as the disk has it.
+    /// The value of `issued_end` on disk.
     noted_end: u64,
-    /// The first epoch in which rows may count on.
+    /// The first epoch under which a row's counter may still be incremented.
     first_safe_epoch: u64,
-    /// The end of the lease that the batch being built asks for.
+    /// The new lease end in the pending batch, if any.
     staged_end: Option<u64>,
     is_lease_failing: bool,
-    /// Whether no more rows are taken, for the node is about to leave its cluster.
+    /// Whether the store refuses rows because the node is about to leave its cluster.
     pub(super) is_closed: bool,
 }
 
-/// What is kept on disk.
+/// The identity record on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Record {
     host: HostId,
     store: StoreId,
-    /// The first epoch that was certainly never dealt out.
+    /// No epoch from this one on has ever been issued.
     lease_end: u64,
 }
 
-/// What was found in one of the two places.
+/// The result of reading one of the two copies of the record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Found {
     Nothing,
@@ -206,7 +209,7 @@ enum Found {
     Record(Record),
 }
 
-/// Refuses a data directory that a later release wrote, before its rows are opened.
+/// Rejects a data directory that a later release wrote. Call this before the rows are opened.
 pub fn refuse_newer_format(files: &dyn Directory) -> Result<(), IdentityError> {
     match read(files.read(NAME)?.as_deref()) {
         Found::Newer { format } => Err(IdentityError::NewerFormat { found: format, known: FORMAT }),
@@ -215,7 +218,7 @@ pub fn refuse_newer_format(files: &dyn Directory) -> Result<(), IdentityError> {
 }
 
 impl StoreIdentity {
-    /// The store id in whose place the present one came since this process began.
+    /// Returns the store id that this process replaced with the current one, if any.
     pub fn retired(&self) -> Option<StoreId> {
         match self.origin {
             Origin::Kept => None,
@@ -223,16 +226,17 @@ impl StoreIdentity {
         }
     }
 
-    /// Whether the node itself is as new as its store: nobody can count on anything that it had.
+    /// Whether the host id is new too, so that no other node relies on data that this node once
+    /// had.
     pub fn is_of_new_node(&self) -> bool {
         matches!(self.origin, Origin::Drawn { reason: Renewal::NewDirectory, retired: None })
     }
 }
 
 impl Identity {
-    /// Finds out whose store it is, and leases the first block of epochs.
+    /// Determines the store's identity and leases the first block of epochs.
     ///
-    /// `fresh` gives 128 random bits, for a store id and, in a new directory, for a host id.
+    /// `fresh` returns 128 random bits, for a store id and, in a new directory, for a host id.
     pub fn boot(
         engine: &dyn Engine,
         files: Box<dyn Directory>,
@@ -271,20 +275,20 @@ impl Identity {
         })
     }
 
-    /// Whose store it is.
+    /// The store's current identity.
     pub fn store_identity(&self) -> StoreIdentity {
         self.current
     }
 
-    /// Continues under the store id that was just given up, from its first epoch: a bug that tests
-    /// plant. On disk all is as it should be.
+    /// Fault injection: continues under the retired store id, from its first epoch. The records on
+    /// disk stay correct.
     pub fn reuse_retired(&mut self) {
         if let Some(retired) = self.current.retired() {
             self.current.store = retired;
         }
     }
 
-    /// An epoch that was never dealt out under this store id.
+    /// Issues an epoch that has never been issued under this store id.
     pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
         if !self.current.is_confirmed {
             return Err(EpochError::Unconfirmed);
@@ -298,23 +302,24 @@ impl Identity {
         Ok(epoch)
     }
 
-    /// The first epoch in which rows may count on.
+    /// The first epoch under which a row's counter may still be incremented.
     pub fn first_safe_epoch(&self) -> u64 {
         self.first_safe_epoch
     }
 
-    /// Whether rows that were stamped so far may leave before they are synced: after a crash this store
-    /// knows that others have seen this many epochs more than its disk.
+    /// Whether the rows stamped so far may be sent before their fsync. After a crash, the store
+    /// allows for peers having seen only [`EARLY_MAX`] more epochs than its disk records.
     pub(super) fn may_send_early(&self) -> bool {
         self.issued_end - self.noted_end <= EARLY_MAX
     }
 
-    /// What was stamped is not on disk, but others may have it.
+    /// Called if stamped rows were not stored, although peers may have them. Every row then needs a
+    /// fresh epoch.
     pub(super) fn forget_stamped(&mut self) {
         self.first_safe_epoch = self.next_epoch;
     }
 
-    /// The store is stopped in order: all that it has stamped is on disk.
+    /// Records a clean shutdown: all stamped rows are on disk.
     pub(super) fn stop(&self, engine: &dyn Engine) -> Result<(), EngineError> {
         let mut batch = Batch::default();
         let left = Left { in_use: false, since: 0, first_safe_epoch: self.first_safe_epoch };
@@ -322,10 +327,10 @@ impl Identity {
         engine.commit(&batch, Durability::Synced)
     }
 
-    /// Takes in what a peer has seen of `store`: its highest epoch, if it saw any.
+    /// Checks `store` against `seen`, the highest of its epochs that a peer has seen.
     ///
-    /// An epoch that was never dealt out, [`u64::MAX`] for one, proves that the store was rolled back,
-    /// and `fresh` becomes its id. Word of an earlier store id changes nothing.
+    /// An epoch that was never issued, such as [`u64::MAX`], proves that the store was rolled back,
+    /// and `fresh` becomes its id. A report about an earlier store id is ignored.
     pub fn confirm(
         &mut self,
         engine: &dyn Engine,
@@ -343,7 +348,7 @@ impl Identity {
         Ok(())
     }
 
-    /// Gives up the present store id for `fresh`.
+    /// Replaces the current store id with `fresh`.
     pub fn renew(
         &mut self,
         engine: &dyn Engine,
@@ -365,8 +370,8 @@ impl Identity {
         Ok(())
     }
 
-    /// Notes in `batch` which epochs were dealt out since the last one, and puts the record of a
-    /// longer lease into it when half of the present one is used.
+    /// Records in `batch` the epochs issued since the last batch. Also adds a lease extension if
+    /// less than half a block is left.
     pub(super) fn stage(&mut self, batch: &mut Batch) {
         if self.issued_end != self.noted_end {
             issued::note(batch, self.current.store, self.issued_end);
@@ -378,10 +383,10 @@ impl Identity {
         }
     }
 
-    /// The batch is on disk: the longer lease counts once the file says so too.
+    /// Called when the batch is on disk. A lease extension takes effect once the file has it too.
     ///
-    /// Returns whether a lease was renewed. A file that cannot be written now is tried again with
-    /// the next batch, for as long as the old lease lasts.
+    /// Returns whether the lease was renewed. If the file cannot be written, this is retried after
+    /// the next batch, and the old lease is used meanwhile.
     pub(super) fn committed(&mut self) -> Result<bool, EngineError> {
         self.noted_end = self.issued_end;
         let Some(end) = self.staged_end.take() else { return Ok(false) };
@@ -406,29 +411,29 @@ impl Identity {
     }
 }
 
-/// How far the epochs of a store are used.
+/// How far a store has used its epochs.
 #[derive(Clone, Copy)]
 struct Used {
-    /// The first epoch that nobody can have seen.
+    /// The first epoch that no peer can have seen.
     issued_end: u64,
-    /// The first one in which rows may count on.
+    /// The first epoch under which a row's counter may still be incremented.
     first_safe_epoch: u64,
 }
 
 impl Used {
-    /// Those of a new store.
+    /// The state of a new store.
     const NONE: Self = Self { issued_end: FIRST_EPOCH, first_safe_epoch: 0 };
 
-    /// Those of a store that was there, by what its rows say.
+    /// Reads the state of an existing store from its records.
     fn found(engine: &dyn Engine, kept: &Record) -> Result<Self, EngineError> {
-        // Where the rows do not say, the whole lease may have been dealt out.
+        // Without a record, the whole lease may have been issued.
         let issued_end = issued::read(engine, kept.store)?.unwrap_or(kept.lease_end);
         let left = stop::read(engine, kept.store)?;
         if !left.in_use {
             return Ok(Self { issued_end, first_safe_epoch: left.first_safe_epoch });
         }
-        // Where the first epoch of that life lay further away than that, it was not sent early. Never beyond
-        // the lease: the next life of this very store begins there.
+        // If the last run's first epoch was beyond the early-send window, that run sent nothing
+        // early. Cap the result at the lease end, where this run's epochs begin.
         let early_end = issued_end + EARLY_MAX;
         let seen = if early_end <= left.since { issued_end } else { early_end };
         let issued_end = issued_end.max(kept.lease_end.min(seen));
@@ -436,8 +441,8 @@ impl Used {
     }
 }
 
-/// Keeps `record` in both places, and in the rows how far epochs were used, and that the store is in use;
-/// whatever damage was found before concerns them no more.
+/// Writes both copies of `record`, and records the epoch usage and that the store is in use. Then
+/// clears any damage found at startup, which does not affect the new record.
 fn persist(
     engine: &dyn Engine,
     files: &dyn Directory,
@@ -456,7 +461,7 @@ fn persist(
     if engine.recovery() == Recovery::Whole { Ok(()) } else { engine.settle() }
 }
 
-/// What the two records and the log say together.
+/// The decision based on the two copies of the record and the state of the WAL.
 enum Verdict {
     Keep(Record),
     Draw { reason: Renewal, old: Option<Record> },
@@ -494,7 +499,7 @@ fn judge(file: Found, rows: Found, recovery: Recovery) -> Result<Verdict, Identi
     }
 }
 
-/// A drawn store id is confirmed from the start: nobody can have seen an epoch of it.
+/// A new store id is confirmed from the start, because no peer can have seen any of its epochs.
 fn stand(host: HostId, store: StoreId, origin: Origin) -> StoreIdentity {
     StoreIdentity { host, store, origin, is_confirmed: origin != Origin::Kept }
 }
@@ -516,8 +521,8 @@ impl Record {
     }
 }
 
-/// Reads a record. Every format begins with the magic word and its number, and ends with the
-/// checksum of all that stands before it.
+/// Decodes a record. Every format starts with the magic bytes and the format number, and ends with
+/// a checksum of all preceding bytes.
 fn read(bytes: Option<&[u8]>) -> Found {
     let Some(bytes) = bytes else { return Found::Nothing };
     let Some((mut body, mut checksum)) = bytes.split_at_checked(bytes.len().saturating_sub(4))
@@ -532,7 +537,7 @@ fn read(bytes: Option<&[u8]>) -> Found {
         Ok(FORMAT) if bytes.len() == RECORD_BYTES => {
             let host = HostId(uuid::Uuid::from_u128(body.get_u128()));
             let (store, lease_end) = (StoreId(body.get_u128()), body.get_u64());
-            // So that no lease ever reaches the end of the numbers; 2⁴³ starts lie below it.
+            // Keeps leases from overflowing. The limit allows 2⁴³ restarts.
             if lease_end > u64::MAX / 2 {
                 return Found::Damage;
             }

@@ -1,11 +1,11 @@
-//! Whether this node has ever been a member of a cluster: one that was and is none now has left it, or was given
-//! up, and what it has is no copy of anything.
+//! Records whether this node has ever been a member of a cluster.
+//!
+//! A former member was decommissioned or removed, so its rows are no longer a valid replica.
+//! `upkeep/membership` writes and checks the record.
 //!
 //! ```text
 //! local: "joined" -> version 1 (u8)
 //! ```
-//!
-//! Caller: `upkeep/membership`.
 
 use super::commit::{Mutation, View};
 use super::engine::{Engine, EngineError, Family};
@@ -13,7 +13,7 @@ use super::engine::{Engine, EngineError, Family};
 const KEY: &[u8] = b"joined";
 const VERSION: u8 = 1;
 
-/// Whether it was noted.
+/// Returns whether the node has ever joined a cluster.
 ///
 /// # Errors
 /// The disk cannot be read.
@@ -21,7 +21,7 @@ pub fn has_joined(engine: &dyn Engine) -> Result<bool, EngineError> {
     Ok(engine.get(Family::Local, KEY)?.is_some())
 }
 
-/// Notes that this node is a member.
+/// Records that this node is a member.
 #[derive(Debug)]
 pub struct NoteJoined;
 

@@ -1,22 +1,23 @@
-//! When each slice of a table was last written: what tells that a digest is out of date.
+//! Dirty marks: the sequence number of the last write to each slice of a table.
 //!
-//! The commit loop itself raises the marks, from the batch that it has committed and before anybody
-//! is answered, so that no write can forget its mark. Law: a digest holds the sequence number of the
-//! store as read *before* its scan began, and is out of date while the mark of its slice is greater.
-//! So it does not matter when a write comes: before the scan, and the digest has it; during the scan
-//! or later, and the mark is greater. Marks are never taken back, for a mark that is cleared after a
-//! scan takes the writes with it that came meanwhile.
+//! Marks show which Merkle tree digests are stale. The commit loop raises them from each committed
+//! batch before it acknowledges any write, so no write can omit its mark.
+//!
+//! Invariant: a digest records the store's sequence number from *before* its scan began, and is
+//! stale while the mark of its slice is greater. A write before the scan is in the digest. A write
+//! during or after the scan makes the mark greater. Marks are never cleared, because clearing a
+//! mark after a scan would lose the writes that arrived during the scan.
 //!
 //! ```text
 //! sequence   100        103          107
 //! write            W(103)      X(107)
-//! digest      reads 100, scans, misses W or has it by chance        mark 107 > 100: out of date
+//! digest      reads 100, scans, may or may not see W        mark 107 > 100: stale
 //! ```
 //!
-//! The sequence number is read after the commit, and not made up before: rows of ended tables are
-//! removed beside the commit loop, and raise it too. Marks live in memory, because every digest is
-//! computed from disk after a start. Bound: 512 bytes for each 1/256 of the ring that a living table
-//! was written in. Callers: `store::commit` raises, `replica::digests` asks.
+//! The sequence number is read after the commit and not predicted, because deleting the rows of
+//! dropped tables also raises it, outside the commit loop. Marks are kept only in memory, because
+//! every digest is recomputed from disk after a restart. They use 512 bytes for each 1/256 of the
+//! ring in which an existing table was written. `replica::digests` reads them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -28,10 +29,10 @@ use schema::{RowKey, TableEpoch};
 
 use super::engine::{Batch, Family};
 
-/// How many slices are kept together.
+/// The number of slices whose marks are allocated together.
 const BLOCK: usize = 64;
 
-/// Marks by the epoch of their table and the number of their block.
+/// Marks by table epoch and block number.
 type Blocks = BTreeMap<(TableEpoch, u16), Box<[u64; BLOCK]>>;
 
 /// The marks of all tables.
@@ -41,14 +42,14 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Raises the marks of all rows that `batch` changes to `sequence`, the store's own after the
-    /// batch was committed.
+    /// Raises the marks of all rows that `batch` changes to `sequence`, which is the store's
+    /// sequence number after the commit.
     pub(super) fn raise(&self, batch: &Batch, sequence: u64) {
         let changed = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
         self.raise_slices(changed, sequence);
     }
 
-    /// The same for these slices.
+    /// Like [`Marks::raise`], but for these slices.
     pub(super) fn raise_slices(
         &self,
         mut changed: impl Iterator<Item = (TableEpoch, Slice)>,
@@ -63,8 +64,8 @@ impl Marks {
         }
     }
 
-    /// The mark of each slice of an epoch of a table that has some of these tokens, in their order;
-    /// 0 where it was not written since the start.
+    /// Returns the mark of each of the table's slices that overlaps `tokens`, in token order. The
+    /// mark is 0 if the slice has not been written since startup.
     pub fn of(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> Vec<u64> {
         let mut marks = vec![0; slices_of(tokens).len()];
         for (at, part) in mark_ranges(&self.blocks(), table_epoch, tokens) {
@@ -73,20 +74,21 @@ impl Marks {
         marks
     }
 
-    /// The newest of these marks: it has risen if one of the slices was written.
+    /// Returns the highest mark of the slices that overlap `tokens`. It rises whenever one of them
+    /// is written.
     pub fn newest(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> u64 {
         let blocks = self.blocks();
         let marks = mark_ranges(&blocks, table_epoch, tokens).flat_map(|(_, part)| part);
         marks.copied().max().unwrap_or(0)
     }
 
-    /// Forgets tables that nobody asks for any more.
+    /// Drops the marks of tables for which `is_kept` returns false.
     pub fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
         self.blocks().retain(|(table_epoch, _), _| is_kept(*table_epoch));
     }
 
-    /// Takes a mark back, which loses sight of writes. Tests plant this bug to show that they would
-    /// find it.
+    /// Fault injection: clears a mark, which loses track of writes. Tests use this to show that
+    /// they detect the bug.
     pub fn clear(&self, table_epoch: TableEpoch, slice: Slice) {
         let (block, at) = place_of(slice);
         if let Some(block) = self.blocks().get_mut(&(table_epoch, block)) {
@@ -99,8 +101,8 @@ impl Marks {
     }
 }
 
-/// The marks of the slices that have some of these tokens, and which of these slices is the first of
-/// each range; those that are missing are 0.
+/// Returns the runs of marks for the slices that overlap `tokens`, each with the offset of its
+/// first slice. Slices outside these runs have the mark 0.
 fn mark_ranges<'a>(
     blocks: &'a Blocks,
     table_epoch: TableEpoch,

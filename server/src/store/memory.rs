@@ -1,16 +1,16 @@
-//! A simulated disk and the engine on it: rows in memory, with a log that can lose its tail.
+//! A simulated disk and its engine: rows in memory, with a WAL that can lose its tail.
 //!
-//! A commit is encoded as one record at the end of a log; only a sync makes the log durable.
-//! [`MemoryDisk::crash`] cuts the log anywhere behind what was synced, in the middle of a record
-//! too, and the next [`MemoryDisk::open`] reads what is left, record by record: so a torn batch is
-//! all or nothing because its checksum says so, not by decree.
+//! A commit appends one record to the WAL, and only a sync makes the WAL durable.
+//! [`MemoryDisk::crash`] truncates the WAL at any point after the last sync, even inside a record,
+//! and replays the remaining records. So, as on a real disk, it is the checksum that makes a torn
+//! batch atomic.
 //!
 //! ```text
-//! synced rows | record | record | rec…     a cut here loses the third batch whole
+//! synced rows | record | record | rec…     a cut here loses the whole third batch
 //! ```
 //!
-//! Faults on demand: full disk, unreadable rows, values that vanish, failing syncs, damage, files
-//! that cannot be replaced. Deterministic; no I/O, no clock. Callers: tests, simulated nodes.
+//! Tests and simulated nodes can inject a full disk, unreadable rows, lost values, failing syncs,
+//! WAL damage and failing file replacements. The disk is deterministic and uses no I/O or clock.
 
 mod record;
 
@@ -31,25 +31,25 @@ use record::{decode, encode};
 
 type Rows = [BTreeMap<Bytes, Bytes>; Family::ALL.len()];
 
-/// How much room a simulated disk has.
+/// How much free space a simulated disk has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Room {
     /// Enough for everything.
     #[default]
     Ample,
-    /// Only the reserve: ordinary writes are refused, the others continue.
+    /// Only the reserve: ordinary writes are refused, and writes that may use the reserve succeed.
     ReserveOnly,
     /// None: every commit is refused.
     None,
 }
 
-/// A disk that outlives the engines which are opened on it, one after the other.
+/// A simulated disk. It outlives the engines that are successively opened on it.
 #[derive(Clone, Default)]
 pub struct MemoryDisk(Arc<RwLock<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Which opening is the living one; engines of an earlier one are closed.
+    /// The generation of the current engine. Engines of earlier generations are closed.
     opening: u64,
     visible: Rows,
     synced: Rows,
@@ -62,13 +62,13 @@ struct State {
     merges: MergeCounters,
 }
 
-/// The records behind the last sync.
+/// The WAL records after the last sync.
 #[derive(Default)]
 struct Log {
     unsynced: Vec<u8>,
     sequence: u64,
     synced_sequence: u64,
-    /// A sync has failed: nothing may be trusted until the disk is opened again.
+    /// Whether a sync has failed. All writes then fail until the disk is reopened.
     is_broken: bool,
 }
 
@@ -86,7 +86,7 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Opens the store on it, as a process does at its start; an engine opened earlier is closed.
+    /// Opens the store, as a starting process does. Any engine opened earlier is closed.
     pub fn open(&self) -> MemoryEngine {
         let mut state = self.write();
         state.opening += 1;
@@ -97,7 +97,7 @@ impl MemoryDisk {
         MemoryEngine { disk: self.clone(), opening: state.opening }
     }
 
-    /// Cuts the power: of what was not synced the first `kept_bytes` of the log survive.
+    /// Cuts the power. Only the first `kept_bytes` of the unsynced WAL survive.
     pub fn crash(&self, kept_bytes: usize) {
         let mut state = self.write();
         state.opening += 1;
@@ -110,44 +110,44 @@ impl MemoryDisk {
             log.sequence += batch.len() as u64;
             apply(visible, &batch, merges);
         }
-        // What recovery has read is its own from now on, and is written again.
+        // Recovery rewrites the replayed records, so they are durable from now on.
         synced.clone_from(visible);
         log.synced_sequence = log.sequence;
         log.unsynced.clear();
     }
 
-    /// How many bytes of the log a crash could take.
+    /// The number of WAL bytes that a crash could lose.
     pub fn unsynced_bytes(&self) -> usize {
         self.read_state().log.unsynced.len()
     }
 
-    /// Sets how much room there is.
+    /// Sets how much free space the disk has.
     pub fn set_room(&self, room: Room) {
         self.write().faults.room = room;
     }
 
-    /// Lets every read of rows fail, or succeed again.
+    /// Sets whether reads of rows fail.
     pub fn set_reads_fail(&self, fail: bool) {
         self.write().faults.reads_fail = fail;
     }
 
-    /// Lets the next syncs fail: what they should have made durable is in the log, unsynced, and
-    /// the engine takes no further commit.
+    /// Sets whether syncs fail. After a failed sync, its records stay unsynced in the WAL and the
+    /// engine accepts no more commits.
     pub fn set_syncs_fail(&self, fail: bool) {
         self.write().faults.syncs_fail = fail;
     }
 
-    /// Lets the replacing of files fail, or succeed again.
+    /// Sets whether replacing a file fails.
     pub fn set_replaces_fail(&self, fail: bool) {
         self.write().faults.replaces_fail = fail;
     }
 
-    /// Spoils the log before its synced end: the next opening finds [`Recovery::Damaged`].
+    /// Corrupts the synced part of the WAL. The next open reports [`Recovery::Damaged`].
     pub fn damage(&self) {
         self.write().is_damaged = true;
     }
 
-    /// A second disk with the content that this one has now, for tests of restored backups.
+    /// Returns an independent copy of the disk, for tests of restored backups.
     #[must_use]
     pub fn copy(&self) -> Self {
         let state = self.read_state();
@@ -164,21 +164,21 @@ impl MemoryDisk {
         })))
     }
 
-    /// All that readers would see of a family, for those who compare disks.
+    /// Returns the visible content of a family, for comparing disks.
     pub fn content(&self, family: Family) -> BTreeMap<Bytes, Bytes> {
         self.read_state().visible[family.index()].clone()
     }
 
-    /// Takes a value away unnoticed by the engine that has the disk open. What the log still has of
-    /// it would come back with the log.
+    /// Deletes a value without the open engine noticing. Changes to it that are still in the
+    /// unsynced WAL reappear if the WAL is replayed.
     pub fn lose(&self, family: Family, key: &[u8]) {
         let mut state = self.write();
         state.visible[family.index()].remove(key);
         state.synced[family.index()].remove(key);
     }
 
-    /// Cuts the log where it ended when `earlier` was copied, although it had been synced further:
-    /// the next opening finds [`Recovery::Damaged`].
+    /// Truncates the WAL to where it ended when `earlier` was copied, although more had been
+    /// synced. The next open reports [`Recovery::Damaged`].
     pub fn lose_since(&self, earlier: &Self) {
         let before = earlier.read_state().visible.clone();
         let mut state = self.write();
@@ -189,14 +189,14 @@ impl MemoryDisk {
         state.is_damaged = true;
     }
 
-    /// Puts an empty disk in its place; an engine that has it open is closed.
+    /// Replaces the disk with an empty one. An open engine is closed.
     pub fn wipe(&self) {
         let mut state = self.write();
         let opening = state.opening + 1;
         *state = State { opening, ..State::default() };
     }
 
-    /// Takes a file away, if it is there.
+    /// Deletes a file if it exists.
     pub fn remove_file(&self, name: &str) {
         self.write().files.remove(name);
     }
@@ -228,7 +228,7 @@ impl Directory for MemoryDisk {
     }
 }
 
-/// The engine on a [`MemoryDisk`], from one opening to the next crash or opening.
+/// The engine on a [`MemoryDisk`]. It is valid until the next crash or open.
 pub struct MemoryEngine {
     disk: MemoryDisk,
     opening: u64,
@@ -286,7 +286,7 @@ impl Engine for MemoryEngine {
             state.reads.count_row(family);
             visit(key, value).is_break()
         };
-        // Whether the visitor broke off makes no difference here.
+        // It does not matter here whether the visitor stopped early.
         match order {
             Order::Forward => within.into_iter().any(&mut show),
             Order::Reverse => within.rev().any(&mut show),
@@ -352,7 +352,7 @@ impl Engine for MemoryEngine {
 }
 
 impl State {
-    /// Makes the log durable: all its records are in `synced` from now on.
+    /// Makes the WAL durable by applying all its records to `synced`.
     fn sync(&mut self) -> Result<(), EngineError> {
         if self.faults.syncs_fail {
             self.log.is_broken = true;
@@ -361,7 +361,7 @@ impl State {
         let records = std::mem::take(&mut self.log.unsynced);
         let mut rest = records.as_slice();
         while let Some(batch) = decode(&mut rest) {
-            // Counted when it became visible.
+            // These merges were counted when they became visible.
             apply(&mut self.synced, &batch, &MergeCounters::default());
         }
         self.log.synced_sequence = self.log.sequence;
@@ -370,7 +370,8 @@ impl State {
     }
 }
 
-/// The same changes of `rows`, with a deletion for each key of a removed range.
+/// Returns an equivalent batch in which each range deletion is expanded into deletes of the keys in
+/// `rows`.
 fn by_keys<'a>(batch: &'a Batch, rows: &Rows) -> Cow<'a, Batch> {
     if batch.removed().next().is_none() {
         return Cow::Borrowed(batch);
@@ -491,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn record_with_a_spoilt_byte_is_a_torn_one() {
+    fn record_with_a_corrupt_byte_counts_as_torn() {
         let mut batch = Batch::default();
         batch.put(Family::Rows, &b"key"[..], &b"value"[..]);
         batch.delete(Family::Marks, &b"gone"[..]);
@@ -539,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_of_a_disk_goes_its_own_way() {
+    fn copy_of_a_disk_is_independent() {
         let disk = MemoryDisk::new();
         let engine = disk.open();
         let mut batch = Batch::default();

@@ -1,10 +1,9 @@
-//! The one merge of every engine: joins operands into a row's value, whatever their bytes.
+//! The merge operator that both engines and write batches use to merge operands into a row.
 //!
-//! Law: total. A merge operator that fails poisons every read of its key, and one that panics
-//! takes the process with it; so what cannot be read is kept in the value, counted, and refused by
-//! the code that decodes it. The rules themselves are those of [`repair::cells`].
-//!
-//! Callers: both engines, and the batches in front of them.
+//! Invariant: a merge never fails, whatever the input. A failing merge operator would make every
+//! read of its key fail, and a panic would abort the process. So unreadable input is kept in the
+//! value and counted, and the code that decodes the value rejects it. The merge rules are in
+//! [`repair::cells`].
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,20 +13,20 @@ use repair::is_sound;
 
 use super::engine::EngineStats;
 
-/// The name under which RocksDB keeps the operator; the format is in the values themselves.
+/// The operator's name in RocksDB. The format version is in the values themselves.
 pub(super) const OPERATOR: &str = "starling.cells";
 
-/// What merges have done, for metrics.
+/// Metrics of the merge operator.
 #[derive(Debug, Default)]
 pub(super) struct MergeCounters {
-    /// Operands that were joined when something was read, flushed or compacted.
+    /// Operands merged during reads, flushes and compactions.
     pub(super) operands: AtomicU64,
-    /// Values among them that could not be read.
+    /// Values and operands that could not be decoded.
     pub(super) unreadable: AtomicU64,
 }
 
 impl MergeCounters {
-    /// Joins `operands` into `base` and counts them.
+    /// Merges `operands` into `base` and counts them.
     pub(super) fn merge<'a>(
         &self,
         base: Option<&'a [u8]>,
@@ -53,10 +52,10 @@ impl MergeCounters {
     }
 }
 
-/// Joins `operands` into `base`.
+/// Merges `operands` into `base`.
 pub(super) fn merge(base: Option<&[u8]>, operands: &[&[u8]]) -> Merged {
-    // There is one encoding of each value, so that an operand alone is the value. Most rows that are
-    // read from memory are just that.
+    // The encoding is canonical, so a single operand is already the value. This is the usual case
+    // for rows read from the memtable.
     if let (None, [only]) = (base, operands)
         && matches!(cells::kind_of(only), Some(Kind::Row | Kind::Ranges))
         && is_sound(only)

@@ -1,15 +1,14 @@
-//! The highest epoch that this node has seen of each of its peers' stores, kept on disk.
+//! A durable record of the highest actor epoch that this node has seen from each peer's store.
 //!
-//! A store that was rolled back (restored from a backup, a disk that lied) cannot know it by
-//! itself: it would deal out epochs, and mint dots, a second time. Its peers remember. So every
-//! commit that takes in a dot of a peer notes the dot's epoch in the same batch, and a node asks
-//! its peers before it mints anything after a start ([`super::identity::Identity::confirm`]).
+//! A store cannot detect by itself that it was rolled back, for example by a restored backup or by
+//! a disk that lost synced writes. It would issue the same epochs and mint the same dots again. So
+//! every commit that stores a peer's dot records the dot's epoch in the same batch. After a
+//! restart, a node asks its peers before it mints any dot ([`super::identity::Identity::confirm`]),
+//! and they respond with [`peer_epoch`].
 //!
 //! ```text
 //! local: "peer-epoch/" store id (16 bytes) -> version 1 (u8), epoch u64
 //! ```
-//!
-//! Callers: the commit loop notes; the node that answers a peer's greeting asks [`peer_epoch`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -23,12 +22,12 @@ use super::engine::{Batch, Engine, EngineError, Family};
 const PREFIX: &[u8] = b"peer-epoch/";
 const VERSION: u8 = 1;
 
-/// The highest epoch of `store` that a commit of this node has seen.
+/// Returns the highest epoch of `store` that this node has committed.
 pub fn peer_epoch(engine: &dyn Engine, store: StoreId) -> Result<Option<u64>, EngineError> {
     engine.get(Family::Local, &key(store))?.map(|value| decode(&value)).transpose()
 }
 
-/// The highest epochs, and which of them the disk does not know yet.
+/// The highest epoch of each peer store, and which of them are not on disk yet.
 #[derive(Debug, Default)]
 pub(super) struct PeerEpochs {
     highest: BTreeMap<StoreId, u64>,
@@ -36,7 +35,7 @@ pub(super) struct PeerEpochs {
 }
 
 impl PeerEpochs {
-    /// What the disk knows.
+    /// Loads the epochs from disk.
     pub(super) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
         let mut loaded = Ok(BTreeMap::new());
         engine.scan(
@@ -58,7 +57,7 @@ impl PeerEpochs {
         Ok(Self { highest: loaded?, raised: BTreeSet::new() })
     }
 
-    /// Remembers that a dot of `store` with this epoch was seen.
+    /// Records that a dot of `store` with this epoch was seen.
     pub(super) fn note(&mut self, store: StoreId, epoch: u64) {
         let highest = self.highest.entry(store).or_default();
         if epoch > *highest {
@@ -67,14 +66,14 @@ impl PeerEpochs {
         }
     }
 
-    /// Puts what the disk does not know yet into `batch`.
+    /// Adds the epochs that are not on disk yet to `batch`.
     pub(super) fn stage(&self, batch: &mut Batch) {
         for store in &self.raised {
             batch.put(Family::Local, key(*store), encode(self.highest[store]));
         }
     }
 
-    /// The batch is on disk.
+    /// Called when the batch is on disk.
     pub(super) fn committed(&mut self) {
         self.raised.clear();
     }
@@ -158,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn record_has_its_bytes_for_ever_and_damage_is_an_error() {
+    fn record_format_is_stable_and_damage_is_an_error() {
         assert_eq!(key(PEER), b"peer-epoch/\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x02");
         assert_eq!(encode(0x0304).as_ref(), [1, 0, 0, 0, 0, 0, 0, 3, 4]);
         let engine = MemoryDisk::new().open();

@@ -1,18 +1,19 @@
-//! The engine on RocksDB.
+//! The RocksDB engine.
 //!
-//! The write-ahead log is read so that a torn tail, which any crash may leave, is accepted, and
-//! damage before a synced point is noticed: by RocksDB where a record is spoilt or a whole log is
-//! missing, by the [`super::watermark`] where the log or the manifest merely ends too early. A
-//! damaged log is read as far as it can be and reported as [`Recovery::Damaged`] until the node has
-//! taken a new store id. Damage of tables is noted on disk by the first reader that meets it, for
-//! the next start to salvage what can be read ([`super::salvage`]); until then all that is read is
-//! sound or an error.
+//! WAL recovery accepts a torn tail, which any crash may leave, and detects damage to synced data.
+//! RocksDB detects a corrupt record or a missing WAL file. The [`super::watermark`] detects a
+//! truncated WAL or manifest. A damaged WAL is replayed as far as possible, and is reported as
+//! [`Recovery::Damaged`] until the node has a new store id.
 //!
-//! Rows take merges, by the operator of [`super::merge`]: RocksDB does not check at opening that
-//! the operator is the one that the rows were written with, so their formats tell.
+//! The first reader that hits a corrupt `SSTable` records this on disk, so that the next start
+//! salvages the readable rows ([`super::salvage`]). Until then, a read returns correct data or an
+//! error.
 //!
-//! One block cache and one budget for memtables serve all families. Commits come from one thread;
-//! reads run inline on any. Callers: [`super::open`] by way of [`super::salvage`].
+//! The rows use the merge operator in [`super::merge`]. RocksDB does not check that the rows were
+//! written with the same operator, so each value carries its format.
+//!
+//! All column families share one block cache and one memtable budget. Commits come from one thread,
+//! and reads run inline on any thread.
 
 mod chains;
 mod checkpoint;
@@ -48,23 +49,24 @@ use open::Reading;
 use reclaim::Reclaimed;
 use room::{Room, free_bytes, is_out_of_room};
 
-/// A batch that only removes ranges makes room, so it has to leave only this part of the floor.
+/// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
 const REMOVAL_PART: u64 = 8;
 
-/// How much memory and disk RocksDB may take.
+/// Memory and disk limits for RocksDB.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RocksOptions {
-    /// Blocks of tables in memory, with their indexes and filters; memtables are counted in it.
+    /// The size of the block cache. Indexes, filters and memtables count against it.
     pub cache_bytes: usize,
-    /// Rows in memory that are not in tables yet, over all families.
+    /// The total size of the memtables of all column families.
     pub memtable_bytes: usize,
-    /// Files that are held open.
+    /// The maximum number of open files.
     pub open_files_max: u16,
-    /// Logs on disk whose rows are not in tables yet: what a start has to read.
+    /// The maximum size of the WAL, which limits how much a restart must replay.
     pub log_bytes_max: u64,
-    /// Below this much free disk ordinary writes are refused.
+    /// Ordinary writes are refused if less disk space than this is free.
     pub reserve_bytes: u64,
-    /// Below this much free disk every write is refused, so that the log never meets a full disk.
+    /// All writes are refused if less disk space than this is free, so that the WAL never hits a
+    /// full disk.
     pub floor_bytes: u64,
 }
 
@@ -97,24 +99,24 @@ pub struct RocksEngine {
     salvages: u64,
 }
 
-/// The end of the log: what one commit at a time may touch.
+/// The write-side state, which one commit at a time may access.
 struct Log {
     watermark: Watermark,
     chains: Chains,
-    /// Why the log can be trusted no more.
+    /// Why the WAL can no longer be trusted.
     failure: Option<String>,
     stats: EngineStats,
 }
 
 impl RocksEngine {
-    /// Opens the database in `path`, which is made when it is missing.
+    /// Opens the database in `path`, and creates it if it is missing.
     ///
     /// # Errors
-    /// [`EngineError::Corrupt`] when some of its files cannot be read or are not there; a damaged log
-    /// is no error but [`Engine::recovery`]'s answer.
+    /// [`EngineError::Corrupt`] if files are unreadable or missing. A damaged WAL is not an error,
+    /// and is reported by [`Engine::recovery`].
     pub fn open(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         std::fs::create_dir_all(path)
-            .map_err(|error| EngineError::io(&error, &format!("make {}", path.display())))?;
+            .map_err(|error| EngineError::io(&error, &format!("create {}", path.display())))?;
         headers::repair(path)?;
         let is_new = !path.join("CURRENT").exists();
         if is_new && leave_out::holds_tables(path)? {
@@ -132,10 +134,10 @@ impl RocksEngine {
         Ok(Self::new(db, path, options, merges, watermark, recovery))
     }
 
-    /// Opens a damaged database for reading alone, so that nothing of it is lost.
+    /// Opens a damaged database read-only, so that none of its data is lost.
     ///
     /// # Errors
-    /// [`EngineError::Corrupt`] also where there are more tables than it knows of.
+    /// [`EngineError::Corrupt`], also if there are `SSTables` that the manifest does not list.
     pub(super) fn open_as_it_is(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         headers::repair(path)?;
         let merges = Arc::<MergeCounters>::default();
@@ -174,12 +176,12 @@ impl RocksEngine {
         }
     }
 
-    /// Says durably that this is what could be read of a damaged store.
+    /// Durably marks this store as salvaged from a damaged one.
     pub(super) fn mark_salvaged(&self) -> Result<(), EngineError> {
         self.log().watermark.mark_salvaged()
     }
 
-    /// Writes what is only in memory and in the log into tables.
+    /// Flushes all memtables to `SSTables`.
     pub fn flush(&self) -> Result<(), EngineError> {
         Family::ALL
             .into_iter()
@@ -187,7 +189,7 @@ impl RocksEngine {
             .map_err(|error| self.noted(read_error(error)))
     }
 
-    /// Notes damage, on disk and for those that wait, when it is met for the first time.
+    /// If `error` is the first corruption found, records it on disk and notifies subscribers.
     fn noted(&self, error: EngineError) -> EngineError {
         if let EngineError::Corrupt { reason } = &error {
             self.damage.send_if_modified(|known| {
@@ -245,25 +247,25 @@ impl RocksEngine {
         Ok(out)
     }
 
-    /// The value of `key` with one operand more; none where it cannot be read: that is for the
-    /// caller that reads it to find out.
+    /// Returns the value of `key` with `operand` merged in. Returns `None` if the value is
+    /// unreadable, and leaves it to a later read to report that.
     fn joined(&self, family: &ColumnFamily, key: &[u8], operand: &[u8]) -> Option<Vec<u8>> {
         let value = self.db.get_pinned_cf(family, key).ok()?;
         Some(self.merges.merge(value.as_deref(), [operand]))
     }
 
-    /// A key behind every one of the family.
+    /// Returns a key that is greater than every key in the family.
     fn behind_all(&self, family: Family) -> Result<Vec<u8>, EngineError> {
         let last = self.rows(family, &KeyRange::all(), Order::Reverse, 1)?;
         Ok(last.first().map_or_else(Vec::new, |(key, _)| [key.as_ref(), &[0]].concat()))
     }
 
-    /// Whether `bytes` more leave `kept_bytes` of the disk free.
+    /// Checks that `kept_bytes` of the disk stay free after writing `bytes`.
     fn room_for(&self, bytes: usize, kept_bytes: u64) -> Result<(), EngineError> {
         self.room.check(&self.path, bytes, kept_bytes, || 0)
     }
 
-    /// What follows from a write that RocksDB refuses.
+    /// Handles a failed write. Any cause other than a full disk makes all later writes fail too.
     fn refused(&self, log: &mut Log, error: &rocksdb::Error) -> EngineError {
         if is_out_of_room(error.as_ref()) {
             let free_bytes = free_bytes(&self.path).unwrap_or(0);
@@ -302,7 +304,7 @@ impl RocksEngine {
                 Order::Reverse => rows.prev(),
             }
         }
-        // An iterator ends in the same way behind the last row and before an unreadable one.
+        // Only the status shows whether the iterator reached the end or an unreadable row.
         rows.status().map_err(|error| self.noted(read_error(error)))
     }
 
@@ -451,7 +453,7 @@ impl Engine for RocksEngine {
 }
 
 impl Log {
-    /// Refuses to continue after a failure: the next sync could succeed without the lost pages.
+    /// Fails after any earlier failure, because the next sync could succeed without the lost pages.
     fn check(&self) -> Result<(), EngineError> {
         match &self.failure {
             Some(reason) => Err(EngineError::SyncFailed { reason: reason.clone() }),
@@ -459,7 +461,8 @@ impl Log {
         }
     }
 
-    /// A compaction that met damage ends all writes too; nothing of this one was written then.
+    /// Makes all later writes fail. RocksDB also refuses writes after a compaction has hit
+    /// corruption. In that case nothing of the current batch was written.
     fn fail(&mut self, error: &rocksdb::Error) -> EngineError {
         let reason = error.to_string();
         self.failure = Some(reason.clone());
@@ -482,7 +485,7 @@ fn read_error(error: rocksdb::Error) -> EngineError {
     let reason = error.into_string();
     match kind {
         ErrorKind::Corruption => EngineError::Corrupt { reason },
-        // The manifest names a file that is not there; the crate does not tell the kinds of these.
+        // A file in the manifest is missing. The crate does not expose the subtype of I/O errors.
         ErrorKind::IOError if reason.contains("No such file") => EngineError::Corrupt { reason },
         ErrorKind::ShutdownInProgress => EngineError::Closed,
         _ => EngineError::Io { kind: std::io::ErrorKind::Other, reason },

@@ -1,20 +1,19 @@
-//! Rows that are read again and again, in front of any engine.
+//! A cache of frequently read rows, in front of any engine.
 //!
-//! A read in the engine searches its memtable and joins what was merged into the row since; here it is one
-//! look-up. A write into a row that is read joins with what is known of it, so that the next read has one
-//! value to look at and not a chain of operands.
+//! An engine read searches the memtable and merges the row's operands, whereas a cache hit is one
+//! lookup. A merge into a recently read row is folded into the cached value, so that the next read
+//! finds one value and not a chain of operands.
 //!
 //! ```text
-//! get     cached ─> answer          else ─> engine ─> remembered, unless something was committed meanwhile
-//! commit  rows are marked ─> engine ─> those that are remembered become what was written
+//! get     hit ─> return          miss ─> engine ─> cache, unless a commit intervened
+//! commit  mark the rows ─> engine ─> update the cached rows
 //!         (marked rows are read from the engine)
-//!         a removed range is noted; a row in it is forgotten when it is next looked for
+//!         a range deletion is recorded, and evicts each of its rows at the next lookup
 //! ```
 //!
-//! Law: a reader never sees a row go back: from the moment at which a commit may be seen, nobody is shown what
-//! was there before. What is compared with other replicas, or mended, is read past the cache, by
-//! [`Engine::get_stored`]. Bound: the bytes that it was made with; rows above [`ROW_BYTES_MAX`] are never in it.
-//! Caller: `node`, which puts it before the store.
+//! Invariant: reads of a row are monotonic. Once a commit may be visible, no reader gets the
+//! previous value. Anti-entropy and repair bypass the cache with [`Engine::get_stored`]. The cache
+//! is limited to its configured size, and never holds rows larger than [`ROW_BYTES_MAX`].
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
@@ -32,21 +31,21 @@ use super::engine::{
 use crate::durations::Durations;
 use crate::faults::{Fault, Faults};
 
-/// Longer rows are read from the engine.
+/// Larger rows are not cached.
 const ROW_BYTES_MAX: usize = 8 << 10;
 
-/// What is merged into longer rows is not joined with them: the log would have the whole row each time.
+/// Merges are not folded into larger rows, because each would write the whole row to the WAL.
 const JOINED_BYTES_MAX: usize = 1 << 10;
 
-/// What an entry takes beside its key and its value, about.
+/// The approximate overhead of an entry, in addition to its key and value.
 const ENTRY_BYTES: usize = 128;
 
 const SHARDS: usize = 64;
 
-/// When so many ranges were removed, all rows are forgotten.
+/// The cache is cleared after this many range deletions.
 const REMOVED_MAX: u16 = 256;
 
-/// An engine behind a cache of its rows.
+/// An engine with a row cache in front of it.
 pub struct RowCache {
     engine: Arc<dyn Engine>,
     shards: [Mutex<Shard>; SHARDS],
@@ -59,28 +58,29 @@ pub struct RowCache {
 #[derive(Default)]
 struct Shard {
     rows: HashTable<Entry>,
-    /// Rises whenever half of the shard's bytes were used once; what was not used since the time before goes.
+    /// The eviction generation. It advances when half of the shard's capacity has been used in it.
+    /// Entries that were not used in the ending generation are then evicted.
     round: u32,
-    /// What was used in this round.
+    /// The size of the entries used in this generation.
     used_bytes: usize,
-    /// Rises with every commit that changes a row here.
+    /// Incremented by every commit that changes a row in this shard.
     changes: u64,
     /// Hashes of the rows that are being committed.
     marked: Vec<u64>,
-    /// Ranges that were removed, oldest first: to look for their rows would hold up the commit loop.
+    /// Deleted ranges, oldest first. Evicting their rows eagerly would stall the commit loop.
     removed: Vec<KeyRange>,
 }
 
 struct Entry {
     hash: u64,
     key: Box<[u8]>,
-    /// None: there is no such row.
+    /// `None` if the row does not exist.
     value: Option<Bytes>,
     /// Whether it was read since it was last written.
     is_read: bool,
-    /// When it was used last.
+    /// The generation in which it was last used.
     round: u32,
-    /// It has outlived so many of the shard's removed ranges.
+    /// How many of the shard's deleted ranges are known not to affect it.
     outlived: u16,
 }
 
@@ -112,7 +112,7 @@ impl Shard {
         u16::try_from(self.removed.len()).expect("they are bounded")
     }
 
-    /// Forgets the rows of a range that was removed.
+    /// Invalidates the rows of a deleted range.
     fn forget(&mut self, range: &KeyRange) {
         self.changes += 1;
         if self.removals() < REMOVED_MAX {
@@ -124,7 +124,7 @@ impl Shard {
         }
     }
 
-    /// Remembers a row, unless it would take most of the room.
+    /// Caches a row, unless it would take more than half of the shard.
     fn insert(&mut self, entry: Entry, bytes_max: usize) {
         self.remove(entry.hash, &entry.key);
         if entry.bytes() > bytes_max / 2 {
@@ -135,7 +135,7 @@ impl Shard {
         self.count_used(bytes, bytes_max);
     }
 
-    /// This many more bytes are used; what was not used for long makes room for them.
+    /// Counts `bytes` as used, and evicts the unused entries if that ends the generation.
     fn count_used(&mut self, bytes: usize, bytes_max: usize) {
         self.used_bytes += bytes;
         if self.used_bytes > bytes_max / 2 {
@@ -154,7 +154,7 @@ impl Shard {
 }
 
 impl RowCache {
-    /// A cache of at most this many bytes before `engine`.
+    /// Wraps `engine` in a cache of at most `bytes_max` bytes.
     pub fn before(engine: Arc<dyn Engine>, bytes_max: usize, faults: Faults) -> Self {
         Self {
             engine,
@@ -171,12 +171,12 @@ impl RowCache {
     }
 
     fn shard(&self, hash: u64) -> MutexGuard<'_, Shard> {
-        // The table takes the lowest bits and the highest.
+        // The hash table uses the lowest and the highest bits, so the shard uses the middle ones.
         self.shards[(hash >> 32) as usize % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The rows of a batch are about to change: nobody is shown them from here until that is done. Their
-    /// hashes, in their order.
+    /// Marks the rows of a batch, so that reads bypass the cache until the commit is done. Returns
+    /// their hashes in key order.
     fn mark(&self, batch: &Batch) -> Vec<u64> {
         let mark = |key: &Bytes| {
             let hash = self.hash(key);
@@ -188,7 +188,8 @@ impl RowCache {
         batch.keys(Family::Rows).map(mark).collect()
     }
 
-    /// They have changed, or may have.
+    /// Unmarks the rows of a batch, and updates or evicts their entries. A failed commit may have
+    /// been applied too.
     fn unmark(&self, batch: &Batch, hashes: &[u64], is_committed: bool) {
         for ((key, change), &hash) in batch.changes(Family::Rows).zip(hashes) {
             let mut shard = self.shard(hash);
@@ -202,7 +203,7 @@ impl RowCache {
             let Some(entry) = shard.find(hash, key) else { continue };
             let value = match change {
                 StoreOp::Put(value) if value.len() <= ROW_BYTES_MAX => {
-                    // A copy: what was written may be a part of something larger.
+                    // Copy the value, because it may be a slice of a larger buffer.
                     Some(Some(Bytes::copy_from_slice(value)))
                 }
                 StoreOp::Delete => Some(None),

@@ -1,23 +1,28 @@
-//! What is done with a store that is damaged: whatever can be read of it moves into a new one.
+//! Salvage: copies the readable rows of a damaged store into a new store.
 //!
 //! ```text
-//! rows/DAMAGED        written when damage is found: the next start salvages, whatever else happens
-//! rows.rest/          links to the same files, made readable by leaving out those that cannot be read
-//! rows.new/           what could be read; condemned, so that the node that opens it draws a new store id
+//! rows/DAMAGED   written when corruption is found: the next start always salvages
+//! rows.rest/     hard links to the same files, repaired by dropping the unreadable ones
+//! rows.new/      the readable rows, marked so that the node generates a new store id
 //! rows -> rows.damaged-N,  rows.new -> rows
 //! ```
 //!
-//! Laws: nothing that can be read is dropped, and nothing that cannot be read is made up; where
-//! rows had to be read from beneath damage is noted, for they may be older than their purge
-//! ([`suspect_ranges`]). A crash between any two steps leaves a directory from which the next start
-//! continues: before the first rename the damaged rows are where they were, with their note;
-//! between the two renames there are no rows, and the new ones are whole; after the second one the
-//! note has left with the damaged rows. The host id stays, for the file `identity` is not touched;
-//! the store id does not, because peers may remember dots of it that were lost, and so a seed loses
-//! its vote until it is replaced by its new store.
+//! Invariants:
 //!
-//! The last damaged directory is kept for people to look at. Marks are not copied: they speak of
-//! sequence numbers of the old store. Caller: [`super::open`]; [`super::rocks`] writes the note.
+//! - No readable row is dropped, and no row is invented.
+//! - Key ranges in which older versions were read from beneath the damage are recorded
+//!   ([`suspect_ranges`]), because their rows may have been deleted and purged since.
+//! - The next start can resume after a crash between any two steps. Before the first rename, the
+//!   damaged rows and their `DAMAGED` file are still in place. Between the renames, `rows` is
+//!   missing and `rows.new` is complete. After the second rename, the `DAMAGED` file has moved away
+//!   with the damaged rows.
+//!
+//! The host id is kept, because the `identity` file is not touched. The store id changes, because
+//! peers may remember dots that were lost. A seed therefore loses its vote until its old store id
+//! is replaced with the new one.
+//!
+//! The most recent damaged directory is kept for inspection. Marks are not copied, because they
+//! refer to sequence numbers of the old store.
 
 mod copy;
 
@@ -32,25 +37,25 @@ use super::rocks::{RocksEngine, RocksOptions};
 use super::suspect_ranges;
 use copy::Copying;
 
-/// The note in a directory of rows that are damaged; it says how.
+/// The file that marks a rows directory as damaged. It contains the reason.
 const NOTE: &str = "DAMAGED";
 
-/// A reason longer than this is cut off.
+/// A longer reason is truncated.
 const REASON_MAX: usize = 1_000;
 
-/// Notes durably in `rows` that it is damaged.
+/// Durably marks `rows` as damaged.
 pub(super) fn condemn(rows: &Path, reason: &str) -> Result<(), EngineError> {
     let end = reason.floor_char_boundary(REASON_MAX);
     replace(rows, NOTE, &reason.as_bytes()[..end])
 }
 
-/// How often the rows in this directory were salvaged.
+/// Returns how often the rows in this directory have been salvaged.
 pub(super) fn count(rows: &Path) -> u64 {
     let home = rows.parent().unwrap_or(rows);
     damaged(home).unwrap_or_default().last().map_or(0, |(number, _)| *number)
 }
 
-/// The rows of a data directory, and what becomes of them when they are damaged.
+/// Opens the rows of a data directory, and salvages them if they are damaged.
 pub(super) struct Salvage<'a> {
     home: &'a Path,
     rows: PathBuf,
@@ -59,19 +64,19 @@ pub(super) struct Salvage<'a> {
     options: &'a RocksOptions,
 }
 
-/// Damaged rows that were opened.
+/// An open damaged store.
 struct Source {
     rows: RocksEngine,
-    /// Whether that took leaving files out: any row may be older than its removal then.
+    /// Whether files had to be dropped to open it. Any row may then be one that was deleted.
     lacks_files: bool,
 }
 
-/// What could be copied, and what could not.
+/// The result of a salvage.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Salvaged {
     /// Rows and records that were copied.
     pub(super) copied: u64,
-    /// Ranges of keys in which something could not be read.
+    /// Key ranges with unreadable data.
     pub(super) gaps: usize,
 }
 
@@ -81,7 +86,7 @@ impl<'a> Salvage<'a> {
         Self { home, rows, new, rest, options }
     }
 
-    /// Opens the rows, which are salvaged first if they are damaged.
+    /// Opens the rows, after salvaging them if they are damaged.
     pub(super) fn open(&self) -> Result<RocksEngine, EngineError> {
         self.resume()?;
         let damage = match read_small(&self.rows.join(NOTE))? {
@@ -95,7 +100,7 @@ impl<'a> Salvage<'a> {
         RocksEngine::open(&self.rows, self.options.clone())
     }
 
-    /// Ends what a crash between the two renames interrupted.
+    /// Finishes a salvage that a crash interrupted between the two renames.
     fn resume(&self) -> Result<(), EngineError> {
         if !self.rows.exists() && self.new.exists() {
             rename(&self.new, &self.rows)?;
@@ -108,7 +113,7 @@ impl<'a> Salvage<'a> {
         tracing::error!(reason, "the store is damaged: recovering readable rows");
         condemn(&self.rows, reason)?;
         let earlier = damaged(self.home)?;
-        // The room that they take may be needed now.
+        // Delete earlier damaged directories, because the salvage may need their space.
         earlier.iter().try_for_each(|(_, path)| remove(path))?;
         remove(&self.new)?;
         let salvaged = self.fill()?;
@@ -127,7 +132,7 @@ impl<'a> Salvage<'a> {
         Ok(())
     }
 
-    /// Makes the new rows, whole and durable.
+    /// Builds the new store and makes it durable.
     fn fill(&self) -> Result<Salvaged, EngineError> {
         let target = RocksEngine::open(&self.new, self.options.clone())?;
         let mut copying = Copying::new(&target);
@@ -152,8 +157,7 @@ impl<'a> Salvage<'a> {
         Ok(salvaged)
     }
 
-    /// The damaged rows as they are or, where they cannot be opened so, what is left of them without
-    /// the files that cannot be read.
+    /// Opens the damaged store as it is or, if that fails, without its unreadable files.
     fn damaged_rows(&self) -> Option<Source> {
         let opened = RocksEngine::open_as_it_is(&self.rows, self.options.clone())
             .map(|rows| Source { rows, lacks_files: false });
@@ -173,8 +177,8 @@ impl<'a> Salvage<'a> {
         opened.inspect_err(log).ok()
     }
 
-    /// What is left without the files that cannot be read. The damaged rows themselves stay as they are, for
-    /// this may be interrupted, and they hold more.
+    /// Opens a copy of the store without its unreadable files. The damaged store itself is not
+    /// changed, because it holds more data and this step may be interrupted.
     fn open_rest(&self) -> Result<RocksEngine, EngineError> {
         remove(&self.rest)?;
         link_files(&self.rows, &self.rest)?;
@@ -182,8 +186,8 @@ impl<'a> Salvage<'a> {
         RocksEngine::open_as_it_is(&self.rest, self.options.clone())
     }
 
-    /// What other files hold of the gaps, which are not seen while a damaged one lies over them.
-    /// Returns how many of the gaps had something in them that is lost.
+    /// Copies the rows that other files hold in the gaps. A damaged file hides them from a normal
+    /// scan. Returns the number of gaps.
     fn copy_around(
         &self,
         copying: &mut Copying<'_>,
@@ -200,16 +204,16 @@ impl<'a> Salvage<'a> {
     }
 }
 
-/// Everything that is copied.
+/// All key ranges that a salvage copies.
 fn whole() -> Vec<(Family, KeyRange)> {
     let copied = Family::ALL.into_iter().filter(|family| *family != Family::Marks);
     copied.map(|family| (family, KeyRange::all())).collect()
 }
 
-/// The names of damaged directories begin so.
+/// The name prefix of damaged directories.
 const DAMAGED: &str = "rows.damaged-";
 
-/// The damaged directories that are kept, by their numbers.
+/// Returns the damaged directories that are kept, ordered by number.
 fn damaged(home: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
     let failed = |error| EngineError::io(&error, &format!("list {}", home.display()));
     let mut found = Vec::new();
@@ -225,8 +229,8 @@ fn damaged(home: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
     Ok(found)
 }
 
-/// Makes a directory with the files of another one. Tables and logs, which nobody changes, are the same
-/// files where the file system allows it.
+/// Creates a directory with the same files as `from`. `SSTables` and WAL files are not rewritten,
+/// so they are hard-linked if the file system allows it.
 fn link_files(from: &Path, to: &Path) -> Result<(), EngineError> {
     let failed = |error| EngineError::io(&error, &format!("link {}", from.display()));
     fs::create_dir(to).map_err(failed)?;

@@ -1,7 +1,7 @@
-//! One suite for every engine: the laws of [`Engine`], each a test.
+//! The conformance suite for engines: one test for each invariant of [`Engine`].
 //!
-//! An engine joins with a [`Lab`], which knows how to cut its power and to spoil its disk, and one
-//! line: `conformance!(ItsLab)`.
+//! To run it on an engine, implement [`Lab`], which simulates power cuts and corruption, and call
+//! `conformance!(ItsLab)`.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -16,26 +16,26 @@ use schema::{KeyRange, Order};
 
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery, StoreOp};
 
-/// An engine on a disk that obeys the test.
+/// An engine on a disk that the test controls.
 pub(super) trait Lab: Sized {
     /// An open engine on an empty disk.
     fn new() -> Self;
     fn engine(&self) -> &dyn Engine;
-    /// Ends the process and starts it again; the machine stays up.
+    /// Simulates a process restart without a power cut.
     fn reopen(&mut self);
-    /// Learns that everything was synced just now.
+    /// Records that everything has just been synced.
     fn note_sync(&mut self) {}
-    /// The length of the log behind the last sync.
+    /// The length of the WAL after the last sync.
     fn unsynced_bytes(&self) -> usize;
-    /// Cuts the power: that much of the log behind the last sync survives.
+    /// Cuts the power. Only `kept_bytes` of the unsynced WAL survive.
     fn crash(&mut self, kept_bytes: usize);
-    /// Writes what is only in memory into tables, if the engine has such.
+    /// Flushes memtables to `SSTables`, if the engine has them.
     fn flush(&mut self) {}
     fn leave_only_the_reserve(&mut self);
     fn leave_no_room(&mut self);
     /// Makes the rows unreadable.
     fn spoil_rows(&mut self);
-    /// Spoils the log before its synced end and opens it again.
+    /// Corrupts the synced part of the WAL and reopens the engine.
     fn spoil_the_synced_log(&mut self);
 
     fn commit(&mut self, batch: &Batch, durability: Durability) {
@@ -79,10 +79,10 @@ macro_rules! conformance {
 
             crate::store::suite::conformance! { @laws $lab;
                 scans_agree_with_a_sorted_map
-                batch_is_one_over_all_families
+                batch_spans_all_families
                 last_change_of_a_key_wins
-                a_range_is_removed_whole_and_nothing_beside_it
-                a_batch_with_ranges_does_what_its_calls_would_do_in_turn
+                a_range_deletion_removes_exactly_its_range
+                a_batch_with_ranges_equals_its_calls_in_order
                 a_removed_range_may_come_back_whole_after_a_power_cut
                 empty_value_is_a_value
                 scan_ends_when_its_visitor_breaks
@@ -93,11 +93,11 @@ macro_rules! conformance {
                 torn_batch_is_all_or_nothing
                 full_disk_is_an_error_and_nothing_is_half_written
                 unreadable_row_is_an_error_and_never_absent
-                damage_to_the_synced_log_is_told_until_it_is_settled
+                damage_to_the_synced_log_is_reported_until_it_is_settled
                 sequence_grows_with_every_batch_and_survives
                 stats_count_syncs_and_bytes
-                merges_join_what_was_there_before
-                merges_of_one_batch_are_one
+                merges_combine_with_the_previous_value
+                merges_in_one_batch_are_folded
                 merges_outlive_crashes_as_puts_do
                 torn_batch_of_merges_is_all_or_nothing
                 shuffled_merges_with_flushes_between_give_one_value
@@ -117,7 +117,7 @@ macro_rules! conformance {
 }
 pub(super) use conformance;
 
-/// Random batches and scans against a map, with keys that share prefixes and hold 00 and FF.
+/// Compares random batches and scans with a map. Keys share prefixes and contain 00 and FF.
 pub(super) fn scans_agree_with_a_sorted_map(mut lab: impl Lab) {
     let mut random = StdRng::seed_from_u64(0x57A2);
     let mut model = BTreeMap::<Bytes, Bytes>::new();
@@ -169,7 +169,7 @@ fn some_range(random: &mut StdRng) -> KeyRange {
     }
 }
 
-pub(super) fn batch_is_one_over_all_families(mut lab: impl Lab) {
+pub(super) fn batch_spans_all_families(mut lab: impl Lab) {
     let rows: Vec<_> = Family::ALL.map(|family| (family, "key", family.name())).into();
     lab.commit(&puts(&rows), Durability::Synced);
     for family in Family::ALL {
@@ -192,8 +192,8 @@ pub(super) fn last_change_of_a_key_wins(mut lab: impl Lab) {
     assert_eq!(lab.get("k"), None);
 }
 
-/// Random ranges against a map; rows that are written after the removal are there.
-pub(super) fn a_range_is_removed_whole_and_nothing_beside_it(mut lab: impl Lab) {
+/// Compares random range deletions with a map. Rows written after a deletion must survive.
+pub(super) fn a_range_deletion_removes_exactly_its_range(mut lab: impl Lab) {
     let mut random = StdRng::seed_from_u64(0xD1E);
     let mut model = BTreeMap::<Bytes, Bytes>::new();
     for round in 0..60_u32 {
@@ -222,8 +222,8 @@ pub(super) fn a_range_is_removed_whole_and_nothing_beside_it(mut lab: impl Lab) 
     }
 }
 
-/// Puts, merges and removed ranges in any order against a map.
-pub(super) fn a_batch_with_ranges_does_what_its_calls_would_do_in_turn(mut lab: impl Lab) {
+/// Compares puts, merges and range deletions in any order with a map.
+pub(super) fn a_batch_with_ranges_equals_its_calls_in_order(mut lab: impl Lab) {
     let mut random = StdRng::seed_from_u64(0xBA7C);
     let mut model = BTreeMap::<Bytes, Bytes>::new();
     for round in 0..120 {
@@ -351,7 +351,7 @@ pub(super) fn sync_covers_what_was_committed_before(mut lab: impl Lab) {
     assert_eq!(lab.rows(Family::Rows).len(), 3);
 }
 
-/// Cuts a log of three batches at every length: what survives is the first few of them, whole.
+/// Truncates a WAL of three batches at various lengths. A prefix of complete batches must survive.
 pub(super) fn torn_batch_is_all_or_nothing(mut lab: impl Lab) {
     let batches = ["1", "2", "3"].map(|number| {
         puts(&[
@@ -402,7 +402,7 @@ pub(super) fn full_disk_is_an_error_and_nothing_is_half_written(mut lab: impl La
         assert!(matches!(refused, Err(EngineError::NoSpace { .. })), "{refused:?}");
     }
     assert!(matches!(lab.engine().room(), Err(EngineError::NoSpace { .. })));
-    assert_eq!(lab.get("before").as_deref(), Some(&b"1"[..]), "reads go on");
+    assert_eq!(lab.get("before").as_deref(), Some(&b"1"[..]), "reads still succeed");
     lab.crash(0);
     assert_eq!((lab.rows(Family::Rows).len(), lab.rows(Family::Marks).len()), (2, 0));
 }
@@ -425,7 +425,7 @@ pub(super) fn unreadable_row_is_an_error_and_never_absent(mut lab: impl Lab) {
     }
 }
 
-pub(super) fn damage_to_the_synced_log_is_told_until_it_is_settled(mut lab: impl Lab) {
+pub(super) fn damage_to_the_synced_log_is_reported_until_it_is_settled(mut lab: impl Lab) {
     for number in 0..50 {
         lab.put(&format!("{number:02}"), "value");
     }
@@ -433,7 +433,7 @@ pub(super) fn damage_to_the_synced_log_is_told_until_it_is_settled(mut lab: impl
     assert_eq!(lab.engine().recovery(), Recovery::Damaged);
     lab.put("after", "the damage");
     lab.reopen();
-    assert_eq!(lab.engine().recovery(), Recovery::Damaged, "nobody has settled it");
+    assert_eq!(lab.engine().recovery(), Recovery::Damaged, "it has not been settled");
     lab.engine().settle().unwrap();
     assert_eq!(lab.engine().recovery(), Recovery::Whole);
     lab.put("again", "settled");
@@ -481,7 +481,7 @@ fn joined(operands: &[&Bytes]) -> Bytes {
     merge_encoded(None, operands.iter().copied().map(Bytes::as_ref)).into()
 }
 
-pub(super) fn merges_join_what_was_there_before(mut lab: impl Lab) {
+pub(super) fn merges_combine_with_the_previous_value(mut lab: impl Lab) {
     let (old, new, other) = (cell(1, 1, "old"), cell(1, 2, "new"), cell(2, 1, "other"));
     lab.merge("blank", &new);
     lab.merge("blank", &old);
@@ -503,7 +503,7 @@ pub(super) fn merges_join_what_was_there_before(mut lab: impl Lab) {
         assert_eq!(lab.get("deleted"), Some(old.clone()));
         let shown: Vec<_> = lab.rows(Family::Rows).into_iter().map(|(_, value)| value).collect();
         let expected = [joined(&[&new, &other]), old.clone(), joined(&[&new, &other])];
-        assert_eq!(shown, expected, "scans show what reads of keys do");
+        assert_eq!(shown, expected, "scans agree with point reads");
         lab.flush();
         lab.reopen();
     }
@@ -513,7 +513,7 @@ pub(super) fn merges_join_what_was_there_before(mut lab: impl Lab) {
     assert_eq!(lab.get("put"), None);
 }
 
-pub(super) fn merges_of_one_batch_are_one(mut lab: impl Lab) {
+pub(super) fn merges_in_one_batch_are_folded(mut lab: impl Lab) {
     let (old, new) = (cell(1, 1, "old"), cell(1, 2, "new"));
     let mut batch = Batch::default();
     for key in ["merged", "put first", "deleted first", "put last", "deleted last"] {
@@ -622,7 +622,7 @@ pub(super) fn unreadable_operand_poisons_its_own_row_only_and_is_counted(mut lab
         let poisoned = lab.get("b").unwrap();
         assert_eq!(Row::decode(&poisoned), Err(DecodeError::Poisoned));
         assert_eq!(salvage(&poisoned).row, Row::decode(&new).ok());
-        assert_eq!(lab.rows(Family::Rows).len(), 3, "scans go on behind it");
+        assert_eq!(lab.rows(Family::Rows).len(), 3, "scans continue past it");
         assert_eq!((lab.get("a"), lab.get("c")), (Some(old.clone()), Some(old.clone())));
         assert!(lab.engine().stats().unreadable_operands > 0);
         lab.flush();

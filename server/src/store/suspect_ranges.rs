@@ -1,16 +1,17 @@
-//! Which ranges of rows may be older than their own removal.
+//! Records the key ranges whose rows may have been deleted and purged on the other replicas.
 //!
-//! What lies under an unreadable block is older than what was in it, and so are the rows of a directory
-//! that went back. Of a removal that was purged no trace is left then. So a salvage notes where it had to
-//! dig, a store that went back notes all, and the node asks its peers about old rows there before it
-//! gives them to anybody.
+//! Versions beneath an unreadable block are older than the block's content, and a rolled-back
+//! directory holds old rows too. If such a row was deleted and its tombstone purged, no trace of
+//! the deletion remains. So a salvage records the ranges where it read beneath damage, and a
+//! rolled-back store records the whole key space. The node checks old rows in these ranges with its
+//! peers before it serves them.
 //!
 //! ```text
-//! local: "unearthed" -> version 1 (u8), a list of first keys and ends (postcard)
+//! local: "unearthed" -> version 1 (u8), a list of start and end keys (postcard)
 //! ```
 //!
-//! Callers: [`super::salvage`] and [`super::identity`] note, `upkeep/anti_entropy` reads, the fence forgets
-//! when it falls.
+//! [`super::salvage`] and [`super::identity`] write the record, and `upkeep/anti_entropy` reads it.
+//! It is deleted when the fence is lifted.
 
 use bytes::Bytes;
 use schema::KeyRange;
@@ -21,10 +22,10 @@ use super::engine::{Batch, Durability, Engine, EngineError, Family};
 const KEY: &str = "unearthed";
 const VERSION: u8 = 1;
 
-/// Of more ranges than this only their common one is kept.
+/// More ranges than this are replaced by one range that covers them all.
 const RANGES_MAX: usize = 1_000;
 
-/// The ranges of rows that were noted. A note that cannot be read speaks of all.
+/// Returns the recorded ranges. An unreadable record counts as the whole key space.
 ///
 /// # Errors
 /// The disk cannot be read.
@@ -33,12 +34,12 @@ pub fn suspect_ranges(engine: &dyn Engine) -> Result<Vec<KeyRange>, EngineError>
     Ok(note.map_or_else(Vec::new, |note| decode(&note).unwrap_or_else(|| vec![KeyRange::all()])))
 }
 
-/// Forgets them all.
+/// Deletes all recorded ranges.
 pub fn forget(view: &mut View<'_>) {
     view.delete(Family::Local, KEY);
 }
 
-/// Notes these ranges beside those that an earlier salvage has left.
+/// Adds these ranges to those already recorded.
 pub(super) fn note(engine: &dyn Engine, ranges: Vec<KeyRange>) -> Result<(), EngineError> {
     if ranges.is_empty() {
         return Ok(());
@@ -53,7 +54,7 @@ pub(super) fn note(engine: &dyn Engine, ranges: Vec<KeyRange>) -> Result<(), Eng
     engine.commit(&batch, Durability::Unsynced)
 }
 
-/// The one range from the first key of these to their last end.
+/// Returns the smallest range that covers all of these.
 fn hull(ranges: &[KeyRange]) -> KeyRange {
     let start = ranges.iter().map(KeyRange::start).min().cloned().unwrap_or_default();
     let ends: Option<Vec<_>> = ranges.iter().map(KeyRange::end).collect();
@@ -65,7 +66,7 @@ fn hull(ranges: &[KeyRange]) -> KeyRange {
 
 fn encode(ranges: &[KeyRange]) -> Bytes {
     let bounds: Vec<_> = ranges.iter().map(|it| (it.start(), it.end())).collect();
-    postcard::to_extend(&bounds, vec![VERSION]).expect("keys in memory can be written").into()
+    postcard::to_extend(&bounds, vec![VERSION]).expect("encoding to memory cannot fail").into()
 }
 
 fn decode(note: &[u8]) -> Option<Vec<KeyRange>> {
@@ -84,7 +85,7 @@ mod tests {
     use crate::store::memory::MemoryDisk;
 
     #[test]
-    fn ranges_of_several_salvages_are_kept_and_of_very_many_their_common_one() {
+    fn ranges_accumulate_and_too_many_are_replaced_by_their_hull() {
         let engine = MemoryDisk::new().open();
         assert_eq!(suspect_ranges(&engine), Ok(Vec::new()));
         let first = KeyRange::between("b", "c");
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn note_has_its_bytes_for_ever_and_a_damaged_one_speaks_of_all() {
+    fn record_format_is_stable_and_a_damaged_record_covers_all_keys() {
         let ranges = [KeyRange::between("b", "cd"), KeyRange::from("x")];
         let note = encode(&ranges);
         assert_eq!(note.as_ref(), b"\x01\x02\x01b\x01\x02cd\x01x\0");

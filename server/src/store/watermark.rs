@@ -1,23 +1,24 @@
-//! How far the log was synced, and what the manifest is: a note beside them that betrays what was cut
-//! short.
+//! The watermark file, which detects a truncated WAL or manifest.
 //!
-//! A log that ends too early looks like one with a torn tail, which every crash may leave; a manifest
-//! that ends too early looks like an older one, and what only its end names would be removed as rubbish.
-//! RocksDB takes a record that claims to be longer than the file for such an end, so that one flipped bit
-//! is enough. So the engine notes after each fsync the sequence number that is safe now, and how long the
-//! manifest is, with its checksum; a longer manifest is synced before it is noted. The note is overwritten
-//! in place, without an fsync of its own: it outlives the process at once and a power cut after some
-//! seconds, and it is never ahead of what it speaks of. A log or a manifest found behind its note has lost
-//! something.
+//! A truncated WAL looks like a torn tail, which any crash may leave. A truncated manifest looks
+//! like an older one, and RocksDB would delete the files that only the lost part lists. RocksDB
+//! also treats a record whose length exceeds the file as the end of the file, so one flipped bit
+//! has the same effect.
+//!
+//! After each fsync, the engine therefore records the durable sequence number and the manifest's
+//! length and checksum. If the manifest has grown, it is synced first. The watermark is overwritten
+//! in place without an fsync. An update survives a process crash immediately, and a power cut after
+//! some seconds.
+//!
+//! Invariant: the watermark is never ahead of the durable data. So a WAL or manifest that is behind
+//! the watermark has lost data.
 //!
 //! ```text
-//! WATERMARK = "SWM3", sequence u64, manifest (number u64, length u64, its crc32 u32), crc32 u32 of all before
-//!             "SWM2", sequence u64, number u64, length u64, crc32 u32      read still, and written no more
-//!             "SWM1", sequence u64, crc32 u32
-//! sequence u64::MAX: condemned    u64::MAX - 1: salvaged
+//! "SWM3", sequence u64, manifest (number u64, length u64, crc32 u32), crc32 u32 of the above
+//! "SWM2", sequence u64, number u64, length u64, crc32 u32      still read, no longer written
+//! "SWM1", sequence u64, crc32 u32                              still read, no longer written
+//! sequence u64::MAX: damaged    u64::MAX - 1: salvaged
 //! ```
-//!
-//! Caller: [`super::rocks`].
 
 use std::cmp::Ordering;
 use std::fs::{File, OpenOptions};
@@ -31,38 +32,38 @@ use super::engine::{EngineError, Recovery};
 
 const NAME: &str = "WATERMARK";
 const MAGIC: &[u8; 4] = b"SWM3";
-/// Of notes without a checksum of the manifest.
+/// Older formats, which have no manifest checksum.
 const OLD_MAGICS: [&[u8; 4]; 2] = [b"SWM2", b"SWM1"];
 const NOTE_BYTES: usize = 4 + 8 + 8 + 8 + 4 + 4;
 const CONDEMNED: u64 = u64::MAX;
-/// A log behind which there was another one, of a damaged store.
+/// Marks the WAL of a store that was salvaged from a damaged one.
 const SALVAGED: u64 = u64::MAX - 1;
 
-/// How much of the manifest is read at once.
+/// The size of each read of the manifest.
 const CHUNK: usize = 4096;
 
-/// The note of how far the log was synced.
+/// Records how far the WAL was synced.
 #[derive(Debug)]
 pub(super) struct Watermark {
     file: File,
     synced: u64,
     manifest: ManifestMark,
-    /// The manifest that is written now.
+    /// The manifest that RocksDB currently appends to.
     watched: Option<File>,
 }
 
-/// Which manifest there was, and what it began with; 0 everywhere: none is known.
+/// Identifies a manifest and a prefix of its content. All zeros if no manifest is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct ManifestMark {
     number: u64,
     len: u64,
-    /// Of this many bytes.
+    /// The CRC-32 of the first `len` bytes.
     checksum: u32,
 }
 
 impl Watermark {
-    /// Reads the note in `directory`. `is_new` says that there is no log yet; a log without a
-    /// readable note is condemned.
+    /// Reads the watermark in `directory`. `is_new` means that there is no WAL yet. An existing WAL
+    /// without a readable watermark is marked as damaged.
     pub(super) fn open(directory: &Path, is_new: bool) -> Result<Self, EngineError> {
         let found = read_small(&directory.join(NAME))?;
         let (synced, manifest) = match found.as_deref().map(decode) {
@@ -70,8 +71,8 @@ impl Watermark {
             None if is_new => (0, ManifestMark::default()),
             None | Some(None) => (CONDEMNED, ManifestMark::default()),
         };
-        // Written again even when it stands: it must be there, whole and durable, before the log
-        // is.
+        // Rewrite the file even if it is unchanged: it must be complete and durable before the WAL
+        // is written.
         replace(directory, NAME, &encode(synced, manifest))?;
         let file = OpenOptions::new()
             .write(true)
@@ -80,8 +81,8 @@ impl Watermark {
         Ok(Self { file, synced, manifest, watched: None })
     }
 
-    /// Refuses a manifest that is older than the one that was noted, or does not begin with all that it
-    /// held.
+    /// Rejects a manifest that is older than the recorded one, or that does not start with the
+    /// recorded content.
     pub(super) fn check_manifest(&self, directory: &Path) -> Result<(), EngineError> {
         let Some((file, number)) = current_manifest(directory)? else { return Ok(()) };
         let noted = self.manifest;
@@ -94,13 +95,13 @@ impl Watermark {
             Ordering::Greater => true,
         };
         if !is_whole {
-            let reason = "the manifest is not what it was when the log was synced".to_owned();
+            let reason = "the manifest was truncated or altered since the last sync".to_owned();
             return Err(EngineError::Corrupt { reason });
         }
         Ok(())
     }
 
-    /// Notes from now on what the manifest holds.
+    /// Starts tracking the current manifest.
     pub(super) fn watch_manifest(&mut self, directory: &Path) -> Result<(), EngineError> {
         if let Some((file, number)) = current_manifest(directory)? {
             self.watched = Some(file);
@@ -115,7 +116,8 @@ impl Watermark {
         let Some(manifest) = &self.watched else { return Ok(()) };
         let len = manifest.metadata().map_err(|error| manifest_failed(&error))?.len();
         if len > self.manifest.len {
-            // What was written and not synced yet may be gone after a power cut, but not the note.
+            // Sync first. Otherwise a power cut could lose the manifest's tail but keep the
+            // watermark.
             manifest.sync_data().map_err(|error| EngineError::SyncFailed {
                 reason: format!("sync of the manifest: {error}"),
             })?;
@@ -124,12 +126,12 @@ impl Watermark {
         Ok(())
     }
 
-    /// Whether a log that ends with `sequence` lacks something that was synced.
+    /// Whether a WAL that ends at `sequence` lacks synced writes.
     pub(super) fn is_above(&self, sequence: u64) -> bool {
         self.synced > sequence
     }
 
-    /// What is to be thought of a log that ends with `sequence`.
+    /// Returns the recovery state of a WAL that ends at `sequence`.
     pub(super) fn judge(&self, sequence: u64) -> Recovery {
         match self.synced {
             SALVAGED => Recovery::Salvaged,
@@ -138,8 +140,8 @@ impl Watermark {
         }
     }
 
-    /// Notes that the log is synced up to `sequence`, and what the manifest holds by now; a condemned log
-    /// stays condemned.
+    /// Records that the WAL is synced up to `sequence`, and the manifest's current state. A WAL
+    /// that is marked as damaged stays marked.
     pub(super) fn raise(&mut self, sequence: u64) -> Result<(), EngineError> {
         let before = (self.synced, self.manifest);
         self.note_manifest()?;
@@ -147,21 +149,21 @@ impl Watermark {
         if (self.synced, self.manifest) == before { Ok(()) } else { self.write() }
     }
 
-    /// Marks the log as damaged, durably, until it is settled.
+    /// Durably marks the WAL as damaged, until [`Watermark::settle`] is called.
     pub(super) fn condemn(&mut self) -> Result<(), EngineError> {
         self.synced = CONDEMNED;
         self.write()?;
         self.sync()
     }
 
-    /// Marks the log, durably, as that of a salvaged store, until it is settled.
+    /// Durably marks the store as salvaged, until [`Watermark::settle`] is called.
     pub(super) fn mark_salvaged(&mut self) -> Result<(), EngineError> {
         self.synced = SALVAGED;
         self.write()?;
         self.sync()
     }
 
-    /// Starts again from the log as it is.
+    /// Clears these marks and resets the watermark to `sequence`.
     pub(super) fn settle(&mut self, sequence: u64) -> Result<(), EngineError> {
         self.synced = sequence;
         self.write()?;
@@ -182,7 +184,8 @@ impl Watermark {
 }
 
 impl ManifestMark {
-    /// The mark of the same manifest with `len` bytes, or with as many as `file` has.
+    /// Extends the mark to the first `len` bytes of the manifest, or to the end of `file` if that
+    /// is shorter.
     fn grown(mut self, file: &File, len: u64) -> Result<Self, EngineError> {
         let mut hasher = crc32fast::Hasher::new_with_initial(self.checksum);
         let mut chunk = [0; CHUNK];
@@ -205,13 +208,14 @@ fn manifest_failed(error: &std::io::Error) -> EngineError {
     EngineError::io(error, "read the manifest")
 }
 
-/// The manifest that counts, and its number; none where there is none yet, or its name cannot be read.
+/// Opens the current manifest and returns its number. Returns `None` if there is none yet, or if
+/// `CURRENT` does not name a readable one.
 fn current_manifest(directory: &Path) -> Result<Option<(File, u64)>, EngineError> {
     let Some(current) = read_small(&directory.join("CURRENT"))? else { return Ok(None) };
     let name = std::str::from_utf8(&current).unwrap_or_default().trim_end();
     let number = name.strip_prefix("MANIFEST-").and_then(|number| number.parse().ok());
     let (Some(number), Ok(file)) = (number, File::open(directory.join(name))) else {
-        return Ok(None); // The engine says what is wrong with it.
+        return Ok(None); // RocksDB reports the problem when it opens the database.
     };
     Ok(Some((file, number)))
 }
@@ -247,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn note_has_its_bytes_for_ever() {
+    fn watermark_format_is_stable() {
         let old = [0x53, 0x57, 0x4d, 0x31, 0, 0, 0, 0, 0, 0, 1, 2, 0xc4, 0xae, 0x8e, 0xd8];
         assert_eq!(decode(&old), Some((0x102, ManifestMark::default())));
         let manifest = ManifestMark { number: 0x304, len: 0x506, checksum: 0x708 };
@@ -258,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn manifest_that_was_cut_off_or_exchanged_for_an_older_one_is_refused() {
+    fn truncated_or_older_manifest_is_rejected() {
         let home = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &str| std::fs::write(home.path().join(name), content);
         let mut note = Watermark::open(home.path(), true).unwrap();
@@ -266,7 +270,8 @@ mod tests {
         write("MANIFEST-000007", "some records").unwrap();
         note.watch_manifest(home.path()).unwrap();
         let check = || {
-            // Opening the note writes it again, so the first one must not be used afterwards.
+            // Opening the watermark replaces its file, so the first instance must not be used
+            // again.
             let note = Watermark::open(home.path(), false).unwrap();
             note.check_manifest(home.path())
         };
@@ -291,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_note_condemns_the_log() {
+    fn unreadable_watermark_marks_the_wal_as_damaged() {
         let home = tempfile::tempdir().unwrap();
         Watermark::open(home.path(), true).unwrap().raise(7).unwrap();
         let good = std::fs::read(home.path().join(NAME)).unwrap();
@@ -306,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn salvaged_log_says_so_until_it_is_settled() {
+    fn salvaged_mark_persists_until_it_is_settled() {
         let home = tempfile::tempdir().unwrap();
         Watermark::open(home.path(), true).unwrap().mark_salvaged().unwrap();
         let mut note = Watermark::open(home.path(), false).unwrap();
@@ -317,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn condemned_log_stays_so_until_it_is_settled() {
+    fn damaged_mark_persists_until_it_is_settled() {
         let home = tempfile::tempdir().unwrap();
         let mut note = Watermark::open(home.path(), true).unwrap();
         note.condemn().unwrap();

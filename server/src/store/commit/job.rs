@@ -1,7 +1,7 @@
-//! A mutation of any kind together with whoever waits for its answer.
+//! A type-erased mutation, together with the listener for its result.
 //!
-//! Law: a listener hears exactly once how its mutation has ended, also where the loop ends without a word. Caller:
-//! [`super`].
+//! Invariant: a listener receives the outcome of its mutation exactly once, even if the loop ends
+//! unexpectedly.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -9,16 +9,20 @@ use tokio::sync::oneshot;
 
 use super::{CommitError, Mutation, Pending, View};
 
-/// Who hears of a mutation where the loop runs, so that it must be quick, and may not block or panic.
+/// Callbacks for a mutation. They run in the commit loop, so they must be fast and must not block
+/// or panic.
 pub trait Listener<A>: Send + 'static {
-    /// The change is made and will be committed now. Others may be told of it, but not that it is done.
-    /// Not called where a crash could not be told from a store that was rolled back. Answers whether others are
-    /// told: then whatever the group has made may live on, for what they hear of may build on it.
+    /// Called when the change is in the pending batch, before the commit. The listener may send the
+    /// change to other nodes, but must not acknowledge it. Not called if that would make a crash
+    /// indistinguishable from a rollback of the store.
+    ///
+    /// Returns whether the change was sent. If so, any write of the group may survive a failed
+    /// commit, because the sent rows may build on it.
     fn on_made(&mut self, _answer: &A) -> bool {
         false
     }
 
-    /// The change is durable, or it is known why not.
+    /// Called when the change is durable or has failed.
     fn on_ended(self, outcome: Result<A, CommitError>);
 }
 
@@ -28,19 +32,19 @@ impl<A, T: FnOnce(Result<A, CommitError>) + Send + 'static> Listener<A> for T {
     }
 }
 
-/// A mutation on its way through the loop, with the caller that waits for its answer.
+/// A mutation in the commit loop, with the listener for its result.
 pub struct Job(pub(super) Box<dyn Errand>);
 
-/// A mutation of any kind, so that rows and the register's records share one log.
+/// A type-erased mutation, so that rows and register records share one WAL.
 pub(super) trait Errand: Send {
     fn size(&self) -> usize;
     fn may_use_reserve(&self) -> bool;
-    /// Answers whether others hear of it before it is durable.
+    /// Returns whether the output was sent to other nodes before it is durable.
     fn run(&mut self, view: &mut View<'_>) -> bool;
     fn end(&mut self, outcome: Result<(), CommitError>);
 }
 
-/// A mutation, then its answer, then nothing.
+/// Holds the mutation until it runs, and then its result until that is reported.
 struct Awaited<M: Mutation, T: Listener<M::Answer>> {
     mutation: Option<M>,
     answer: Option<M::Answer>,
@@ -74,7 +78,7 @@ impl<M: Mutation, T: Listener<M::Answer>> Errand for Awaited<M, T> {
 }
 
 impl<M: Mutation, T: Listener<M::Answer>> Drop for Awaited<M, T> {
-    /// The loop has ended without a message: those that wait hear at least that.
+    /// Reports [`CommitError::Lost`] if the job is dropped without an outcome.
     fn drop(&mut self) {
         if let Some(listener) = self.listener.take() {
             listener.on_ended(Err(CommitError::Lost));
@@ -82,12 +86,12 @@ impl<M: Mutation, T: Listener<M::Answer>> Drop for Awaited<M, T> {
     }
 }
 
-/// A listener whose panics concern nobody else: one answer that cannot be given is no reason to stop a node.
+/// Catches a listener's panics, so that one undeliverable result does not stop the node.
 struct Guarded<T>(T);
 
 impl<A, T: Listener<A>> Listener<A> for Guarded<T> {
     fn on_made(&mut self, answer: &A) -> bool {
-        // One that has panicked may have told somebody before.
+        // The listener may have sent the change before it panicked.
         guarded(|| self.0.on_made(answer)).unwrap_or(true)
     }
 
@@ -105,17 +109,17 @@ fn guarded<T>(tell: impl FnOnce() -> T) -> Option<T> {
 }
 
 impl Job {
-    /// A job, and where to wait for its answer.
+    /// Creates a job and a future for its result.
     pub fn new<M: Mutation>(mutation: M) -> (Self, Pending<M::Answer>) {
         let (reply, answer) = oneshot::channel();
         let job = Self::with_callback(mutation, move |answer| {
-            // A caller that does not wait for the answer needs none.
+            // The caller may have stopped waiting.
             let _ = reply.send(answer);
         });
         (job, Pending::new(answer))
     }
 
-    /// A job that a listener hears of.
+    /// Creates a job that reports to `listener`.
     pub fn with_callback<M: Mutation>(mutation: M, listener: impl Listener<M::Answer>) -> Self {
         let (mutation, listener) = (Some(mutation), Some(Guarded(listener)));
         Self(Box::new(Awaited { mutation, answer: None, listener }))

@@ -1,8 +1,8 @@
-//! The queue in front of the committer, and the loop that empties it.
+//! The queue in front of the committer, and the loop that drains it.
 //!
-//! The loop takes everything that waits, up to the bounds of a group: what arrives during one
-//! fsync shares the next. It runs on a thread of its own over a real disk
-//! ([`CommitLoop::spawn`]), or as a task over a simulated one ([`CommitLoop::run_paced`]).
+//! The loop takes all queued mutations, up to the limits of a group. So mutations that arrive
+//! during one fsync share the next. On a real disk the loop runs on a dedicated thread
+//! ([`CommitLoop::spawn`]). On a simulated disk it runs as a task ([`CommitLoop::run_paced`]).
 
 use std::future::Future;
 use std::io;
@@ -28,16 +28,16 @@ use crate::store::engine::EngineError;
 use crate::store::identity::StoreIdentity;
 use crate::store::marks::Marks;
 
-/// How much may wait, and how much is committed at a time.
+/// Limits on the queue and on each group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QueueLimits {
-    /// Mutations that may wait; one more is refused.
+    /// The maximum number of queued mutations. Further ones are refused.
     pub queue_max: usize,
-    /// Bytes that may wait; see [`Mutation::size`].
+    /// The maximum size of all queued mutations; see [`Mutation::size`].
     pub queue_bytes_max: usize,
-    /// Mutations in one group.
+    /// The maximum number of mutations in a group.
     pub group_max: usize,
-    /// Bytes in one group, but for its last mutation.
+    /// The maximum size of a group, not counting its last mutation.
     pub group_bytes_max: usize,
 }
 
@@ -52,7 +52,7 @@ impl Default for QueueLimits {
     }
 }
 
-/// The answer to a mutation, when it is there. The mutation is run even if nobody waits.
+/// A future for the result of a mutation. The mutation runs even if this is dropped.
 #[derive(Debug)]
 pub struct Pending<A>(oneshot::Receiver<Result<A, CommitError>>);
 
@@ -61,12 +61,12 @@ impl<A> Pending<A> {
         Self(answer)
     }
 
-    /// The answer of a group that has run.
+    /// Returns the result of a mutation whose group has already run.
     pub(super) fn into_ready(mut self) -> Result<A, CommitError> {
         self.0.try_recv().unwrap_or(Err(CommitError::Lost))
     }
 
-    /// Waits on a thread that may block.
+    /// Blocks the current thread until the result is available.
     pub fn wait(self) -> Result<A, CommitError> {
         self.0.blocking_recv().unwrap_or(Err(CommitError::Lost))
     }
@@ -81,7 +81,7 @@ impl<A> Future for Pending<A> {
     }
 }
 
-/// What stands in the queue.
+/// An entry in the queue.
 enum Request {
     Run(Job),
     Control(Control),
@@ -95,7 +95,8 @@ enum Control {
 
 type Reply = oneshot::Sender<Result<StoreIdentity, CommitError>>;
 
-/// Where mutations are handed in. Clones share one queue; when all are gone the loop ends.
+/// Submits mutations to the commit loop. Clones share one queue, and the loop ends when all of them
+/// are dropped.
 #[derive(Clone)]
 pub struct CommitHandle {
     requests: mpsc::Sender<Request>,
@@ -113,10 +114,10 @@ impl std::fmt::Debug for CommitHandle {
 }
 
 impl CommitHandle {
-    /// Hands in a mutation; it is in the queue when this returns, without waiting.
+    /// Queues a mutation without waiting.
     ///
     /// # Errors
-    /// [`CommitError::Overloaded`] and [`CommitError::Stopped`]: nothing was done.
+    /// [`CommitError::Overloaded`] or [`CommitError::Stopped`]: the mutation was not queued.
     pub fn submit<M: Mutation>(&self, mutation: M) -> Result<Pending<M::Answer>, CommitError> {
         let place = self.place_for(mutation.size())?;
         let (job, answer) = Job::new(mutation);
@@ -124,15 +125,16 @@ impl CommitHandle {
         Ok(answer)
     }
 
-    /// Queues a mutation and waits until it is durable. Dropping the future does not withdraw it.
+    /// Queues a mutation and waits until it is durable. Dropping the future does not cancel it.
     ///
     /// # Errors
-    /// [`CommitError::may_have_applied`] tells whether the change may be on disk.
+    /// [`CommitError::may_have_applied`] returns whether the change may be on disk.
     pub async fn commit<M: Mutation>(&self, mutation: M) -> Result<M::Answer, CommitError> {
         self.submit(mutation)?.await
     }
 
-    /// Hands in a mutation of which a listener hears, here where it is refused.
+    /// Queues a mutation that reports to `listener`. If the mutation cannot be queued, the listener
+    /// is called on this thread.
     pub fn submit_with_callback<M: Mutation>(
         &self,
         mutation: M,
@@ -144,7 +146,7 @@ impl CommitHandle {
         }
     }
 
-    /// A place in the queue for a mutation of this size.
+    /// Reserves a slot in the queue for a mutation of this size.
     fn place_for(&self, size: usize) -> Result<mpsc::Permit<'_, Request>, CommitError> {
         use mpsc::error::TrySendError;
         let place = self.requests.try_reserve().map_err(|error| match error {
@@ -160,10 +162,11 @@ impl CommitHandle {
         Ok(place)
     }
 
-    /// Takes in what a peer has seen of `store`: its highest epoch, if it saw any. A kept store
-    /// mints nothing before; a cluster of one node confirms itself with none.
+    /// Checks `store` against `seen`, the highest of its actor epochs that a peer has seen. A store
+    /// that kept its id across a restart mints no dots before this. A single-node cluster confirms
+    /// itself with `None`.
     ///
-    /// Where the peer knows more than this store has dealt out, `fresh` becomes the store id.
+    /// If the peer has seen an epoch that this store has not issued, `fresh` becomes the store id.
     pub async fn confirm(
         &self,
         store: StoreId,
@@ -173,39 +176,39 @@ impl CommitHandle {
         self.control(|reply| Control::Confirm { store, seen, fresh, reply }).await
     }
 
-    /// Gives up the store id for `fresh`: for a node that no peer can answer, or whose rows are
-    /// known to be damaged.
+    /// Replaces the store id with `fresh`. Used if no peer can confirm the store, or if its rows
+    /// are known to be damaged.
     pub async fn renew(&self, fresh: StoreId) -> Result<StoreIdentity, CommitError> {
         self.control(|reply| Control::Renew { fresh, reply }).await
     }
 
-    /// Ends the loop once it has done what was handed in before; later mutations are refused.
+    /// Stops the loop after the mutations that are already queued. Later mutations are refused.
     pub async fn stop(&self) {
-        // A loop that has ended already needs no telling.
+        // Sending fails only if the loop has already ended.
         let _ = self.requests.send(Request::Control(Control::Stop)).await;
     }
 
-    /// Whose store it is, now.
+    /// The store's current identity.
     pub fn store_identity(&self) -> StoreIdentity {
         *self.store_identity.borrow()
     }
 
-    /// Tells of every change of [`CommitHandle::store_identity`].
+    /// Subscribes to changes of [`CommitHandle::store_identity`].
     pub fn watch_store_identity(&self) -> watch::Receiver<StoreIdentity> {
         self.store_identity.clone()
     }
 
-    /// What the loop has done.
+    /// The commit metrics.
     pub fn counters(&self) -> &CommitCounters {
         &self.counters
     }
 
-    /// When which slices of the tables were last written.
+    /// The sequence number of the last write to each slice.
     pub fn marks(&self) -> &Arc<Marks> {
         &self.marks
     }
 
-    /// How many mutations wait.
+    /// The number of queued mutations.
     pub fn queued(&self) -> usize {
         self.requests.max_capacity() - self.requests.capacity()
     }
@@ -227,7 +230,7 @@ impl CommitHandle {
     }
 }
 
-/// The other end of the queue.
+/// The consumer of the queue.
 pub struct CommitLoop {
     committer: Committer,
     requests: mpsc::Receiver<Request>,
@@ -236,7 +239,7 @@ pub struct CommitLoop {
     store_identity: watch::Sender<StoreIdentity>,
 }
 
-/// A commit loop on a store that was just opened, and the handle to it.
+/// Creates a commit loop for a store that was just opened, and a handle to it.
 pub fn queue(
     opened: Opened,
     limits: QueueLimits,
@@ -259,7 +262,7 @@ pub fn queue(
     Ok((handle, commit_loop))
 }
 
-/// Whether the loop continues after a turn.
+/// Whether the loop continues after an iteration.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
     GoOn,
@@ -267,15 +270,15 @@ enum Turn {
 }
 
 impl CommitLoop {
-    /// Runs until it is told to stop, or all handles are gone, on a thread of its own.
+    /// Runs the loop on a dedicated thread until it is stopped or all handles are dropped.
     ///
-    /// `on_failure` is called on that thread if the loop ends for another reason; the process
-    /// must then stop, for what was not acknowledged may be lost.
+    /// If the loop ends for another reason, `on_failure` is called on that thread. The process must
+    /// then exit, because unacknowledged writes may be lost.
     pub fn spawn(
         self,
         on_failure: impl FnOnce(CommitFailure) + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
-        // A listener may begin tasks, as anywhere else.
+        // Enter the runtime so that listeners can spawn tasks.
         let runtime = Handle::try_current().ok();
         thread::Builder::new().name("commit".to_owned()).spawn(move || {
             let _within = runtime.as_ref().map(Handle::enter);
@@ -287,7 +290,7 @@ impl CommitLoop {
         })
     }
 
-    /// Runs until it is told to stop, or all handles are gone, on this thread.
+    /// Runs the loop on this thread until it is stopped or all handles are dropped.
     pub fn run_blocking(mut self) -> Result<(), CommitFailure> {
         while let Some(first) = self.requests.blocking_recv() {
             if self.turn(first)? == Turn::Stop {
@@ -297,13 +300,14 @@ impl CommitLoop {
         self.finish()
     }
 
-    /// Runs until it is told to stop, or all handles are gone, as a task. Commits block it.
+    /// Runs the loop as a task until it is stopped or all handles are dropped. Commits block the
+    /// task.
     pub async fn run(self) -> Result<(), CommitFailure> {
         self.run_paced(|| Duration::ZERO).await
     }
 
-    /// The same over a disk that takes as long for each group as `pace` says: a crash meanwhile loses the
-    /// group, of which others may have heard.
+    /// Like [`CommitLoop::run`], but simulates disk latency: each commit is delayed by `pace()`. A
+    /// crash during the delay loses the group, although other nodes may have received its rows.
     pub async fn run_paced(
         mut self,
         mut pace: impl FnMut() -> Duration + Send,
@@ -322,7 +326,7 @@ impl CommitLoop {
         self.finish()
     }
 
-    /// Commits one group of what waits, if anything does; returns whether anything did.
+    /// Commits one group if the queue is not empty. Returns whether it did.
     pub fn step(&mut self) -> Result<bool, CommitFailure> {
         match self.requests.try_recv() {
             Ok(first) => self.turn(first).map(|_| true),
@@ -330,7 +334,8 @@ impl CommitLoop {
         }
     }
 
-    /// Runs `first` and what waits behind it as one group, up to the next thing that is none.
+    /// Runs `first` and the mutations queued behind it as one group, up to the next control
+    /// request.
     fn turn(&mut self, first: Request) -> Result<Turn, CommitFailure> {
         let (group, control) = self.gather(first);
         let group = self.committer.make_group(group);
@@ -380,7 +385,7 @@ impl CommitLoop {
             Some(Control::Renew { fresh, reply }) => (self.committer.renew(fresh), reply),
         };
         self.store_identity.send_replace(self.committer.store_identity());
-        // A caller that does not wait for the answer needs none.
+        // The caller may have stopped waiting.
         let _ = reply.send(done.as_ref().copied().map_err(refusal));
         match done {
             Ok(_) | Err(EngineError::NoSpace { .. }) => Ok(Turn::GoOn),
@@ -400,7 +405,7 @@ impl CommitLoop {
                 Request::Run(job) => job.refuse(CommitError::Stopped),
                 Request::Control(Control::Stop) => {}
                 Request::Control(Control::Confirm { reply, .. } | Control::Renew { reply, .. }) => {
-                    // A caller that does not wait for the answer needs none.
+                    // The caller may have stopped waiting.
                     let _ = reply.send(Err(CommitError::Stopped));
                 }
             }

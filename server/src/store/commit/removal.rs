@@ -1,7 +1,8 @@
-//! All rows of a range of tokens go at once, unless one of them was written since they were looked at.
+//! Deletes all rows in a token range, unless one was written after the caller examined them.
 //!
-//! This is compare and delete for a whole range: what is compared is the newest mark of its slices, which only the
-//! commit loop raises. It costs one record of the log, however many rows there are. Caller: `replica/into_ready`.
+//! This is a compare-and-delete for a whole range. It compares the newest mark of the range's
+//! slices, which only the commit loop raises. It writes one WAL record, whatever the number of
+//! rows. `replica::cleanup` uses it.
 
 use std::ops::RangeInclusive;
 
@@ -13,19 +14,20 @@ use super::{Mutation, View};
 use crate::faults::Fault;
 use crate::store::engine::Family;
 
-/// The removal of the rows of some tokens of a table.
+/// A conditional deletion of a table's rows in a token range.
 #[derive(Debug)]
 pub struct Removal {
     /// The table.
     pub table_epoch: TableEpoch,
-    /// The tokens.
+    /// The token range.
     pub tokens: RangeInclusive<Token>,
-    /// Their [newest mark](crate::store::marks::Marks::newest), as read before the rows were looked at.
+    /// The range's [newest mark](crate::store::marks::Marks::newest), read before the rows were
+    /// examined.
     pub mark: u64,
 }
 
 impl Mutation for Removal {
-    /// Whether the rows went.
+    /// Whether the rows were deleted.
     type Answer = bool;
 
     fn size(&self) -> usize {
@@ -39,7 +41,7 @@ impl Mutation for Removal {
     fn run(self, view: &mut View<'_>) -> Self::Answer {
         let Self { table_epoch, tokens, mark } = self;
         let range = table_epoch.range_of_tokens(&tokens);
-        // What this group has written has raised no mark yet.
+        // The writes of the pending group have not raised their marks yet.
         let is_being_written = view.batch.keys(Family::Rows).any(|key| range.contains(key));
         if is_being_written || view.marks.newest(table_epoch, &tokens) != mark {
             return false;
@@ -74,7 +76,7 @@ mod tests {
         RowKey::new(TABLE, Token::new(token), b"p", b"").into()
     }
 
-    /// The write of a row with this token.
+    /// Writes a row with this token.
     struct Put(i64);
 
     impl Mutation for Put {
@@ -89,7 +91,8 @@ mod tests {
         }
     }
 
-    /// Rows at both ends of the tokens and beside them, and the removal of those between.
+    /// Writes rows just inside and just outside both ends of the token range, and prepares the
+    /// range's deletion.
     fn filled(disk: &MemoryDisk) -> (Committer, Removal) {
         let opened = open_in_memory(disk, &mut || 1).unwrap();
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
@@ -106,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rows_of_the_tokens_go_for_good_and_their_digests_are_out_of_date() {
+    fn a_removal_is_durable_and_invalidates_the_digests() {
         let disk = MemoryDisk::new();
         let (mut committer, removal) = filled(&disk);
         committer.run(Put(-1)).unwrap();
@@ -118,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_where_a_row_was_written_since() {
+    fn nothing_is_deleted_if_a_row_was_written_since() {
         let (mut committer, removal) = filled(&MemoryDisk::new());
         committer.run(Put(7)).unwrap();
         assert_eq!(committer.run(removal), Ok(false));

@@ -17,19 +17,19 @@ const K: &[u8] = b"k";
 /// The mutations of these tests; a row holds a number.
 #[derive(Clone, Copy, Debug)]
 enum Op {
-    /// Adds one to the row; answers the new number.
+    /// Increments the row and returns the new number.
     Add(&'static [u8]),
-    /// Answers the number.
+    /// Returns the number.
     Read(&'static [u8]),
-    /// Takes the row away if it holds this number; answers 1 if it did.
+    /// Deletes the row if it holds this number, and returns 1 if it did.
     DeleteIf(&'static [u8], u64),
-    /// Takes the row away.
+    /// Deletes the row.
     Forget(&'static [u8]),
-    /// Takes that many epochs; answers the last, or 0 when there is none.
+    /// Issues this many actor epochs. Returns the last, or 0 if none is available.
     Mint(u64),
-    /// Notes an epoch of a peer.
+    /// Records a peer's actor epoch.
     Note(StoreId, u64),
-    /// Answers the group's sequence number.
+    /// Returns the group's sequence number.
     Sequence(&'static [u8]),
     Panic,
 }
@@ -134,7 +134,7 @@ fn a_store_on_a_full_disk_is_stopped_without_a_failure() {
     assert_eq!(committer.finish(), Ok(()));
 }
 
-/// Tells what it hears, and how many fsyncs there were by then.
+/// Reports each callback, with the number of fsyncs at that time.
 struct Witness(mpsc::Sender<(&'static str, u64)>, Arc<dyn Engine>);
 
 impl Listener<u64> for Witness {
@@ -150,7 +150,7 @@ impl Listener<u64> for Witness {
 }
 
 #[test]
-fn what_shares_a_group_with_a_write_that_others_have_heard_of_may_live_on_when_the_disk_is_full() {
+fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
     let (tell, told) = mpsc::channel();
@@ -168,7 +168,7 @@ fn what_shares_a_group_with_a_write_that_others_have_heard_of_may_live_on_when_t
 }
 
 #[test]
-fn others_may_hear_of_a_write_before_its_fsync_and_no_epoch_of_one_that_fails_is_used_again() {
+fn writes_are_sent_before_the_fsync_and_epochs_of_failed_ones_are_not_reused() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
     let (tell, told) = mpsc::channel();
@@ -199,7 +199,7 @@ fn group_that_writes_nothing_needs_no_fsync() {
 }
 
 #[test]
-fn what_was_read_in_a_group_is_answered_only_if_the_group_is_durable() {
+fn a_read_succeeds_only_if_its_group_is_durable() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
     disk.set_syncs_fail(true);
@@ -231,7 +231,7 @@ fn full_disk_refuses_its_group_and_writing_resumes_when_there_is_room() {
     disk.set_room(Room::ReserveOnly);
     let refused = committer.run(Op::Add(K)).unwrap_err();
     assert!(matches!(refused, CommitError::NoSpace { .. }) && !refused.may_have_applied());
-    assert_eq!(committer.run(Op::DeleteIf(K, 1)), Ok(1), "deletes go on");
+    assert_eq!(committer.run(Op::DeleteIf(K, 1)), Ok(1), "deletes still succeed");
     disk.set_room(Room::None);
     assert!(matches!(committer.run(Op::DeleteIf(K, 1)), Ok(0)), "nothing to write");
     disk.set_room(Room::Ample);
@@ -245,7 +245,7 @@ fn full_disk_refuses_its_group_and_writing_resumes_when_there_is_room() {
 }
 
 #[test]
-fn row_is_deleted_only_if_it_is_what_was_looked_at() {
+fn row_is_deleted_only_if_it_is_unchanged() {
     let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
     committer.run(Op::Add(K)).unwrap();
     let (group, answers) = jobs([Op::Add(K), Op::DeleteIf(K, 1), Op::DeleteIf(K, 2), Op::Read(K)]);
@@ -283,7 +283,7 @@ fn epoch_of_a_peer_is_on_disk_with_the_group_that_saw_it() {
 }
 
 #[test]
-fn epoch_is_on_disk_as_dealt_out_with_the_group_that_took_it() {
+fn issued_epoch_is_recorded_with_the_group_that_used_it() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
     let store = committer.store_identity().store;
@@ -298,11 +298,11 @@ fn epoch_is_on_disk_as_dealt_out_with_the_group_that_took_it() {
         restarted.confirm(store, Some(4 + EARLY_MAX), StoreId(8)).unwrap().store
     };
     assert_eq!(store_on(&disk), store);
-    assert_eq!(store_on(&earlier), StoreId(8), "a peer has seen what this copy never dealt out");
+    assert_eq!(store_on(&earlier), StoreId(8), "a peer saw an epoch that this copy never issued");
 }
 
 #[test]
-fn lease_is_renewed_on_the_way_and_no_write_waits_for_it() {
+fn lease_is_renewed_early_and_no_write_waits_for_it() {
     const STEP: u64 = LEASE_BLOCK / 3;
     let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
     for round in 1..=9 {
@@ -315,7 +315,7 @@ fn lease_is_renewed_on_the_way_and_no_write_waits_for_it() {
     assert!(committer.counters().lease_waits.load(Ordering::Relaxed) > 0);
 }
 
-/// Writes that were acknowledged and are gone after the power was cut, of four.
+/// Writes four times, cuts the power, and returns the number of acknowledged writes that were lost.
 fn lost_writes(faults: Faults) -> u64 {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, faults);
@@ -325,13 +325,13 @@ fn lost_writes(faults: Faults) -> u64 {
 }
 
 #[test]
-fn power_cut_tells_an_answer_before_the_sync_from_one_after_it() {
+fn power_cut_exposes_an_acknowledgement_before_the_sync() {
     assert_eq!(lost_writes(Faults::NONE), 0);
     assert!(lost_writes(Faults::only(Fault::AcknowledgeBeforeSync)) > 0);
 }
 
 #[test]
-fn loop_takes_all_that_waits_into_one_group() {
+fn loop_commits_all_queued_mutations_as_one_group() {
     let disk = MemoryDisk::new();
     let (handle, mut commit_loop) = running(&disk, QueueLimits::default());
     let answers: Vec<_> = (0..10).map(|_| handle.submit(Op::Add(K)).unwrap()).collect();
@@ -372,7 +372,7 @@ fn full_queue_refuses_at_once_and_takes_more_when_it_was_emptied() {
 }
 
 #[tokio::test]
-async fn stopped_loop_has_done_what_came_before_and_refuses_what_comes_after() {
+async fn stopped_loop_commits_earlier_mutations_and_refuses_later_ones() {
     let disk = MemoryDisk::new();
     let (handle, commit_loop) = running(&disk, QueueLimits::default());
     let before = handle.submit(Op::Add(K)).unwrap();
@@ -418,8 +418,8 @@ async fn store_that_was_kept_mints_once_it_is_confirmed() {
     assert_eq!(ended, Ok(()));
 }
 
-/// Runs the loop on a thread over an operation that ends it: why it says it ended, the answer,
-/// and the answer to a write that was still waiting.
+/// Runs the loop on a thread with an operation that makes it fail. Returns the loop's failure, the
+/// operation's error, and the error of a write that was still queued.
 fn failure_of(op: Op) -> (CommitFailure, CommitError, CommitError) {
     let disk = MemoryDisk::new();
     let limits = QueueLimits { group_max: 1, ..QueueLimits::default() };
@@ -435,7 +435,7 @@ fn failure_of(op: Op) -> (CommitFailure, CommitError, CommitError) {
 }
 
 #[test]
-fn failed_sync_acknowledges_nothing_and_is_told_to_whoever_stops_the_process() {
+fn failed_sync_acknowledges_nothing_and_calls_on_failure() {
     let (failure, answer, waiting) = failure_of(Op::Add(K));
     assert!(matches!(failure, CommitFailure::Log(EngineError::SyncFailed { .. })));
     assert!(matches!(answer, CommitError::Failed { .. }));
@@ -443,13 +443,13 @@ fn failed_sync_acknowledges_nothing_and_is_told_to_whoever_stops_the_process() {
 }
 
 #[test]
-fn panic_of_a_mutation_is_told_to_whoever_stops_the_process() {
+fn panic_in_a_mutation_calls_on_failure() {
     let failure = (CommitFailure::Panicked, CommitError::Lost, CommitError::Lost);
     assert_eq!(failure_of(Op::Panic), failure);
 }
 
 #[test]
-fn writers_at_once_on_a_real_disk_share_fsyncs_and_lose_nothing() {
+fn concurrent_writers_on_a_real_disk_share_fsyncs_and_lose_nothing() {
     const WRITERS: u64 = 64;
     const WRITES: u64 = 20;
     let home = tempfile::tempdir().unwrap();

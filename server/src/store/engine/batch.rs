@@ -1,7 +1,7 @@
-//! Changes that reach the disk together.
+//! A write batch: changes that are committed atomically.
 //!
-//! Law: a batch does what its calls would do one after the other. An engine gets there by removing its ranges
-//! first and then making the one change of each key. Callers: the commit loop builds batches, engines commit them.
+//! Invariant: committing a batch has the same effect as applying its calls in order. An engine
+//! achieves this by applying the range deletions first, and then the single change to each key.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ use crate::store::merge::merge;
 pub enum StoreOp {
     /// Sets its value.
     Put(Bytes),
-    /// Joins this operand into its value; see [`repair::cells`].
+    /// Merges this operand into its value; see [`repair::cells`].
     Merge(Bytes),
-    /// Takes it away.
+    /// Deletes it.
     Delete,
 }
 
@@ -31,7 +31,7 @@ impl StoreOp {
         }
     }
 
-    /// What the key holds afterwards, if it held `value` before.
+    /// Returns the key's value after this change, given its previous `value`.
     pub fn applied_to(&self, value: Option<&[u8]>) -> Option<Bytes> {
         match self {
             Self::Put(value) => Some(value.clone()),
@@ -41,8 +41,8 @@ impl StoreOp {
     }
 }
 
-/// Changes that reach the disk together. There is one change of a key: a later put or deletion
-/// takes the place of an earlier one, a merge is folded into it.
+/// Changes that are committed atomically. A batch holds one change per key: a later put or delete
+/// replaces the earlier change, and a merge is folded into it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Batch {
     families: [BTreeMap<Bytes, StoreOp>; Family::ALL.len()],
@@ -57,7 +57,7 @@ impl Batch {
         self.set(family, key.into(), StoreOp::Put(value.into()));
     }
 
-    /// Joins `operand` into the value of `key`, whatever that is.
+    /// Merges `operand` into the value of `key`.
     pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
         let (key, operand) = (key.into(), operand.into());
         let change = match self.get(family, &key) {
@@ -69,12 +69,12 @@ impl Batch {
         self.set(family, key, change);
     }
 
-    /// Takes `key` away; nothing happens if it is not there.
+    /// Deletes `key` if it exists.
     pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
         self.set(family, key.into(), StoreOp::Delete);
     }
 
-    /// Takes all keys of `range` away, at a cost that does not depend on how many they are.
+    /// Deletes all keys in `range`. The cost does not depend on the number of stored keys.
     pub fn remove_range(&mut self, family: Family, range: KeyRange) {
         self.families[family.index()].retain(|key, change| {
             let is_removed = range.contains(key);
@@ -93,29 +93,29 @@ impl Batch {
         self.families[family.index()].get(key).or_else(|| is_removed().then_some(&StoreOp::Delete))
     }
 
-    /// The ranges that go before the changes of single keys are made.
+    /// The range deletions. They are applied before the single-key changes.
     pub fn removed(&self) -> impl Iterator<Item = (Family, &KeyRange)> {
         self.removed.iter().map(|(family, range)| (*family, range))
     }
 
-    /// All changes of single keys, by family and key.
+    /// All single-key changes, ordered by family and key.
     pub fn iter(&self) -> impl Iterator<Item = (Family, &Bytes, &StoreOp)> {
         Family::ALL.into_iter().flat_map(|family| {
             self.families[family.index()].iter().map(move |(key, change)| (family, key, change))
         })
     }
 
-    /// The changes of one family, by key.
+    /// The single-key changes of one family, ordered by key.
     pub fn changes(&self, family: Family) -> impl Iterator<Item = (&Bytes, &StoreOp)> {
         self.families[family.index()].iter()
     }
 
-    /// The keys of a family that the batch changes singly, ascending.
+    /// The keys of one family's single-key changes, in ascending order.
     pub fn keys(&self, family: Family) -> impl Iterator<Item = &Bytes> {
         self.families[family.index()].keys()
     }
 
-    /// How many keys the batch changes singly, and ranges it removes.
+    /// The number of single-key changes plus the number of range deletions.
     pub fn len(&self) -> usize {
         self.families.iter().map(BTreeMap::len).sum::<usize>() + self.removed.len()
     }
@@ -125,7 +125,7 @@ impl Batch {
         self.len() == 0
     }
 
-    /// The bytes of all keys, values and operands.
+    /// The total size of all keys, values and operands.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,4 +1,4 @@
-//! Batches.
+//! Tests of write batches.
 
 use repair::cells::{Expiry, Row, WriteStamp};
 
@@ -24,7 +24,7 @@ fn row(timestamp: i64, value: &'static str) -> (Row, Bytes) {
 }
 
 #[test]
-fn merges_are_folded_into_what_the_batch_does_already() {
+fn merges_are_folded_into_the_pending_change() {
     let ((mut both, older), (newer_row, newer)) = (row(1, "old"), row(2, "new"));
     both.merge(&newer_row);
     let both = Bytes::from(both.encode());
@@ -50,13 +50,13 @@ fn merges_are_folded_into_what_the_batch_does_already() {
 fn operands_that_cannot_be_read_are_counted_when_they_are_folded() {
     let mut batch = Batch::default();
     batch.merge(Family::Rows, "k", "?");
-    assert_eq!(batch.unreadable(), 0, "nobody has looked at it");
+    assert_eq!(batch.unreadable(), 0, "it has not been decoded yet");
     batch.merge(Family::Rows, "k", row(1, "x").1);
     assert_eq!(batch.unreadable(), 1);
 }
 
 #[test]
-fn a_removed_range_takes_the_place_of_the_changes_in_it() {
+fn a_range_deletion_replaces_earlier_changes_in_the_range() {
     let mut batch = Batch::default();
     batch.put(Family::Rows, "a1", "v");
     batch.put(Family::Rows, "b1", "v");

@@ -1,14 +1,13 @@
-//! How far a store has really dealt out its epochs, as its own rows know it.
+//! Records in the store itself how many actor epochs it has issued.
 //!
-//! A copy that was restored within one lease names the same lease as the store that it replaces.
-//! What it lacks are the last epochs that were dealt out. So this record rides in the batch that
-//! uses them: no dot leaves the node before the disk knows that its epoch was dealt out.
+//! A copy that was restored within one lease has the same lease as the store that it replaces. It
+//! lacks only the most recently issued epochs. So this record is written in the batch that uses
+//! those epochs. Peers can be ahead of it by at most [`super::EARLY_MAX`] epochs, unless the store
+//! was rolled back.
 //!
 //! ```text
-//! local: "dealt-epochs" -> version 1 (u8), store 16 bytes, first epoch not dealt out u64
+//! local: "dealt-epochs" -> version 1 (u8), store 16 bytes, first epoch not issued u64
 //! ```
-//!
-//! Caller: [`super::Identity`].
 
 use bytes::{BufMut, Bytes};
 use ring::StoreId;
@@ -19,16 +18,16 @@ const KEY: &str = "dealt-epochs";
 const VERSION: u8 = 1;
 const RECORD_BYTES: usize = 1 + 16 + 8;
 
-/// Notes in `batch` that `store` has dealt out its epochs up to, but without, `end`.
+/// Records in `batch` that `store` has issued the epochs below `end`.
 pub(super) fn note(batch: &mut Batch, store: StoreId, end: u64) {
     batch.put(Family::Local, KEY, encode(store, end));
 }
 
-/// The first epoch that `store` has not dealt out; none where its rows do not say, because a
-/// release wrote them that kept no such record.
+/// Returns the first epoch that `store` has not issued. Returns `None` if it has no record, because
+/// an older release wrote the rows.
 ///
-/// A record that cannot be read counts as "no epoch at all": a peer that has seen any then costs
-/// the store its id, which is safe.
+/// An unreadable record is treated as "no epoch issued". If a peer has seen any epoch, the store
+/// then gets a new id, which is safe.
 pub(super) fn read(engine: &dyn Engine, store: StoreId) -> Result<Option<u64>, EngineError> {
     let Some(record) = engine.get(Family::Local, KEY.as_bytes())? else { return Ok(None) };
     let Some((noted, end)) = decode(&record) else {
@@ -61,14 +60,14 @@ mod tests {
     const STORE: StoreId = StoreId(0x0102);
 
     #[test]
-    fn record_has_its_bytes_for_ever() {
+    fn record_format_is_stable() {
         let record = encode(STORE, 0x0304);
         assert_eq!(record.as_ref(), [&[1][..], &[0; 14], &[1, 2], &[0; 6], &[3, 4]].concat());
         assert_eq!(decode(&record), Some((STORE, 0x0304)));
     }
 
     #[test]
-    fn record_speaks_of_its_own_store_and_a_damaged_one_of_no_epoch() {
+    fn record_applies_to_its_store_and_a_damaged_one_means_no_epoch() {
         let engine = MemoryDisk::new().open();
         let keep = |record: Bytes| {
             let mut batch = Batch::default();

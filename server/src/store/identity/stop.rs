@@ -1,14 +1,12 @@
-//! Whether a store was stopped in order, and in which epochs it may count on where it was not.
+//! Records whether a store was shut down cleanly, and which actor epochs are still safe to use.
 //!
-//! Rows are sent to other replicas while they are being synced here. So a crash may leave dots with them
-//! that this disk has not: each row is stamped under a fresh epoch first after it.
+//! Rows are sent to other replicas during the local fsync. So after a crash, replicas may have dots
+//! that this disk lacks. The first stamp of each row after a crash therefore uses a fresh epoch.
 //!
 //! ```text
-//! local: "in-use" -> version 1 (u8), store 16 bytes, whether it is in use u8, first epoch of this life u64,
-//!                    first epoch to count on in u64
+//! local: "in-use" -> version 1 (u8), store 16 bytes, in use u8, first epoch of this run u64,
+//!                    first safe epoch u64
 //! ```
-//!
-//! Caller: [`super::Identity`].
 
 use bytes::{BufMut, Bytes};
 use ring::StoreId;
@@ -19,26 +17,26 @@ const KEY: &str = "in-use";
 const VERSION: u8 = 1;
 const RECORD_BYTES: usize = 1 + 16 + 1 + 8 + 8;
 
-/// How a store was left.
+/// The state in which the last run left a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Left {
-    /// Whether nobody has stopped it in order.
+    /// True unless the store was shut down cleanly.
     pub(super) in_use: bool,
-    /// The first epoch that could be dealt out since its last start.
+    /// The first epoch that its last run could issue.
     pub(super) since: u64,
-    /// The first epoch in which it may count on.
+    /// The first epoch under which a row's counter may still be incremented.
     pub(super) first_safe_epoch: u64,
 }
 
-/// Notes in `batch` how `store` is left from then on.
+/// Records the shutdown state of `store` in `batch`.
 pub(super) fn note(batch: &mut Batch, store: StoreId, left: Left) {
     batch.put(Family::Local, KEY, encode(store, left));
 }
 
-/// How `store` was left; in order where its rows do not say, for releases that kept no such record sent
-/// nothing before it was synced.
+/// Returns the shutdown state of `store`. A missing record counts as a clean shutdown, because
+/// releases without this record sent no rows before their fsync.
 ///
-/// A record that cannot be read counts as a crash, after which no epoch of before is good.
+/// An unreadable record counts as a crash, after which no earlier epoch is safe.
 pub(super) fn read(engine: &dyn Engine, store: StoreId) -> Result<Left, EngineError> {
     let in_order = Left { in_use: false, since: 0, first_safe_epoch: 0 };
     let Some(record) = engine.get(Family::Local, KEY.as_bytes())? else { return Ok(in_order) };
@@ -84,7 +82,7 @@ mod tests {
     const LEFT: Left = Left { in_use: true, since: 5, first_safe_epoch: 0x0304 };
 
     #[test]
-    fn record_has_its_bytes_for_ever() {
+    fn record_format_is_stable() {
         let record = encode(STORE, LEFT);
         let epochs = [&[0; 7][..], &[5], &[0; 6], &[3, 4]].concat();
         assert_eq!(record.as_ref(), [&[1][..], &[0; 14], &[1, 2, 1], &epochs].concat());
@@ -92,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn record_speaks_of_its_own_store_and_a_damaged_one_of_a_crash() {
+    fn record_applies_to_its_store_and_a_damaged_one_means_a_crash() {
         let engine = MemoryDisk::new().open();
         let keep = |record: Bytes| {
             let mut batch = Batch::default();

@@ -28,7 +28,7 @@ impl Lab {
         })
     }
 
-    /// Boots, and lets a peer say that it has seen nothing.
+    /// Boots, and confirms the store with a peer that has seen none of its epochs.
     fn confirmed(&mut self) -> Identity {
         let mut identity = self.boot().unwrap();
         let store = identity.store_identity().store;
@@ -74,7 +74,7 @@ fn drawn(identity: &Identity) -> (Renewal, Option<StoreId>) {
 }
 
 #[test]
-fn new_directory_draws_both_ids_and_may_mint_at_once() {
+fn new_directory_generates_both_ids_and_may_mint_immediately() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
     assert_eq!(drawn(&identity), (Renewal::NewDirectory, None));
@@ -107,7 +107,7 @@ fn kept_store_mints_nothing_until_a_peer_has_answered() {
     let mut identity = lab.boot().unwrap();
     assert_eq!(identity.next_epoch(), Err(EpochError::Unconfirmed));
     identity.confirm(&lab.engine, StoreId(77), Some(u64::MAX), StoreId(78)).unwrap();
-    assert_eq!(identity.next_epoch(), Err(EpochError::Unconfirmed), "word of another store");
+    assert_eq!(identity.next_epoch(), Err(EpochError::Unconfirmed), "a report about another store");
     identity.confirm(&lab.engine, store, Some(last), StoreId(78)).unwrap();
     assert_eq!(identity.next_epoch(), Ok(1 + LEASE_BLOCK));
     assert_eq!(identity.store_identity().store, store);
@@ -124,8 +124,8 @@ fn store_whose_peers_saw_a_later_epoch_takes_a_new_id() {
     assert_eq!(lab.boot().unwrap().store_identity().store, StoreId(78));
 }
 
-/// Starts on `disk` and asks a peer that has seen `seen` of the store; returns why its id was given
-/// up, if it was.
+/// Boots a copy of `disk` and confirms it with a peer that has seen epoch `seen`. Returns why the
+/// store id was replaced, if it was.
 fn given_up(disk: &MemoryDisk, seen: u64) -> Option<Renewal> {
     let mut lab = Lab { disk: disk.copy(), engine: disk.copy().open(), drawn: 50 };
     let mut identity = lab.boot().unwrap();
@@ -149,13 +149,13 @@ fn store_restored_within_one_lease_takes_a_new_id_and_one_that_crashed_keeps_its
     lab.commit(&mut identity).unwrap();
     lab.disk.crash(0);
     assert_eq!(given_up(&lab.disk, last), None);
-    assert_eq!(given_up(&earlier, before), None, "nobody has seen what was lost");
+    assert_eq!(given_up(&earlier, before), None, "no peer saw the lost epochs");
     assert_eq!(given_up(&earlier, last), Some(Renewal::PeerSawMore));
     assert_eq!(given_up(&unused, last), Some(Renewal::PeerSawMore));
 }
 
 #[test]
-fn store_that_crashed_keeps_its_id_where_others_have_rows_that_it_was_syncing() {
+fn crashed_store_keeps_its_id_if_peers_have_rows_that_it_sent_early() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
     let (_, early) = take(&mut identity, EARLY_MAX);
@@ -168,7 +168,7 @@ fn store_that_crashed_keeps_its_id_where_others_have_rows_that_it_was_syncing() 
 }
 
 #[test]
-fn rows_count_on_after_an_orderly_stop_and_not_after_a_crash() {
+fn old_epochs_stay_safe_after_a_clean_shutdown_but_not_after_a_crash() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
     let (first, _) = take(&mut identity, 3);
@@ -189,7 +189,7 @@ fn rows_count_on_after_an_orderly_stop_and_not_after_a_crash() {
 }
 
 #[test]
-fn store_restored_after_idle_starts_is_found_out_too() {
+fn rollback_after_idle_restarts_is_detected() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
     let (_, before) = take(&mut identity, 3);
@@ -220,16 +220,16 @@ fn epochs_of_a_refused_batch_raise_no_alarm() {
     assert_eq!(given_up(&lab.disk, seen), None);
 }
 
-/// As releases wrote them that noted only the lease.
+/// Simulates a store from a release that recorded only the lease.
 #[test]
-fn rows_that_do_not_say_which_epochs_were_dealt_out_may_have_used_the_whole_lease() {
+fn store_without_an_issued_record_may_have_used_the_whole_lease() {
     let mut lab = Lab::new();
     lab.boot().unwrap();
     lab.disk.lose(Family::Local, b"dealt-epochs");
     assert_eq!(given_up(&lab.disk, LEASE_BLOCK), None);
     assert_eq!(given_up(&lab.disk, 1 + LEASE_BLOCK), Some(Renewal::PeerSawMore));
     lab.boot().unwrap();
-    assert_eq!(given_up(&lab.disk, LEASE_BLOCK), None, "the next start knows it still");
+    assert_eq!(given_up(&lab.disk, LEASE_BLOCK), None, "the next start still knows it");
     assert_eq!(given_up(&lab.disk, 1 + LEASE_BLOCK + EARLY_MAX), Some(Renewal::PeerSawMore));
 }
 
@@ -259,7 +259,7 @@ fn lease_is_renewed_at_half_and_never_runs_out_between_commits() {
 }
 
 #[test]
-fn used_up_lease_deals_out_nothing_until_it_is_renewed_on_disk() {
+fn exhausted_lease_issues_nothing_until_it_is_renewed_on_disk() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
     take(&mut identity, LEASE_BLOCK);
@@ -290,7 +290,7 @@ fn failed_sync_of_the_file_is_fatal() {
 }
 
 #[test]
-fn every_doubt_about_the_two_records_draws_a_new_store_id() {
+fn any_inconsistency_of_the_two_records_changes_the_store_id() {
     type Spoil = fn(&Lab, Record);
     let cases: [(Renewal, Spoil); 7] = [
         (Renewal::FileMissing, |lab, _| lab.disk.remove_file(NAME)),
@@ -326,12 +326,12 @@ fn every_doubt_about_the_two_records_draws_a_new_store_id() {
 }
 
 #[test]
-fn file_left_behind_by_a_crash_is_no_reason_for_a_new_store_id() {
+fn file_that_lags_after_a_crash_keeps_the_store_id() {
     let mut lab = Lab::new();
     let store = lab.boot().unwrap().store_identity().store;
     lab.disk.set_replaces_fail(true);
     for _ in 0..3 {
-        assert!(lab.boot().is_err(), "a start that could not write the file has not happened");
+        assert!(lab.boot().is_err(), "a start fails if it cannot write the file");
     }
     lab.disk.set_replaces_fail(false);
     let mut identity = lab.confirmed();
@@ -340,7 +340,7 @@ fn file_left_behind_by_a_crash_is_no_reason_for_a_new_store_id() {
 }
 
 #[test]
-fn directories_of_two_nodes_mixed_are_refused_by_name() {
+fn mixed_directories_of_two_nodes_are_rejected() {
     let mut lab = Lab::new();
     let host = lab.boot().unwrap().store_identity().host;
     let other = HostId(uuid::Uuid::from_u128(5));
@@ -351,7 +351,7 @@ fn directories_of_two_nodes_mixed_are_refused_by_name() {
 }
 
 #[test]
-fn newer_format_is_refused_by_name() {
+fn newer_format_is_rejected() {
     let mut lab = Lab::new();
     lab.boot().unwrap();
     let mut newer = b"STARLING\0\0\0\x02 with whatever comes to our successors' minds".to_vec();
@@ -366,7 +366,7 @@ fn newer_format_is_refused_by_name() {
 }
 
 #[test]
-fn record_has_its_bytes_for_ever() {
+fn record_format_is_stable() {
     let host = HostId(uuid::Uuid::from_u128(0x0102));
     let record = Record { host, store: StoreId(0x0304), lease_end: 0x0506 };
     let mut golden = b"STARLING\0\0\0\x01".to_vec();
@@ -379,7 +379,7 @@ fn record_has_its_bytes_for_ever() {
 }
 
 #[test]
-fn every_spoilt_byte_of_a_record_is_noticed() {
+fn every_corrupt_byte_of_a_record_is_detected() {
     let record = Record { host: HostId(uuid::Uuid::nil()), store: StoreId(1), lease_end: 2 };
     let good = record.encode();
     for index in 0..good.len() {
@@ -417,14 +417,14 @@ fn event() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Also when the whole directory is restored from a backup, as long as a peer remembers; and a
-    /// store id is given up only where the backup lacks an epoch that was seen.
+    /// This holds even if the whole directory is restored from a backup, as long as a peer
+    /// remembers. The store id is replaced only if the backup lacks an epoch that a peer has seen.
     #[test]
-    fn no_epoch_of_a_store_is_dealt_out_twice(events in prop::collection::vec(event(), 1..30)) {
+    fn no_epoch_of_a_store_is_issued_twice(events in prop::collection::vec(event(), 1..30)) {
         let mut lab = Lab::new();
         let mut identity = lab.boot().unwrap();
-        // The highest epochs: all that were dealt out, those that left the node, and of these the
-        // ones that the backup knows.
+        // The highest epoch that was issued, the highest that was sent to peers, and the highest
+        // sent epoch that the backup contains.
         let mut issued = BTreeMap::<StoreId, u64>::new();
         let mut seen = BTreeMap::new();
         let (mut backup, mut known) = (lab.disk.copy(), BTreeMap::new());
@@ -461,7 +461,7 @@ proptest! {
                         lab.disk.crash(0);
                         (backup, known) = (lab.disk.copy(), seen.clone());
                     }
-                    // Nobody has heard of the others.
+                    // Epochs that were never sent may be issued again.
                     issued.clone_from(&seen);
                     identity = lab.boot().unwrap();
                     let kept = identity.store_identity().store;

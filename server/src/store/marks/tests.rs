@@ -1,5 +1,5 @@
-//! The law of marks, on both engines: whatever order writes, scans and removals of ended tables come
-//! in, a digest that passes for current has every write.
+//! Tests the invariant of marks on both engines: a digest that counts as current includes every
+//! write, in any interleaving of writes, scans and deletions of dropped tables.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,21 +20,21 @@ use crate::faults::Faults;
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 const ENDED: TableEpoch = TableEpoch { table: 1, epoch: 1 };
 
-/// What happens, in slice 0 or 1.
+/// An event in slice 0 or 1.
 #[derive(Clone, Copy, Debug)]
 enum Happening {
     Write(usize),
     /// The digest of the slice reads the sequence number.
     Begin(usize),
-    /// It scans.
+    /// The digest scans the slice.
     Scan(usize),
-    /// It is kept.
+    /// The digest is cached.
     Keep(usize),
-    /// Rows of an ended table epoch are removed, beside the commit loop.
+    /// The rows of an old table epoch are deleted outside the commit loop.
     Remove,
 }
 
-/// Tells a slice's content from every other: how often it was written.
+/// The rows of a slice. Each write stores a unique number, so all states differ.
 type Content = Vec<(bytes::Bytes, bytes::Bytes)>;
 
 #[derive(Clone, Default)]
@@ -72,7 +72,7 @@ struct World {
     committer: Committer,
     writes: u64,
     slices: [Digesting; 2],
-    /// The planted bug.
+    /// Injects the bug of clearing marks after a scan.
     clears: bool,
 }
 
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// Whether every digest that passes for current is.
+    /// Whether every digest that counts as current matches its slice.
     fn holds(&self) -> bool {
         (0..2).all(|slice| match &self.slices[slice].kept {
             Some((sequence, content)) if self.mark(slice) <= *sequence => {
@@ -162,7 +162,7 @@ fn happenings() -> impl Strategy<Value = Vec<Happening>> {
     )
 }
 
-/// A write between the scan of a digest and the moment in which it is kept.
+/// A write between the scan of a digest and its caching.
 const RACE: [Happening; 5] = [
     Happening::Write(0),
     Happening::Begin(0),
@@ -173,7 +173,7 @@ const RACE: [Happening; 5] = [
 
 proptest! {
     #[test]
-    fn a_digest_that_passes_for_current_has_every_write(happenings in happenings()) {
+    fn a_current_digest_includes_every_write(happenings in happenings()) {
         let mut world = World::in_memory(false);
         for happening in happenings {
             world.happen(happening);
@@ -186,7 +186,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn so_it_has_on_a_disk(happenings in happenings()) {
+    fn a_current_digest_includes_every_write_on_rocksdb(happenings in happenings()) {
         let home = tempfile::tempdir().unwrap();
         let mut world = World::on_disk(home.path(), false);
         for happening in happenings {
@@ -197,7 +197,7 @@ proptest! {
 }
 
 #[test]
-fn a_digest_of_what_nobody_has_written_since_is_current() {
+fn a_digest_of_an_unchanged_slice_is_current() {
     let home = tempfile::tempdir().unwrap();
     for mut world in [World::in_memory(false), World::on_disk(home.path(), false)] {
         for happening in [Happening::Write(0), Happening::Begin(0), Happening::Scan(0)] {
@@ -213,7 +213,7 @@ fn a_digest_of_what_nobody_has_written_since_is_current() {
 }
 
 #[test]
-fn marks_that_are_cleared_after_the_scan_are_found_out() {
+fn clearing_marks_after_the_scan_is_detected() {
     let home = tempfile::tempdir().unwrap();
     for mut world in [World::in_memory(true), World::on_disk(home.path(), true)] {
         for happening in RACE {
@@ -229,7 +229,7 @@ fn marks_that_are_cleared_after_the_scan_are_found_out() {
 }
 
 #[test]
-fn a_mark_is_there_before_the_write_is_answered_whatever_became_of_it() {
+fn a_mark_is_raised_before_the_result_even_if_the_commit_fails() {
     let disk = MemoryDisk::new();
     let mut world = World::new(open_in_memory(&disk, &mut || 1).unwrap(), false);
     let sequence = world.engine.sequence();
@@ -242,7 +242,7 @@ fn a_mark_is_there_before_the_write_is_answered_whatever_became_of_it() {
     let before = world.mark(0);
     disk.set_syncs_fail(true);
     assert!(world.committer.run(Write { key: key(TABLE_EPOCH, 0), number: 2 }).is_err());
-    assert!(world.mark(0) > before, "it may be there");
+    assert!(world.mark(0) > before, "the write may have been applied");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A batch as one record of the simulated log.
+//! Encodes a batch as one record of the simulated WAL.
 //!
 //! ```text
 //! record = length u32, crc32 u32, { family u8, key length u32, key, kind u8, [length u32, value] }
@@ -9,10 +9,10 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::store::engine::{Batch, Family, StoreOp};
 
-/// Length and checksum in front of a record's changes.
+/// The size of the length and checksum that precede a record's changes.
 const RECORD_HEAD: usize = 8;
 
-/// What a change of a record does.
+/// The kinds of change in a record.
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
 const MERGE: u8 = 2;
@@ -45,7 +45,7 @@ fn put_length(out: &mut impl BufMut, length: usize) {
     out.put_u32(u32::try_from(length).expect("a batch in memory is smaller than 4 GiB"));
 }
 
-/// The next record, unless it is torn.
+/// Decodes the next record. Returns `None` if it is torn.
 pub(super) fn decode(log: &mut &[u8]) -> Option<Batch> {
     let (length, checksum) = (log.try_get_u32().ok()?, log.try_get_u32().ok()?);
     let mut body = log.split_off(..usize::try_from(length).ok()?)?;
@@ -65,7 +65,7 @@ pub(super) fn decode(log: &mut &[u8]) -> Option<Batch> {
     Some(batch)
 }
 
-/// A length and as many bytes: they are there, for the checksum of the record is right.
+/// Reads length-prefixed bytes. They cannot be truncated, because the record's checksum is valid.
 fn take_bytes(body: &mut &[u8]) -> Bytes {
     let length = body.get_u32() as usize;
     body.copy_to_bytes(length)

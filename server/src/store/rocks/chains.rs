@@ -1,25 +1,27 @@
-//! How many operands of a row have been written since it was last joined.
+//! Limits merge operand chains by counting the operands written to a row since it was collapsed.
 //!
-//! A read joins all operands that lie above a row's value, so a row that is written again and again
-//! has to be joined now and then. RocksDB can do that by itself, but then it looks for the chain before
-//! each merge, which costs as much as the merge. Here rows are counted by a hash of their keys: a row is
-//! joined early where it shares its place with others, and late only where all counts begin again.
+//! A read merges all operands on top of a row's value, so a frequently written row must be
+//! collapsed into one value periodically. RocksDB can do this itself, but it then looks up the
+//! chain before each merge, which costs as much as the merge. This module instead counts operands
+//! in slots indexed by the hash of the key. A row is collapsed early if it shares its slot with
+//! other rows, and late only if all counts are reset.
 //!
-//! To join a long row costs more than to read its operands, and writes all of it into the log: such a row is
-//! joined the more seldom the longer it is, so that one more element costs the same in a map of any size.
+//! Collapsing a large row costs more than reading its operands, and writes the whole row to the
+//! WAL. So larger rows are collapsed less often, and adding an element costs the same in a map of
+//! any size.
 //!
-//! Caller: [`super`], for each merge that it commits. Bound: 256 KiB.
+//! The counts use 256 KiB.
 
-/// This many operands of one row may lie above its value; the next one is joined with them.
+/// The chain length at which a small row is collapsed.
 pub(super) const CHAIN_MAX: u8 = 32;
 
-/// A row has one operand more above its value for each of this many bytes.
+/// A row's chain may be one operand longer for each multiple of this size.
 const BYTES_PER_OPERAND: usize = 128;
 
 const PLACES: usize = 1 << 16;
 
-/// After this many merges all begins at 0 again: else every row would be joined some day, because
-/// of all the others in its place. By then a memtable was flushed, which joins what it holds.
+/// All counts are reset after this many merges. Otherwise the other rows in a slot would eventually
+/// cause every row to be collapsed. By then a memtable flush has collapsed the chains anyway.
 const MERGES_KEPT: usize = PLACES * 4;
 
 /// Counts operands by row.
@@ -28,7 +30,7 @@ pub(super) struct Chains {
     merges: usize,
 }
 
-/// The operands of the rows of one place.
+/// The operand count and the limit of one slot.
 #[derive(Clone, Copy)]
 struct Chain {
     length: u16,
@@ -43,7 +45,7 @@ impl Default for Chains {
 }
 
 impl Chains {
-    /// Counts an operand of the row under `key`; whether it is to be joined with those before it.
+    /// Counts an operand for `key`. Returns whether the row should be collapsed now.
     pub(super) fn is_full(&mut self, key: &[u8]) -> bool {
         self.merges += 1;
         if self.merges > MERGES_KEPT {
@@ -58,7 +60,7 @@ impl Chains {
         is_full
     }
 
-    /// The row under `key` was joined, and is so long.
+    /// Records that the row under `key` was collapsed into a value of this size.
     pub(super) fn note_joined(&mut self, key: &[u8], bytes: usize) {
         let max = usize::from(CHAIN_MAX).saturating_add(bytes / BYTES_PER_OPERAND);
         self.chain(key).max = u16::try_from(max).unwrap_or(u16::MAX);
@@ -74,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longer_a_row_is_the_more_seldom_it_is_joined() {
+    fn larger_rows_are_collapsed_less_often() {
         let mut chains = Chains::default();
         let mut joined = |bytes: usize| {
             let mut count = 0;

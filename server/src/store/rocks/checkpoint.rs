@@ -1,11 +1,8 @@
-//! Copies of a whole store as it is at one moment, and how they are read later.
+//! Creates and reads point-in-time copies of a store (RocksDB checkpoints), for backups.
 //!
-//! A copy has links to the table files, which nobody changes once they are written: so it takes
-//! seconds whatever the store holds, and no room until the store has written those rows again. What is
-//! only in memory and in the log goes into tables first. The disk checks what a copy holds when it is
-//! read, block by block, like any store.
-//!
-//! Callers: [`super`] makes them, `backup` asks for them and reads them.
+//! A checkpoint consists of hard links to the `SSTables`, which are immutable. So it takes seconds
+//! whatever the size of the store, and uses no space until the store rewrites those rows. Memtables
+//! are flushed first. Block checksums are verified when the checkpoint is read, as in any store.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -22,13 +19,13 @@ use super::open::{Reading, open_db};
 use super::{RocksEngine, RocksOptions, read_error};
 use crate::store::engine::{Engine as _, EngineError, Family};
 
-/// What the cache of a copy that is read may hold: each row is read once.
+/// The block cache for reading a checkpoint. It is small because each row is read once.
 const CACHE_BYTES: usize = 8 << 20;
 
-/// How many of its files are open at once.
+/// The maximum number of open files per checkpoint.
 const OPEN_FILES_MAX: u16 = 64;
 
-/// Rows and their keys, and whether there may be more behind them.
+/// Keys and rows, and whether more may follow.
 pub type CopiedPage = (Vec<(Bytes, Bytes)>, bool);
 
 impl RocksEngine {
@@ -46,7 +43,7 @@ impl RocksEngine {
         }
         self.room()?;
         let copied = Checkpoint::new(&self.db).and_then(|it| it.create_checkpoint(folder));
-        // A folder that cannot be written to is no damage of the store.
+        // An unwritable target directory does not mean that the store is corrupt.
         copied.map_err(|error| EngineError::Io {
             kind: ErrorKind::Other,
             reason: error.into_string(),
@@ -54,16 +51,16 @@ impl RocksEngine {
     }
 }
 
-/// The rows of a copy, which is only read.
+/// A read-only checkpoint.
 pub struct CopiedRows {
     db: DB,
 }
 
 impl CopiedRows {
-    /// Opens a copy.
+    /// Opens a checkpoint.
     ///
     /// # Errors
-    /// [`EngineError::Corrupt`] where it is not whole.
+    /// [`EngineError::Corrupt`] if it is incomplete.
     pub fn open(folder: &Path) -> Result<Self, EngineError> {
         let options = RocksOptions {
             cache_bytes: CACHE_BYTES,
@@ -74,10 +71,11 @@ impl CopiedRows {
         Ok(Self { db: db.map_err(read_error)? })
     }
 
-    /// The first rows of a range: at least one, if there is any, and about `bytes_max` of them.
+    /// Returns about `bytes_max` bytes of rows from the start of a range, and at least one row
+    /// unless the range is empty.
     ///
     /// # Errors
-    /// [`EngineError::Corrupt`] where a block is not what was written.
+    /// [`EngineError::Corrupt`] if a block is corrupt.
     pub fn page(&self, range: &KeyRange, bytes_max: usize) -> Result<CopiedPage, EngineError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
@@ -85,7 +83,8 @@ impl CopiedRows {
         if let Some(end) = range.end() {
             options.set_iterate_upper_bound(end.to_vec());
         }
-        let family = self.db.cf_handle(Family::Rows.name()).expect("it was opened with all");
+        let family =
+            self.db.cf_handle(Family::Rows.name()).expect("the rows family is always opened");
         let mut found = self.db.raw_iterator_cf_opt(family, options);
         found.seek_to_first();
         let (mut rows, mut bytes) = (Vec::new(), 0);
@@ -97,7 +96,7 @@ impl CopiedRows {
             rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
             found.next();
         }
-        // An iterator ends in the same way behind the last row and before an unreadable one.
+        // Only the status shows whether the iterator reached the end or an unreadable row.
         found.status().map_err(read_error)?;
         Ok((rows, false))
     }

@@ -1,18 +1,16 @@
-//! Types of records that would keep RocksDB reading forever.
+//! Repairs corrupt record types that would make RocksDB loop forever.
 //!
-//! Logs and manifests are blocks of 32 KiB with records in them, little endian:
+//! WAL files and manifests consist of 32 KiB blocks of little-endian records:
 //!
 //! ```text
-//! [checksum u32][length u16][type u8][data]      where a block has no room for that it ends in zeros
+//! [checksum u32][length u16][type u8][data]      a block with no space for a header ends in zeros
 //! ```
 //!
-//! Recycled logs, which there are none of here, have types of their own, and one flipped bit makes such a
-//! type of an ordinary one. Behind the first record of a file RocksDB (11.8) reads it again and again and
-//! never gets past it. So it gets back the type that it was written with: then the checksum is right, or
-//! tells of other damage. Behind a wrong length the walk is out of step, but nobody reads the rest of
-//! such a block.
-//!
-//! Callers: [`super`], [`super::leave_out`], [`super::reread`].
+//! Recycled WAL files, which Starling does not use, have separate record types. One flipped bit
+//! turns an ordinary type into a recycled one. If such a record is not the first in its file,
+//! RocksDB 11.8 rereads it endlessly. This module restores the original type. The checksum then
+//! matches, or reveals other corruption. After a corrupt length the scan is misaligned, but RocksDB
+//! skips the rest of such a block anyway.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
@@ -25,10 +23,10 @@ use crate::store::engine::EngineError;
 const BLOCK: usize = 32 << 10;
 const HEADER: usize = 7;
 
-/// Gives the records of all logs and manifests in a directory the types that they were written with.
+/// Restores the original record types in all WAL files and manifests in a directory.
 ///
 /// # Errors
-/// [`EngineError::Io`] where a file cannot be read or written.
+/// [`EngineError::Io`] if a file cannot be read or written.
 pub(super) fn repair(rows: &Path) -> Result<(), EngineError> {
     let is_log = |path: &Path| path.extension().is_some_and(|found| found == "log");
     for path in list(rows)?.into_iter().filter(|path| is_log(path) || is_manifest(path)) {
@@ -40,7 +38,7 @@ pub(super) fn repair(rows: &Path) -> Result<(), EngineError> {
 
 fn repair_file(path: &Path) -> io::Result<()> {
     let found = match File::open(path) {
-        // Logs go while a database is open.
+        // An open database deletes obsolete WAL files.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         file => recycled_in(file?)?,
     };
@@ -54,13 +52,13 @@ fn repair_file(path: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
-/// Where a file has types of recycled logs, and what they were.
+/// Returns the offset of each recycled record type in a file, with the original type.
 fn recycled_in(mut file: impl Read) -> io::Result<Vec<(u64, u8)>> {
     let (mut block, mut begin, mut found) = (Vec::with_capacity(BLOCK), 0, Vec::new());
     loop {
         file.by_ref().take(BLOCK as u64).read_to_end(&mut block)?;
         found.extend(recycled(&block).map(|(place, kind)| (begin + place as u64, kind)));
-        // A log that is open may have grown by now: what comes next begins no block.
+        // Stop at a short block. An open WAL may have grown, and the next read would be misaligned.
         if block.len() < BLOCK {
             return Ok(found);
         }
@@ -69,7 +67,7 @@ fn recycled_in(mut file: impl Read) -> io::Result<Vec<(u64, u8)>> {
     }
 }
 
-/// Where a block has types of recycled logs, and what they were.
+/// Returns the offset of each recycled record type in a block, with the original type.
 fn recycled(block: &[u8]) -> impl Iterator<Item = (usize, u8)> {
     let mut at = 0;
     let headers = std::iter::from_fn(move || {
@@ -117,11 +115,11 @@ mod tests {
             assert_eq!(std::fs::read(&path).unwrap(), file(written));
         }
         repair_file(&directory.path().join("gone.log")).unwrap();
-        // A length that is wrong leads out of the block, and not further.
+        // A corrupt length only ends the scan of its block.
         std::fs::write(&path, [record(1, u16::MAX), record(2, 3)].concat()).unwrap();
         repair(directory.path()).unwrap();
     }
-    /// A file that ends, and has grown when it is read again.
+    /// A file that reports its end, and has grown by the next read.
     struct Growing(Vec<Vec<u8>>);
 
     impl Read for Growing {
@@ -137,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_meanwhile_is_not_taken_for_a_block() {
+    fn data_appended_during_the_scan_is_not_parsed_as_a_block() {
         let (whole, data) = (record(1, 100), vec![5; 1_000]);
         let growing = Growing(vec![data, Vec::new(), whole]);
         assert_eq!(recycled_in(growing).unwrap(), []);

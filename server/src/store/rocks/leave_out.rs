@@ -1,11 +1,12 @@
-//! Leaving the files of a database out that cannot be read, and its manifest where that is damaged.
+//! Rebuilds a database without its unreadable files, and replaces its manifest.
 //!
-//! RocksDB's repair reads every table, moves those aside that have an unreadable block, turns the logs
-//! into tables and writes a new manifest. It learns of families from tables alone, and drops what the
-//! logs hold of others: so each family is given a table first, from a database of the same make that
-//! holds nothing but the deletion of a key that no family has.
+//! RocksDB's repair reads every `SSTable`, moves aside those with an unreadable block, converts the
+//! WAL into `SSTables` and writes a new manifest. It discovers column families only from
+//! `SSTables`, and drops the WAL records of all other families. So each family first gets an
+//! `SSTable` from a donor database with the same families. That `SSTable` holds only a tombstone
+//! for an unused key.
 //!
-//! Caller: [`crate::store::salvage`], which takes a new store id whatever comes of it.
+//! [`crate::store::salvage`] calls this, and the store gets a new id whatever the result.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,17 +19,17 @@ use super::open::{Reading, open_db, set_house, set_merge};
 use super::{RocksEngine, RocksOptions, headers, read_error};
 use crate::store::engine::{EngineError, Family};
 
-/// Where the tables for the families are made.
+/// The subdirectory of the donor database.
 const DONOR: &str = "donor";
 
-/// The last bytes of every table.
+/// The magic number at the end of every `SSTable`.
 const TABLE_END: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 
-/// A key that no family has.
+/// A key that no family uses.
 const NO_KEY: &[u8] = b"";
 
 impl RocksEngine {
-    /// Makes of the closed database in `rows` one that can be opened and read, of what can be read.
+    /// Rebuilds the closed database in `rows` from its readable files, so that it can be opened.
     pub(in crate::store) fn leave_unreadable_files_out(rows: &Path) -> Result<(), EngineError> {
         headers::repair(rows)?;
         let options = RocksOptions::default();
@@ -46,8 +47,8 @@ impl RocksEngine {
     }
 }
 
-/// Refuses a database with whole tables that its manifest does not name: opening it for writing would
-/// remove them. They are what a manifest that was cut off has forgotten.
+/// Rejects a database with complete `SSTables` that its manifest does not list, which happens if
+/// the manifest was truncated. Opening it for writing would delete them.
 pub(super) fn refuse_strays(db: &DB, rows: &Path) -> Result<(), EngineError> {
     let named: BTreeSet<_> =
         db.live_files().map_err(read_error)?.into_iter().map(|file| file.name).collect();
@@ -61,19 +62,19 @@ pub(super) fn refuse_strays(db: &DB, rows: &Path) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Whether a table was written to its end; a flush that a crash interrupted leaves half a one.
+/// Whether an `SSTable` is complete. A crash during a flush leaves a partial one.
 fn is_whole(table: &Path) -> Result<bool, EngineError> {
     let content = fs::read(table).map_err(|error| failed(&error, table))?;
     Ok(content.ends_with(&TABLE_END))
 }
 
-/// Whether the directory holds tables or manifests.
+/// Whether the directory holds `SSTables`, WAL files or manifests.
 pub(super) fn holds_tables(rows: &Path) -> Result<bool, EngineError> {
     let names = list(rows)?;
     Ok(names.iter().any(|path| number_of(path).is_some() || is_manifest(path)))
 }
 
-/// One table for each family.
+/// Creates one `SSTable` for each family.
 fn make_tables(donor: &Path, options: &RocksOptions) -> Result<Vec<PathBuf>, EngineError> {
     let db = open_db(donor, options, &Arc::default(), Reading::Strict).map_err(read_error)?;
     for family in Family::ALL {
@@ -88,12 +89,12 @@ fn is_table(path: &Path) -> bool {
     path.extension().is_some_and(|found| found == "sst")
 }
 
-/// A number that no table or log of the directory has.
+/// Returns a file number above those of all `SSTables` and WAL files in the directory.
 fn next_number(rows: &Path) -> Result<u64, EngineError> {
     Ok(list(rows)?.iter().filter_map(|path| number_of(path)).max().unwrap_or(0) + 1)
 }
 
-/// The number of a table or a log.
+/// The file number of an `SSTable` or WAL file.
 fn number_of(path: &Path) -> Option<u64> {
     let is_numbered = path.extension().is_some_and(|found| found == "sst" || found == "log");
     path.file_stem().filter(|_| is_numbered)?.to_str()?.parse().ok()

@@ -1,11 +1,9 @@
-//! How RocksDB is opened: its options, and how its log is read.
+//! Opens RocksDB: its options and WAL recovery.
 //!
 //! ```text
-//! strictly ── fails ──> up to the damage, changing nothing ──> skipping what cannot be read
-//!                            where does it end?                     does anything lie behind?
+//! strict ── fails ──> read-only, up to the damage ──> skipping unreadable records
+//!                     where does the WAL end?         do readable records follow?
 //! ```
-//!
-//! Caller: [`super`], and [`super::leave_out`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,25 +18,25 @@ use crate::store::engine::{EngineError, Family};
 use crate::store::merge::{MergeCounters, OPERATOR};
 use crate::store::watermark::Watermark;
 
-/// How the log is read at opening.
+/// How the WAL is replayed when the database is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reading {
-    /// A torn tail is accepted, damage is an error.
+    /// Accepts a torn tail. Other damage is an error.
     Strict,
-    /// All in front of the first damage is taken, and nothing is changed on disk.
+    /// Read-only. Replays the records before the first damage.
     UpToDamage,
-    /// As [`Reading::Salvage`], and nothing is changed on disk.
+    /// Like [`Reading::Salvage`], but read-only.
     AsItIs,
-    /// Every record that can be read is taken, but for the rest of a damaged block: what lies
-    /// behind it was acknowledged too. Some rows may then be older than others, which is what a
-    /// new store id and an exchange with the peers make good; no batch is ever half there.
+    /// Replays every readable record, except in the rest of a damaged block, because the later
+    /// writes were acknowledged too. Some rows may then be stale, which a new store id and
+    /// anti-entropy correct. Batches stay atomic.
     Salvage,
 }
 
-/// Opens the database in `path`, whatever its log looks like.
+/// Opens the database in `path`, even if its WAL is damaged.
 ///
 /// # Errors
-/// [`EngineError::Corrupt`] where it is not the log alone that is damaged.
+/// [`EngineError::Corrupt`] if anything other than the WAL is damaged.
 pub(super) fn open(
     path: &Path,
     options: &RocksOptions,
@@ -53,11 +51,12 @@ pub(super) fn open(
     }
 }
 
-/// Opens a database whose log could not be read strictly, with what can be read of the log.
+/// Opens a database after strict recovery has failed, and replays the readable WAL records.
 ///
-/// A power cut may leave any pages of the last write, which was not synced: then nothing that can be
-/// read lies behind what cannot. Where something does, or the note says that more was synced, the damage
-/// concerns what was promised, and the watermark is condemned before logs are removed.
+/// A power cut may persist any subset of the pages of the last, unsynced write. In that case no
+/// readable record follows the unreadable one. If one does follow, or the watermark shows that more
+/// was synced, acknowledged writes are affected. The watermark is then marked as damaged before any
+/// WAL file is deleted.
 fn open_with_damaged_log(
     path: &Path,
     options: &RocksOptions,
@@ -133,11 +132,11 @@ fn families_to_open(path: &Path, is_read_only: bool) -> Vec<String> {
 }
 
 fn set_log(whole: &mut Options, options: &RocksOptions, reading: Reading) {
-    // A recycled log holds old records behind its end, which look like a damaged tail.
+    // A recycled WAL file has old records after its end, which look like a damaged tail.
     whole.set_recycle_log_file_num(0);
     whole.set_max_total_wal_size(options.log_bytes_max);
-    whole.set_use_fsync(false); // fdatasync: nobody needs the log's time stamps.
-    // RocksDB crashes where a database whose logs are tracked is opened to be read without tracking.
+    whole.set_use_fsync(false); // fdatasync: the WAL's file timestamps are not needed.
+    // RocksDB crashes if a database with WAL tracking is opened read-only without it.
     whole.set_track_and_verify_wals_in_manifest(reading != Reading::Salvage);
     whole.set_wal_recovery_mode(match reading {
         Reading::Strict => DBRecoveryMode::TolerateCorruptedTailRecords,
@@ -152,7 +151,7 @@ pub(super) fn set_house(whole: &mut Options, options: &RocksOptions) {
     whole.set_paranoid_checks(true);
     whole.set_max_open_files(i32::from(options.open_files_max));
     whole.set_max_background_jobs(2);
-    // Else the last reader of a table that was compacted deletes its file, while a client waits.
+    // Otherwise the last reader of a compacted SSTable deletes the file while a client waits.
     whole.set_avoid_unnecessary_blocking_io(true);
     whole.set_bytes_per_sync(1 << 20);
     whole.set_stats_dump_period_sec(0);
@@ -160,7 +159,8 @@ pub(super) fn set_house(whole: &mut Options, options: &RocksOptions) {
     whole.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, log_line));
 }
 
-/// RocksDB's warnings concern its own pace; its errors concern the operator.
+/// RocksDB's warnings are about its internal pacing, so they are logged as info. Its errors need
+/// the operator's attention.
 fn log_line(level: LogLevel, line: &str) {
     match level {
         LogLevel::Error | LogLevel::Fatal => tracing::error!(target: "rocksdb", "{line}"),
@@ -185,7 +185,8 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
         _ => (options.memtable_bytes / 8).max(1 << 20),
     });
     if family == Family::Rows {
-        // A compaction needs room for all that it writes: small tables and a small first level keep that little.
+        // A compaction needs free space for all its output. Small SSTables and a small level 1
+        // limit that.
         own.set_level_zero_file_num_compaction_trigger(NEW_TABLES);
         own.set_max_bytes_for_level_base(level_bytes(options));
         own.set_target_file_size_base((rows_in_memory(options) as u64).min(TABLE_BYTES));
@@ -194,28 +195,28 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
     own
 }
 
-/// Each removed range in a memtable makes the next read sort all of them; a flush ends that, and has their room
-/// given back.
+/// Each range deletion in a memtable makes the next read sort all of them. This limit forces a
+/// flush, which ends that cost and lets their disk space be reclaimed.
 const REMOVED_RANGES_MAX: &str = "memtable_max_range_deletions=256";
 
-/// This many new tables are joined with the first level.
+/// The number of level 0 `SSTables` that triggers a compaction into level 1.
 const NEW_TABLES: i32 = 4;
 
-/// How large a table of the first level is; on each level below they are twice as large.
+/// The size of a level 1 `SSTable`. It doubles with each further level.
 const TABLE_BYTES: u64 = 16 << 20;
 
-/// How many bytes of rows make a new table.
+/// The memtable size of the rows family, and thus the size of a level 0 `SSTable`.
 pub(super) fn rows_in_memory(options: &RocksOptions) -> usize {
     (options.memtable_bytes / 2).max(1 << 20)
 }
 
-/// How many bytes the first level holds: as many as the new tables that are joined with it.
+/// The size of level 1, which equals that of the level 0 `SSTables` compacted into it.
 pub(super) fn level_bytes(options: &RocksOptions) -> u64 {
     rows_in_memory(options) as u64 * u64::from(NEW_TABLES.unsigned_abs())
 }
 
-/// Lets the family join operands: the result of some of them is an operand again, so that chains
-/// are folded by flushes and compactions, and before they grow long by [`super::chains`].
+/// Sets the merge operator. It is associative: merged operands form an operand again, so flushes
+/// and compactions collapse chains. [`super::chains`] collapses them before they grow long.
 pub(super) fn set_merge(own: &mut Options, merges: &Arc<MergeCounters>) {
     let merges = Arc::clone(merges);
     own.set_merge_operator_associative(OPERATOR, move |_, base, operands| {

@@ -1,13 +1,14 @@
-//! Getting room back on a disk that is nearly full.
+//! Reclaims space on a nearly full disk by manual compaction.
 //!
-//! Rows that were written again, and removed ones, take room until a compaction joins them with what was there
-//! before. RocksDB begins one when enough new tables have come; but where nothing is written for want of room,
-//! none come. So tables are joined downwards from here, a few at a time, until there is room.
+//! Overwritten and deleted rows use space until a compaction drops them. RocksDB starts a
+//! compaction when enough new `SSTables` exist, but none are created while writes are refused for
+//! lack of space. So this module compacts `SSTables` into lower levels, a few at a time, until
+//! there is space again.
 //!
-//! Law: a compaction needs room for all that it writes before it takes anything away, which is kept free of
-//! ordinary writes ([`RocksEngine::compaction_bytes`]).
+//! Invariant: a compaction needs space for all its output before it deletes its input, and ordinary
+//! writes cannot use that space ([`RocksEngine::compaction_bytes`]).
 //!
-//! Caller: [`super`], for `upkeep/disk_room` and `upkeep/dropped_rows`.
+//! Used by `upkeep/disk_room` and `upkeep/dropped_rows`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -19,31 +20,31 @@ use super::room::free_bytes;
 use super::{RocksEngine, read_error};
 use crate::store::engine::{Engine, EngineError, Family};
 
-/// What was found last, so that nobody looks for the same again.
+/// The state at the last manual compaction, so that it is not repeated when nothing has changed.
 #[derive(Debug, Default)]
 pub(super) struct Reclaimed {
-    /// How much had been written when all was joined; 0 before that.
+    /// The bytes written to the WAL by the time of that compaction, or 0 before the first.
     log_bytes: AtomicU64,
-    /// Whether a range was removed since.
+    /// Whether a range was deleted since then.
     has_removed: AtomicBool,
 }
 
 impl Reclaimed {
-    /// A range was removed, which takes little of the log and may free much.
+    /// Records a range deletion, which is small in the WAL but may free much space.
     pub(super) fn note_removed(&self) {
         self.has_removed.store(true, Ordering::Relaxed);
     }
 }
 
-/// The first key of a table, and the last.
+/// The first and the last key of an `SSTable`.
 type Ends = (Vec<u8>, Vec<u8>);
 
-/// So much has to be written before it is worth while to join tables again.
+/// The number of bytes that must be written before another manual compaction is worthwhile.
 const WORTH_BYTES: u64 = 1 << 20;
 
 impl RocksEngine {
-    /// What the next compaction may write before it takes anything away: all new tables, and the level below
-    /// them. Further down fewer tables are joined at once.
+    /// The most that the next compaction may write before it deletes its input: all of level 0 and
+    /// level 1. Compactions of lower levels involve fewer `SSTables`.
     pub(super) fn compaction_bytes(&self) -> u64 {
         let rows = self.family(Family::Rows);
         let tables = self.db.property_int_value_cf(rows, properties::TOTAL_SST_FILES_SIZE);
@@ -64,7 +65,7 @@ impl RocksEngine {
             return Ok(());
         }
         let before = free_bytes(&self.path)?;
-        // Its log goes with it.
+        // The flush also frees the WAL files.
         self.flush()?;
         let mut how = CompactOptions::default();
         how.set_exclusive_manual_compaction(true);
@@ -82,28 +83,28 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Removes the tables that hold nothing but a range that was removed.
+    /// Deletes the `SSTables` that are entirely inside a deleted range.
     pub(super) fn drop_tables(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        // Keys are shorter than that, or less.
+        // For an open range, use a bound above every real key.
         let end = range.end().map_or_else(|| vec![u8::MAX; 64], |end| just_before(end));
         if *range.start() < end {
             let dropped =
                 self.db.delete_file_in_range_cf(self.family(family), range.start().to_vec(), end);
             dropped.map_err(|error| self.noted(read_error(error)))?;
         }
-        // The room that they leave may let a compaction through that had none.
+        // The freed space may allow a compaction that did not fit before.
         self.reclaimed.note_removed();
         Ok(())
     }
 
-    /// Whether ordinary writes may continue for a while.
+    /// Whether there is enough free space for ordinary writes to continue for a while.
     fn has_ample_room(&self) -> bool {
         let needed = self.options.reserve_bytes.saturating_add(self.compaction_bytes());
         free_bytes(&self.path).is_ok_and(|free| free / 5 * 4 >= needed)
     }
 
-    /// The keys of the next table that lies above others; those of the first level lie above one another too, so
-    /// that all of them go with the first.
+    /// Returns the key range of the next `SSTable` above the lowest level. Level 0 `SSTables`
+    /// overlap each other, so compacting the first one includes all of them.
     fn next_to_join(&self, behind: Option<&[u8]>) -> Result<Option<Ends>, EngineError> {
         let mut tables = self.db.live_files().map_err(read_error)?;
         tables.retain(|table| table.column_family_name == Family::Rows.name());
@@ -122,7 +123,7 @@ impl RocksEngine {
     }
 }
 
-/// A key before `end` with hardly any between the two: RocksDB takes both ends of a range for a part of it.
+/// Returns a key just below `end`, because RocksDB treats both ends of this range as inclusive.
 fn just_before(end: &[u8]) -> Vec<u8> {
     let mut before = end.to_vec();
     match before.pop() {

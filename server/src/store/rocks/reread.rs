@@ -1,11 +1,9 @@
-//! Reading all tables from the disk itself, past every cache.
+//! Scrubbing: reads all `SSTables` from disk, bypassing every cache. Used by `upkeep/scrub`.
 //!
-//! A block that a cache still has may be spoilt on disk, and nobody would know before the next start. RocksDB reads
-//! blocks by way of its cache alone, so the database is opened a second time for this, to be read only, with a
-//! cache of its own. What it has in view grows old, and the tables of that view go when they are joined: then it is
-//! opened again, and reading continues where it was.
-//!
-//! Caller: [`super`], for `upkeep/scrub`.
+//! A cached block may be corrupt on disk, which would go unnoticed until the next restart. RocksDB
+//! reads blocks only through its cache, so the scrub opens a second, read-only instance with a
+//! separate cache. That instance sees a fixed set of `SSTables`, which compactions may delete. If
+//! that happens, the scrub reopens the instance and resumes from its last position.
 
 use std::sync::Arc;
 
@@ -15,22 +13,22 @@ use super::open::{Reading, open_db};
 use super::{RocksEngine, RocksOptions, headers, read_error};
 use crate::store::engine::{EngineError, Family};
 
-/// How often it is opened again without having come further.
+/// The maximum number of consecutive attempts without progress.
 const TRIES_MAX: usize = 5;
 
-/// This many bytes are read between two rests.
+/// The number of bytes read between pauses.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// What is read from the disk at once.
+/// The size of each disk read.
 const READAHEAD_BYTES: usize = 1 << 20;
 
-/// How far it has come: in which family, and up to which key.
+/// The position of the scrub: a family index and a key.
 type Place = (usize, Vec<u8>);
 
 impl RocksEngine {
     /// See [`Engine::reread`](crate::store::engine::Engine::reread).
     pub(super) fn read_tables(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {
-        // What is in the log is read when the database is opened.
+        // Flush first, because opening the second instance replays the WAL.
         self.flush()?;
         headers::repair(&self.path)?;
         let (mut place, mut tries) = (Place::default(), 0);
@@ -63,7 +61,7 @@ fn is_of_gone_table(error: &rocksdb::Error) -> bool {
     error.as_ref().contains("No such file")
 }
 
-/// Reads on from `place` to the end.
+/// Reads from `place` to the end, and updates `place` along the way.
 fn read_on(db: &DB, place: &mut Place, rest: &mut dyn FnMut()) -> Result<(), rocksdb::Error> {
     while let Some(family) = Family::ALL.get(place.0) {
         let family = db.cf_handle(family.name()).expect("it was opened with the database");

@@ -1,35 +1,35 @@
-//! Whether the disk has room for a write, without asking the system for each of them.
+//! Checks that the disk has space for a write, without a system call for every write.
 //!
-//! Far from the limit the answer holds for a while: for a few megabytes, or some dozens of commits. Close to it
-//! each write asks, so that nobody takes what is kept back.
+//! Far from the limit, one check covers a few megabytes or a few dozen commits. Near the limit,
+//! every write is checked, so that none uses the reserved space.
 //!
-//! RocksDB continues by itself after it has met a full disk: in new files, once there is room. But
-//! nobody can say what is left of a file whose *sync* found none.
+//! RocksDB recovers from a full disk by itself: it continues in new files once there is space. But
+//! if a *sync* fails for lack of space, the content of that file is unknown.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::store::engine::EngineError;
 
-/// So much may be written before the disk is asked again.
+/// The number of bytes that may be written before the free space is queried again.
 const UNASKED_BYTES: u64 = 4 << 20;
-/// A small write counts for as much as this: others write to the disk as well.
+/// A small write counts as this many bytes, because other writers use the disk too.
 const WRITE_BYTES_MIN: u64 = UNASKED_BYTES / 64;
-/// Where less than this is left above the limit, each write asks.
+/// If less than this is free above the limit, every write queries the free space.
 const NEAR_BYTES: u64 = 256 << 20;
 
-/// The room on a disk.
+/// A cached check of free disk space.
 #[derive(Debug, Default)]
 pub(super) struct Room {
-    /// What may yet be written unasked.
+    /// The bytes that may still be written without a query.
     unasked: AtomicU64,
-    /// By whom that much is kept back at most.
+    /// The largest `kept_bytes` for which that allowance is valid.
     kept: AtomicU64,
 }
 
 impl Room {
-    /// Whether `bytes` more leave `kept_bytes` of the disk at `path` free, and what `others` need beside that:
-    /// they are asked only where the disk is.
+    /// Checks that writing `bytes` leaves `kept_bytes` plus `others()` free on the disk at `path`.
+    /// `others` is called only when the disk is queried.
     pub(super) fn check(
         &self,
         path: &Path,
@@ -57,16 +57,17 @@ impl Room {
     }
 }
 
-/// Whether RocksDB has found the disk full when it wrote. Its errors name what failed, then the file.
+/// Whether a RocksDB error means that a write, not a sync, found the disk full. The error text
+/// names the failed operation and then the file.
 pub(super) fn is_out_of_room(reason: &str) -> bool {
     let has_synced = ["While fdatasync", "While fsync", "While sync_file_range"];
     reason.contains("No space left on device") && !has_synced.iter().any(|it| reason.contains(it))
 }
 
-/// How much of the disk is free.
+/// Returns the free space on the disk.
 pub(super) fn free_bytes(path: &Path) -> Result<u64, EngineError> {
     let disk = rustix::fs::statvfs(path)
-        .map_err(|error| EngineError::io(&error.into(), "ask how full the disk is"))?;
+        .map_err(|error| EngineError::io(&error.into(), "query the free disk space"))?;
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
@@ -75,22 +76,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn far_from_the_limit_one_answer_holds_for_some_writes_and_never_for_a_higher_limit() {
+    fn a_cached_check_covers_some_writes_but_never_a_higher_limit() {
         let (room, here) = (Room::default(), Path::new("."));
         let gone = Path::new("/nowhere/at/all");
         let check = |path, kept_bytes| room.check(path, 1, kept_bytes, || 0);
         check(here, 0).unwrap();
-        assert!((0..64).all(|_| check(gone, 0).is_ok()), "nobody was asked");
-        assert!(check(gone, 0).is_err(), "its time is over");
+        assert!((0..64).all(|_| check(gone, 0).is_ok()), "the result is cached");
+        assert!(check(gone, 0).is_err(), "the cached result has expired");
         check(here, 0).unwrap();
-        assert!(check(gone, 1).is_err(), "more is kept back");
+        assert!(check(gone, 1).is_err(), "a larger reserve needs a new query");
         let full = room.check(here, 1, 1, || u64::MAX - 2);
         assert!(matches!(full, Err(EngineError::NoSpace { .. })));
-        assert!(check(gone, 0).is_err(), "close to the limit each write asks");
+        assert!(check(gone, 0).is_err(), "near the limit every write queries the disk");
     }
 
     #[test]
-    fn a_disk_that_is_full_is_told_from_a_sync_that_failed() {
+    fn a_full_disk_is_distinguished_from_a_failed_sync() {
         let said = |doing: &str| format!("IO error: No space left on device: {doing}: /rows/7.log");
         assert!(is_out_of_room(&said("While appending to file")));
         assert!(!is_out_of_room(&said("While fdatasync")));

@@ -9,7 +9,7 @@ use super::chains::CHAIN_MAX;
 use super::*;
 use crate::store::suite::{Lab, conformance};
 
-/// A directory with an engine on it; a power cut is a copy of the directory with a shorter log.
+/// An engine in a temporary directory. A power cut is simulated by a copy with a truncated WAL.
 struct RocksLab {
     home: TempDir,
     options: RocksOptions,
@@ -31,7 +31,7 @@ impl RocksLab {
         self.reopen();
     }
 
-    /// Does something to the closed directory and opens it again.
+    /// Closes the engine, applies `spoil` to its directory, and reopens it.
     fn spoil(&mut self, spoil: impl FnOnce(&Path)) {
         self.engine = None;
         spoil(self.home.path());
@@ -69,7 +69,7 @@ impl Lab for RocksLab {
 
     fn crash(&mut self, kept_bytes: usize) {
         let after = tempfile::tempdir().unwrap();
-        // No file may come or go while they are copied.
+        // No file may be created or deleted during the copy.
         self.engine.as_ref().expect("open").db.cancel_all_background_work(true);
         for entry in fs::read_dir(self.home.path()).unwrap() {
             let entry = entry.unwrap();
@@ -131,7 +131,7 @@ fn newest_log(home: &Path) -> PathBuf {
 
 conformance!(RocksLab);
 
-/// A lab with 50 synced rows in its log.
+/// A lab with 50 synced rows in its WAL.
 fn lab_with_rows() -> RocksLab {
     let mut lab = RocksLab::new();
     for number in 0..50 {
@@ -159,7 +159,7 @@ fn log_that_is_missing_is_damaged() {
 }
 
 #[test]
-fn rows_behind_a_damaged_block_of_the_log_are_kept() {
+fn rows_after_a_damaged_wal_block_are_kept() {
     let mut lab = RocksLab::new();
     for number in 0..50 {
         lab.put(&format!("{number:02}"), &"value".repeat(1000));
@@ -182,9 +182,10 @@ fn database_whose_manifest_is_damaged_is_an_error() {
     assert!(matches!(refused, EngineError::Corrupt { .. } | EngineError::Io { .. }), "{refused}");
 }
 
-/// RocksDB alone takes a record whose length is too great for the end of the manifest, and forgets tables.
+/// RocksDB alone treats a record with an excessive length as the end of the manifest, and loses
+/// `SSTables`.
 #[test]
-fn a_flipped_bit_anywhere_in_the_manifest_is_mended_or_an_error() {
+fn a_flipped_bit_anywhere_in_the_manifest_is_repaired_or_an_error() {
     let mut lab = lab_with_rows();
     lab.flush();
     lab.engine().sync().unwrap();
@@ -209,7 +210,7 @@ fn a_flipped_bit_anywhere_in_the_manifest_is_mended_or_an_error() {
     assert_eq!(engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, 99).unwrap().len(), 50);
 }
 
-/// What one read of the key had to join.
+/// Returns the number of operands that one read of the key merges.
 fn operands_read(lab: &RocksLab, key: &str) -> u64 {
     let before = lab.engine().stats().operands_merged;
     lab.get(key).unwrap();
@@ -217,7 +218,7 @@ fn operands_read(lab: &RocksLab, key: &str) -> u64 {
 }
 
 #[test]
-fn row_under_ten_thousand_blind_writes_stays_short_to_read() {
+fn operand_chain_stays_short_under_ten_thousand_blind_writes() {
     let mut lab = RocksLab::new();
     let row = |timestamp: i64| {
         let mut row = Row::default();
@@ -243,13 +244,13 @@ fn row_under_ten_thousand_blind_writes_stays_short_to_read() {
 }
 
 #[test]
-fn no_log_of_its_own_doings_is_left_in_the_directory() {
+fn no_info_log_is_left_in_the_directory() {
     let lab = lab_with_rows();
     assert!(!lab.home.path().join("LOG").exists());
 }
 
 #[test]
-fn zeros_or_rubbish_behind_the_log_are_a_torn_tail() {
+fn zeros_or_garbage_after_the_wal_are_a_torn_tail() {
     for filler in [0_u8, 0xAB] {
         let mut lab = lab_with_rows();
         lab.spoil(|home| {
@@ -262,7 +263,7 @@ fn zeros_or_rubbish_behind_the_log_are_a_torn_tail() {
     }
 }
 
-/// A lab whose last write, over many pages, was not synced; `page` of it was never written.
+/// A lab whose last write spans many pages and was not synced. Page number `page` of it is lost.
 fn lab_with_torn_write(page: usize) -> RocksLab {
     let mut lab = lab_with_rows();
     lab.note_sync();
@@ -304,7 +305,7 @@ fn a_damaged_last_write_that_was_synced_is_noticed() {
     assert_eq!(lab.rows(Family::Rows).len(), 49);
 }
 
-/// A lab whose rows lie in tables of several levels, each written several times.
+/// A lab with `SSTables` on several levels, in which each row was written several times.
 fn lab_with_tables() -> RocksLab {
     let mut lab = RocksLab::new();
     let memtable_bytes = 2 << 20;
@@ -319,14 +320,14 @@ fn lab_with_tables() -> RocksLab {
         }
         lab.commit(&batch, Durability::Synced);
         lab.flush();
-        // Else tables come and go while a test measures them.
+        // Otherwise a compaction changes the SSTables while a test measures them.
         let engine = lab.engine.as_ref().unwrap();
         engine.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
     }
     lab
 }
 
-/// Joins all tables, so that none comes or goes any more.
+/// Compacts all `SSTables`, so that the set of files is stable.
 fn join_tables(lab: &RocksLab) {
     let engine = lab.engine.as_ref().unwrap();
     engine.db.compact_range_cf(engine.family(Family::Rows), None::<&[u8]>, None::<&[u8]>);
@@ -337,7 +338,7 @@ fn table_bytes(lab: &RocksLab) -> u64 {
 }
 
 #[test]
-fn rows_that_were_written_again_make_room_where_there_is_none() {
+fn overwritten_rows_are_compacted_only_when_the_disk_is_full() {
     let mut lab = lab_with_tables();
     let (rows, before) = (lab.rows(Family::Rows), table_bytes(&lab));
     lab.engine().make_room().unwrap();
@@ -350,7 +351,7 @@ fn rows_that_were_written_again_make_room_where_there_is_none() {
 }
 
 #[test]
-fn a_removed_range_gives_its_room_back_at_once() {
+fn the_space_of_a_deleted_range_is_freed_immediately() {
     let lab = lab_with_tables();
     join_tables(&lab);
     let before = table_bytes(&lab);
@@ -362,7 +363,7 @@ fn a_removed_range_gives_its_room_back_at_once() {
 }
 
 #[test]
-fn many_removed_ranges_leave_the_memtable() {
+fn many_range_deletions_force_a_flush() {
     let lab = RocksLab::new();
     let engine = lab.engine.as_ref().unwrap();
     for number in 0..300_u32 {

@@ -28,7 +28,7 @@ fn commit(engine: &dyn Engine, change: impl FnOnce(&mut Batch)) {
 }
 
 #[test]
-fn a_row_is_read_from_the_engine_once_and_is_what_was_written_last() {
+fn a_row_is_read_from_the_engine_once_and_reflects_the_last_write() {
     let disk = MemoryDisk::new();
     let cache = cached(&disk, 1 << 20);
     commit(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
@@ -68,7 +68,7 @@ fn a_removed_range_takes_its_own_rows_out_of_the_cache_and_no_others() {
 }
 
 #[test]
-fn what_is_lost_from_the_disk_is_seen_past_the_cache() {
+fn get_stored_detects_a_row_lost_from_the_disk() {
     let disk = MemoryDisk::new();
     let cache = cached(&disk, 1 << 20);
     commit(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
@@ -79,7 +79,7 @@ fn what_is_lost_from_the_disk_is_seen_past_the_cache() {
 }
 
 #[test]
-fn a_row_is_known_to_a_write_only_while_it_is_read_and_short() {
+fn merges_are_folded_only_into_small_recently_read_rows() {
     let cache = cached(&MemoryDisk::new(), 1 << 20);
     let known = || cache.known(Family::Rows, b"k");
     assert_eq!(known(), None);
@@ -95,7 +95,7 @@ fn a_row_is_known_to_a_write_only_while_it_is_read_and_short() {
 }
 
 #[test]
-fn memory_is_bounded_and_what_is_used_stays() {
+fn memory_is_bounded_and_hot_rows_stay_cached() {
     let disk = MemoryDisk::new();
     let cache = cached(&disk, SHARDS * 4_096);
     for number in 0..10_000_u32 {
@@ -111,7 +111,7 @@ fn memory_is_bounded_and_what_is_used_stays() {
 }
 
 #[test]
-fn rows_that_grow_in_the_cache_are_counted_as_they_are() {
+fn rows_that_grow_in_the_cache_are_counted_at_their_new_size() {
     const ROWS: usize = 8;
     let disk = MemoryDisk::new();
     let cache = cached(&disk, SHARDS * 4_096);
@@ -129,11 +129,10 @@ fn rows_that_grow_in_the_cache_are_counted_as_they_are() {
     assert!(longest <= 4_096 + 1_000, "{longest}");
 }
 
-/// Readers come while a commit is under way, before and after it can be seen: what one has read is never
-/// taken back.
+/// Readers run concurrently with commits, and never see an older value after a newer one.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the readers of the test")]
-fn nobody_sees_a_row_go_back_while_it_is_written() {
+fn reads_are_monotonic_during_concurrent_writes() {
     let rows: Arc<Vec<Bytes>> = Arc::new((0..3_000).map(row).collect());
     let cache = Arc::new(cached(&MemoryDisk::new(), 1 << 20));
     commit(cache.as_ref(), |batch| batch.put(Family::Rows, "k", rows[0].clone()));
@@ -160,9 +159,9 @@ fn nobody_sees_a_row_go_back_while_it_is_written() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// Reads, writes, merges and removals in any order show what they show without a cache.
+    /// Any sequence of reads, puts, merges and deletes gives the same results as without a cache.
     #[test]
-    fn a_cached_store_reads_as_one_without(
+    fn the_cache_does_not_change_read_results(
         steps in prop::collection::vec((0..5_u8, 0..6_u8, 1..99_i64), 1..80),
         bytes_max in prop::sample::select(vec![0, 64 * 600, 1 << 20]),
     ) {

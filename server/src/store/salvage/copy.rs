@@ -1,15 +1,15 @@
-//! Copying what can be read from one engine to another.
+//! Copies the readable rows from one engine to another.
 //!
-//! A scan ends at the first block that it cannot read. So each range is read from its begin up to the
-//! damage and from its end back to it; what lies between is cut in two, the widest gaps first, until the
-//! halves are read or nothing more comes of it.
+//! A scan stops at the first unreadable block. So each range is scanned forward from its start and
+//! backward from its end, up to the damage. The gap in between is bisected, widest gaps first,
+//! until the halves are fully read or yield no more rows.
 //!
 //! ```text
 //! a b c │ damage │ d e │ damage │ f g        from both ends: a b c, g f
 //!       └─ cut ──┴─────┴────────┘            then from both ends of each half: d e
 //! ```
 //!
-//! Law: each row is copied at most once, and as it was read. Caller: [`super`].
+//! Invariant: each row is copied at most once, and unchanged.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -19,19 +19,20 @@ use schema::{KeyRange, Order};
 
 use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
 
-/// Rows are written when there are this many bytes of them.
+/// Copied rows are written in batches of this size.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// How often a gap is cut in two while nothing comes of it: one that lies in one damaged block.
+/// How often a gap is bisected without yielding a row. It is then assumed to be inside one damaged
+/// block.
 const FRUITLESS_MAX: u32 = 6;
 
-/// How many gaps are cut in all: a store without a readable block is given up after these.
+/// The total number of bisections, which limits the work on a store with no readable block.
 const CUTS_MAX: usize = 100_000;
 
-/// How many bytes behind their common beginning tell where the middle of two keys is.
+/// The number of bytes after the common prefix that are used to compute the midpoint of two keys.
 const MIDDLE_BYTES: usize = 8;
 
-/// A copy under way.
+/// A copy in progress.
 pub(super) struct Copying<'a> {
     target: &'a dyn Engine,
     batch: Batch,
@@ -40,7 +41,7 @@ pub(super) struct Copying<'a> {
     cuts_left: usize,
 }
 
-/// A range of keys to be copied, and how often it was cut since the last row came out of it.
+/// A key range to copy, and how often it has been bisected since it last yielded a row.
 struct Open {
     range: KeyRange,
     fruitless: u32,
@@ -51,10 +52,10 @@ impl<'a> Copying<'a> {
         Self { target, batch: Batch::default(), taken: 0, cuts_left: CUTS_MAX }
     }
 
-    /// Copies what `source` can read of these ranges. Returns what it cannot.
+    /// Copies the rows that `source` can read in these ranges. Returns the unreadable ranges.
     ///
     /// # Errors
-    /// Those of the target.
+    /// Writing to the target failed.
     pub(super) fn copy(
         &mut self,
         source: &dyn Engine,
@@ -83,13 +84,13 @@ impl<'a> Copying<'a> {
         Ok(all)
     }
 
-    /// Writes what is left and returns how much was copied.
+    /// Writes the last batch and returns the number of rows copied.
     pub(super) fn finish(mut self) -> Result<u64, EngineError> {
         self.write()?;
         Ok(self.taken)
     }
 
-    /// Returns what lies between the first damage and the last.
+    /// Returns the range between the first and the last damage, if there is any.
     fn copy_from_both_ends(
         &mut self,
         source: &dyn Engine,
@@ -102,7 +103,7 @@ impl<'a> Copying<'a> {
         self.copy_up_to_damage(source, family, &rest, Order::Reverse)
     }
 
-    /// Returns what is left of the range where the scan met damage.
+    /// Returns the unread rest of the range if the scan hit damage.
     fn copy_up_to_damage(
         &mut self,
         source: &dyn Engine,
@@ -145,7 +146,7 @@ impl<'a> Copying<'a> {
     }
 }
 
-/// The same ranges, those that touch as one.
+/// Coalesces adjacent ranges.
 fn joined(mut gaps: Vec<KeyRange>) -> Vec<KeyRange> {
     gaps.sort_by(|one, other| one.start().cmp(other.start()));
     let mut joined: Vec<KeyRange> = Vec::new();
@@ -164,7 +165,7 @@ fn joined(mut gaps: Vec<KeyRange>) -> Vec<KeyRange> {
     joined
 }
 
-/// The two halves of a range, none of them empty; none where it is too narrow to be cut.
+/// Splits a range into two non-empty halves. Returns `None` if it is too narrow.
 fn halves(range: &KeyRange) -> Option<[KeyRange; 2]> {
     let start = range.start();
     let middle = middle(start, range.end().map(AsRef::as_ref))?;
@@ -176,7 +177,7 @@ fn halves(range: &KeyRange) -> Option<[KeyRange; 2]> {
     Some([front, back])
 }
 
-/// A key between two, about in the middle; the end of all keys is a long row of 0xFF.
+/// Returns a key about halfway between two keys. An open end counts as a long run of 0xFF.
 fn middle(start: &[u8], end: Option<&[u8]>) -> Option<Bytes> {
     let digit = |key: &[u8], at: usize| key.get(at).copied().unwrap_or(0);
     let end_digit = |at: usize| end.map_or(u8::MAX, |end| digit(end, at));
@@ -197,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_middle_lies_between_its_ends() {
+    fn a_midpoint_is_strictly_between_its_bounds() {
         let cases: [(&[u8], Option<&[u8]>); 6] = [
             (b"", None),
             (b"a", None),
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_touch_are_joined() {
+    fn adjacent_ranges_are_coalesced() {
         let between = |start: &'static str, end: &'static str| KeyRange::between(start, end);
         let gaps = vec![between("c", "d"), between("a", "b"), between("b", "c"), between("x", "y")];
         assert_eq!(joined(gaps), [between("a", "d"), between("x", "y")]);

@@ -10,14 +10,14 @@ use crate::store::engine::{Batch, Durability, Recovery};
 
 const ROWS: u32 = 20_000;
 
-/// A data directory with rows in several tables and in the log.
+/// A data directory with rows in several `SSTables` and in the WAL.
 struct Home {
     directory: TempDir,
     options: RocksOptions,
 }
 
 impl Home {
-    /// Even rows lie in one table, odd ones in another, the last hundred in the log alone.
+    /// Even rows are in one `SSTable`, odd rows in another, and the last hundred only in the WAL.
     fn filled() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let options = RocksOptions { reserve_bytes: 0, floor_bytes: 0, ..RocksOptions::default() };
@@ -81,16 +81,16 @@ fn key(number: u32) -> Vec<u8> {
 }
 
 fn value(number: u32) -> Vec<u8> {
-    // Nothing that a compressor makes short.
+    // Incompressible data.
     blake3::hash(&number.to_be_bytes()).as_bytes().to_vec()
 }
 
-/// All rows, each checked.
+/// Returns all rows, and verifies each value.
 fn rows(engine: &RocksEngine) -> BTreeMap<u32, Bytes> {
     let all = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).unwrap();
     let read = |(key, found): (Bytes, Bytes)| {
         let number = std::str::from_utf8(&key).unwrap().parse().unwrap();
-        assert_eq!(found, value(number), "a row that nobody wrote");
+        assert_eq!(found, value(number), "a row that was never written");
         (number, found)
     };
     all.into_iter().map(read).collect()
@@ -108,7 +108,7 @@ fn records(engine: &RocksEngine) -> [Option<Bytes>; 3] {
 }
 
 #[test]
-fn a_sound_store_is_opened_as_it_is() {
+fn an_intact_store_is_not_salvaged() {
     let home = Home::filled();
     let engine = home.open();
     assert_eq!(engine.recovery(), Recovery::Whole);
@@ -117,7 +117,7 @@ fn a_sound_store_is_opened_as_it_is() {
 }
 
 #[test]
-fn a_damaged_block_costs_its_own_rows_and_no_other() {
+fn a_damaged_block_loses_only_its_own_rows() {
     let home = Home::filled();
     let table = home.files("sst").pop().unwrap();
     let middle = usize::try_from(fs::metadata(&table).unwrap().len()).unwrap() / 2;
@@ -135,14 +135,14 @@ fn a_damaged_block_costs_its_own_rows_and_no_other() {
     let lost: Vec<_> = (0..ROWS).filter(|number| !left.contains_key(number)).collect();
     assert!(!lost.is_empty() && lost.len() < 300, "{} rows are lost", lost.len());
     let parity = lost[0] % 2;
-    assert!(lost.iter().all(|number| number % 2 == parity), "rows of the other table lie between");
+    assert!(lost.iter().all(|number| number % 2 == parity), "the other SSTable's rows survive");
     assert!(records(&engine).iter().all(Option::is_some));
     assert_eq!(home.names(), ["rows", "rows.damaged-1"]);
     assert_eq!(engine.stats().salvages, 1);
 }
 
 #[test]
-fn rows_that_come_to_light_beneath_damage_are_noted() {
+fn rows_that_reappear_beneath_damage_are_recorded_as_suspect() {
     let home = Home::filled();
     let engine = home.open();
     let mut batch = Batch::default();
@@ -157,16 +157,16 @@ fn rows_that_come_to_light_beneath_damage_are_noted() {
     condemn(&home.rows(), "a block is bad").unwrap();
     let engine = home.open();
     let risen: Vec<_> = rows(&engine).into_keys().filter(|number| *number < ROWS / 2).collect();
-    assert!(!risen.is_empty(), "their removals were in the damaged block");
+    assert!(!risen.is_empty(), "their tombstones were in the damaged block");
     let noted = suspect_ranges::suspect_ranges(&engine).unwrap();
     let is_noted = |number: &u32| noted.iter().any(|range| range.contains(&key(*number)));
     assert!(risen.iter().all(is_noted), "{noted:?}");
     assert!(!is_noted(&(ROWS - 1)), "{noted:?}");
 }
 
-/// Making sense of the rest takes long, and a power cut is near where damage is.
+/// Repairing the readable files is slow, and a damaged machine is likely to lose power again.
 #[test]
-fn a_salvage_that_is_interrupted_leaves_the_next_one_as_much() {
+fn an_interrupted_salvage_loses_no_further_rows() {
     let home = Home::filled();
     let table = home.files("sst").pop().unwrap();
     let middle = usize::try_from(fs::metadata(&table).unwrap().len()).unwrap() / 2;
@@ -181,7 +181,7 @@ fn a_salvage_that_is_interrupted_leaves_the_next_one_as_much() {
 }
 
 #[test]
-fn several_damaged_blocks_cost_only_theirs() {
+fn several_damaged_blocks_lose_only_their_own_rows() {
     let home = Home::filled();
     let table = home.files("sst").pop().unwrap();
     let len = usize::try_from(fs::metadata(&table).unwrap().len()).unwrap();
@@ -193,7 +193,7 @@ fn several_damaged_blocks_cost_only_theirs() {
 }
 
 #[test]
-fn a_manifest_that_is_gone_costs_no_row() {
+fn a_missing_manifest_loses_no_row() {
     for is_current in [true, false] {
         let home = Home::filled();
         let names = fs::read_dir(home.rows()).unwrap().map(|entry| entry.unwrap().path());
@@ -209,7 +209,7 @@ fn a_manifest_that_is_gone_costs_no_row() {
 }
 
 #[test]
-fn a_manifest_that_is_gone_costs_no_row_of_a_store_without_tables() {
+fn a_missing_manifest_loses_no_row_of_a_store_without_sstables() {
     let directory = tempfile::tempdir().unwrap();
     let options = RocksOptions { reserve_bytes: 0, floor_bytes: 0, ..RocksOptions::default() };
     let home = Home { directory, options };
@@ -223,10 +223,9 @@ fn a_manifest_that_is_gone_costs_no_row_of_a_store_without_tables() {
     assert_eq!((engine.recovery(), rows(&engine).len()), (Recovery::Salvaged, 1));
 }
 
-/// Of the manifest the last records are missing; so it names tables that are gone or not those that
-/// are there.
+/// The manifest's last records are missing, so it lists deleted `SSTables` or omits existing ones.
 #[test]
-fn a_manifest_that_is_cut_off_costs_no_row() {
+fn a_truncated_manifest_loses_no_row() {
     let whole = {
         let home = Home::filled();
         fs::metadata(home.manifest()).unwrap().len()
@@ -240,7 +239,7 @@ fn a_manifest_that_is_cut_off_costs_no_row() {
 }
 
 #[test]
-fn a_table_that_is_cut_off_or_gone_costs_its_own_rows() {
+fn a_truncated_or_missing_sstable_loses_only_its_own_rows() {
     for kept in [None, Some(0), Some(5_000)] {
         let home = Home::filled();
         let table = home.files("sst").pop().unwrap();
@@ -268,9 +267,9 @@ fn a_directory_of_rubbish_becomes_an_empty_store() {
     assert!(rows(&engine).is_empty());
 }
 
-/// Each time in the state in which a crash between two steps leaves the directory.
+/// Sets up each state that a crash between two steps can leave.
 #[test]
-fn a_crash_at_any_step_is_gone_on_from() {
+fn a_salvage_resumes_after_a_crash_at_any_step() {
     let whole = |home: &Home, recovery| {
         let engine = home.open();
         assert_eq!((engine.recovery(), rows(&engine).len()), (recovery, ROWS as usize));
@@ -278,11 +277,11 @@ fn a_crash_at_any_step_is_gone_on_from() {
         assert_eq!(home.names(), ["rows", "rows.damaged-1"]);
         assert!(!home.rows().join(NOTE).exists());
     };
-    // The note is written.
+    // The `DAMAGED` file has been written.
     let home = Home::filled();
     condemn(&home.rows(), "for a test").unwrap();
     whole(&home, Recovery::Salvaged);
-    // The new rows are half there.
+    // The new store is incomplete.
     let home = Home::filled();
     condemn(&home.rows(), "for a test").unwrap();
     drop(RocksEngine::open(&home.salvage().new, home.options.clone()).unwrap());
@@ -307,16 +306,16 @@ fn only_the_last_damaged_directory_is_kept() {
 }
 
 #[test]
-fn a_long_reason_is_cut_off_where_a_letter_ends() {
+fn a_long_reason_is_truncated_at_a_character_boundary() {
     let home = Home::filled();
     condemn(&home.rows(), &"ä".repeat(REASON_MAX)).unwrap();
     let note = read_small(&home.rows().join(NOTE)).unwrap().unwrap();
     assert!(note.len() <= REASON_MAX && std::str::from_utf8(&note).is_ok());
 }
 
-/// One flipped bit, behind which RocksDB never gets, and all that is spoilt is mended by it.
+/// One flipped bit would make RocksDB loop forever. Restoring the record type repairs all damage.
 #[test]
-fn a_record_that_looks_recycled_is_read_as_what_it_is() {
+fn a_record_that_looks_recycled_is_repaired() {
     for is_log in [false, true] {
         let home = Home::filled();
         let file = if is_log { home.files("log").pop().unwrap() } else { home.manifest() };
