@@ -154,7 +154,7 @@ fn check_refusals(node: &Node, folder: &Path) -> Result<()> {
     let away = folder.with_extension("away");
     fs::rename(&part, &away)?;
     let missing = refusal(node, &["restore", name])?;
-    ensure!(missing.starts_with("no part of 127."), "{missing}");
+    ensure!(missing.starts_with("missing backup part of 127."), "{missing}");
     fs::rename(&away, &part)?;
     let tables = fs::read_dir(part.join("rows"))?.map(|entry| Ok(entry?.path()));
     let tables = tables.collect::<Result<Vec<_>>>()?;
@@ -165,7 +165,7 @@ fn check_refusals(node: &Node, folder: &Path) -> Result<()> {
     fs::rename(table, &kept)?;
     let mut spoilt = content.clone();
     spoilt[content.len() / 3] ^= 1;
-    for (content, cause) in [(&spoilt, "damaged"), (&content[1..].to_vec(), "bytes, and had")] {
+    for (content, cause) in [(&spoilt, "damaged"), (&content[1..].to_vec(), "bytes instead of")] {
         fs::write(table, content)?;
         let refused = refusal(node, &["restore", name])?;
         let is_named = refused.contains(part.to_str().context("the path is not UTF-8")?);
@@ -202,7 +202,7 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     })?;
     ensure!(promised > 0 && parts(&folder)?.len() == 5, "{promised} rows, {:?}", parts(&folder)?);
     let again = refusal(&source.nodes()[0], &["backup", name])?;
-    ensure!(again.contains("is there already: name a new folder"), "{again}");
+    ensure!(again.contains("already exists: name a new folder"), "{again}");
     source.finish()?;
 
     let target = Cluster::builder("restored").nodes(3).set("cluster.partitions=64").start()?;
@@ -416,7 +416,7 @@ fn a_backup_on_a_full_disk_names_the_location_and_does_not_look_complete() -> Re
     let is_named = refused.contains(&full.address().to_string());
     ensure!(is_named && parts(&folder)?.len() == 2, "{refused}: {:?}", parts(&folder)?);
     let missing = refusal(first, &["restore", name, "--dry-run"])?;
-    ensure!(missing.starts_with("no part of 127."), "{missing}");
+    ensure!(missing.starts_with("missing backup part of 127."), "{missing}");
     // A backup consists of hard links on the node's own disk, which has no space left.
     let own = data.join("own");
     let own_name = own.to_str().context("the path is not UTF-8")?;

@@ -29,7 +29,7 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     }
     let url = format!("http://{}:{}/", cluster.node(0).address(), place::ADMIN_PORT);
     let mut wide = Browser::open(&url, 1200, 900)?;
-    for text in ["✓ ready", "3 of 3", "writes a second", "app.t", "all nodes are up to date"] {
+    for text in ["✓ ready", "3 of 3", "writes per second", "app.t", "all nodes are up to date"] {
         wide.wait_for(text)?;
     }
     wide.value("document.querySelectorAll('details').forEach((it) => { it.open = true; })")?;
@@ -68,11 +68,11 @@ fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
     let url = format!("http://{}:{}/", cluster.node(0).address(), place::ADMIN_PORT);
     let mut page = Browser::open(&url, 1200, 900)?;
     page.wait_for("3 of 3")?;
-    assert_eq!(page.value("document.body.innerText.includes('Moves under way')")?, false);
+    assert_eq!(page.value("document.body.innerText.includes('Streaming in progress')")?, false);
     cluster.node(3).start()?;
     page.value("document.querySelector('[data-view=ring]').open = true")?;
     let progress = format!("{}:7000 has 0 of 192 copies", cluster.node(3).address());
-    for text in ["joining", "Moves under way", &progress, "is getting copies"] {
+    for text in ["joining", "Streaming in progress", &progress, "streaming to"] {
         page.wait_for(text)?;
     }
     ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
