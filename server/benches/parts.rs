@@ -25,7 +25,7 @@ use schema::{
 use starling_server::clock::Stopwatch;
 use starling_server::config::Config;
 use starling_server::faults::Faults;
-use starling_server::replica::{Apply, Incoming, Missed};
+use starling_server::replica::{Apply, IncomingRow, Missed};
 use starling_server::store;
 use starling_server::store::commit::{Committer, Job};
 use starling_server::store::rocks::RocksOptions;
@@ -266,7 +266,7 @@ fn commits() {
             let table_epoch = TableEpoch { table: 1, epoch: 1 };
             let token = Token::new(number.cast_signed());
             let key = RowKey::new(table_epoch, token, &number.to_be_bytes(), &[]).into();
-            let rows = vec![Incoming::Cells { key, operand: operand.clone() }];
+            let rows = vec![IncomingRow::Cells { key, operand: operand.clone() }];
             let (missed, counters) = (Missed::new(), Arc::clone(&counters));
             Job::new(Apply { rows, missed, rule: SafeRule, counters }).0
         });

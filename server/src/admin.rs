@@ -26,7 +26,7 @@ mod repair;
 mod status;
 mod views;
 
-pub use guard::OwnNames;
+pub use guard::AllowedHosts;
 pub use hints::{HintTarget, Hints};
 pub use http::serve;
 pub use status::{AdminState, MemberStatus, RingPartition, Status};

@@ -38,5 +38,5 @@ mod take;
 
 pub use manifest::{NodeName, PartError};
 pub use parts::{Parts, PartsError, Piece};
-pub use restore::{Restore, RestoreError, RestoreParts, Restored, Selection};
+pub use restore::{Restore, RestoreError, RestoreParts, RestoreTarget, Selection};
 pub use take::{BackupError, BackupParts, BackupRequest, Backups, Copied, CopyOrder};

@@ -132,7 +132,7 @@ impl HybridClock {
     }
 
     /// Waits until the bound keeps a timestamp behind the wall clock.
-    pub async fn is_held_back(&self) {
+    pub async fn wait_held_back(&self) {
         self.held_back.notified().await;
     }
 }

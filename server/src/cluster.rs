@@ -50,7 +50,7 @@ pub struct Cluster {
 }
 
 /// The maximum number of entries in each collection that is keyed by store id or host id.
-const MET_MAX: usize = 4_096;
+const TRACKED_MAX: usize = 4_096;
 
 /// How long the first heartbeat of a live member may take to arrive.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_secs(3);
@@ -130,15 +130,15 @@ impl Cluster {
 
     /// Records the address that a store reported in a handshake. Cluster formation needs this,
     /// because the acceptors are not members yet.
-    pub fn note_met(&self, store: StoreId, address: SocketAddr) {
+    pub fn note_store_address(&self, store: StoreId, address: SocketAddr) {
         let mut met = self.met.lock().expect("the lock is not poisoned");
-        if met.len() < MET_MAX || met.contains_key(&store) {
+        if met.len() < TRACKED_MAX || met.contains_key(&store) {
             met.insert(store, address);
         }
     }
 
     /// Returns the address from a store's last handshake.
-    pub fn met_at(&self, store: StoreId) -> Option<SocketAddr> {
+    pub fn store_address(&self, store: StoreId) -> Option<SocketAddr> {
         self.met.lock().expect("the lock is not poisoned").get(&store).copied()
     }
 
@@ -146,7 +146,7 @@ impl Cluster {
     /// last handshake. A member that has moved may be unable to register its new address until
     /// others reach it.
     pub fn addresses_of(&self, member: &Member) -> impl Iterator<Item = SocketAddr> + use<> {
-        let met = self.met_at(member.store).filter(|met| *met != member.internode);
+        let met = self.store_address(member.store).filter(|met| *met != member.internode);
         [member.internode].into_iter().chain(met)
     }
 
@@ -208,7 +208,7 @@ impl Cluster {
     /// peer.
     pub fn note_clock_bound(&self, store: StoreId, bound_us: i64) {
         let mut bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
-        if bounds.len() < MET_MAX || bounds.contains_key(&store) {
+        if bounds.len() < TRACKED_MAX || bounds.contains_key(&store) {
             let known = bounds.entry(store).or_insert(bound_us);
             *known = bound_us.max(*known);
         }
@@ -218,7 +218,7 @@ impl Cluster {
     pub fn note_default_conflict(&self, host: HostId, conflict: &str) {
         let mut known = self.default_conflicts.lock().expect("the lock is not poisoned");
         if known.get(&host).is_none_or(|before| before != conflict)
-            && (known.len() < MET_MAX || known.contains_key(&host))
+            && (known.len() < TRACKED_MAX || known.contains_key(&host))
         {
             known.insert(host, conflict.to_owned());
         }
@@ -270,13 +270,13 @@ impl Cluster {
         let heard = self.heard.lock().expect("the lock is not poisoned").clone();
         let alive = self.alive();
         let unheard = hosts.iter().filter(|host| !heard.contains(host) && !alive.contains(host));
-        let waits = unheard.map(|it| FIRST_HEARTBEAT_MAX.saturating_sub(self.silent_for(*it, now)));
+        let waits = unheard.map(|it| FIRST_HEARTBEAT_MAX.saturating_sub(self.down_for(*it, now)));
         waits.max().filter(|wait| !wait.is_zero())
     }
 
     /// Returns how long a node has been down, or zero if it is live. The time counts from the first
     /// call that finds the node down.
-    pub fn silent_for(&self, host: HostId, now: Instant) -> Duration {
+    pub fn down_for(&self, host: HostId, now: Instant) -> Duration {
         let mut silent = self.silent.lock().expect("the lock is not poisoned");
         if self.alive.load().contains(&host) {
             silent.remove(&host);
@@ -294,7 +294,7 @@ impl Cluster {
         if *self.alive.load_full() != alive {
             let before = self.alive.swap(Arc::new(alive));
             let mut heard = self.heard.lock().expect("the lock is not poisoned");
-            if heard.len() < MET_MAX {
+            if heard.len() < TRACKED_MAX {
                 heard.extend(before.iter());
             }
             drop(heard);
@@ -308,7 +308,7 @@ impl Cluster {
     }
 
     /// Counts that a peer was marked down.
-    pub fn note_death(&self) {
+    pub fn note_marked_down(&self) {
         self.deaths.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -361,9 +361,9 @@ mod tests {
             rack: "r".to_owned(),
         };
         assert_eq!(cluster.addresses_of(&member).collect::<Vec<_>>(), [old]);
-        cluster.note_met(StoreId(2), old);
+        cluster.note_store_address(StoreId(2), old);
         assert_eq!(cluster.addresses_of(&member).collect::<Vec<_>>(), [old]);
-        cluster.note_met(StoreId(2), new);
+        cluster.note_store_address(StoreId(2), new);
         assert_eq!(cluster.addresses_of(&member).collect::<Vec<_>>(), [old, new]);
     }
 

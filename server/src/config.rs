@@ -633,7 +633,7 @@ impl Config {
 
     /// Returns the configured host names that browsers may use: the advertised name, the seeds'
     /// names and `admin.hosts`.
-    pub fn own_names(&self) -> impl Iterator<Item = &str> {
+    pub fn allowed_hosts(&self) -> impl Iterator<Item = &str> {
         let seeds = self.cluster.seeds.iter();
         let seeds = seeds.filter_map(|seed| Some(seed.rsplit_once(':')?.0));
         let allowed = self.admin.hosts.iter().map(String::as_str);

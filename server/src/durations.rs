@@ -30,7 +30,7 @@ pub struct Durations {
 
 /// A snapshot of a [`Durations`], or the difference between two snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Counted {
+pub struct DurationsSnapshot {
     counts: [u64; BUCKETS],
     sum_us: u64,
 }
@@ -41,7 +41,7 @@ impl Default for Durations {
     }
 }
 
-impl Default for Counted {
+impl Default for DurationsSnapshot {
     fn default() -> Self {
         Self { counts: [0; BUCKETS], sum_us: 0 }
     }
@@ -56,15 +56,15 @@ impl Durations {
     }
 
     /// Returns a snapshot of the histogram.
-    pub fn counted(&self) -> Counted {
-        Counted {
+    pub fn counted(&self) -> DurationsSnapshot {
+        DurationsSnapshot {
             counts: std::array::from_fn(|bucket| self.counts[bucket].load(Ordering::Relaxed)),
             sum_us: self.sum_us.load(Ordering::Relaxed),
         }
     }
 }
 
-impl Counted {
+impl DurationsSnapshot {
     /// Returns the number of durations.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
@@ -150,7 +150,7 @@ fn begin_us(bucket: usize) -> u64 {
 mod tests {
     use super::*;
 
-    fn counted(us: impl IntoIterator<Item = u64>) -> Counted {
+    fn counted(us: impl IntoIterator<Item = u64>) -> DurationsSnapshot {
         let durations = Durations::default();
         us.into_iter().for_each(|us| durations.note(Duration::from_micros(us)));
         durations.counted()

@@ -45,7 +45,7 @@ use tokio_util::sync::CancellationToken;
 use wire::{ErrorKind, ErrorReply};
 
 pub use counters::FrontCounters;
-pub use requests::{Ending, Operation, Requests, Series};
+pub use requests::{Operation, RequestOutcome, Requests, Series};
 pub use views::{NodeViews, View, ViewFailure};
 
 use crate::clock::{Clock, HybridClock, Random};
@@ -55,7 +55,7 @@ use crate::coord::Coordinator;
 use crate::register::Proposals;
 use crate::trace::Traces;
 use crate::upkeep::membership::Phase;
-use collectors::Collectors;
+use collectors::SiblingLog;
 use memory::Memory;
 use slow::SlowQueries;
 use statement::StatementCache;
@@ -95,7 +95,7 @@ pub struct Front {
     statements: StatementCache,
     memory: Arc<Memory>,
     counters: Arc<FrontCounters>,
-    collectors: Collectors,
+    collectors: SiblingLog,
     slow: SlowQueries,
     /// One permit per connection.
     places: Arc<Semaphore>,
@@ -115,7 +115,7 @@ impl Front {
             statements: StatementCache::new(parts.config.cql.prepared_max),
             memory: Memory::up_to(parts.config.cql.memory_max.as_len(), Arc::clone(&parts.clock)),
             counters: Arc::default(),
-            collectors: Collectors::default(),
+            collectors: SiblingLog::default(),
             slow: SlowQueries::default(),
             places,
             dismissed: ArcSwap::from_pointee(draining.child_token()),

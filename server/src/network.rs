@@ -63,12 +63,12 @@ pub trait Network: Send + Sync + fmt::Debug + 'static {
     async fn connect(&self, to: SocketAddr, carries: &'static str) -> io::Result<Connection>;
 
     /// Binds a listening socket.
-    async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn Listening>>;
+    async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn ListenSocket>>;
 }
 
 /// A listening socket. Dropping it releases the port.
 #[async_trait]
-pub trait Listening: Send + Sync + fmt::Debug {
+pub trait ListenSocket: Send + Sync + fmt::Debug {
     /// Accepts the next connection. The future is cancel-safe.
     async fn accept(&self) -> io::Result<Connection>;
 
@@ -112,7 +112,7 @@ impl Network for TcpNetwork {
         connection(stream)
     }
 
-    async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn Listening>> {
+    async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn ListenSocket>> {
         Ok(Box::new(TcpPort { socket: TcpListener::bind(at).await?, purpose }))
     }
 }
@@ -124,7 +124,7 @@ struct TcpPort {
 }
 
 #[async_trait]
-impl Listening for TcpPort {
+impl ListenSocket for TcpPort {
     async fn accept(&self) -> io::Result<Connection> {
         loop {
             let (stream, _) = self.socket.accept().await?;

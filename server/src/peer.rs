@@ -22,9 +22,9 @@ pub use counters::PeerCounters;
 pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{
-    Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, Received, Refusal, RowList,
+    Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, ReceivedRequest, Refusal, RowList,
 };
-pub use pool::{Introduce, Pool, PoolOptions, Target};
+pub use pool::{Handshake, Pool, PoolOptions, Target};
 
 #[cfg(test)]
 mod tests;

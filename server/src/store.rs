@@ -47,7 +47,7 @@ use rocks::RocksOptions;
 use salvage::Salvage;
 
 /// An open store: the engine and the store's identity.
-pub struct Opened {
+pub struct OpenStore {
     /// The storage engine, shared by all readers.
     pub engine: Arc<dyn Engine>,
     /// The store's identity. The commit loop takes ownership of it.
@@ -90,31 +90,31 @@ pub fn open(
     path: &Path,
     options: &RocksOptions,
     fresh: &mut dyn FnMut() -> u128,
-) -> Result<Opened, OpenError> {
+) -> Result<OpenStore, OpenError> {
     let directory = DataDirectory::lock(path)?;
     identity::refuse_newer_format(&directory)?;
     let salvage = Salvage::of(directory.path(), directory.rows_path(), options);
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
     let identity = Identity::boot(engine.as_ref(), Box::new(directory), fresh)?;
-    Ok(Opened { engine, identity })
+    Ok(OpenStore { engine, identity })
 }
 
 /// Opens the store on a simulated disk, for tests of whole nodes.
 pub fn open_in_memory(
     disk: &MemoryDisk,
     fresh: &mut dyn FnMut() -> u128,
-) -> Result<Opened, OpenError> {
+) -> Result<OpenStore, OpenError> {
     identity::refuse_newer_format(disk)?;
     let engine: Arc<dyn Engine> = Arc::new(disk.open());
     let identity = Identity::boot(engine.as_ref(), Box::new(disk.clone()), fresh)?;
-    Ok(Opened { engine, identity })
+    Ok(OpenStore { engine, identity })
 }
 
 #[cfg(test)]
 mod tests {
     use super::commit::{CommitError, Committer, Mutation, View};
     use super::engine::Family;
-    use super::identity::{Origin, Renewal};
+    use super::identity::{Origin, RenewalReason};
     use super::*;
     use crate::faults::Faults;
 
@@ -167,8 +167,8 @@ mod tests {
         let log = std::fs::OpenOptions::new().write(true).open(logs.last().unwrap()).unwrap();
         log.set_len(log.metadata().unwrap().len() - 20).unwrap();
         let new = open_at(home.path(), 2).unwrap().store_identity();
-        let (reason, retired) = (Renewal::LogDamaged, Some(old.store));
-        assert_eq!((new.host, new.origin), (old.host, Origin::Drawn { reason, retired }));
+        let (reason, retired) = (RenewalReason::LogDamaged, Some(old.store));
+        assert_eq!((new.host, new.origin), (old.host, Origin::Generated { reason, retired }));
         assert_ne!(new.store, old.store);
         assert_eq!(open_at(home.path(), 3).unwrap().store_identity().origin, Origin::Kept);
     }
@@ -180,7 +180,7 @@ mod tests {
         std::fs::remove_dir_all(home.path().join("rows")).unwrap();
         let new = open_at(home.path(), 2).unwrap().store_identity();
         assert_eq!(new.host, old.host);
-        let (reason, retired) = (Renewal::RecordMissing, Some(old.store));
-        assert_eq!(new.origin, Origin::Drawn { reason, retired });
+        let (reason, retired) = (RenewalReason::RecordMissing, Some(old.store));
+        assert_eq!(new.origin, Origin::Generated { reason, retired });
     }
 }

@@ -29,8 +29,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-pub use kept::{TraceLimits, TracedSession, Traces, decode_kept, encode_kept};
-pub use schema::traced::{Asked, Component, Event, Kept};
+pub use kept::{TraceLimits, TracedSession, Traces, decode_trace, encode_trace};
+pub use schema::traced::{Component, Event, TraceRecord, TraceRequest};
 
 use crate::clock::Clock;
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 /// The record of one traced request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct TraceRecord {
     /// The trace id.
     pub id: Uuid,
     /// The coordinator's internode address.
@@ -19,14 +19,14 @@ pub struct Kept {
     /// The time until the response, in microseconds. `None` while the request is in progress.
     pub duration_us: Option<u64>,
     /// The client's request. `None` until it has been recorded.
-    pub asked: Option<Asked>,
+    pub asked: Option<TraceRequest>,
     /// The events, sorted by time.
     pub events: Vec<Event>,
 }
 
 /// A traced request and its client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Asked {
+pub struct TraceRequest {
     /// The client's address.
     pub client: IpAddr,
     /// A description of the kind of request.

@@ -16,7 +16,7 @@ use schema::{ClusterMetadata, TableEpoch};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::http::refuse_stranger;
+use super::http::refuse_remote;
 use super::status::AdminState;
 use crate::backup::{BackupRequest, RestoreError, Selection};
 
@@ -38,7 +38,7 @@ async fn take(
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     Json(request): Json<BackupRequest>,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     match state.backups.take(request).await {
@@ -64,7 +64,7 @@ async fn begin(
     Query(wanted): Query<Tables>,
     metadata: Bytes,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     let stored = match ClusterMetadata::decode(&metadata) {
@@ -98,7 +98,7 @@ async fn merge(
     Query(into): Query<Rows>,
     rows: Bytes,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     let table_epoch = TableEpoch { table: into.table, epoch: into.epoch };

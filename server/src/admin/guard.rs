@@ -27,9 +27,9 @@ const NAME_MAX: usize = 253;
 
 /// The host names under which browsers may open the admin port. IP addresses are always allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OwnNames(Vec<String>);
+pub struct AllowedHosts(Vec<String>);
 
-impl OwnNames {
+impl AllowedHosts {
     /// Collects `localhost`, the names in the configuration, the machine's `hostname`, and its
     /// aliases in `hosts`, which is the text of `/etc/hosts`.
     pub fn new(config: &Config, hostname: &str, hosts: &str) -> Self {
@@ -37,8 +37,8 @@ impl OwnNames {
         let lines = hosts.lines().map(|line| line.split('#').next().unwrap_or_default());
         let lines = lines.map(|line| line.split_whitespace().skip(1));
         let beside = lines.filter(|names| names.clone().any(|name| name == hostname)).flatten();
-        let names = ["localhost", hostname].into_iter().chain(beside).chain(config.own_names());
-        Self(names.map(plain).filter(|name| !name.is_empty()).collect())
+        let names = ["localhost", hostname].into_iter().chain(beside).chain(config.allowed_hosts());
+        Self(names.map(normalize).filter(|name| !name.is_empty()).collect())
     }
 
     /// Like [`Self::new`], but reads the host name and `/etc/hosts` from this machine.
@@ -60,7 +60,7 @@ impl OwnNames {
         if method != Method::GET && headers.contains_key(header::ORIGIN) {
             return Some("changes are not accepted from web pages".to_owned());
         }
-        let host = called(headers);
+        let host = requested_host(headers);
         let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         (is_from_browser(headers) && !is_address && !self.have(&host)).then(|| {
             let host: String = host.chars().take(NAME_MAX).collect();
@@ -73,8 +73,8 @@ impl OwnNames {
 }
 
 /// Middleware that refuses requests which a foreign web page may have sent.
-pub(super) async fn refuse_pages(
-    State(names): State<Arc<OwnNames>>,
+pub(super) async fn guard_browsers(
+    State(names): State<Arc<AllowedHosts>>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -85,15 +85,15 @@ pub(super) async fn refuse_pages(
 }
 
 /// Normalizes a host name: converts it to lower case and removes a trailing dot.
-fn plain(name: &str) -> String {
+fn normalize(name: &str) -> String {
     name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }
 
 /// Returns the normalized name or address in the `Host` header, without the port.
-fn called(headers: &HeaderMap) -> String {
+fn requested_host(headers: &HeaderMap) -> String {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let host = host.and_then(|host| host.parse::<Authority>().ok());
-    host.map_or_else(String::new, |host| plain(host.host()))
+    host.map_or_else(String::new, |host| normalize(host.host()))
 }
 
 /// Whether a browser sent the request. Browsers send `Sec-Fetch-…` only over loopback and HTTPS,
@@ -114,14 +114,14 @@ mod tests {
 
     const BROWSER: (&str, &str) = ("accept-language", "");
 
-    fn names() -> OwnNames {
+    fn names() -> AllowedHosts {
         let mut config = Config::default();
         config.cluster.seeds =
             ["db1:7000", "10.0.0.2:7000", "[fd00::1]:7000"].map(str::to_owned).into();
         config.listen.advertise = "Db3.example.".parse().unwrap();
         config.admin.hosts = ["console.example", ".svc.cluster.local"].map(str::to_owned).into();
         let hosts = "10.0.0.9 other other.example\n10.0.0.3\tdb3.corp db3 # and more\n";
-        OwnNames::new(&config, "db3\n", hosts)
+        AllowedHosts::new(&config, "db3\n", hosts)
     }
 
     fn refusal(method: &Method, host: &str, told: &[(&str, &str)]) -> Option<String> {

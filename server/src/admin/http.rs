@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::guard::refuse_pages;
+use super::guard::guard_browsers;
 use super::metrics::render;
 use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
@@ -28,7 +28,7 @@ pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
 /// Serves the admin port until the task is dropped.
 pub async fn serve(listener: TcpListener, state: AdminState) -> std::io::Result<()> {
-    let guard = middleware::from_fn_with_state(Arc::clone(&state.names), refuse_pages);
+    let guard = middleware::from_fn_with_state(Arc::clone(&state.names), guard_browsers);
     let router = Router::new()
         .route("/", get(page))
         .route("/api/view", get(list_views))
@@ -51,7 +51,7 @@ pub async fn serve(listener: TcpListener, state: AdminState) -> std::io::Result<
 }
 
 async fn ready(State(state): State<AdminState>) -> Response {
-    if let Some(why) = state.unready_because() {
+    if let Some(why) = state.unready_reason() {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response();
     }
     let snapshot = state.cluster.snapshot();
@@ -136,14 +136,14 @@ async fn replace_seed(
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     Json(asked): Json<ReplaceSeed>,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     let (Ok(old), Ok(new)) = (asked.old.parse(), asked.new.parse()) else {
         return malformed();
     };
     let deadline = SystemClock.now() + CHANGE_WAIT;
-    let lost = lost_with(&state, old, new);
+    let lost = lost_member(&state, old, new);
     let outcome =
         state.proposals.propose(MetadataChange::ReplaceAcceptor { old, new }, deadline).await;
     if let (Ok(_), Some(host)) = (&outcome, lost) {
@@ -159,7 +159,7 @@ async fn replace_seed(
 
 /// Returns the member that owned the lost store `old`, if a different member with store `new` now
 /// has its address. The old member then cannot return.
-fn lost_with(state: &AdminState, old: StoreId, new: StoreId) -> Option<HostId> {
+fn lost_member(state: &AdminState, old: StoreId, new: StoreId) -> Option<HostId> {
     let snapshot = state.cluster.snapshot()?;
     let member_of = |store| snapshot.value.members.iter().find(|member| member.store == store);
     let (old, new) = (member_of(old)?, member_of(new)?);
@@ -171,7 +171,7 @@ async fn reform_seeds(
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     Json(asked): Json<ReformSeeds>,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     let stores: Result<Vec<StoreId>, _> = asked.stores.iter().map(|store| store.parse()).collect();
@@ -184,7 +184,7 @@ async fn reform_seeds(
 }
 
 /// Returns a 403 response unless the request comes from loopback.
-pub(super) fn refuse_stranger(from: SocketAddr) -> Option<Response> {
+pub(super) fn refuse_remote(from: SocketAddr) -> Option<Response> {
     let is_local = from.ip().to_canonical().is_loopback();
     let why = "changes are accepted from this machine only (loopback)\n";
     (!is_local).then(|| (StatusCode::FORBIDDEN, why).into_response())
@@ -209,10 +209,10 @@ mod tests {
     #[test]
     fn changes_are_accepted_only_from_loopback_addresses() {
         for local in ["127.0.0.1:9", "127.3.2.1:9", "[::1]:9", "[::ffff:127.0.0.1]:9"] {
-            assert!(refuse_stranger(local.parse().unwrap()).is_none(), "{local}");
+            assert!(refuse_remote(local.parse().unwrap()).is_none(), "{local}");
         }
         for strange in ["10.0.0.1:9", "[::ffff:10.0.0.1]:9", "[fe80::1]:9", "0.0.0.0:9"] {
-            assert!(refuse_stranger(strange.parse().unwrap()).is_some(), "{strange}");
+            assert!(refuse_remote(strange.parse().unwrap()).is_some(), "{strange}");
         }
     }
 }

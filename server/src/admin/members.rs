@@ -12,7 +12,7 @@ use schema::{ChangeDeclined, Leaving, Member, MetadataChange, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::http::{CHANGE_WAIT, refuse_stranger};
+use super::http::{CHANGE_WAIT, refuse_remote};
 use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
 use crate::upkeep::moves::to_leave;
@@ -28,7 +28,7 @@ pub(super) fn routes() -> Router<AdminState> {
 /// The body of a membership request.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Asked {
+struct MemberRequest {
     /// The member's host id or address. `None` means this node.
     #[serde(default)]
     node: Option<String>,
@@ -42,7 +42,7 @@ struct Asked {
 
 /// The effect of a plan on one member. A copy is one ring partition of one keyspace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Share {
+struct MemberPlan {
     address: String,
     host_id: String,
     /// The number of copies that the member holds now.
@@ -59,7 +59,7 @@ struct Share {
 async fn leave(
     State(state): State<AdminState>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<Asked>,
+    Json(asked): Json<MemberRequest>,
 ) -> Response {
     let leaving = |state: &AdminState, member: &Member| {
         if state.cluster.alive().contains(&member.host) {
@@ -71,13 +71,13 @@ async fn leave(
              `starling remove {address}`"
         ))
     };
-    stand(&state, from, &asked, leaving).await
+    set_leaving(&state, from, &asked, leaving).await
 }
 
 async fn remove(
     State(state): State<AdminState>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<Asked>,
+    Json(asked): Json<MemberRequest>,
 ) -> Response {
     let leaving = |state: &AdminState, member: &Member| {
         if !state.cluster.alive().contains(&member.host) {
@@ -86,26 +86,26 @@ async fn remove(
         let address = member.internode;
         Err(format!("{address} is up: use `starling leave {address}`"))
     };
-    stand(&state, from, &asked, leaving).await
+    set_leaving(&state, from, &asked, leaving).await
 }
 
 async fn stay(
     State(state): State<AdminState>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<Asked>,
+    Json(asked): Json<MemberRequest>,
 ) -> Response {
-    stand(&state, from, &asked, |_, _| Ok(None)).await
+    set_leaving(&state, from, &asked, |_, _| Ok(None)).await
 }
 
 /// Sets or clears the leaving state of a member, and responds with the resulting plan. A dry run
 /// only computes the plan.
-async fn stand(
+async fn set_leaving(
     state: &AdminState,
     from: SocketAddr,
-    asked: &Asked,
+    asked: &MemberRequest,
     leaving: impl FnOnce(&AdminState, &Member) -> Result<Option<Leaving>, String>,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     let Some(snapshot) = state.cluster.snapshot_with_liveness(&SystemClock).await else {
@@ -167,13 +167,13 @@ fn find<'a>(
     }
 }
 
-fn shares(state: &AdminState, snapshot: &Snapshot) -> Vec<Share> {
+fn shares(state: &AdminState, snapshot: &Snapshot) -> Vec<MemberPlan> {
     let copies = snapshot.copies();
     let held = copies.get(&state.cluster.me()).map_or(0, |own| own.held as u64);
     let copy_bytes = state.engine.space().ok().and_then(|space| space.used_bytes.checked_div(held));
     let shares = snapshot.value.members.iter().map(|member| {
         let of = copies.get(&member.host).copied().unwrap_or_default();
-        Share {
+        MemberPlan {
             address: member.internode.to_string(),
             host_id: member.host.to_string(),
             copies: of.held,

@@ -15,7 +15,7 @@ use prometheus_client::registry::Registry;
 
 use super::status::AdminState;
 use crate::clock::cpu_time;
-use crate::durations::Counted;
+use crate::durations::DurationsSnapshot;
 use crate::front::{Operation, Series};
 use crate::store::commit::CommitCounters;
 
@@ -104,7 +104,7 @@ fn cluster(registry: &mut Registry, state: &AdminState) {
     registry.register("clock_skew_seconds", help, ConstGauge::new(skew));
     let help = "CPU time used by the node, in seconds";
     registry.register("process_cpu_seconds", help, ConstCounter::new(cpu_time().as_secs_f64()));
-    let ready = u64::from(state.unready_because().is_none());
+    let ready = u64::from(state.unready_reason().is_none());
     gauge(registry, "ready", "1 if the node serves clients, else 0", ready);
 }
 
@@ -228,7 +228,7 @@ fn clients(registry: &mut Registry, state: &AdminState) {
 
 /// A snapshot of a histogram of durations.
 #[derive(Debug)]
-struct ConstHistogram(Counted);
+struct ConstHistogram(DurationsSnapshot);
 
 impl EncodeMetric for ConstHistogram {
     fn encode(&self, mut encoder: MetricEncoder) -> Result<(), std::fmt::Error> {
@@ -275,7 +275,7 @@ impl EncodeMetric for GroupSizes {
 
 /// One histogram for each combination of operation, level and outcome that has occurred.
 #[derive(Debug)]
-struct RequestTimes(Vec<(Series, Counted)>);
+struct RequestTimes(Vec<(Series, DurationsSnapshot)>);
 
 impl EncodeMetric for RequestTimes {
     fn encode(&self, mut encoder: MetricEncoder) -> Result<(), std::fmt::Error> {
@@ -297,7 +297,7 @@ impl EncodeMetric for RequestTimes {
     }
 }
 
-fn durations(registry: &mut Registry, name: &str, help: &str, counted: Counted) {
+fn durations(registry: &mut Registry, name: &str, help: &str, counted: DurationsSnapshot) {
     registry.register(name, help, ConstHistogram(counted));
 }
 

@@ -13,7 +13,7 @@ use schema::{Order, PartitionPrefix, TableEpoch};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::http::refuse_stranger;
+use super::http::refuse_remote;
 use super::status::AdminState;
 use crate::faults::Fault;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
@@ -44,7 +44,7 @@ async fn ask(
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     Json(request): Json<RoundRequest>,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     match state.anti_entropy.ask_round(request) {
@@ -77,7 +77,7 @@ async fn forget(
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     Json(asked): Json<Forget>,
 ) -> Response {
-    if let Some(refusal) = refuse_stranger(from) {
+    if let Some(refusal) = refuse_remote(from) {
         return refusal;
     }
     let snapshot = state.cluster.snapshot();

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use schema::{Copies, Leaving, Snapshot};
 use serde::Serialize;
 
-use super::guard::OwnNames;
+use super::guard::AllowedHosts;
 use super::outage::outage;
 use crate::backup::{Backups, Restore};
 use crate::cluster::Cluster;
@@ -22,7 +22,7 @@ use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::handoff::HandOffProgress;
-use crate::upkeep::membership::{Phase, Remarks};
+use crate::upkeep::membership::{MembershipWarnings, Phase};
 use crate::upkeep::moves::MoveProgress;
 use crate::upkeep::purge::PurgeCounters;
 
@@ -58,7 +58,7 @@ pub struct AdminState {
     /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
     /// The host names under which browsers may open the admin port.
-    pub names: Arc<OwnNames>,
+    pub names: Arc<AllowedHosts>,
     /// Injected faults.
     pub faults: Faults,
     /// The CQL front end, with its views and client counters.
@@ -151,7 +151,7 @@ pub struct RingPartition {
 
 impl AdminState {
     /// Returns the reason why the node does not serve clients, or `None` if it is ready.
-    pub fn unready_because(&self) -> Option<String> {
+    pub fn unready_reason(&self) -> Option<String> {
         let phase = self.phase.load();
         let waits_for = phase.waits_for();
         let is_in = matches!(**phase, Phase::Confirming | Phase::Listening { .. } | Phase::Member);
@@ -174,7 +174,7 @@ impl AdminState {
     pub fn status(&self) -> Status {
         let snapshot = self.cluster.snapshot();
         let store_identity = self.commits.store_identity();
-        let unready = self.unready_because();
+        let unready = self.unready_reason();
         let space = self.engine.space().ok();
         let skews = self.skews.all().into_iter();
         Status {
@@ -208,14 +208,14 @@ impl AdminState {
     }
 
     fn remarks(&self, snapshot: &Snapshot) -> Vec<String> {
-        let members = Remarks::of(&self.cluster, &snapshot.value).on_members();
+        let members = MembershipWarnings::of(&self.cluster, &snapshot.value).on_members();
         members.into_iter().chain(self.differing_conflicts(snapshot)).collect()
     }
 
     fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
         let outage = outage(ClusterView { snapshot, alive: &alive, me });
-        let settings = Remarks::of(&self.cluster, &snapshot.value).on_settings();
+        let settings = MembershipWarnings::of(&self.cluster, &snapshot.value).on_settings();
         let remarks = self.remarks(snapshot).into_iter().chain(settings);
         outage.into_iter().chain(remarks).chain(self.late_batches()).collect()
     }

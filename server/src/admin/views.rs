@@ -18,7 +18,7 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::front::{NodeViews, ViewFailure};
 use crate::store::engine::{Engine, EngineError, Family};
-use crate::upkeep::anti_entropy::{AntiEntropy, Exchanges};
+use crate::upkeep::anti_entropy::{AntiEntropy, PeerRepairStatus};
 use crate::upkeep::handoff::HandOffProgress;
 
 /// The number of hints to scan before yielding to other tasks.
@@ -91,7 +91,7 @@ impl NodeViews for Views {
 
     fn exchanges(&self) -> Vec<RepairStats> {
         let snapshot = self.cluster.snapshot();
-        let shown = |exchanges: Exchanges| {
+        let shown = |exchanges: PeerRepairStatus| {
             let (keyspace, table) = exchanges.table.split_once('.')?;
             let host = HostId(exchanges.peer.parse().ok()?);
             Some(RepairStats {

@@ -86,7 +86,7 @@ struct FileMark {
 }
 
 /// The fields of a manifest that are known before the files are written.
-pub(super) struct Heading {
+pub(super) struct ManifestHeader {
     pub(super) backup: Uuid,
     pub(super) node: NodeName,
     pub(super) members: Vec<NodeName>,
@@ -190,7 +190,7 @@ impl Manifest {
     /// bytes.
     pub(super) fn write(
         part: &Path,
-        heading: Heading,
+        heading: ManifestHeader,
         metadata: &ClusterMetadata,
     ) -> Result<u64, PartError> {
         write_synced(&part.join(METADATA), &metadata.without_secrets().encode())?;
@@ -201,7 +201,7 @@ impl Manifest {
             let name = format!("{ROWS}/{}", name.to_string_lossy());
             files.insert(name.clone(), FileMark::of(part, &name)?);
         }
-        let Heading { backup, node, members, taken_us, epoch, gc_age_us } = heading;
+        let ManifestHeader { backup, node, members, taken_us, epoch, gc_age_us } = heading;
         let manifest = Self {
             format: FORMAT,
             backup,

@@ -23,7 +23,7 @@ use schema::{ClusterMetadata, KeyRange, Table, TableEpoch};
 
 use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
 use crate::store::engine::EngineError;
-use crate::store::rocks::CopiedRows;
+use crate::store::rocks::CheckpointReader;
 
 /// The approximate number of bytes read from each part at a time.
 const PAGE_BYTES: usize = 1 << 20;
@@ -112,7 +112,7 @@ pub struct Parts {
 struct Part {
     folder: PathBuf,
     manifest: Manifest,
-    rows: CopiedRows,
+    rows: CheckpointReader,
 }
 
 /// A page of a table's rows, in key order.
@@ -154,7 +154,7 @@ impl Parts {
             return Err(PartsError::Moved);
         }
         let open = |(folder, manifest, _): (PathBuf, Manifest, _)| {
-            let rows = CopiedRows::open(&folder.join(ROWS))
+            let rows = CheckpointReader::open(&folder.join(ROWS))
                 .map_err(|source| PartsError::Store { part: folder.clone(), source })?;
             Ok(Part { folder, manifest, rows })
         };

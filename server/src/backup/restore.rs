@@ -81,7 +81,7 @@ pub struct Selection {
 
 /// A table in the backup, and the target table for its rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Restored {
+pub struct RestoreTarget {
     /// The keyspace in the backup.
     pub keyspace: String,
     /// The table in the backup.
@@ -190,7 +190,7 @@ impl Restore {
         stored: &ClusterMetadata,
         taken_us: i64,
         selection: &Selection,
-    ) -> Result<Vec<Restored>, RestoreError> {
+    ) -> Result<Vec<RestoreTarget>, RestoreError> {
         let wanted = selection.tables(stored)?;
         let now = self.snapshot()?;
         for (table, into) in &wanted {
@@ -218,7 +218,7 @@ impl Restore {
         let now = self.snapshot()?;
         let restored = wanted.iter().map(|(table, into)| {
             let there = now.table(&into.keyspace, &into.name).ok_or(RestoreError::Ended)?;
-            Ok(Restored {
+            Ok(RestoreTarget {
                 keyspace: table.keyspace.clone(),
                 name: table.name.clone(),
                 into: format!("{}.{}", into.keyspace, into.name),

@@ -19,7 +19,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::manifest::{Heading, Manifest, NodeName, PartError, ROWS, failed, is_part_of, places};
+use super::manifest::{
+    Manifest, ManifestHeader, NodeName, PartError, ROWS, failed, is_part_of, places,
+};
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
@@ -264,7 +266,7 @@ impl Backups {
         }
         let snapshot = cluster.snapshot().ok_or(BackupError::NoCluster)?;
         let me = cluster.me();
-        let copying = Copying {
+        let copying = CopyJob {
             node: snapshot.member(me).map(name_of).ok_or(BackupError::NoCluster)?,
             taken_us: clock.wall_us(),
             epoch: snapshot.epoch(),
@@ -289,7 +291,7 @@ impl Backups {
 }
 
 /// A copy in progress.
-struct Copying {
+struct CopyJob {
     node: NodeName,
     taken_us: i64,
     epoch: u64,
@@ -299,7 +301,7 @@ struct Copying {
     order: CopyOrder,
 }
 
-impl Copying {
+impl CopyJob {
     fn run(self) -> Result<Copied, BackupError> {
         let folder = checked(&self.order.folder)?;
         let is_new = make_folder(&folder, &self.order.members)?;
@@ -346,7 +348,7 @@ impl Copying {
         // Read after the copy, so that it shows the move of any rows that cleanup had dropped by
         // then.
         let snapshot = self.cluster.snapshot().ok_or(BackupError::NoCluster)?;
-        let heading = Heading {
+        let heading = ManifestHeader {
             backup: Uuid::from_u128(self.order.backup),
             node: self.node.clone(),
             members: self.order.members.clone(),

@@ -13,7 +13,7 @@ use std::sync::PoisonError;
 use ring::HostId;
 use schema::Member;
 
-use super::{Cluster, MET_MAX};
+use super::{Cluster, TRACKED_MAX};
 
 /// Something that earlier releases cannot read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl Cluster {
     /// Records what a node has announced. This replaces what it announced before a restart.
     pub fn note_features(&self, host: HostId, features: Features) {
         let mut known = self.features.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() < MET_MAX || known.contains_key(&host) {
+        if known.len() < TRACKED_MAX || known.contains_key(&host) {
             known.insert(host, features);
         }
     }

@@ -63,7 +63,7 @@ impl Config {
             .iter()
             .map(|(key, value)| (format!("--set {key}={value}"), key.clone(), value));
         for (origin, key, value) in variables.chain(flags) {
-            lay(&mut table, &origin, &key, value)?;
+            apply_setting(&mut table, &origin, &key, value)?;
         }
         let config: Self = Value::Table(table).try_into().map_err(|error: toml::de::Error| {
             ConfigError::Setting { origin: "configuration".to_owned(), why: error.to_string() }
@@ -84,7 +84,12 @@ fn read_file(name: &str, text: &str) -> Result<Table, ConfigError> {
 }
 
 /// Applies one setting to the table, and checks that the table is still a valid [`Config`].
-fn lay(table: &mut Table, origin: &str, key: &str, text: &str) -> Result<(), ConfigError> {
+fn apply_setting(
+    table: &mut Table,
+    origin: &str,
+    key: &str,
+    text: &str,
+) -> Result<(), ConfigError> {
     let wrong = |why: String| ConfigError::Setting { origin: origin.to_owned(), why };
     for value in readings(text) {
         let mut tried = table.clone();

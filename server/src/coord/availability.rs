@@ -36,7 +36,7 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the stand-ins for the down replicas of a ring partition, and an empty tally of all
     /// nodes that count towards `level`.
-    pub(super) fn who_counts(
+    pub(super) fn stand_ins_and_tally(
         &self,
         placement: &Placement,
         partition: PartitionId,
@@ -107,7 +107,8 @@ impl<'a> ClusterView<'a> {
     ) -> Option<Extent> {
         let partitions = self.snapshot.ring.partitions();
         let fails = |partition: &PartitionId| {
-            let (_, tally) = self.who_counts(&entry.placement, *partition, level, is_sloppy);
+            let (_, tally) =
+                self.stand_ins_and_tally(&entry.placement, *partition, level, is_sloppy);
             tally.check_alive(|host| self.alive.contains(&host)).is_err()
         };
         match partitions.iter().filter(fails).count() {

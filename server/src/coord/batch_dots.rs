@@ -34,10 +34,10 @@ const ACTORS_MAX: usize = 8;
 
 /// The dots that this node has minted for rows of logged batches.
 #[derive(Debug, Default)]
-pub(super) struct BatchDots(Mutex<Given>);
+pub(super) struct BatchDots(Mutex<BatchDotsState>);
 
 #[derive(Debug, Default)]
-struct Given {
+struct BatchDotsState {
     /// The store id in the actors of this process. `None` before the first batch.
     store: Option<StoreId>,
     epoch: u64,

@@ -162,7 +162,7 @@ impl Coordinator {
         }
         let now = self.clock.now();
         let is_hinted = |host: &HostId| {
-            let is_within = self.cluster.silent_for(*host, now) < self.hint_window;
+            let is_within = self.cluster.down_for(*host, now) < self.hint_window;
             if !is_within {
                 self.replica.missed_unhinted().note(*host);
                 CoordCounters::count(&self.counters.hints_past_window);
@@ -175,7 +175,7 @@ impl Coordinator {
     /// Like [`Self::hinted`], for hints that are stored together with the row.
     ///
     /// A stand-in ignores the hint window, because without a hint it would never hand the row off.
-    fn hinted_beside(&self, plan: &ReplicaPlan, missed: &[HostId]) -> Missed {
+    fn hints_to_store_with_row(&self, plan: &ReplicaPlan, missed: &[HostId]) -> Missed {
         if self.is_replica(plan) { self.hinted(missed) } else { missed.into() }
     }
 

@@ -19,7 +19,7 @@ pub type Hosts = SmallVec<[HostId; HOSTS_INLINE]>;
 
 /// The request state of each replica in one read.
 #[derive(Debug)]
-pub(super) struct Gather {
+pub(super) struct ReplicaSelector {
     /// The replicas that have not been sent a request, best first.
     unasked: Hosts,
     /// The replicas with an outstanding request.
@@ -29,7 +29,7 @@ pub(super) struct Gather {
     tally: Tally,
 }
 
-impl Gather {
+impl ReplicaSelector {
     /// Starts a read from `replicas` (best first) at the level of `tally`. Also returns the
     /// replicas to contact first.
     pub(super) fn begin(replicas: &[HostId], tally: Tally) -> (Self, Hosts) {
@@ -153,13 +153,13 @@ mod tests {
     }
 
     /// Nodes 1, 2 and 3 are in the coordinator's data center; 4, 5 and 6 are in another one.
-    fn gather(level: Consistency) -> (Gather, Hosts) {
+    fn gather(level: Consistency) -> (ReplicaSelector, Hosts) {
         let factors = ["near", "far"].map(|name| (name.to_owned(), 3));
         let strategy = Strategy::NetworkTopology(factors.into_iter().collect());
         let datacenter = |number| if number <= 3 { "near" } else { "far" };
         let located = (1..=6).map(|number| (host(number), datacenter(number)));
         let tally = Tally::new(level, &strategy, "near", located);
-        Gather::begin(&hosts(&[1, 2, 3, 4, 5, 6]), tally)
+        ReplicaSelector::begin(&hosts(&[1, 2, 3, 4, 5, 6]), tally)
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
         let old = Tally::new(Consistency::Quorum, &strategy, "near", list([1, 2, 3]));
         let both = old.and(&strategy, "near", list([1, 2, 4]));
         for hangs in [false, true] {
-            let (mut gather, first) = Gather::begin(&hosts(&[1, 2, 3, 4]), both.clone());
+            let (mut gather, first) = ReplicaSelector::begin(&hosts(&[1, 2, 3, 4]), both.clone());
             assert_eq!(first, hosts(&[1, 2]));
             gather.on_answer(host(1));
             let more = if hangs { gather.on_slow() } else { gather.on_failed(host(2)) };

@@ -36,19 +36,19 @@ const HALF_LIFE: Duration = Duration::from_secs(5);
 const ANSWERS_MIN: u32 = 20;
 
 /// A peer that has had no request for this long is ranked first once, as a probe.
-const FORGIVEN_AFTER: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A peer is slow if its latency exceeds twice that of the fastest peer plus this margin.
 const SLACK: Duration = Duration::from_millis(2);
 
 /// The minimum delay before a speculative retry, which is the timer resolution.
-const PATIENCE_MIN: Duration = Duration::from_millis(1);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(1);
 
 /// The percentile by which peers are ranked.
 const TYPICAL: Percentile = Percentile::of(90);
 
 /// The retry budget grows by one speculative request per this many reads.
-const READS_A_SPARE: i64 = 10;
+const READS_PER_RETRY: i64 = 10;
 
 /// The capacity of the retry budget, which is the largest burst of speculative requests.
 const SPARES_MAX: i64 = 100;
@@ -69,7 +69,7 @@ pub enum Kind {
 #[derive(Debug)]
 pub struct Latencies {
     peers: ArcSwap<BTreeMap<HostId, Arc<Mutex<Peer>>>>,
-    /// A token bucket. Each read adds one token, and a speculative request costs [`READS_A_SPARE`].
+    /// A token bucket. Each read adds one token, and a speculative request costs [`READS_PER_RETRY`].
     budget: AtomicI64,
     /// The number of speculative requests sent.
     pub spares: AtomicU64,
@@ -125,7 +125,7 @@ impl Default for Latencies {
     fn default() -> Self {
         Self {
             peers: ArcSwap::default(),
-            budget: AtomicI64::new(SPARES_MAX * READS_A_SPARE),
+            budget: AtomicI64::new(SPARES_MAX * READS_PER_RETRY),
             spares: AtomicU64::new(0),
             spares_won: AtomicU64::new(0),
         }
@@ -160,7 +160,7 @@ impl Latencies {
         let best = self.best(hosts, now);
         hosts.sort_by_cached_key(|host| self.slowness(*host, best, now));
         // If it were merely ranked among the fast hosts, it would be probed only by chance.
-        if let Some(at) = hosts.iter().position(|host| self.is_forgiven(*host, now)) {
+        if let Some(at) = hosts.iter().position(|host| self.is_due_for_probe(*host, now)) {
             hosts[..=at].rotate_right(1);
         }
     }
@@ -207,14 +207,16 @@ impl Latencies {
                 // Use the fastest peer's percentile. A higher one may belong to a peer that is
                 // itself slow, which is just when a retry helps.
                 let known = hosts.iter().filter_map(|host| self.percentile(*host, kind, part, now));
-                Some(known.min().unwrap_or(usual).clamp(PATIENCE_MIN, usual.max(PATIENCE_MIN)))
+                Some(
+                    known.min().unwrap_or(usual).clamp(RETRY_DELAY_MIN, usual.max(RETRY_DELAY_MIN)),
+                )
             }
         }
     }
 
     /// Adds one read's token to the retry budget.
     pub fn refill(&self) {
-        let full = SPARES_MAX * READS_A_SPARE;
+        let full = SPARES_MAX * READS_PER_RETRY;
         if self.budget.load(Ordering::Relaxed) < full {
             self.budget.fetch_add(1, Ordering::Relaxed);
         }
@@ -222,7 +224,7 @@ impl Latencies {
 
     /// Takes one speculative request from the budget. Returns `false` if it is used up.
     pub fn try_acquire(&self) -> bool {
-        let paid = |budget: i64| (budget >= READS_A_SPARE).then_some(budget - READS_A_SPARE);
+        let paid = |budget: i64| (budget >= READS_PER_RETRY).then_some(budget - READS_PER_RETRY);
         self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, paid).is_ok()
     }
 
@@ -244,10 +246,10 @@ impl Latencies {
     }
 
     /// Whether a peer has had no request for so long that it is due for a probe.
-    fn is_forgiven(&self, host: HostId, now: Instant) -> bool {
+    fn is_due_for_probe(&self, host: HostId, now: Instant) -> bool {
         let peers = self.peers.load();
         let asked_at = peers.get(&host).map(|peer| lock(peer).asked_at);
-        asked_at.is_some_and(|asked| now.saturating_duration_since(asked) >= FORGIVEN_AFTER)
+        asked_at.is_some_and(|asked| now.saturating_duration_since(asked) >= PROBE_INTERVAL)
     }
 
     fn with(&self, host: HostId, now: Instant, act: impl FnOnce(&mut Peer)) {

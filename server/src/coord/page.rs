@@ -1,6 +1,6 @@
 //! Merges the pages that several replicas return for a key range. It performs no I/O.
 //!
-//! One replica sends its page and the others send digests. [`Answers`] finds the replicas whose
+//! One replica sends its page and the others send digests. [`PageResponses`] finds the replicas whose
 //! digests mismatch, so that their pages can be fetched too.
 //!
 //! A replica that returned a full page may have more rows, and nothing is known about them. Rows
@@ -36,28 +36,30 @@ pub struct MergedPage {
 
 /// One replica's response to a range request.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum PageResponse {
     Page(ReplicaPage),
     Digest(ReadDigest),
 }
 
 /// The replicas' responses in one round.
 #[derive(Debug, Default)]
-pub(super) struct Answers {
+pub(super) struct PageResponses {
     /// Each distinct page, with the replicas that have it.
     pages: Vec<(Hosts, ReplicaPage)>,
     digests: SmallVec<[(HostId, ReadDigest); HOSTS_INLINE]>,
 }
 
-impl Answers {
+impl PageResponses {
     /// Records a replica's response.
-    pub(super) fn add(&mut self, from: HostId, found: Found) {
+    pub(super) fn add(&mut self, from: HostId, found: PageResponse) {
         match found {
-            Found::Digest(digest) => self.digests.push((from, digest)),
-            Found::Page(page) => match self.pages.iter_mut().find(|(_, known)| *known == page) {
-                Some((hosts, _)) => hosts.push(from),
-                None => self.pages.push((Hosts::from_iter([from]), page)),
-            },
+            PageResponse::Digest(digest) => self.digests.push((from, digest)),
+            PageResponse::Page(page) => {
+                match self.pages.iter_mut().find(|(_, known)| *known == page) {
+                    Some((hosts, _)) => hosts.push(from),
+                    None => self.pages.push((Hosts::from_iter([from]), page)),
+                }
+            }
         }
     }
 

@@ -27,7 +27,7 @@ use types::Consistency;
 
 use super::ack_count::AckCount;
 use super::error::ReadError;
-use super::gather::{Gather, Hosts};
+use super::gather::{Hosts, ReplicaSelector};
 
 /// What the driver must do next for one read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,7 +96,7 @@ pub struct ReadTargets {
 /// One read. It turns events into steps, and neither sends nor waits.
 #[derive(Debug)]
 pub struct ReadOp {
-    gather: Gather,
+    gather: ReplicaSelector,
     /// The nodes that are read as stand-ins, including possible former ones.
     stand_ins: Hosts,
     /// Possible former stand-ins that have not been contacted yet.
@@ -104,13 +104,13 @@ pub struct ReadOp {
     write_quorum: Option<Tally>,
     conflict: Conflict,
     at_least: Option<VersionVector>,
-    answers: SmallVec<[(HostId, Found); HOSTS_INLINE]>,
+    answers: SmallVec<[(HostId, RowResponse); HOSTS_INLINE]>,
     stage: Stage,
 }
 
 /// One node's response.
 #[derive(Debug)]
-enum Found {
+enum RowResponse {
     Row(RowCopy),
     Digest(ReadDigest),
 }
@@ -127,7 +127,7 @@ enum Stage {
 struct Repairing {
     found: FoundRow,
     /// The replicas that have the merged row, are being sent it, or could be sent it.
-    repairs: Gather,
+    repairs: ReplicaSelector,
     /// The stale replicas that have not acknowledged their repair.
     stale: Hosts,
 }
@@ -151,7 +151,7 @@ impl ReadOp {
             at_least,
         } = asking;
         replicas.extend_from_slice(&stand_ins);
-        let (gather, first) = Gather::begin(&replicas, tally);
+        let (gather, first) = ReplicaSelector::begin(&replicas, tally);
         let (answers, stage) = (SmallVec::new(), Stage::Gathering);
         let mut op =
             Self { gather, stand_ins, others, write_quorum, conflict, at_least, answers, stage };
@@ -170,12 +170,12 @@ impl ReadOp {
             return self.on_failed(from);
         }
         let row = row.unwrap_or_else(|| RowCopy::new(self.conflict));
-        self.on_found(from, Found::Row(row))
+        self.on_found(from, RowResponse::Row(row))
     }
 
     /// A replica has responded with a digest of its row.
     pub fn on_digest(&mut self, from: HostId, digest: ReadDigest) -> ReadSteps {
-        self.on_found(from, Found::Digest(digest))
+        self.on_found(from, RowResponse::Digest(digest))
     }
 
     /// A node refused, failed or is unreachable.
@@ -242,7 +242,7 @@ impl ReadOp {
         steps
     }
 
-    fn on_found(&mut self, from: HostId, found: Found) -> ReadSteps {
+    fn on_found(&mut self, from: HostId, found: RowResponse) -> ReadSteps {
         self.gather.on_answer(from);
         self.answers.push((from, found));
         let mut steps = ReadSteps::new();
@@ -298,7 +298,8 @@ impl ReadOp {
     /// Sends read repairs to the stale replicas. Answers now, or once enough of them have
     /// succeeded.
     fn repair(&mut self, row: &RowCopy, steps: &mut ReadSteps) {
-        let is_behind = |found: &Found| matches!(found, Found::Row(other) if other != row);
+        let is_behind =
+            |found: &RowResponse| matches!(found, RowResponse::Row(other) if other != row);
         let mut stale = Hosts::new();
         let mut tally = self.write_quorum.take().unwrap_or_else(|| self.gather.tally().clone());
         for (host, found) in &self.answers {
@@ -318,7 +319,7 @@ impl ReadOp {
             return;
         }
         let unheard = self.gather.unheard().filter(|host| !self.stands_in(*host)).collect();
-        let repairs = Gather::of_repairs(stale.clone(), unheard, tally);
+        let repairs = ReplicaSelector::of_repairs(stale.clone(), unheard, tally);
         let repairing = Repairing { found, repairs, stale: stale.clone() };
         steps.extend(repairing.send_to(stale));
         self.stage = Stage::Repairing(Box::new(repairing));
@@ -328,7 +329,7 @@ impl ReadOp {
     fn merged(&self) -> RowCopy {
         let mut merged = RowCopy::new(self.conflict);
         for (_, found) in &self.answers {
-            if let Found::Row(row) = found {
+            if let RowResponse::Row(row) = found {
                 merged.merge(row);
             }
         }
@@ -336,12 +337,13 @@ impl ReadOp {
     }
 
     fn with_another_digest(&self, merged: &RowCopy) -> Hosts {
-        let is_digest = |(_, found): &(HostId, Found)| matches!(found, Found::Digest(_));
+        let is_digest =
+            |(_, found): &(HostId, RowResponse)| matches!(found, RowResponse::Digest(_));
         if !self.answers.iter().any(is_digest) {
             return Hosts::new();
         }
         let expected = merged.digest();
-        let differs = |found: &Found| matches!(found, Found::Digest(digest) if *digest != expected);
+        let differs = |found: &RowResponse| matches!(found, RowResponse::Digest(digest) if *digest != expected);
         self.answers.iter().filter(|(_, found)| differs(found)).map(|(host, _)| *host).collect()
     }
 

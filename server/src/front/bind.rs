@@ -180,6 +180,6 @@ impl RecentStatements {
 
     /// Whether the client must prepare a statement again before it can decode the result.
     pub(super) fn is_outdated(&mut self, front: &Front, id: &[u8]) -> bool {
-        self.find(front, id).is_some_and(|known| self.sent_columns.is_news(&known))
+        self.find(front, id).is_some_and(|known| self.sent_columns.needs_new_prepare(&known))
     }
 }

@@ -17,9 +17,9 @@ const TABLES_MAX: usize = 1_024;
 
 /// When each table was last logged.
 #[derive(Debug, Default)]
-pub(super) struct Collectors(Mutex<BTreeMap<TableId, Instant>>);
+pub(super) struct SiblingLog(Mutex<BTreeMap<TableId, Instant>>);
 
-impl Collectors {
+impl SiblingLog {
     /// Logs a table whose client was just warned about siblings, at most once an hour.
     pub(super) fn name(&self, table: &Table, now: Instant) {
         if self.is_due(table.id, now) {
@@ -54,7 +54,7 @@ mod tests {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
     fn a_table_is_logged_once_an_hour_and_memory_is_bounded() {
-        let (collectors, now) = (Collectors::default(), Instant::now());
+        let (collectors, now) = (SiblingLog::default(), Instant::now());
         let is_due = |table, after| collectors.is_due(TableId(table), now + after);
         assert!(is_due(1, Duration::ZERO) && is_due(2, Duration::ZERO));
         assert!(!is_due(1, EVERY / 2));

@@ -21,7 +21,7 @@ use super::bind::RecentStatements;
 use super::execute::Work;
 use super::point_read::PendingRead;
 use super::request::{ClientReply, Done, InFlightRequest, Outcome, StatementRequest};
-use super::requests::{Ending, Operation, Series};
+use super::requests::{Operation, RequestOutcome, Series};
 use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
 use super::write::is_logged;
 use crate::outbox::Outbox;
@@ -98,7 +98,7 @@ impl Front {
         let InFlightRequest { statement, context, series, .. } = &*request;
         let took = self.parts.clock.now().saturating_duration_since(context.begun);
         if let Some((operation, level)) = *series {
-            let series = Series { operation, level, ending: Ending::of(&done) };
+            let series = Series { operation, level, ending: RequestOutcome::of(&done) };
             self.counters.requests_for_rows.note(series, took);
         }
         let level = series.map_or_else(|| statement.consistency(), |(_, level)| level);

@@ -20,7 +20,7 @@ const KEPT_BYTES_MAX: usize = 16 << 10;
 
 /// Wraps a connection's output in segments.
 #[derive(Debug)]
-pub(super) struct Sealed {
+pub(super) struct SegmentedOutput {
     writer: SegmentWriter,
     /// How many bytes are still sent unwrapped: the reply to STARTUP and any replies before it.
     unsealed: usize,
@@ -30,7 +30,7 @@ pub(super) struct Sealed {
     covered: usize,
 }
 
-impl Sealed {
+impl SegmentedOutput {
     /// Creates a writer that wraps everything after the first `unsealed` bytes.
     pub(super) fn after(unsealed: usize, compression: Option<Compression>) -> Self {
         let writer = SegmentWriter::new(compression);
@@ -66,7 +66,7 @@ impl Sealed {
 /// cancel-safe.
 pub(super) async fn write_some(
     to: &mut (impl AsyncWrite + Unpin),
-    sealed: &mut Option<Box<Sealed>>,
+    sealed: &mut Option<Box<SegmentedOutput>>,
     out: &mut BytesMut,
 ) -> io::Result<usize> {
     match sealed {

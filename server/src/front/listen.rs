@@ -10,12 +10,12 @@ use wire::{ErrorKind, ErrorReply, ReplyWriter};
 
 use super::session::Session;
 use super::{Front, FrontCounters};
-use crate::network::{Connection, Listening};
+use crate::network::{Connection, ListenSocket};
 
 impl Front {
     /// Accepts connections until the node drains, and spawns one task for each.
     #[expect(clippy::disallowed_methods, reason = "one task per connection")]
-    pub async fn serve(self: Arc<Self>, port: Box<dyn Listening>) {
+    pub async fn serve(self: Arc<Self>, port: Box<dyn ListenSocket>) {
         loop {
             let accepted = tokio::select! {
                 biased;

@@ -52,7 +52,7 @@ pub(super) struct MemoryPermit {
 
 /// One connection's reservation, and its registration as a possibly stalled reader.
 #[derive(Debug)]
-pub(super) struct Holding {
+pub(super) struct ConnectionMemory {
     share: MemoryPermit,
     reader: Option<(u64, Arc<Reader>)>,
 }
@@ -125,7 +125,7 @@ impl Drop for MemoryPermit {
     }
 }
 
-impl Holding {
+impl ConnectionMemory {
     /// Creates the empty reservation of a new connection.
     pub(super) fn new(all: &Arc<Memory>) -> Self {
         Self { share: MemoryPermit { all: Arc::clone(all), bytes: 0 }, reader: None }
@@ -170,7 +170,7 @@ impl Holding {
     }
 }
 
-impl Drop for Holding {
+impl Drop for ConnectionMemory {
     fn drop(&mut self) {
         self.leave();
     }
@@ -198,7 +198,7 @@ mod tests {
         let first = all.share(3 * LONG).unwrap();
         assert!(all.share(2 * LONG).is_err());
         drop(first);
-        let mut connection = Holding::new(&all);
+        let mut connection = ConnectionMemory::new(&all);
         assert!(connection.resize(4 * LONG) && !connection.resize(5 * LONG));
         assert!(connection.resize(1) && connection.resize(4 * LONG));
         drop(connection);
@@ -208,12 +208,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_longest_stalled_connection_is_closed_and_active_ones_are_not() {
         let all = memory(LONG);
-        let (mut slow, mut slowest) = (Holding::new(&all), Holding::new(&all));
-        let wait = async |holding: &mut Holding| {
+        let (mut slow, mut slowest) = (ConnectionMemory::new(&all), ConnectionMemory::new(&all));
+        let wait = async |holding: &mut ConnectionMemory| {
             holding.note_waiting(LONG, all.clock.now());
             tokio::time::advance(SLOW / 2).await;
         };
-        let is_given_up = async |holding: &Holding| {
+        let is_given_up = async |holding: &ConnectionMemory| {
             tokio::time::timeout(SLOW / 8, holding.is_given_up()).await.is_ok()
         };
         wait(&mut slowest).await;

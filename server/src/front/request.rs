@@ -13,7 +13,7 @@ use wire::{Batch, Compression, Execute, Overrides, Query, Version};
 
 use super::memory::MemoryPermit;
 use super::requests::Operation;
-use super::traced::Traced;
+use super::traced::RequestTrace;
 
 /// A request to execute CQL.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ pub(super) struct RequestContext {
     /// Whether the reply may omit the result columns if they are unchanged.
     pub(super) may_skip_columns: bool,
     /// The request's trace, if the client asked for tracing.
-    pub(super) traced: Option<Arc<Traced>>,
+    pub(super) traced: Option<Arc<RequestTrace>>,
     /// Accounts for a large request.
     pub(super) _memory: Option<Arc<MemoryPermit>>,
 }

@@ -15,7 +15,7 @@ use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
 
 use crate::clock::Clock;
-use crate::durations::{Counted, Durations};
+use crate::durations::{Durations, DurationsSnapshot};
 
 /// The interval between two samples of the totals.
 const SAMPLE_PAUSE: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ pub enum Operation {
 
 /// The outcome of a request, as metrics classify it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum RequestOutcome {
     /// The request succeeded.
     Ok,
     /// Too few replicas responded in time.
@@ -51,13 +51,13 @@ pub enum Ending {
 }
 
 const OPERATIONS: [Operation; 3] = [Operation::Write, Operation::ReadRow, Operation::ReadPage];
-const ENDINGS: [Ending; 6] = [
-    Ending::Ok,
-    Ending::Timeout,
-    Ending::Unavailable,
-    Ending::Overloaded,
-    Ending::Invalid,
-    Ending::Failed,
+const ENDINGS: [RequestOutcome; 6] = [
+    RequestOutcome::Ok,
+    RequestOutcome::Timeout,
+    RequestOutcome::Unavailable,
+    RequestOutcome::Overloaded,
+    RequestOutcome::Invalid,
+    RequestOutcome::Failed,
 ];
 
 /// The labels of one time series.
@@ -68,7 +68,7 @@ pub struct Series {
     /// The consistency level.
     pub level: Consistency,
     /// The outcome.
-    pub ending: Ending,
+    pub ending: RequestOutcome,
 }
 
 /// The statistics of client requests since the node started.
@@ -77,7 +77,7 @@ pub struct Requests {
     /// One latency histogram per [`Series`].
     times: Vec<Durations>,
     /// The samples of the last minute, oldest first.
-    samples: Mutex<VecDeque<(Instant, Vec<Counted>)>>,
+    samples: Mutex<VecDeque<(Instant, Vec<DurationsSnapshot>)>>,
 }
 
 impl Default for Requests {
@@ -98,7 +98,7 @@ impl Operation {
     }
 }
 
-impl Ending {
+impl RequestOutcome {
     /// Classifies the result of a request.
     pub(super) fn of<T>(outcome: &Result<T, ErrorReply>) -> Self {
         let Err(error) = outcome else { return Self::Ok };
@@ -150,13 +150,13 @@ impl Requests {
     }
 
     /// Returns the totals of an operation over all levels and outcomes.
-    pub fn of(&self, operation: Operation) -> Counted {
+    pub fn of(&self, operation: Operation) -> DurationsSnapshot {
         let of_operation = self.series().filter(|(series, _)| series.operation == operation);
-        of_operation.fold(Counted::default(), |all, (_, counted)| all.and(&counted))
+        of_operation.fold(DurationsSnapshot::default(), |all, (_, counted)| all.and(&counted))
     }
 
     /// Returns the totals of every non-empty series.
-    pub fn series(&self) -> impl Iterator<Item = (Series, Counted)> {
+    pub fn series(&self) -> impl Iterator<Item = (Series, DurationsSnapshot)> {
         let counted = self.times.iter().map(Durations::counted);
         Series::all().zip(counted).filter(|(_, counted)| counted.count() > 0)
     }
@@ -183,7 +183,7 @@ impl Requests {
         let samples = self.samples.lock().expect("nothing panics while it holds this lock");
         let before = samples.front();
         let over = before.map(|(at, _)| now.saturating_duration_since(*at).as_secs_f64());
-        let shown = |(series, total): (Series, Counted)| {
+        let shown = |(series, total): (Series, DurationsSnapshot)| {
             let lately = before.map(|(_, totals)| total.since(&totals[series.place()]));
             let lately = lately.unwrap_or_default();
             RequestStats {
@@ -209,8 +209,11 @@ fn per_second(count: u64, over_s: Option<f64>) -> f64 {
 mod tests {
     use super::*;
 
-    const WRITE: Series =
-        Series { operation: Operation::Write, level: Consistency::Quorum, ending: Ending::Ok };
+    const WRITE: Series = Series {
+        operation: Operation::Write,
+        level: Consistency::Quorum,
+        ending: RequestOutcome::Ok,
+    };
 
     #[test]
     fn every_series_has_its_own_index() {
@@ -227,7 +230,7 @@ mod tests {
             requests.sample(at(seconds));
         }
         (0..600).for_each(|_| requests.note(WRITE, Duration::from_millis(1)));
-        let timeout = Series { ending: Ending::Timeout, ..WRITE };
+        let timeout = Series { ending: RequestOutcome::Timeout, ..WRITE };
         requests.note(timeout, Duration::from_secs(2));
         let shown = requests.shown(at(120));
         let [ok, late] = shown.as_slice() else { panic!("{shown:?}") };

@@ -36,8 +36,8 @@ use wire::{
 use super::bind::RecentStatements;
 use super::dispatch::{Attempt, Dispatch, Finish};
 use super::events::Subscription;
-use super::framing::{Sealed, write_some};
-use super::memory::{Holding, LONG, MemoryPermit, overloaded};
+use super::framing::{SegmentedOutput, write_some};
+use super::memory::{ConnectionMemory, LONG, MemoryPermit, overloaded};
 use super::point_read::PendingReads;
 use super::request::{ClientReply, InFlightRequest, RequestContext, StatementRequest};
 use super::statement::unprepared;
@@ -61,7 +61,7 @@ const READ_MAX: usize = 64 << 10;
 const OUT_MAX: usize = 1 << 20;
 
 /// No events are sent while this many bytes are unsent. The changes in the meantime are coalesced.
-const TELL_MAX: usize = 16 << 10;
+const EVENT_BACKLOG_MAX: usize = 16 << 10;
 
 /// The CQL version that the node advertises.
 const CQL_VERSION: &str = "3.4.7";
@@ -101,7 +101,7 @@ pub(super) struct Session<R, W> {
     inbound: BytesMut,
     out: BytesMut,
     /// Wraps `out` in segments (protocol v5).
-    sealed: Option<Box<Sealed>>,
+    sealed: Option<Box<SegmentedOutput>>,
     running: FuturesUnordered<BoxFuture<'static, Attempt>>,
     /// The queue through which callbacks return their requests.
     outbox: Arc<Outbox<Dispatch>>,
@@ -123,14 +123,14 @@ pub(super) struct Session<R, W> {
     has_waiting: bool,
     /// The cost of the last request.
     last: Work,
-    holding: Holding,
+    holding: ConnectionMemory,
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     pub(super) fn new(front: Arc<Front>, reader: R, writer: W, client_address: IpAddr) -> Self {
         let codec = FrameCodec::new(front.parts.config.cql.frame_bytes_max.as_len());
         let taken_at = front.parts.clock.now();
-        let holding = Holding::new(&front.memory);
+        let holding = ConnectionMemory::new(&front.memory);
         Self {
             front,
             reader,
@@ -242,7 +242,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// Waits for the next event and handles it.
     async fn turn(&mut self, startup_by: Instant, draining: Pin<&mut impl Future<Output = ()>>) {
         let has_room = self.has_room();
-        let may_tell = self.is_reading && self.out.len() < TELL_MAX;
+        let may_tell = self.is_reading && self.out.len() < EVENT_BACKLOG_MAX;
         let received = match &mut self.segments {
             None => &mut self.inbound,
             Some(segments) => segments.received(),
@@ -250,10 +250,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         if self.is_reading && has_room && received.capacity() == received.len() {
             received.reserve(self.read_size);
         }
-        let is_strange = self.is_reading && !self.has_started;
+        let awaits_startup = self.is_reading && !self.has_started;
         let is_stalled = !self.out.is_empty();
         let timed_out = async {
-            let until = if is_strange { startup_by } else { self.taken_at + STALL_MAX };
+            let until = if awaits_startup { startup_by } else { self.taken_at + STALL_MAX };
             sleep_until(until).await;
         };
         tokio::select! {
@@ -270,7 +270,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             }
             // This precedes the read. Otherwise a busy client could keep the node from stopping.
             () = draining, if self.is_reading => self.is_reading = false,
-            () = timed_out, if is_strange || is_stalled => self.abandon(),
+            () = timed_out, if awaits_startup || is_stalled => self.abandon(),
             () = self.holding.is_given_up(), if is_stalled => self.abandon(),
             () = self.pending_reads.wait_until_due(), if !self.pending_reads.is_empty() => {
                 self.pending_reads.continue_slow(self.front.parts.clock.now());
@@ -535,7 +535,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     fn begin_segments(&mut self, compression: Option<Compression>) {
         let received = std::mem::take(&mut self.inbound);
         self.segments = Some(Box::new(SegmentReader::new(compression, received)));
-        self.sealed = Some(Box::new(Sealed::after(self.out.len(), compression)));
+        self.sealed = Some(Box::new(SegmentedOutput::after(self.out.len(), compression)));
         self.recent.tell_columns_with_rows();
     }
 

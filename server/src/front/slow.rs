@@ -18,10 +18,10 @@ const KEPT_MAX: usize = 100;
 
 /// The most recent slow requests, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct SlowQueries(Mutex<Kept>);
+pub(super) struct SlowQueries(Mutex<SlowLog>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct SlowLog {
     queries: VecDeque<SlowQuery>,
     /// The number of slow requests since the node started.
     count: u64,

@@ -175,12 +175,12 @@ impl SentColumns {
     }
 
     /// Whether the client may have cached outdated columns. This returns `true` once per change.
-    pub(super) fn is_news(&mut self, known: &KnownStatement) -> bool {
-        let is_news = known.changes > 0
+    pub(super) fn needs_new_prepare(&mut self, known: &KnownStatement) -> bool {
+        let needs_new_prepare = known.changes > 0
             && self.changes_of(known) > 0
             && self.sent.get(&known.id) != Some(&self.changes_of(known));
         self.note(known);
-        is_news
+        needs_new_prepare
     }
 }
 

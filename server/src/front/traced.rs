@@ -12,14 +12,14 @@ use super::Front;
 use super::bind::batch_params;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use crate::coord::Coordinator;
-use crate::trace::{Asked, Component, Kept, Trace, TracedSession};
+use crate::trace::{Component, Trace, TraceRecord, TraceRequest, TracedSession};
 
 /// The maximum length of the statement text that a trace stores.
 const STATEMENT_BYTES_MAX: usize = 4 << 10;
 
 /// A request that is traced.
 #[derive(Debug)]
-pub(super) struct Traced {
+pub(super) struct RequestTrace {
     session: Arc<TracedSession>,
     coordinator: Coordinator,
     client: IpAddr,
@@ -35,7 +35,7 @@ impl RequestContext {
 
     /// Records the kind of request and its statement, if the request is traced.
     pub(super) fn note_asked(&self, request: &str, text: &str, params: Option<&QueryParams>) {
-        let Some(Traced { session, client, .. }) = self.traced.as_deref() else { return };
+        let Some(RequestTrace { session, client, .. }) = self.traced.as_deref() else { return };
         let text = shown(text);
         let mut parameters = vec![("query".to_owned(), text.to_owned())];
         if let Some(params) = params {
@@ -44,7 +44,11 @@ impl RequestContext {
                 parameters.push(("page_size".to_owned(), size.to_string()));
             }
         }
-        session.note_asked(Asked { client: *client, request: request.to_owned(), parameters });
+        session.note_asked(TraceRequest {
+            client: *client,
+            request: request.to_owned(),
+            parameters,
+        });
         self.note(|| format!("Received: {text}"));
     }
 
@@ -56,7 +60,7 @@ impl RequestContext {
 
 impl Front {
     /// Starts the trace of a request.
-    pub(super) fn begin_trace(&self, client: IpAddr) -> Arc<Traced> {
+    pub(super) fn begin_trace(&self, client: IpAddr) -> Arc<RequestTrace> {
         let parts = &self.parts;
         let id = uuid::Builder::from_random_bytes(parts.random.next_u128().to_be_bytes());
         let trace = Trace::begin(Arc::clone(&parts.clock), parts.local.internode);
@@ -64,7 +68,7 @@ impl Front {
         let coordinator = parts.coordinator.tracing(trace.clone());
         let session =
             parts.traces.begin(id.into_uuid(), trace, parts.local.internode, started_us, now);
-        Arc::new(Traced { session, coordinator, client })
+        Arc::new(RequestTrace { session, coordinator, client })
     }
 
     /// Ends the trace of a request whose reply has `bytes` bytes.
@@ -99,13 +103,13 @@ impl Front {
     }
 
     /// The coordinator for a request. That of a traced request also records its steps.
-    pub(super) fn coordinator<'a>(&'a self, traced: Option<&'a Traced>) -> &'a Coordinator {
+    pub(super) fn coordinator<'a>(&'a self, traced: Option<&'a RequestTrace>) -> &'a Coordinator {
         traced.map_or(&self.parts.coordinator, |traced| &traced.coordinator)
     }
 
     /// Returns the traces with the `named` ids, from whichever nodes coordinated the requests.
     /// Without ids, it returns all traces of this node.
-    pub(super) async fn traces(&self, named: Option<Vec<Uuid>>) -> Vec<Kept> {
+    pub(super) async fn traces(&self, named: Option<Vec<Uuid>>) -> Vec<TraceRecord> {
         let (traces, now) = (&self.parts.traces, self.parts.clock.now());
         let Some(named) = named else {
             return traces.all(now).iter().map(|session| session.show()).collect();

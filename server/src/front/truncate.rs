@@ -33,7 +33,7 @@ impl Front {
         let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
         let snapshot = snapshot.unwrap_or(serving);
         let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
-        refuse_absence(&snapshot, &self.parts.cluster.alive())?;
+        require_all_live(&snapshot, &self.parts.cluster.alive())?;
         let TruncatePlan { keyspace, table } = plan;
         let name = format!("{keyspace}.{table}");
         let change = MetadataChange::Truncate { keyspace, name: table };
@@ -43,7 +43,7 @@ impl Front {
             Err(failure) => return Err(errors::of_proposal(&failure)),
         };
         let spread = self.parts.proposals.spread(epoch, deadline).await;
-        spread.map_err(|lacking| not_told(&name, &snapshot, &lacking))
+        spread.map_err(|lacking| unconfirmed_truncate(&name, &snapshot, &lacking))
     }
 
     /// Whether none of the table epochs for which a statement was planned has ended.
@@ -64,7 +64,7 @@ pub(super) fn truncated_repeatedly() -> ErrorReply {
 }
 
 /// Fails if a member is down, because it would go on serving the old rows.
-fn refuse_absence(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Result<(), ErrorReply> {
+fn require_all_live(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Result<(), ErrorReply> {
     let members = &snapshot.value.members;
     let absent: Vec<&Member> =
         members.iter().filter(|member| !alive.contains(&member.host)).collect();
@@ -82,7 +82,7 @@ fn refuse_absence(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Result<(), E
     Err(ErrorReply::new(kind, text))
 }
 
-fn not_told(table: &str, snapshot: &Snapshot, lacking: &[HostId]) -> ErrorReply {
+fn unconfirmed_truncate(table: &str, snapshot: &Snapshot, lacking: &[HostId]) -> ErrorReply {
     let address = |host: &HostId| match snapshot.member(*host) {
         Some(member) => member.internode.to_string(),
         None => host.to_string(),

@@ -15,7 +15,7 @@ use super::Ended;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::register::Proposals;
-use crate::upkeep::moves::{Gone, to_leave};
+use crate::upkeep::moves::{DepartureState, to_leave};
 
 /// How often the node checks whether the decommission has finished.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -37,7 +37,7 @@ pub(super) struct Departure {
     /// The time limit for the decommission.
     pub(super) limit: Duration,
     /// The state of the decommission, including whether it is blocked.
-    pub(super) gone: Arc<Gone>,
+    pub(super) gone: Arc<DepartureState>,
 }
 
 impl Departure {
@@ -101,7 +101,7 @@ impl Departure {
 
     /// Returns the address of a member that has been down for too long and is not declared lost.
     fn down(&self, snapshot: &Snapshot, now: Instant) -> Option<String> {
-        let is_down = |host| self.cluster.silent_for(host, now) >= DOWN_MAX;
+        let is_down = |host| self.cluster.down_for(host, now) >= DOWN_MAX;
         let mut members = snapshot.value.members.iter();
         let down =
             members.find(|member| !snapshot.value.is_lost(member.host) && is_down(member.host));

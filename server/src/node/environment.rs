@@ -103,14 +103,14 @@ impl fmt::Debug for Pace {
 }
 
 /// The handle of the running commit loop.
-pub(super) enum Committing {
+pub(super) enum CommitLoopHandle {
     /// On a thread of its own.
     Thread(thread::JoinHandle<()>),
     /// As a task.
     Task(JoinHandle<Result<(), CommitFailure>>),
 }
 
-impl Committing {
+impl CommitLoopHandle {
     #[expect(clippy::disallowed_methods, reason = "the commit loop of a node without threads")]
     pub(super) fn start(commit_loop: CommitLoop, threads: Threads) -> io::Result<Self> {
         match threads {

@@ -25,16 +25,16 @@ use crate::cluster::Cluster;
 use crate::coord::Coordinator;
 use crate::faults::{Fault, Faults};
 use crate::peer::{
-    Answers, Body, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Pool, Received,
-    Refusal, Target,
+    Answers, Body, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Pool,
+    ReceivedRequest, Refusal, Target,
 };
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, WriteFailure};
 use crate::store::clock_bound::peer_bound;
 use crate::store::engine::Engine;
 use crate::store::peer_epochs::peer_epoch;
-use crate::trace::{Component, Trace, Traces, encode_kept};
-use crate::upkeep::anti_entropy::{AntiEntropy, Asked};
+use crate::trace::{Component, Trace, Traces, encode_trace};
+use crate::upkeep::anti_entropy::{AntiEntropy, RepairRequestHeader};
 use crate::upkeep::gossip::Heartbeat;
 
 /// Executes requests from other nodes.
@@ -62,7 +62,12 @@ pub(crate) struct PeerHandler {
 }
 
 impl Handler for PeerHandler {
-    fn begin(&self, from: &Hello, received: Received, answers: &Arc<Answers>) -> HandlerStart {
+    fn begin(
+        &self,
+        from: &Hello,
+        received: ReceivedRequest,
+        answers: &Arc<Answers>,
+    ) -> HandlerStart {
         // A traced response carries this node's events, which only `handle` can add.
         let is_ready = !received.trace.is_on() && received.epoch <= self.cluster.epoch();
         if !is_ready || !self.may_serve(from, &received) {
@@ -85,7 +90,11 @@ impl Handler for PeerHandler {
         }
     }
 
-    async fn handle(&self, from: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
+    async fn handle(
+        &self,
+        from: Arc<Hello>,
+        received: ReceivedRequest,
+    ) -> Option<(PeerAnswer, Body)> {
         if received.request == PeerRequest::Gossip {
             // A full inbox drops heartbeats. Later ones carry the same state.
             let _ = self.heartbeats.try_send((from.internode, received.body));
@@ -122,7 +131,7 @@ type Outcome = Result<(PeerAnswer, Body), Refusal>;
 impl PeerHandler {
     /// A request about rows is served only under metadata at least as new as the sender's, and only
     /// for a member. A former member may hold rows that were deleted and purged since it left.
-    fn may_serve(&self, from: &Hello, received: &Received) -> bool {
+    fn may_serve(&self, from: &Hello, received: &ReceivedRequest) -> bool {
         let is_current_member = |snapshot: Arc<Snapshot>| {
             snapshot.epoch() >= received.epoch && snapshot.member(from.host).is_some()
         };
@@ -131,14 +140,14 @@ impl PeerHandler {
     }
 
     /// Fetches the sender's metadata if it is newer. [`Self::may_serve`] detects a failure.
-    async fn catch_up(&self, from: &Hello, received: &Received) {
+    async fn catch_up(&self, from: &Hello, received: &ReceivedRequest) {
         if received.epoch > self.cluster.epoch() {
             let deadline = self.clock.now() + Duration::from_millis(received.wait_ms.into());
             self.metadata_cache.catch_up(from.internode, received.epoch, deadline).await;
         }
     }
 
-    async fn execute(&self, from: &Hello, received: Received) -> Outcome {
+    async fn execute(&self, from: &Hello, received: ReceivedRequest) -> Outcome {
         let wait = Duration::from_millis(received.wait_ms.into());
         match received.request {
             PeerRequest::Ping | PeerRequest::Gossip => Ok((PeerAnswer::Pong, Body::new())),
@@ -177,7 +186,8 @@ impl PeerHandler {
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
             PeerRequest::Exchange { table, table_epoch, is_fenced, made_us } => {
                 let table_epoch = TableEpoch { table, epoch: table_epoch };
-                let asked = Asked { from: from.host, table_epoch, is_fenced, made_us };
+                let asked =
+                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, made_us };
                 let answer = self.anti_entropy.answer(asked, &received.body).await;
                 let (is_fenced, reply) = answer?;
                 Ok((PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)])))
@@ -209,7 +219,7 @@ impl PeerHandler {
     /// Returns the encoded trace with this session id, or an empty body if it is not stored.
     fn trace_of(&self, session: Uuid) -> Body {
         let kept = self.traces.find(session, self.clock.now());
-        Body::from_iter(kept.map(|session| encode_kept(&session.show())))
+        Body::from_iter(kept.map(|session| encode_trace(&session.show())))
     }
 
     /// Pings a member on behalf of a node that gets no response from it.
@@ -266,7 +276,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
 }
 
 /// Describes a request for a trace event.
-fn work(received: &Received) -> String {
+fn work(received: &ReceivedRequest) -> String {
     let bytes = received.body.len();
     match &received.request {
         PeerRequest::Write { level, .. } => {

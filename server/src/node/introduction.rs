@@ -9,12 +9,12 @@ use ring::HostId;
 
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::peer::{Class, Hello, Introduce, PROTOCOL};
+use crate::peer::{Class, Handshake, Hello, PROTOCOL};
 use crate::store::commit::CommitHandle;
 
 /// This node's identity, for handshakes.
 #[derive(Debug)]
-pub(crate) struct Introduction {
+pub(crate) struct NodeHandshake {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) commits: CommitHandle,
     pub(crate) clock: Arc<dyn Clock>,
@@ -40,7 +40,7 @@ impl Skews {
     }
 }
 
-impl Introduce for Introduction {
+impl Handshake for NodeHandshake {
     fn hello(&self, class: Class) -> Hello {
         let snapshot = self.cluster.snapshot();
         Hello {
@@ -66,7 +66,7 @@ impl Introduce for Introduction {
             }
             return;
         }
-        self.cluster.note_met(peer.store, peer.internode);
+        self.cluster.note_store_address(peer.store, peer.internode);
         let skew_us = peer.wall_us.saturating_sub(self.clock.wall_us());
         self.skews.note(peer.host, skew_us);
         if u128::from(skew_us.unsigned_abs()) > self.skew_warn.as_micros() {

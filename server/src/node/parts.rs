@@ -14,8 +14,8 @@ use tokio::sync::{Mutex, Semaphore, mpsc};
 use super::departure::Departure;
 use super::environment::{Environment, Threads};
 use super::handler::PeerHandler;
-use super::introduction::{Introduction, Skews};
-use crate::admin::{AdminState, OwnNames, Views};
+use super::introduction::{NodeHandshake, Skews};
+use crate::admin::{AdminState, AllowedHosts, Views};
 use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::Cluster;
@@ -29,19 +29,19 @@ use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
 use crate::store::commit::{CommitHandle, CommitLoop, QueueLimits, queue};
 use crate::store::engine::Engine;
 use crate::store::row_cache::RowCache;
-use crate::store::{Opened, clock_bound};
+use crate::store::{OpenStore, clock_bound};
 use crate::trace::{TraceLimits, Traces};
 use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, AntiEntropyParts};
 use crate::upkeep::gossip::Heartbeat;
 use crate::upkeep::handoff::{HandOff, HandOffProgress};
-use crate::upkeep::membership::{FoundingTerms, MemberAddress, Membership, Phase};
-use crate::upkeep::moves::{Gone, MoveProgress, Moves, PastReports};
+use crate::upkeep::membership::{FormationSettings, MemberAddress, Membership, Phase};
+use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
 use crate::upkeep::purge::{PurgeCounters, PurgeWorker};
 use crate::upkeep::scrub::Scrub;
 
 /// The interval of an internode connection's liveness check. The connection is closed after ten
 /// checks, or five seconds, without input.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The row cache gets one part in this many of the store's cache. The block cache gets the rest.
 pub(super) const ROW_CACHE_PART: usize = 4;
@@ -59,7 +59,7 @@ pub(super) struct Parts {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) commits: CommitHandle,
     pub(super) cluster: Arc<Cluster>,
-    pub(super) introduction: Arc<Introduction>,
+    pub(super) introduction: Arc<NodeHandshake>,
     pub(super) pool: Arc<Pool>,
     pub(super) metadata_cache: Arc<MetadataCache>,
     pub(super) replica: Arc<Replica>,
@@ -72,14 +72,14 @@ pub(super) struct Parts {
     pub(super) traces: Arc<Traces>,
     pub(super) moves: Arc<MoveProgress>,
     /// Notified when this node is no longer a member.
-    pub(super) gone: Arc<Gone>,
+    pub(super) gone: Arc<DepartureState>,
 }
 
 impl Parts {
     pub(super) fn new(
         config: Config,
         version: &'static str,
-        mut opened: Opened,
+        mut opened: OpenStore,
         environment: Environment,
     ) -> anyhow::Result<(Self, ProposalQueue, CommitLoop)> {
         let Environment { clock, random, network, threads } = environment;
@@ -100,7 +100,7 @@ impl Parts {
             connect_timeout: config.timeouts.connect,
             frame_bytes_max: config.internode.frame_bytes_max.as_len(),
             queue_max: config.internode.queue_max as usize,
-            look_pause: LOOK_PAUSE,
+            check_interval: CHECK_INTERVAL,
             clock: Arc::clone(&clock),
             network,
         };
@@ -157,7 +157,7 @@ impl Parts {
         let parts = Self {
             clock,
             write_clock,
-            told_bound_us: start.told_us,
+            told_bound_us: start.announced_us,
             random,
             threads,
             engine,
@@ -344,7 +344,7 @@ impl Parts {
             pool: Arc::clone(&self.pool),
             clock: Arc::clone(&self.clock),
             random: self.random.clone(),
-            terms: FoundingTerms {
+            terms: FormationSettings {
                 name: cluster.name.clone(),
                 partitions: cluster.partitions,
                 claim_spread: cluster.claim_spread,
@@ -377,7 +377,7 @@ impl Parts {
             purged: Arc::clone(&self.purged),
             moves: Arc::clone(&self.moves),
             anti_entropy: Arc::clone(&self.anti_entropy),
-            names: Arc::new(OwnNames::of_this_machine(&self.config)),
+            names: Arc::new(AllowedHosts::of_this_machine(&self.config)),
             faults: self.config.faults(),
             front: Arc::clone(front),
             version: self.version,
@@ -388,7 +388,7 @@ impl Parts {
 }
 
 /// Wraps the storage engine in a row cache.
-fn cached(config: &Config, opened: &mut Opened) -> Arc<dyn Engine> {
+fn cached(config: &Config, opened: &mut OpenStore) -> Arc<dyn Engine> {
     let bytes_max = config.store.cache_bytes.as_len() / ROW_CACHE_PART;
     let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, config.faults());
     opened.engine = Arc::new(cache);
@@ -417,8 +417,8 @@ fn introduction(
     cluster: &Arc<Cluster>,
     commits: &CommitHandle,
     clock: &Arc<dyn Clock>,
-) -> Arc<Introduction> {
-    Arc::new(Introduction {
+) -> Arc<NodeHandshake> {
+    Arc::new(NodeHandshake {
         cluster: Arc::clone(cluster),
         commits: commits.clone(),
         clock: Arc::clone(clock),

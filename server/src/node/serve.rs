@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::environment::{Committing, Environment, Orders, Threads};
+use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
 use super::parts::{Parts, ROW_CACHE_PART, advertised};
@@ -18,15 +18,15 @@ use crate::admin;
 use crate::clock::{Clock, Random};
 use crate::config::Config;
 use crate::front::Front;
-use crate::network::{Listening, Purpose};
-use crate::peer::{Introduce, Listener};
+use crate::network::{ListenSocket, Purpose};
+use crate::peer::{Handshake, Listener};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::store::engine::Engine;
 use crate::store::rocks::RocksOptions;
-use crate::store::{self, Opened};
+use crate::store::{self, OpenStore};
 use crate::upkeep;
 use crate::upkeep::dropped_rows::DroppedRows;
-use crate::upkeep::gossip::{self, Ahead, GossipOptions, Heartbeat, INBOX_MAX};
+use crate::upkeep::gossip::{self, GossipOptions, Heartbeat, INBOX_MAX, PeerAhead};
 use crate::upkeep::moves::Clients;
 
 /// How long a stopping node waits for its in-flight requests.
@@ -102,7 +102,7 @@ fn restart() -> Ended {
 pub async fn run_on(
     config: Config,
     version: &'static str,
-    opened: Opened,
+    opened: OpenStore,
     environment: Environment,
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<()> {
@@ -112,7 +112,7 @@ pub async fn run_on(
 async fn serve(
     config: Config,
     version: &'static str,
-    opened: Opened,
+    opened: OpenStore,
     environment: Environment,
     stop: impl Future<Output = ()>,
     leave: impl Future<Output = ()>,
@@ -120,7 +120,7 @@ async fn serve(
     let listeners = Listeners::bind(&config, &environment).await?;
     let threads = environment.threads.clone();
     let (parts, queued, commit_loop) = Parts::new(config, version, opened, environment)?;
-    let mut committing = Committing::start(commit_loop, threads)?;
+    let mut committing = CommitLoopHandle::start(commit_loop, threads)?;
     parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
     let store_identity = parts.commits.store_identity();
     tracing::info!(
@@ -179,7 +179,7 @@ async fn damaged(engine: &dyn Engine) -> String {
 }
 
 /// Opens the store. Returns `None` if it is damaged and must be salvaged by a restart.
-async fn open(config: &Config, files: Files, random: Random) -> anyhow::Result<Option<Opened>> {
+async fn open(config: &Config, files: Files, random: Random) -> anyhow::Result<Option<OpenStore>> {
     let path = config.node.data_dir.clone();
     let options = RocksOptions {
         cache_bytes: config.store.cache_bytes.as_len() / ROW_CACHE_PART * (ROW_CACHE_PART - 1),
@@ -204,7 +204,7 @@ async fn open(config: &Config, files: Files, random: Random) -> anyhow::Result<O
 
 /// The listening sockets of a node.
 struct Listeners {
-    cql: Box<dyn Listening>,
+    cql: Box<dyn ListenSocket>,
     internode: Listener,
     /// `None` in the simulation.
     admin: Option<TcpListener>,
@@ -244,7 +244,7 @@ impl Parts {
         let mut jobs = Jobs::default();
         let (heartbeats, inbox) = mpsc::channel(INBOX_MAX);
         let (ahead, told_ahead) = watch::channel(None);
-        let local: Arc<dyn Introduce> = self.introduction.clone();
+        let local: Arc<dyn Handshake> = self.introduction.clone();
         let backups = self.backups();
         let handler = self.handler(heartbeats, &backups);
         let counters = Arc::clone(self.pool.counters());
@@ -309,7 +309,7 @@ impl Parts {
         &self,
         jobs: &mut Jobs,
         inbox: mpsc::Receiver<Heartbeat>,
-        ahead: watch::Sender<Option<Ahead>>,
+        ahead: watch::Sender<Option<PeerAhead>>,
     ) -> anyhow::Result<()> {
         let options = GossipOptions {
             cluster_name: self.config.cluster.name.clone(),
@@ -359,11 +359,11 @@ async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: O
 async fn follow(
     metadata_cache: Arc<MetadataCache>,
     clock: Arc<dyn Clock>,
-    mut told: watch::Receiver<Option<Ahead>>,
+    mut told: watch::Receiver<Option<PeerAhead>>,
 ) {
     while told.changed().await.is_ok() {
         let ahead = *told.borrow_and_update();
-        if let Some(Ahead { address, version }) = ahead {
+        if let Some(PeerAhead { address, version }) = ahead {
             metadata_cache.catch_up_with(address, version, clock.now() + CATCH_UP_MAX).await;
         }
     }

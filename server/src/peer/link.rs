@@ -32,8 +32,8 @@ use tokio_util::codec::FramedRead;
 use super::codec::{self, CodecError, Frame, FrameDecoder};
 use super::counters::PeerCounters;
 use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest};
-use super::pool::{Introduce, PoolOptions, check_welcome};
-use super::silence::{Exchange, Hearing};
+use super::pool::{Handshake, PoolOptions, check_welcome};
+use super::silence::{CountingReader, Keepalive};
 use crate::network::{self, Reader, Writer};
 
 /// A write buffer that has grown beyond this size is freed instead of reused.
@@ -46,7 +46,7 @@ const QUEUE_BYTES_MAX: usize = 128 << 20;
 const REDIAL_AFTER: Duration = Duration::from_millis(100);
 
 /// The request id of keepalive pings. No caller waits for their responses.
-const WORD: u64 = 0;
+const PING_ID: u64 = 0;
 
 /// How often a flush checks whether the queue has room.
 const FLUSH_PAUSE: Duration = Duration::from_millis(10);
@@ -85,12 +85,12 @@ pub struct PeerReply {
 
 /// Why a request cannot be sent.
 #[derive(Debug, Clone)]
-struct Obstacle {
+struct SendFailure {
     why: Arc<str>,
     nobody_listens: bool,
 }
 
-impl Obstacle {
+impl SendFailure {
     /// Converts an I/O error that occurred while connecting.
     fn broken(error: &std::io::Error) -> Self {
         use std::io::ErrorKind::{ConnectionRefused, ConnectionReset};
@@ -99,14 +99,14 @@ impl Obstacle {
     }
 }
 
-impl<T: Into<Arc<str>>> From<T> for Obstacle {
+impl<T: Into<Arc<str>>> From<T> for SendFailure {
     fn from(why: T) -> Self {
         Self { why: why.into(), nobody_listens: false }
     }
 }
 
-impl From<Obstacle> for CallError {
-    fn from(Obstacle { why, nobody_listens }: Obstacle) -> Self {
+impl From<SendFailure> for CallError {
+    fn from(SendFailure { why, nobody_listens }: SendFailure) -> Self {
         Self::NotSent { why, nobody_listens }
     }
 }
@@ -194,14 +194,14 @@ impl Callers {
 }
 
 /// The send queue and connection state of a link.
-struct Line {
+struct SendQueue {
     /// Requests that wait for a connection.
     waiting: Vec<Outgoing>,
     waiting_bytes: usize,
     /// The peer's host id, or `None` while disconnected.
     connected: Option<HostId>,
     /// The error of the last dial, kept for [`REDIAL_AFTER`].
-    refusal: Option<Obstacle>,
+    refusal: Option<SendFailure>,
     /// The encoded requests for the next write.
     out: BytesMut,
     out_count: usize,
@@ -212,7 +212,7 @@ struct Line {
     is_closed: bool,
 }
 
-impl Line {
+impl SendQueue {
     fn has_room(&self, bytes: usize, options: &PoolOptions) -> bool {
         let queued = self.waiting_bytes + self.out.len() + self.writing_bytes;
         self.waiting.len() + self.out_count < options.queue_max
@@ -224,7 +224,7 @@ impl Line {
         &mut self,
         outgoing: Outgoing,
         options: &PoolOptions,
-    ) -> Result<(), (Caller, Obstacle)> {
+    ) -> Result<(), (Caller, SendFailure)> {
         let bytes = codec::body_len(&outgoing.body);
         if !self.has_room(bytes, options) {
             return Err((outgoing.caller, "the queue to the peer is full".into()));
@@ -245,7 +245,7 @@ impl Line {
         outgoing: Outgoing,
         peer: HostId,
         options: &PoolOptions,
-    ) -> Result<(), (Caller, Obstacle)> {
+    ) -> Result<(), (Caller, SendFailure)> {
         let Outgoing { expected, epoch, deadline, request, body, is_traced, caller } = outgoing;
         let now = options.clock.now();
         let wait = deadline.saturating_duration_since(now);
@@ -271,7 +271,7 @@ impl Line {
     }
 
     /// Encodes the queued requests once the link is connected. Returns those that cannot be sent.
-    fn connect(&mut self, peer: HostId, options: &PoolOptions) -> Vec<(Caller, Obstacle)> {
+    fn connect(&mut self, peer: HostId, options: &PoolOptions) -> Vec<(Caller, SendFailure)> {
         self.connected = Some(peer);
         self.waiting_bytes = 0;
         let waiting = std::mem::take(&mut self.waiting);
@@ -292,7 +292,7 @@ impl Line {
 
 /// The state that a [`Link`] shares with its task.
 struct Shared {
-    line: Mutex<Line>,
+    line: Mutex<SendQueue>,
     /// Wakes the connection's task.
     news: Notify,
     options: PoolOptions,
@@ -300,11 +300,11 @@ struct Shared {
 }
 
 impl Shared {
-    fn line(&self) -> MutexGuard<'_, Line> {
+    fn line(&self) -> MutexGuard<'_, SendQueue> {
         self.line.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn refuse(&self, refused: impl IntoIterator<Item = (Caller, Obstacle)>) {
+    fn refuse(&self, refused: impl IntoIterator<Item = (Caller, SendFailure)>) {
         for (caller, why) in refused {
             PeerCounters::count(&self.counters.not_sent);
             caller.tell(Err(why.into()));
@@ -327,12 +327,12 @@ impl Link {
     pub(super) fn new(
         address: SocketAddr,
         class: Class,
-        local: Arc<dyn Introduce>,
+        local: Arc<dyn Handshake>,
         options: PoolOptions,
         counters: Arc<PeerCounters>,
         faults: Arc<PeerCounters>,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let line = Line {
+        let line = SendQueue {
             waiting: Vec::new(),
             waiting_bytes: 0,
             connected: None,
@@ -341,7 +341,7 @@ impl Link {
             out_count: 0,
             writing_bytes: 0,
             // Id 0 is reserved for keepalive pings.
-            callers: Callers { first: WORD + 1, callers: VecDeque::new() },
+            callers: Callers { first: PING_ID + 1, callers: VecDeque::new() },
             is_closed: false,
         };
         let (line, news) = (Mutex::new(line), Notify::new());
@@ -392,7 +392,7 @@ impl Link {
 struct Dialler {
     address: SocketAddr,
     class: Class,
-    local: Arc<dyn Introduce>,
+    local: Arc<dyn Handshake>,
     shared: Arc<Shared>,
     /// Counts failed connections of all classes.
     faults: Arc<PeerCounters>,
@@ -422,21 +422,21 @@ impl Dialler {
         }
     }
 
-    async fn dial(&self) -> Result<Connection, Obstacle> {
+    async fn dial(&self) -> Result<Connection, SendFailure> {
         match timeout(self.shared.options.connect_timeout, self.shake_hands()).await {
             Ok(outcome) => outcome,
             Err(_) => Err("timed out connecting to the peer".into()),
         }
     }
 
-    async fn shake_hands(&self) -> Result<Connection, Obstacle> {
-        let broken = |error: std::io::Error| Obstacle::broken(&error);
+    async fn shake_hands(&self) -> Result<Connection, SendFailure> {
+        let broken = |error: std::io::Error| SendFailure::broken(&error);
         let connected = self.shared.options.network.connect(self.address, self.class.name()).await;
         let network::Connection { reader, mut writer, .. } = connected.map_err(broken)?;
         let mine = self.local.hello(self.class);
         write_head(&mut writer, &Head::Hello(mine.clone())).await.map_err(broken)?;
         let heard = Arc::new(AtomicU64::new(0));
-        let reader: Reader = Box::new(Hearing { reader, heard: Arc::clone(&heard) });
+        let reader: Reader = Box::new(CountingReader { reader, heard: Arc::clone(&heard) });
         let mut frames = frames(reader, self.shared.options.frame_bytes_max);
         match frames.next().await {
             Some(Ok(Frame { head: Head::Hello(theirs), .. })) => {
@@ -457,15 +457,15 @@ impl Dialler {
 
     async fn serve(&self, connection: Connection) {
         let Connection { frames, writer, heard, peer } = connection;
-        let exchange = Exchange::new(heard);
+        let exchange = Keepalive::new(heard);
         let refused = self.shared.line().connect(peer.host, &self.shared.options);
         self.shared.refuse(refused);
-        let look_pause = self.shared.options.look_pause;
+        let check_interval = self.shared.options.check_interval;
         tokio::select! {
             biased;
             () = self.read(frames, &peer) => {}
             () = self.write(writer, &exchange) => {}
-            () = exchange.listen_in_vain(look_pause, || self.is_awaited()) => {
+            () = exchange.wait_for_timeout(check_interval, || self.is_awaited()) => {
                 PeerCounters::count(&self.faults.silent);
                 let (peer, class) = (self.address, self.class.name());
                 tracing::info!(%peer, class, "peer connection timed out, closing it");
@@ -477,7 +477,7 @@ impl Dialler {
             PeerCounters::count(&self.shared.counters.lost);
             caller.tell(Err(CallError::Lost));
         }
-        let why = Obstacle::from("the connection broke");
+        let why = SendFailure::from("the connection broke");
         self.shared.refuse(unsent.into_iter().map(|caller| (caller, why.clone())));
     }
 
@@ -511,7 +511,7 @@ impl Dialler {
         }
     }
 
-    async fn write(&self, mut writer: Writer, exchange: &Exchange) {
+    async fn write(&self, mut writer: Writer, exchange: &Keepalive) {
         let mut out = BytesMut::new();
         loop {
             let is_closed = {
@@ -536,8 +536,8 @@ impl Dialler {
                 biased;
                 // Yield first, so that requests from other runnable tasks join the same write.
                 () = self.shared.news.notified() => yield_now().await,
-                () = exchange.word_due.notified() => {
-                    let (id, wait_ms) = (WORD, 1);
+                () = exchange.ping_due.notified() => {
+                    let (id, wait_ms) = (PING_ID, 1);
                     let word = Head::Request { id, epoch: 0, wait_ms, request: PeerRequest::Ping };
                     if write_head(&mut writer, &word).await.is_err() {
                         return;
@@ -547,7 +547,7 @@ impl Dialler {
         }
     }
 
-    async fn refuse_for_a_while(&self, why: Obstacle) {
+    async fn refuse_for_a_while(&self, why: SendFailure) {
         let waiting = {
             let mut line = self.shared.line();
             line.refusal = Some(why.clone());

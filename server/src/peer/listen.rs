@@ -28,9 +28,9 @@ use tokio_util::codec::FramedRead;
 use super::codec::{self, CodecError, Frame, FrameDecoder};
 use super::counters::PeerCounters;
 use super::link::{frames, write_head};
-use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest, Received};
-use super::pool::{Introduce, check_welcome};
-use crate::network::{Connection, Listening, Network, Purpose, Reader, Writer};
+use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest, ReceivedRequest};
+use super::pool::{Handshake, check_welcome};
+use crate::network::{Connection, ListenSocket, Network, Purpose, Reader, Writer};
 use crate::outbox::Outbox;
 use crate::trace::Trace;
 
@@ -79,13 +79,18 @@ pub enum HandlerStart {
     /// The response will arrive through [`Answers`].
     UnderWay,
     /// The request needs a future, so [`Handler::handle`] must execute it.
-    Later(Received),
+    Later(ReceivedRequest),
 }
 
 /// Executes requests from other nodes.
 pub trait Handler: Send + Sync + 'static {
     /// Starts a request if it needs no future.
-    fn begin(&self, _from: &Hello, received: Received, _answers: &Arc<Answers>) -> HandlerStart {
+    fn begin(
+        &self,
+        _from: &Hello,
+        received: ReceivedRequest,
+        _answers: &Arc<Answers>,
+    ) -> HandlerStart {
         HandlerStart::Later(received)
     }
 
@@ -93,7 +98,7 @@ pub trait Handler: Send + Sync + 'static {
     fn handle(
         &self,
         from: Arc<Hello>,
-        received: Received,
+        received: ReceivedRequest,
     ) -> impl Future<Output = Option<(PeerAnswer, Body)>> + Send;
 
     /// The metadata epoch to send with responses.
@@ -108,7 +113,7 @@ pub trait Handler: Send + Sync + 'static {
 /// The listening socket of the internode port.
 #[derive(Debug)]
 pub struct Listener {
-    port: Box<dyn Listening>,
+    port: Box<dyn ListenSocket>,
     frame_bytes_max: usize,
     /// The runtime that serves connections of [`Class::Upkeep`].
     upkeep: Handle,
@@ -140,7 +145,7 @@ impl Listener {
     #[expect(clippy::disallowed_methods, reason = "one task per connection")]
     pub async fn serve<H: Handler>(
         self,
-        local: Arc<dyn Introduce>,
+        local: Arc<dyn Handshake>,
         handler: Arc<H>,
         counters: Arc<PeerCounters>,
     ) {
@@ -164,7 +169,9 @@ impl Listener {
                 let runtime = if from.class == Class::Upkeep { upkeep } else { Handle::current() };
                 runtime.spawn(async move {
                     let _place = place;
-                    Conversation::new(from, handler, bytes_max, counters).run(frames, writer).await;
+                    InboundConnection::new(from, handler, bytes_max, counters)
+                        .run(frames, writer)
+                        .await;
                 });
             });
         }
@@ -175,7 +182,7 @@ type Frames = FramedRead<Reader, FrameDecoder>;
 
 async fn welcome(
     connection: Connection,
-    local: &dyn Introduce,
+    local: &dyn Handshake,
     bytes_max: usize,
     counters: &PeerCounters,
 ) -> Option<(Hello, Frames, Writer)> {
@@ -214,7 +221,7 @@ struct Done {
 }
 
 /// The server-side state of one connection.
-struct Conversation<H> {
+struct InboundConnection<H> {
     from: Arc<Hello>,
     handler: Arc<H>,
     counters: Arc<PeerCounters>,
@@ -229,7 +236,7 @@ struct Conversation<H> {
     is_reading: bool,
 }
 
-impl<H: Handler> Conversation<H> {
+impl<H: Handler> InboundConnection<H> {
     fn new(
         from: Hello,
         handler: Arc<H>,
@@ -351,15 +358,15 @@ impl<H: Handler> Conversation<H> {
         };
         let met = match request {
             PeerRequest::Write { .. } => self.writes.meet(id),
-            _ => Met::First,
+            _ => WriteStatus::First,
         };
         match met {
-            Met::First => {}
-            Met::Running => return,
-            Met::Answered((answer, body)) => return self.answer(id, answer, body, &trace),
+            WriteStatus::First => {}
+            WriteStatus::Running => return,
+            WriteStatus::Answered((answer, body)) => return self.answer(id, answer, body, &trace),
         }
         let len = body.len();
-        let received = Received { id, epoch, wait_ms, request, body, trace: trace.clone() };
+        let received = ReceivedRequest { id, epoch, wait_ms, request, body, trace: trace.clone() };
         let received = match self.handler.begin(&self.from, received, &self.answers) {
             HandlerStart::Done(answer, body) => return self.answer(id, answer, body, &trace),
             HandlerStart::UnderWay => {
@@ -430,7 +437,7 @@ struct RememberedWrites {
 }
 
 /// The state of a forwarded write's request id.
-enum Met {
+enum WriteStatus {
     /// The id is new.
     First,
     /// The write is in flight, or is so old that its response was evicted.
@@ -440,18 +447,18 @@ enum Met {
 }
 
 impl RememberedWrites {
-    fn meet(&mut self, id: u64) -> Met {
+    fn meet(&mut self, id: u64) -> WriteStatus {
         if let Some(answer) = self.writes.get(&id) {
-            return answer.clone().map_or(Met::Running, Met::Answered);
+            return answer.clone().map_or(WriteStatus::Running, WriteStatus::Answered);
         }
         if id <= self.forgotten {
-            return Met::Running;
+            return WriteStatus::Running;
         }
         self.writes.insert(id, None);
         if self.writes.len() > WRITES_REMEMBERED_MAX {
             self.forget_oldest();
         }
-        Met::First
+        WriteStatus::First
     }
 
     fn answer(&mut self, id: u64, answer: &PeerAnswer, body: &Body) {
@@ -481,19 +488,19 @@ mod tests {
     #[test]
     fn a_duplicate_write_runs_once_and_gets_the_same_response() {
         let mut writes = RememberedWrites::default();
-        assert!(matches!(writes.meet(7), Met::First));
-        assert!(matches!(writes.meet(7), Met::Running));
+        assert!(matches!(writes.meet(7), WriteStatus::First));
+        assert!(matches!(writes.meet(7), WriteStatus::Running));
         writes.answer(7, &PeerAnswer::Written, &Body::new());
-        assert!(matches!(writes.meet(7), Met::Answered((PeerAnswer::Written, _))));
+        assert!(matches!(writes.meet(7), WriteStatus::Answered((PeerAnswer::Written, _))));
     }
 
     #[test]
     fn a_write_is_not_run_again_after_its_response_is_evicted() {
         let mut writes = RememberedWrites::default();
         for id in 1..=WRITES_REMEMBERED_MAX as u64 + 1 {
-            assert!(matches!(writes.meet(id), Met::First));
+            assert!(matches!(writes.meet(id), WriteStatus::First));
         }
-        assert!(matches!(writes.meet(1), Met::Running));
+        assert!(matches!(writes.meet(1), WriteStatus::Running));
     }
 
     #[test]
@@ -501,11 +508,11 @@ mod tests {
         let mut writes = RememberedWrites::default();
         let long = Body::from_iter([Bytes::from(vec![0; REMEMBERED_BYTES_MAX / 2])]);
         for id in 1..=3 {
-            assert!(matches!(writes.meet(id), Met::First));
+            assert!(matches!(writes.meet(id), WriteStatus::First));
             writes.answer(id, &PeerAnswer::Written, &long);
         }
-        assert!(matches!(writes.meet(1), Met::Running));
-        assert!(matches!(writes.meet(2), Met::Answered(_)));
-        assert!(matches!(writes.meet(3), Met::Answered(_)));
+        assert!(matches!(writes.meet(1), WriteStatus::Running));
+        assert!(matches!(writes.meet(2), WriteStatus::Answered(_)));
+        assert!(matches!(writes.meet(3), WriteStatus::Answered(_)));
     }
 }

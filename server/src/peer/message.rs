@@ -370,7 +370,7 @@ pub type Body = SmallVec<[Bytes; 2]>;
 
 /// A received request, as passed to the handler.
 #[derive(Clone, Debug)]
-pub struct Received {
+pub struct ReceivedRequest {
     /// The request id on its connection.
     pub id: u64,
     /// The sender's metadata epoch.
@@ -395,7 +395,7 @@ impl Refusal {
     }
 }
 
-impl Received {
+impl ReceivedRequest {
     /// Splits the body after `head_len` bytes. Returns `None` if it is shorter.
     pub fn split_body(&self, head_len: u32) -> Option<(Bytes, Bytes)> {
         let at = head_len as usize;

@@ -20,7 +20,7 @@ use crate::clock::Clock;
 use crate::network::Network;
 
 /// The local node's side of the handshake.
-pub trait Introduce: Send + Sync + 'static {
+pub trait Handshake: Send + Sync + 'static {
     /// Returns this node's current [`Hello`].
     fn hello(&self, class: Class) -> Hello;
 
@@ -38,7 +38,7 @@ pub struct PoolOptions {
     /// The maximum number of messages queued for one connection.
     pub queue_max: usize,
     /// The interval of a connection's liveness check. Ten checks in a row without input close it.
-    pub look_pause: Duration,
+    pub check_interval: Duration,
     /// The clock for deadlines.
     pub clock: Arc<dyn Clock>,
     /// Opens connections.
@@ -59,7 +59,7 @@ pub struct Target {
 
 /// Connections to all peers.
 pub struct Pool {
-    local: Arc<dyn Introduce>,
+    local: Arc<dyn Handshake>,
     options: PoolOptions,
     counters: Arc<PeerCounters>,
     links: ArcSwap<BTreeMap<(SocketAddr, Class), Arc<Link>>>,
@@ -77,7 +77,7 @@ impl fmt::Debug for Pool {
 
 impl Pool {
     /// Creates a pool without connections.
-    pub fn new(local: Arc<dyn Introduce>, options: PoolOptions) -> Self {
+    pub fn new(local: Arc<dyn Handshake>, options: PoolOptions) -> Self {
         Self {
             local,
             options,

@@ -27,18 +27,18 @@ const LOOKS_TO_ASK: u32 = 3;
 const LOOKS_TO_GIVE_UP: u32 = 10;
 
 /// Tracks whether a connection receives anything after it has been written to.
-pub(super) struct Exchange {
+pub(super) struct Keepalive {
     /// The number of completed reads.
     heard: Arc<AtomicU64>,
     /// The number of completed writes.
     written: AtomicU64,
     /// Notified when the link should send a ping.
-    pub(super) word_due: Notify,
+    pub(super) ping_due: Notify,
 }
 
-impl Exchange {
+impl Keepalive {
     pub(super) fn new(heard: Arc<AtomicU64>) -> Self {
-        Self { heard, written: AtomicU64::new(0), word_due: Notify::new() }
+        Self { heard, written: AtomicU64::new(0), ping_due: Notify::new() }
     }
 
     /// Records a write.
@@ -48,11 +48,15 @@ impl Exchange {
 
     /// Returns when input is overdue and a ping has got no response either. Input is expected while
     /// a caller is waiting, and after any write.
-    pub(super) async fn listen_in_vain(&self, look_pause: Duration, is_awaited: impl Fn() -> bool) {
+    pub(super) async fn wait_for_timeout(
+        &self,
+        check_interval: Duration,
+        is_awaited: impl Fn() -> bool,
+    ) {
         let now = || (self.heard.load(Ordering::Relaxed), self.written.load(Ordering::Relaxed));
         let ((mut heard, _), mut written, mut looks) = (now(), 0, 0);
         while looks < LOOKS_TO_GIVE_UP {
-            sleep(look_pause).await;
+            sleep(check_interval).await;
             let (heard_now, written_now) = now();
             // Gossip has no responses, so only a ping shows that it arrives.
             let is_due = written_now != written || is_awaited();
@@ -62,19 +66,19 @@ impl Exchange {
             }
             looks += 1;
             if looks == LOOKS_TO_ASK {
-                self.word_due.notify_one();
+                self.ping_due.notify_one();
             }
         }
     }
 }
 
 /// A reader that counts its completed reads.
-pub(super) struct Hearing {
+pub(super) struct CountingReader {
     pub(super) reader: Reader,
     pub(super) heard: Arc<AtomicU64>,
 }
 
-impl AsyncRead for Hearing {
+impl AsyncRead for CountingReader {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -27,7 +27,7 @@ struct Local {
     cluster_id: Option<Uuid>,
 }
 
-impl Introduce for Local {
+impl Handshake for Local {
     fn hello(&self, class: Class) -> Hello {
         Hello {
             protocol: PROTOCOL,
@@ -57,7 +57,7 @@ struct Slow {
 }
 
 impl Handler for Slow {
-    async fn handle(&self, _: Arc<Hello>, _: Received) -> Option<(PeerAnswer, Body)> {
+    async fn handle(&self, _: Arc<Hello>, _: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         self.begun.notify_one();
         self.finish.notified().await;
         self.finished.notify_one();
@@ -74,7 +74,7 @@ impl Handler for Slow {
 struct Counting(AtomicUsize);
 
 impl Handler for Counting {
-    async fn handle(&self, _: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
+    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         if received.request == PeerRequest::Ping {
             return Some((PeerAnswer::Pong, Body::new()));
         }
@@ -88,7 +88,7 @@ impl Handler for Counting {
 }
 
 impl Handler for Echo {
-    async fn handle(&self, _: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
+    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         match received.request {
             PeerRequest::ReadRow { .. } => {
                 Some((PeerAnswer::Row, Body::from_iter([received.body])))
@@ -103,26 +103,26 @@ impl Handler for Echo {
 }
 
 /// A silent connection is closed after ten of these intervals.
-const LOOK_PAUSE: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 fn host(number: u128) -> HostId {
     HostId(Uuid::from_u128(number))
 }
 
-fn local(name: &'static str, number: u128, cluster_id: Option<u128>) -> Arc<dyn Introduce> {
+fn local(name: &'static str, number: u128, cluster_id: Option<u128>) -> Arc<dyn Handshake> {
     Arc::new(Local { name, host: host(number), cluster_id: cluster_id.map(Uuid::from_u128) })
 }
 
-fn pool(local: Arc<dyn Introduce>) -> Pool {
+fn pool(local: Arc<dyn Handshake>) -> Pool {
     pool_of(local, 1_000)
 }
 
-fn pool_of(local: Arc<dyn Introduce>, queue_max: usize) -> Pool {
+fn pool_of(local: Arc<dyn Handshake>, queue_max: usize) -> Pool {
     let options = PoolOptions {
         connect_timeout: Duration::from_secs(5),
         frame_bytes_max: 1 << 20,
         queue_max,
-        look_pause: LOOK_PAUSE,
+        check_interval: CHECK_INTERVAL,
         clock: Arc::new(SystemClock),
         network: Arc::new(TcpNetwork::default()),
     };
@@ -130,7 +130,7 @@ fn pool_of(local: Arc<dyn Introduce>, queue_max: usize) -> Pool {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the server task of the test")]
-async fn serve(local: Arc<dyn Introduce>, handler: Arc<impl Handler>) -> SocketAddr {
+async fn serve(local: Arc<dyn Handshake>, handler: Arc<impl Handler>) -> SocketAddr {
     let listener =
         Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 1 << 20).await.unwrap();
     let address = listener.address().unwrap();
@@ -138,7 +138,7 @@ async fn serve(local: Arc<dyn Introduce>, handler: Arc<impl Handler>) -> SocketA
     address
 }
 
-async fn listener(local: Arc<dyn Introduce>) -> SocketAddr {
+async fn listener(local: Arc<dyn Handshake>) -> SocketAddr {
     serve(local, Arc::new(Echo)).await
 }
 
@@ -370,7 +370,7 @@ async fn a_corrupted_request_is_counted_and_closes_the_connection_without_runnin
     let bound = Listener::bind(&network, ([127, 0, 0, 1], 0).into(), 1 << 20);
     let listener = bound.await.unwrap();
     let address = listener.address().unwrap();
-    let far: Arc<dyn Introduce> = local("c", 2, None);
+    let far: Arc<dyn Handshake> = local("c", 2, None);
     tokio::spawn(listener.serve(far, Arc::clone(&handler), Arc::clone(&counters)));
     // The handshake passes unchanged, and one bit of the request's body is flipped.
     let change = |bytes: &mut [u8]| {
@@ -414,7 +414,7 @@ async fn a_connection_to_a_slow_peer_stays_open() {
     let asked = pool.call(to, Class::Rows, 7, READ, Body::new(), deadline);
     let finishing = async {
         slow.0.notified().await;
-        tokio::time::sleep(50 * LOOK_PAUSE).await;
+        tokio::time::sleep(50 * CHECK_INTERVAL).await;
         slow.1.notify_one();
     };
     let (outcome, ()) = tokio::join!(asked, finishing);
@@ -427,7 +427,7 @@ async fn a_connection_to_a_slow_peer_stays_open() {
 struct Patient(Notify, Notify);
 
 impl Handler for Patient {
-    async fn handle(&self, _: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
+    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         if received.request == PeerRequest::Ping {
             return Some((PeerAnswer::Pong, Body::new()));
         }
@@ -445,7 +445,7 @@ impl Handler for Patient {
 struct Telling;
 
 impl Handler for Telling {
-    async fn handle(&self, _: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
+    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         received.trace.note(Component::Replica, || "reading".to_owned());
         Some((PeerAnswer::Row, Body::from_iter([received.body])))
     }

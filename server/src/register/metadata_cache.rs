@@ -169,7 +169,7 @@ impl MetadataCache {
                 match self.learn(value).await {
                     // `Stopped`: the node is shutting down and will learn the value again.
                     Ok(()) | Err(CommitError::Stopped) => {}
-                    Err(error) if error.is_for_want_of_room() => tracing::warn!(
+                    Err(error) if error.is_disk_full() => tracing::warn!(
                         %error,
                         "could not store newer cluster metadata, will fetch it again"
                     ),

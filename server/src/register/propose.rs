@@ -100,7 +100,7 @@ impl From<ProposeError> for ProposeFailure {
 
 /// A change and its id. The id stays the same on every node that proposes the change.
 #[derive(Debug, Serialize, Deserialize)]
-struct Named {
+struct IdentifiedChange {
     id: ChangeId,
     change: MetadataChange,
 }
@@ -125,7 +125,7 @@ enum Event {
 }
 
 struct Waiting {
-    named: Named,
+    named: IdentifiedChange,
     deadline: Instant,
     answer: oneshot::Sender<Result<Proposed, ProposeFailure>>,
 }
@@ -199,7 +199,7 @@ impl Proposals {
         change: MetadataChange,
         deadline: Instant,
     ) -> Result<Proposed, ProposeFailure> {
-        let named = Named { id: ChangeId(self.random.next_u128()), change };
+        let named = IdentifiedChange { id: ChangeId(self.random.next_u128()), change };
         match self.forward(&named, deadline).await {
             Forwarded::Done(outcome) => {
                 if matches!(outcome, Ok(Proposed::Chosen { .. })) {
@@ -217,7 +217,7 @@ impl Proposals {
 
     /// Proposes a change that another node forwarded. Returns the body of [`PeerAnswer::Proposed`].
     pub async fn propose_forwarded(&self, body: &[u8], wait: Duration) -> Option<Bytes> {
-        let named: Named = postcard::from_bytes(body).ok()?;
+        let named: IdentifiedChange = postcard::from_bytes(body).ok()?;
         let outcome = self.propose_here(named, self.clock.now() + wait).await;
         Some(postcard::to_stdvec(&outcome).expect("serializing to memory cannot fail").into())
     }
@@ -311,7 +311,7 @@ impl Proposals {
 
     async fn propose_here(
         &self,
-        named: Named,
+        named: IdentifiedChange,
         deadline: Instant,
     ) -> Result<Proposed, ProposeFailure> {
         let (answer, answered) = oneshot::channel();
@@ -325,7 +325,7 @@ impl Proposals {
     }
 
     /// Forwards a change to the lowest live acceptor, unless that is this node.
-    async fn forward(&self, named: &Named, deadline: Instant) -> Forwarded {
+    async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
         let Some(to) = self.lowest_acceptor() else {
             return Forwarded::Open { may_have_applied: false };
         };
@@ -343,7 +343,7 @@ impl Proposals {
         };
         // Catch up whatever the result is, because the client may query this node next.
         let is_here = self.metadata_cache.catch_up(to.internode, reply.epoch, deadline).await;
-        judge(&reply, is_here)
+        interpret_forward_reply(&reply, is_here)
     }
 
     fn lowest_acceptor(&self) -> Option<Member> {
@@ -357,9 +357,13 @@ impl Proposals {
         (lowest.host != self.cluster.me()).then(|| lowest.clone())
     }
 
-    async fn run(&self, named: Named, deadline: Instant) -> Result<Proposed, ProposeFailure> {
+    async fn run(
+        &self,
+        named: IdentifiedChange,
+        deadline: Instant,
+    ) -> Result<Proposed, ProposeFailure> {
         let snapshot = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?;
-        let Named { id, change } = named;
+        let IdentifiedChange { id, change } = named;
         let known = snapshot.value.clone();
         let needs_new_nodes = known.is_readable_by_all()
             && change.apply(&known, id).is_ok_and(|next| !next.is_readable_by_all());
@@ -510,7 +514,7 @@ impl Proposals {
             let (host, addresses) = (Some(member.host), self.cluster.addresses_of(member));
             return addresses.map(|address| Target { address, host }).collect();
         }
-        let met = self.cluster.met_at(store).into_iter();
+        let met = self.cluster.store_address(store).into_iter();
         met.map(|address| Target { address, host: None }).collect()
     }
 
@@ -541,7 +545,7 @@ impl Proposals {
 
 /// Interprets the response to a forwarded change. `is_here` says whether this node has the metadata
 /// epoch of that response.
-fn judge(reply: &PeerReply, is_here: bool) -> Forwarded {
+fn interpret_forward_reply(reply: &PeerReply, is_here: bool) -> Forwarded {
     let outcome = match reply.answer {
         PeerAnswer::Proposed => postcard::from_bytes::<Result<_, _>>(&reply.body).ok(),
         _ => return Forwarded::Open { may_have_applied: false },

@@ -22,7 +22,7 @@ use crate::store::identity::EpochError;
 
 /// Another replica's value for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Incoming {
+pub enum IncomingRow {
     /// A row of a siblings table, to be merged after a read.
     Siblings {
         /// The row's key.
@@ -43,7 +43,7 @@ pub enum Incoming {
 #[derive(Debug)]
 pub struct Apply<R = SafeRule> {
     /// The rows.
-    pub rows: Vec<Incoming>,
+    pub rows: Vec<IncomingRow>,
     /// The replicas that have missed the rows and need hints.
     pub missed: Missed,
     /// The actor rule. Tests substitute unsafe rules.
@@ -56,11 +56,11 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
     type Answer = Result<(), WriteFailure>;
 
     fn size(&self) -> usize {
-        self.rows.iter().map(Incoming::size).sum()
+        self.rows.iter().map(IncomingRow::size).sum()
     }
 
     fn may_use_reserve(&self) -> bool {
-        self.rows.iter().all(Incoming::is_removal)
+        self.rows.iter().all(IncomingRow::is_removal)
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
@@ -74,8 +74,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         let mut operands = Vec::new();
         for incoming in rows {
             match incoming {
-                Incoming::Cells { key, operand } => operands.push((key, operand)),
-                Incoming::Siblings { key, row } => {
+                IncomingRow::Cells { key, operand } => operands.push((key, operand)),
+                IncomingRow::Siblings { key, row } => {
                     let local = match merged.get(&key) {
                         Some(row) => Local { row: Some(row.clone()), is_damaged: false },
                         None => local_row(view, &key, &counters)?,
@@ -130,7 +130,7 @@ fn merge<R: ActorRule>(
     Ok(applied.changed.then(|| rule.kept(applied.row)))
 }
 
-impl Incoming {
+impl IncomingRow {
     /// Decodes a value that another replica sent for `key`. The first byte identifies its kind.
     ///
     /// # Errors
@@ -229,7 +229,7 @@ impl Replica {
         if self.faults.on(Fault::RangeTakesStatic) {
             rows.extend(static_row_tombstones(&rows));
         }
-        let rows = rows.into_iter().map(|(key, value)| Incoming::read(key, value));
+        let rows = rows.into_iter().map(|(key, value)| IncomingRow::read(key, value));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
         let (missed, counters) = (missed.into(), Arc::clone(&self.counters));
         Ok(Some(Apply { rows, missed, rule: Rule(self.faults), counters }))

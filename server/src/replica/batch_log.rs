@@ -60,14 +60,14 @@ pub struct BatchLog {
 
 #[derive(Default)]
 struct Shared {
-    kept: Mutex<Kept>,
+    kept: Mutex<BatchIndex>,
     /// Notified when a batch is added.
     came: Notify,
 }
 
 #[derive(Default)]
-struct Kept {
-    waiting: BTreeMap<BatchId, Waiting>,
+struct BatchIndex {
+    waiting: BTreeMap<BatchId, PendingBatch>,
     withdrawn: BTreeSet<BatchId>,
     bytes: usize,
     round: u64,
@@ -76,7 +76,7 @@ struct Kept {
 }
 
 /// A batch that waits to be completed by its coordinator, or to be replayed.
-struct Waiting {
+struct PendingBatch {
     bytes: usize,
     since: u64,
     due: u64,
@@ -95,18 +95,18 @@ pub struct BatchesWaiting {
 }
 
 impl Shared {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, BatchIndex> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Kept {
+impl BatchIndex {
     /// Adds a batch to the index. It counts as being committed until the returned guard is dropped.
     fn insert(&mut self, id: BatchId, bytes: usize, turn: u64) -> Arc<()> {
         let on_its_way = Arc::new(());
         let committing = Arc::downgrade(&on_its_way);
         let (since, due) = (self.round, self.round + REPLAY_ROUNDS * (turn + 1));
-        let waiting = Waiting { bytes, since, due, pause: REPLAY_ROUNDS, committing };
+        let waiting = PendingBatch { bytes, since, due, pause: REPLAY_ROUNDS, committing };
         self.bytes += bytes;
         if let Some(before) = self.waiting.insert(id, waiting) {
             self.bytes -= before.bytes;
@@ -121,20 +121,20 @@ impl Kept {
     }
 
     fn late(&self) -> usize {
-        let is_late = |waiting: &&Waiting| waiting.since + LATE_ROUNDS <= self.round;
+        let is_late = |waiting: &&PendingBatch| waiting.since + LATE_ROUNDS <= self.round;
         self.waiting.values().filter(is_late).count()
     }
 }
 
 /// A mutation that stores a batch.
-struct Keep {
+struct StoreBatch {
     id: BatchId,
     batch: Bytes,
     turn: u64,
     state: Arc<Shared>,
 }
 
-impl Mutation for Keep {
+impl Mutation for StoreBatch {
     /// `None` if the batch was rejected. The commit loop holds the guard until the commit ends.
     type Answer = Option<Arc<()>>;
 
@@ -156,13 +156,13 @@ impl Mutation for Keep {
 }
 
 /// A mutation that deletes a batch.
-struct Forget {
+struct DeleteBatch {
     id: BatchId,
     is_withdrawn: bool,
     state: Arc<Shared>,
 }
 
-impl Mutation for Forget {
+impl Mutation for DeleteBatch {
     type Answer = ();
 
     fn size(&self) -> usize {
@@ -190,7 +190,7 @@ impl Mutation for Forget {
 impl BatchLog {
     /// Loads the batches on disk and schedules them for replay.
     pub(super) fn load(engine: Arc<dyn Engine>, commits: CommitHandle, me: HostId) -> Self {
-        let mut kept = Kept { round: LATE_ROUNDS, ..Kept::default() };
+        let mut kept = BatchIndex { round: LATE_ROUNDS, ..BatchIndex::default() };
         let range = KeyRange::prefix(PREFIX);
         let read = engine.scan(Family::Local, &range, Order::Forward, &mut |key, value| {
             if let Some(id) = read_key(key) {
@@ -219,7 +219,7 @@ impl BatchLog {
             return Err(WriteFailure::Overloaded);
         }
         let (turn, state) = (turn_of(me, &read), Arc::clone(&self.state));
-        match self.commits.commit(Keep { id, batch, turn, state }).await {
+        match self.commits.commit(StoreBatch { id, batch, turn, state }).await {
             Ok(Some(_)) => Ok(()),
             // The coordinator has withdrawn the batch, or this node is about to leave the cluster.
             Ok(None) => Err(WriteFailure::Overloaded),
@@ -233,7 +233,7 @@ impl BatchLog {
     /// # Errors
     /// The batch may still be stored.
     pub async fn forget(&self, id: BatchId, is_withdrawn: bool) -> Result<(), WriteFailure> {
-        let forget = Forget { id, is_withdrawn, state: Arc::clone(&self.state) };
+        let forget = DeleteBatch { id, is_withdrawn, state: Arc::clone(&self.state) };
         self.commits.commit(forget).await?;
         // The read updates the index. If the batch was stored again meanwhile, it stays, and is
         // replayed and deleted later.
@@ -268,7 +268,7 @@ impl BatchLog {
         let mut kept = self.state.kept();
         kept.round += 1;
         let round = kept.round;
-        let is_due = |(_, waiting): &(&BatchId, &Waiting)| waiting.due <= round;
+        let is_due = |(_, waiting): &(&BatchId, &PendingBatch)| waiting.due <= round;
         kept.waiting.iter().filter(is_due).map(|(id, _)| *id).collect()
     }
 

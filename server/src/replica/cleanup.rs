@@ -39,7 +39,7 @@ impl Replica {
     ///
     /// # Errors
     /// Hints cannot be read.
-    pub fn to_give_at_once(
+    pub fn prepare_range_cleanup(
         &self,
         table_epoch: TableEpoch,
         tokens: &RangeInclusive<Token>,
@@ -64,7 +64,11 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed. The rows may have been deleted anyway.
-    pub async fn drop_at_once(&self, removal: Removal, count: u64) -> Result<bool, CommitError> {
+    pub async fn delete_unowned_range(
+        &self,
+        removal: Removal,
+        count: u64,
+    ) -> Result<bool, CommitError> {
         let are_gone = self.commits.commit(removal).await?;
         if are_gone {
             let count = usize::try_from(count).unwrap_or(usize::MAX);
@@ -79,7 +83,7 @@ impl Replica {
     ///
     /// # Errors
     /// Rows or hints cannot be read.
-    pub async fn to_give(
+    pub async fn next_unowned_rows(
         &self,
         range: &KeyRange,
         owners: &[HostId],
@@ -117,7 +121,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed, or a row cannot be read. Some rows may have been deleted anyway.
-    pub async fn drop_given(
+    pub async fn delete_unowned_rows(
         &self,
         rows: &UnownedRows,
         serves_clients: bool,

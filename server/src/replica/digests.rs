@@ -59,7 +59,7 @@ pub struct DigestOptions {
 
 /// A summary of this replica's rows in one ring partition. Clones share the tree.
 #[derive(Debug, Clone)]
-pub struct Holding {
+pub struct PartitionTree {
     /// The Merkle tree over the buckets.
     pub tree: Tree,
     /// The number of readable rows.
@@ -83,18 +83,18 @@ pub struct Digests {
     marks: Arc<Marks>,
     clock: Arc<dyn Clock>,
     options: DigestOptions,
-    known: Mutex<BTreeMap<(TableEpoch, u16), Known>>,
+    known: Mutex<BTreeMap<(TableEpoch, u16), CachedPartition>>,
     /// Held by the running digest scan.
     lane: tokio::sync::Mutex<()>,
     /// The number of urgent callers that wait for `lane`.
-    hurried: Hurried,
+    hurried: UrgentWaiters,
     /// The total time spent reading rows, in microseconds.
     worked_us: AtomicU64,
 }
 
 /// The cache entry of a ring partition.
-struct Known {
-    holding: Holding,
+struct CachedPartition {
+    holding: PartitionTree,
     /// The newest write mark of its slices, read before the digests were refreshed.
     mark: u64,
     /// The age of its oldest digest.
@@ -105,7 +105,7 @@ struct Known {
     unreadable: u64,
 }
 
-impl Known {
+impl CachedPartition {
     /// Builds the entry from its buckets.
     fn new(mark: u64, buckets: Vec<CachedLeaf>) -> Self {
         let leaves: Vec<_> = buckets.iter().map(|(leaf, _)| leaf.digest).collect();
@@ -115,7 +115,7 @@ impl Known {
         let has_rows = buckets.iter().any(|(leaf, _)| *leaf != Leaf::default());
         let buckets = if has_rows { buckets } else { Vec::new() };
         Self {
-            holding: Holding { tree: Tree::new(&leaves), rows },
+            holding: PartitionTree { tree: Tree::new(&leaves), rows },
             mark,
             oldest,
             buckets,
@@ -125,7 +125,7 @@ impl Known {
 
     /// Builds the entry of a ring partition with `len` buckets and no rows.
     fn empty(mark: u64, len: usize, age: Age) -> Self {
-        let holding = Holding { tree: Tree::empty(len), rows: 0 };
+        let holding = PartitionTree { tree: Tree::empty(len), rows: 0 };
         Self { holding, mark, oldest: Some(age), buckets: Vec::new(), unreadable: 0 }
     }
 }
@@ -196,7 +196,7 @@ impl Digests {
         partition: u16,
         tokens: &RangeInclusive<Token>,
         age_max: Duration,
-    ) -> Holding {
+    ) -> PartitionTree {
         if let Some(holding) = self.unchanged(table_epoch, partition, tokens, age_max) {
             return holding;
         }
@@ -208,17 +208,21 @@ impl Digests {
         let count = slices_of(tokens).len();
         let known = self.known().remove(&(table_epoch, partition));
         let known = match known.filter(|known| known.holding.tree.buckets() == count) {
-            Some(Known { buckets, .. }) if !buckets.is_empty() => {
-                Known::new(mark, self.renew(table_epoch, tokens, buckets, None, age_max).await)
-            }
+            Some(CachedPartition { buckets, .. }) if !buckets.is_empty() => CachedPartition::new(
+                mark,
+                self.renew(table_epoch, tokens, buckets, None, age_max).await,
+            ),
             // Most ring partitions of most tables are empty. One seek finds that out, instead of
             // one per bucket.
             known => match self.gap(table_epoch, tokens.clone()) {
-                Some(Gap { until: None, age }) => Known::empty(mark, count, age),
+                Some(Gap { until: None, age }) => CachedPartition::empty(mark, count, age),
                 gap => {
                     let empty = (Leaf::default(), known.and_then(|known| known.oldest));
                     let buckets = vec![empty; count];
-                    Known::new(mark, self.renew(table_epoch, tokens, buckets, gap, age_max).await)
+                    CachedPartition::new(
+                        mark,
+                        self.renew(table_epoch, tokens, buckets, gap, age_max).await,
+                    )
                 }
             },
         };
@@ -473,7 +477,7 @@ impl Digests {
         partition: u16,
         tokens: &RangeInclusive<Token>,
         age_max: Duration,
-    ) -> Option<Holding> {
+    ) -> Option<PartitionTree> {
         let (now, mark) = (self.clock.now(), self.marks.newest(table_epoch, tokens));
         let held = self.known();
         let known = held.get(&(table_epoch, partition))?;
@@ -483,16 +487,16 @@ impl Digests {
         (is_young && is_same).then(|| known.holding.clone())
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<(TableEpoch, u16), Known>> {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<(TableEpoch, u16), CachedPartition>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The number of urgent callers that are waiting.
 #[derive(Default)]
-struct Hurried(AtomicUsize);
+struct UrgentWaiters(AtomicUsize);
 
-impl Hurried {
+impl UrgentWaiters {
     /// Counts one more caller until the returned guard is dropped.
     fn one_more(&self) -> impl Drop + '_ {
         struct One<'a>(&'a AtomicUsize);

@@ -37,7 +37,7 @@ impl From<CommitError> for WriteFailure {
         match error {
             CommitError::Overloaded { .. } | CommitError::Stopped => Self::Overloaded,
             CommitError::NoSpace { .. } => Self::NoSpace,
-            CommitError::Failed { .. } if error.is_for_want_of_room() => Self::NoSpaceAfterSending,
+            CommitError::Failed { .. } if error.is_disk_full() => Self::NoSpaceAfterSending,
             CommitError::Failed { .. } | CommitError::Lost => Self::Store,
         }
     }

@@ -64,7 +64,7 @@ impl Mutation for KeepHints {
 
 /// A row that was delivered, and its hint.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Delivered {
+pub struct DeliveredHint {
     /// The key of the hint.
     pub hint: Bytes,
     /// The hint's value, which was read before the row.
@@ -77,13 +77,13 @@ pub struct Delivered {
 
 /// A mutation that deletes delivered hints and stand-in rows.
 #[derive(Debug)]
-struct Forget {
-    delivered: Vec<Delivered>,
+struct DeleteDelivered {
+    delivered: Vec<DeliveredHint>,
     counters: Arc<ReplicaCounters>,
     faults: Faults,
 }
 
-impl Mutation for Forget {
+impl Mutation for DeleteDelivered {
     /// The number of deleted hints.
     type Answer = Result<usize, FetchFailure>;
 
@@ -98,7 +98,7 @@ impl Mutation for Forget {
     fn run(self, view: &mut View<'_>) -> Self::Answer {
         let Self { delivered, counters, faults } = self;
         let mut forgotten = 0;
-        for Delivered { hint, hint_value, row, held } in delivered {
+        for DeliveredHint { hint, hint_value, row, held } in delivered {
             if faults.on(Fault::DeleteHintUncompared) {
                 if held.is_some() {
                     view.delete(Family::Rows, row);
@@ -175,9 +175,9 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed, or a row cannot be read. Some hints may have been deleted anyway.
-    pub async fn forget(&self, delivered: Vec<Delivered>) -> Result<usize, CommitError> {
+    pub async fn forget(&self, delivered: Vec<DeliveredHint>) -> Result<usize, CommitError> {
         let (counters, faults) = (Arc::clone(&self.counters), self.faults);
-        let forget = Forget { delivered, counters, faults };
+        let forget = DeleteDelivered { delivered, counters, faults };
         Ok(self.commits.commit(forget).await?.unwrap_or(0))
     }
 }
@@ -248,9 +248,9 @@ mod tests {
     }
 
     /// Describes a delivery of the current row, by a stand-in (`is_held`) or by a replica.
-    fn delivered(committer: &mut Committer, is_held: bool) -> Delivered {
+    fn delivered(committer: &mut Committer, is_held: bool) -> DeliveredHint {
         let (row, hint_value) = committer.run(Look).unwrap();
-        Delivered {
+        DeliveredHint {
             hint: Hint { host: host(), row: ROW, sequence: 0 }.key().into(),
             hint_value: hint_value.unwrap(),
             row: ROW.into(),
@@ -258,9 +258,9 @@ mod tests {
         }
     }
 
-    fn forget(committer: &mut Committer, delivered: Delivered) -> usize {
+    fn forget(committer: &mut Committer, delivered: DeliveredHint) -> usize {
         let (counters, faults) = (Arc::default(), Faults::NONE);
-        let forget = Forget { delivered: vec![delivered], counters, faults };
+        let forget = DeleteDelivered { delivered: vec![delivered], counters, faults };
         committer.run(forget).unwrap().unwrap()
     }
 

@@ -44,7 +44,7 @@ pub(super) const TOGETHER_BYTES_MAX: usize = 4 << 20;
 
 /// The tombstones of a ring partition that need work, grouped by their next step.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Removed {
+pub struct PurgeCandidates {
     /// Keys and digests of deleted rows and range tombstones that have no confirmation yet. Range
     /// tombstones are listed only if every row that they cover carries the deletion itself.
     pub new: Vec<(Bytes, Digest)>,
@@ -95,11 +95,11 @@ impl Head {
 }
 
 /// Stored confirmations, in key order.
-type Noted = Peekable<IntoIter<(Bytes, Bytes)>>;
+type StoredConfirmations = Peekable<IntoIter<(Bytes, Bytes)>>;
 
 /// A merge join of the rows of a range with their stored confirmations.
 struct Walk {
-    removed: Removed,
+    removed: PurgeCandidates,
     /// The total size of the keys in `removed`.
     bytes: usize,
     head: Option<Head>,
@@ -109,7 +109,7 @@ struct Walk {
 
 impl Walk {
     fn new(now: i64, age: i64) -> Self {
-        Self { removed: Removed::default(), bytes: 0, head: None, now, age }
+        Self { removed: PurgeCandidates::default(), bytes: 0, head: None, now, age }
     }
 
     /// Processes the next piece of `range` and returns the rest.
@@ -142,7 +142,7 @@ impl Walk {
     }
 
     /// Returns the confirmation for `key`. Confirmations before it belong to rows that are gone.
-    fn known(&mut self, key: &[u8], noted: &mut Noted) -> Option<PurgeConfirmation> {
+    fn known(&mut self, key: &[u8], noted: &mut StoredConfirmations) -> Option<PurgeConfirmation> {
         while let Some((gone, _)) = noted.next_if(|(noted, _)| noted.as_ref() < key) {
             self.forget(gone);
         }
@@ -212,16 +212,16 @@ impl Walk {
     }
 
     fn is_full(&self) -> bool {
-        let Removed { new, ripe, covered, stale, .. } = &self.removed;
+        let PurgeCandidates { new, ripe, covered, stale, .. } = &self.removed;
         let count = new.len() + ripe.len() + covered.len() + stale.len();
         count >= TOGETHER_MAX || self.bytes >= TOGETHER_BYTES_MAX
     }
 }
 
 /// A mutation that stores confirmations. `None` deletes the key's confirmation.
-struct Notes(Vec<(Bytes, Option<PurgeConfirmation>)>);
+struct StoreConfirmations(Vec<(Bytes, Option<PurgeConfirmation>)>);
 
-impl Mutation for Notes {
+impl Mutation for StoreConfirmations {
     type Answer = ();
 
     fn size(&self) -> usize {
@@ -292,7 +292,7 @@ impl Replica {
         tokens: &RangeInclusive<Token>,
         now: i64,
         age: i64,
-    ) -> Result<Removed, EngineError> {
+    ) -> Result<PurgeCandidates, EngineError> {
         let mut walk = Walk::new(now, age);
         let mut rest = Some(table_epoch.range_of_tokens(tokens));
         while let Some(range) = rest {
@@ -404,7 +404,7 @@ impl Replica {
         notes: Vec<(Bytes, Option<PurgeConfirmation>)>,
     ) -> Result<(), CommitError> {
         for piece in notes.chunks(PIECE) {
-            self.commits.commit(Notes(piece.to_vec())).await?;
+            self.commits.commit(StoreConfirmations(piece.to_vec())).await?;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use repair::version::{ActorRule, SafeRule, Siblings};
 use schema::RowKey;
 
 use super::bulk::{MERGE_COST, yield_between_rows};
-use super::{Apply, FetchFailure, Incoming, Missed, Replica, ReplicaCounters, WriteFailure};
+use super::{Apply, FetchFailure, IncomingRow, Missed, Replica, ReplicaCounters, WriteFailure};
 use crate::faults::Fault;
 use crate::store::commit::{Mutation, View};
 use crate::store::engine::{EngineError, Family};
@@ -104,7 +104,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
         let Self { apply: Apply { rows, missed, rule, counters } } = self;
         let (mut merged, mut values) = (Vec::new(), BTreeMap::<Bytes, Bytes>::new());
         for incoming in rows {
-            let Incoming::Cells { key, operand } = incoming else {
+            let IncomingRow::Cells { key, operand } = incoming else {
                 merged.push(incoming);
                 continue;
             };
@@ -117,7 +117,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
                 {
                     Some(value) => drop(place.insert(value)),
                     None if view.faults.on(Fault::OverwriteCells) => drop(place.insert(operand)),
-                    None => merged.push(Incoming::Cells { key: place.into_key(), operand }),
+                    None => merged.push(IncomingRow::Cells { key: place.into_key(), operand }),
                 },
             }
         }
@@ -172,7 +172,7 @@ impl Replica {
     pub async fn repair_rows(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), WriteFailure> {
         let rows = rows.into_iter().map(|(key, value)| {
             yield_between_rows();
-            Incoming::read(key, value)
+            IncomingRow::read(key, value)
         });
         self.repair_decoded_rows(rows.collect::<Result<_, _>>()?).await
     }
@@ -181,7 +181,10 @@ impl Replica {
     ///
     /// # Errors
     /// As [`Replica::repair_rows`].
-    pub async fn repair_decoded_rows(&self, mut rows: Vec<Incoming>) -> Result<(), WriteFailure> {
+    pub async fn repair_decoded_rows(
+        &self,
+        mut rows: Vec<IncomingRow>,
+    ) -> Result<(), WriteFailure> {
         let piece_rows = self.piece_rows(MERGE_COST);
         if self.faults.on(Fault::SkipLastPiece) {
             rows.truncate(rows.len() - rows.len() % piece_rows);

@@ -43,7 +43,7 @@ pub struct ClockStart {
     /// The clock issues no timestamp above this until the bound is renewed.
     pub bound_us: i64,
     /// The highest bound that may have been announced to peers.
-    pub told_us: i64,
+    pub announced_us: i64,
 }
 
 /// Reads the bound and writes a new one, `lease_us` ahead of the first write timestamp. Runs before
@@ -63,12 +63,12 @@ pub fn boot(engine: &dyn Engine, wall_us: i64, lease_us: i64) -> Result<ClockSta
     let was_set_back = wall_us < before_us.saturating_sub(lease_us);
     let floor_us = if was_set_back { before_us } else { before_us.min(wall_us) };
     let told = engine.get(Family::Local, TOLD.as_bytes())?;
-    let told_us = told.map_or(before_us, |bytes| decode(&bytes).unwrap_or(i64::MIN));
+    let announced_us = told.map_or(before_us, |bytes| decode(&bytes).unwrap_or(i64::MIN));
     let bound_us = floor_us.max(wall_us).saturating_add(lease_us);
     let mut batch = Batch::default();
     batch.put(Family::Local, KEY, encode(bound_us));
     engine.commit(&batch, Durability::Synced)?;
-    Ok(ClockStart { floor_us, bound_us, told_us })
+    Ok(ClockStart { floor_us, bound_us, announced_us })
 }
 
 /// Returns the highest recorded bound of another node's store, if any.
@@ -275,9 +275,9 @@ mod tests {
         batch.put(Family::Local, KEY, &b"?"[..]);
         disk.open().commit(&batch, Durability::Synced).unwrap();
         let start = boot(&disk.open(), 5, 10).unwrap();
-        assert_eq!(start, ClockStart { floor_us: i64::MIN, bound_us: 15, told_us: i64::MIN });
+        assert_eq!(start, ClockStart { floor_us: i64::MIN, bound_us: 15, announced_us: i64::MIN });
         let start = boot(&disk.open(), 4, 10).unwrap();
-        assert_eq!(start, ClockStart { floor_us: 15, bound_us: 25, told_us: 15 });
+        assert_eq!(start, ClockStart { floor_us: 15, bound_us: 25, announced_us: 15 });
     }
 
     #[test]
@@ -286,13 +286,13 @@ mod tests {
         let start = || {
             let opened = open_in_memory(&disk, &mut || 7).unwrap();
             let start = boot(opened.engine.as_ref(), 0, LEASE_US).unwrap();
-            (start.told_us, Committer::new(opened, Faults::NONE).unwrap())
+            (start.announced_us, Committer::new(opened, Faults::NONE).unwrap())
         };
         let (_, mut committer) = start();
         assert_eq!(committer.run(raise(9_000_000)).unwrap(), Some(StoreId(7)));
         for _ in 0..2 {
-            let (told_us, mut committer) = start();
-            assert_eq!(told_us, 9_000_000);
+            let (announced_us, mut committer) = start();
+            assert_eq!(announced_us, 9_000_000);
             assert_eq!(
                 committer.run(raise(99_000_000)).unwrap(),
                 None,

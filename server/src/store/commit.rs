@@ -36,9 +36,9 @@ pub use job::{Job, Listener};
 pub use queue::{CommitHandle, CommitLoop, Pending, QueueLimits, queue};
 pub use removal::Removal;
 
-use super::Opened;
+use super::OpenStore;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
-use super::identity::{EpochError, Identity, Renewal, StoreIdentity};
+use super::identity::{EpochError, Identity, RenewalReason, StoreIdentity};
 use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
 use crate::faults::{Fault, Faults};
@@ -228,7 +228,7 @@ impl CommitError {
     }
 
     /// Whether the only problem is a full disk. The store keeps running, and a retry may succeed.
-    pub fn is_for_want_of_room(&self) -> bool {
+    pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::NoSpace { .. } | Self::Failed { source: EngineError::NoSpace { .. } })
     }
 }
@@ -280,7 +280,7 @@ struct Group {
     batch: Batch,
     done: Vec<Job>,
     /// Whether any of the group's output was sent to other nodes before the fsync.
-    is_told: bool,
+    was_sent_early: bool,
 }
 
 /// The core of the commit loop, without queue or thread. Commits one group at a time.
@@ -298,8 +298,8 @@ pub struct Committer {
 
 impl Committer {
     /// Creates a committer for a store that was just opened.
-    pub fn new(opened: Opened, faults: Faults) -> Result<Self, EngineError> {
-        let Opened { engine, identity } = opened;
+    pub fn new(opened: OpenStore, faults: Faults) -> Result<Self, EngineError> {
+        let OpenStore { engine, identity } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
         let (counters, marks, emptied) = (Arc::default(), Arc::default(), Vec::new());
         Ok(Self { engine, identity, peers, counters, marks, emptied, faults, failure: None })
@@ -349,7 +349,7 @@ impl Committer {
         }
         let shortage = self.engine.room().err();
         let mut batch = Batch::default();
-        let (mut done, mut is_told) = (Vec::new(), false);
+        let (mut done, mut was_sent_early) = (Vec::new(), false);
         for mut job in jobs {
             match &shortage {
                 Some(shortage) if !job.0.may_use_reserve() => {
@@ -357,12 +357,12 @@ impl Committer {
                     job.refuse(refusal(shortage));
                 }
                 _ => {
-                    is_told |= job.0.run(&mut self.view(&mut batch));
+                    was_sent_early |= job.0.run(&mut self.view(&mut batch));
                     done.push(job);
                 }
             }
         }
-        Ok(Group { batch, done, is_told })
+        Ok(Group { batch, done, was_sent_early })
     }
 
     /// Commits a group's batch and reports the result to its jobs.
@@ -370,14 +370,14 @@ impl Committer {
     /// # Errors
     /// See [`Committer::run_group`].
     fn commit_group(&mut self, group: Group) -> Result<(), EngineError> {
-        let Group { mut batch, done, is_told } = group;
+        let Group { mut batch, done, was_sent_early } = group;
         let made = self.make_durable(&mut batch);
         self.count_group(done.len(), &batch);
         for mut job in done {
             job.0.end(made.as_ref().copied().map_err(|error| match error {
                 // The batch is not stored here, but a row that was already sent may include another
                 // job's write.
-                lost if is_told => CommitError::Failed { source: lost.clone() },
+                lost if was_sent_early => CommitError::Failed { source: lost.clone() },
                 refused => refusal(refused),
             }));
         }
@@ -408,7 +408,7 @@ impl Committer {
 
     /// Replaces the store id with `fresh`; see [`Identity::renew`].
     pub fn renew(&mut self, fresh: StoreId) -> Result<StoreIdentity, EngineError> {
-        self.identity.renew(self.engine.as_ref(), Renewal::Asked, fresh)?;
+        self.identity.renew(self.engine.as_ref(), RenewalReason::Asked, fresh)?;
         Ok(self.store_identity())
     }
 

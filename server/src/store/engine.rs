@@ -32,7 +32,8 @@ use crate::durations::Durations;
 pub enum Family {
     /// The rows of all tables, in the order of [`schema::RowKey`].
     Rows,
-    /// Unused: dirty marks are kept in memory, see [`super::marks`].
+    /// Purge confirmations, which can be collected again if they are lost. The dirty marks that
+    /// gave the family its name are kept in memory, see [`super::marks`].
     Marks,
     /// Hints: the rows that unresponsive replicas have missed.
     Hints,
@@ -266,7 +267,7 @@ pub trait Engine: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`Engine::commit`].
-    fn give_back(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
+    fn reclaim_range(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
         Ok(())
     }
 
@@ -280,7 +281,7 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Writes a point-in-time copy of all committed data into a new directory on the store's file
-    /// system; see [`super::rocks::CopiedRows`]. Commits continue meanwhile.
+    /// system; see [`super::rocks::CheckpointReader`]. Commits continue meanwhile.
     ///
     /// # Errors
     /// [`EngineError::NoSpace`] if only the reserve is left, or a disk error. The directory may

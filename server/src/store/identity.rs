@@ -37,7 +37,7 @@ use schema::KeyRange;
 use super::directory::Directory;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
 use super::suspect_ranges;
-use stop::Left;
+use stop::ShutdownState;
 
 /// The number of epochs in a lease. The lease is extended when half a block is left.
 pub const LEASE_BLOCK: u64 = 1 << 20;
@@ -100,7 +100,7 @@ pub enum EpochError {
 /// Why a new store id was generated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum Renewal {
+pub enum RenewalReason {
     /// There was no store in the directory.
     NewDirectory,
     /// The identity file is missing.
@@ -125,7 +125,7 @@ pub enum Renewal {
     Asked,
 }
 
-impl fmt::Display for Renewal {
+impl fmt::Display for RenewalReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NewDirectory => "the data directory is new",
@@ -149,9 +149,9 @@ pub enum Origin {
     /// It was read from disk at startup.
     Kept,
     /// This process generated it.
-    Drawn {
+    Generated {
         /// Why it was generated.
-        reason: Renewal,
+        reason: RenewalReason,
         /// The store id that it replaced, if known.
         retired: Option<StoreId>,
     },
@@ -202,7 +202,7 @@ struct Record {
 
 /// The result of reading one of the two copies of the record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Found {
+enum RecordState {
     Nothing,
     Damage,
     Newer { format: u32 },
@@ -212,8 +212,10 @@ enum Found {
 /// Rejects a data directory that a later release wrote. Call this before the rows are opened.
 pub fn refuse_newer_format(files: &dyn Directory) -> Result<(), IdentityError> {
     match read(files.read(NAME)?.as_deref()) {
-        Found::Newer { format } => Err(IdentityError::NewerFormat { found: format, known: FORMAT }),
-        Found::Nothing | Found::Damage | Found::Record(_) => Ok(()),
+        RecordState::Newer { format } => {
+            Err(IdentityError::NewerFormat { found: format, known: FORMAT })
+        }
+        RecordState::Nothing | RecordState::Damage | RecordState::Record(_) => Ok(()),
     }
 }
 
@@ -222,14 +224,17 @@ impl StoreIdentity {
     pub fn retired(&self) -> Option<StoreId> {
         match self.origin {
             Origin::Kept => None,
-            Origin::Drawn { retired, .. } => retired,
+            Origin::Generated { retired, .. } => retired,
         }
     }
 
     /// Whether the host id is new too, so that no other node relies on data that this node once
     /// had.
     pub fn is_of_new_node(&self) -> bool {
-        matches!(self.origin, Origin::Drawn { reason: Renewal::NewDirectory, retired: None })
+        matches!(
+            self.origin,
+            Origin::Generated { reason: RenewalReason::NewDirectory, retired: None }
+        )
     }
 }
 
@@ -245,17 +250,17 @@ impl Identity {
         let file = read(files.read(NAME)?.as_deref());
         let record = read(engine.get(Family::Local, NAME.as_bytes())?.as_deref());
         let (current, next_epoch, used) = match judge(file, record, engine.recovery())? {
-            Verdict::Keep(kept) => {
-                let used = Used::found(engine, &kept)?;
+            BootDecision::Keep(kept) => {
+                let used = EpochUsage::found(engine, &kept)?;
                 (stand(kept.host, kept.store, Origin::Kept), kept.lease_end, used)
             }
-            Verdict::Draw { reason, old } => {
-                if !matches!(reason, Renewal::NewDirectory | Renewal::Salvaged) {
+            BootDecision::Draw { reason, old } => {
+                if !matches!(reason, RenewalReason::NewDirectory | RenewalReason::Salvaged) {
                     suspect_ranges::note(engine, vec![KeyRange::all()])?;
                 }
                 let host = old.map_or_else(|| draw_host(fresh()), |old| old.host);
-                let origin = Origin::Drawn { reason, retired: old.map(|old| old.store) };
-                (stand(host, StoreId(fresh()), origin), FIRST_EPOCH, Used::NONE)
+                let origin = Origin::Generated { reason, retired: old.map(|old| old.store) };
+                (stand(host, StoreId(fresh()), origin), FIRST_EPOCH, EpochUsage::NONE)
             }
         };
         let lease_end = next_epoch + LEASE_BLOCK;
@@ -322,7 +327,8 @@ impl Identity {
     /// Records a clean shutdown: all stamped rows are on disk.
     pub(super) fn stop(&self, engine: &dyn Engine) -> Result<(), EngineError> {
         let mut batch = Batch::default();
-        let left = Left { in_use: false, since: 0, first_safe_epoch: self.first_safe_epoch };
+        let left =
+            ShutdownState { in_use: false, since: 0, first_safe_epoch: self.first_safe_epoch };
         stop::note(&mut batch, self.current.store, left);
         engine.commit(&batch, Durability::Synced)
     }
@@ -342,7 +348,7 @@ impl Identity {
             return Ok(());
         }
         if seen.is_some_and(|epoch| epoch >= self.issued_end) {
-            return self.renew(engine, Renewal::PeerSawMore, fresh);
+            return self.renew(engine, RenewalReason::PeerSawMore, fresh);
         }
         self.current.is_confirmed = true;
         Ok(())
@@ -352,15 +358,15 @@ impl Identity {
     pub fn renew(
         &mut self,
         engine: &dyn Engine,
-        reason: Renewal,
+        reason: RenewalReason,
         fresh: StoreId,
     ) -> Result<(), EngineError> {
         suspect_ranges::note(engine, vec![KeyRange::all()])?;
-        let origin = Origin::Drawn { reason, retired: Some(self.current.store) };
+        let origin = Origin::Generated { reason, retired: Some(self.current.store) };
         let current = stand(self.current.host, fresh, origin);
         let lease_end = FIRST_EPOCH + LEASE_BLOCK;
         let record = Record { host: current.host, store: current.store, lease_end };
-        persist(engine, self.files.as_ref(), record, Used::NONE)?;
+        persist(engine, self.files.as_ref(), record, EpochUsage::NONE)?;
         self.current = current;
         self.next_epoch = FIRST_EPOCH;
         self.lease_end = lease_end;
@@ -413,14 +419,14 @@ impl Identity {
 
 /// How far a store has used its epochs.
 #[derive(Clone, Copy)]
-struct Used {
+struct EpochUsage {
     /// The first epoch that no peer can have seen.
     issued_end: u64,
     /// The first epoch under which a row's counter may still be incremented.
     first_safe_epoch: u64,
 }
 
-impl Used {
+impl EpochUsage {
     /// The state of a new store.
     const NONE: Self = Self { issued_end: FIRST_EPOCH, first_safe_epoch: 0 };
 
@@ -447,14 +453,14 @@ fn persist(
     engine: &dyn Engine,
     files: &dyn Directory,
     record: Record,
-    used: Used,
+    used: EpochUsage,
 ) -> Result<(), EngineError> {
     let bytes = record.encode();
     let mut batch = Batch::default();
     batch.put(Family::Local, NAME, bytes.clone());
     issued::note(&mut batch, record.store, used.issued_end);
     let since = record.lease_end - LEASE_BLOCK;
-    let left = Left { in_use: true, since, first_safe_epoch: used.first_safe_epoch };
+    let left = ShutdownState { in_use: true, since, first_safe_epoch: used.first_safe_epoch };
     stop::note(&mut batch, record.store, left);
     engine.commit(&batch, Durability::Synced)?;
     files.replace(NAME, &bytes)?;
@@ -462,14 +468,18 @@ fn persist(
 }
 
 /// The decision based on the two copies of the record and the state of the WAL.
-enum Verdict {
+enum BootDecision {
     Keep(Record),
-    Draw { reason: Renewal, old: Option<Record> },
+    Draw { reason: RenewalReason, old: Option<Record> },
 }
 
-fn judge(file: Found, rows: Found, recovery: Recovery) -> Result<Verdict, IdentityError> {
-    use Found::{Damage, Newer, Nothing, Record};
-    let draw = |reason, old| Ok(Verdict::Draw { reason, old });
+fn judge(
+    file: RecordState,
+    rows: RecordState,
+    recovery: Recovery,
+) -> Result<BootDecision, IdentityError> {
+    use RecordState::{Damage, Newer, Nothing, Record};
+    let draw = |reason, old| Ok(BootDecision::Draw { reason, old });
     match (file, rows) {
         (Newer { format }, _) | (_, Newer { format }) => {
             Err(IdentityError::NewerFormat { found: format, known: FORMAT })
@@ -478,24 +488,24 @@ fn judge(file: Found, rows: Found, recovery: Recovery) -> Result<Verdict, Identi
             if file.host != rows.host {
                 Err(IdentityError::TwoNodes { file: file.host, rows: rows.host })
             } else if file.store != rows.store {
-                draw(Renewal::StoresDiffer, Some(rows))
+                draw(RenewalReason::StoresDiffer, Some(rows))
             } else if file.lease_end > rows.lease_end {
-                draw(Renewal::RolledBack, Some(rows))
+                draw(RenewalReason::RolledBack, Some(rows))
             } else {
                 match recovery {
-                    Recovery::Damaged => draw(Renewal::LogDamaged, Some(rows)),
-                    Recovery::Salvaged => draw(Renewal::Salvaged, Some(rows)),
-                    Recovery::Whole => Ok(Verdict::Keep(rows)),
+                    Recovery::Damaged => draw(RenewalReason::LogDamaged, Some(rows)),
+                    Recovery::Salvaged => draw(RenewalReason::Salvaged, Some(rows)),
+                    Recovery::Whole => Ok(BootDecision::Keep(rows)),
                 }
             }
         }
-        (Nothing, Record(rows)) => draw(Renewal::FileMissing, Some(rows)),
-        (Damage, Record(rows)) => draw(Renewal::FileDamaged, Some(rows)),
-        (Record(file), Nothing) => draw(Renewal::RecordMissing, Some(file)),
-        (Record(file), Damage) => draw(Renewal::RecordDamaged, Some(file)),
-        (Nothing, Nothing) => draw(Renewal::NewDirectory, None),
-        (Damage, Nothing | Damage) => draw(Renewal::FileDamaged, None),
-        (Nothing, Damage) => draw(Renewal::RecordDamaged, None),
+        (Nothing, Record(rows)) => draw(RenewalReason::FileMissing, Some(rows)),
+        (Damage, Record(rows)) => draw(RenewalReason::FileDamaged, Some(rows)),
+        (Record(file), Nothing) => draw(RenewalReason::RecordMissing, Some(file)),
+        (Record(file), Damage) => draw(RenewalReason::RecordDamaged, Some(file)),
+        (Nothing, Nothing) => draw(RenewalReason::NewDirectory, None),
+        (Damage, Nothing | Damage) => draw(RenewalReason::FileDamaged, None),
+        (Nothing, Damage) => draw(RenewalReason::RecordDamaged, None),
     }
 }
 
@@ -523,14 +533,14 @@ impl Record {
 
 /// Decodes a record. Every format starts with the magic bytes and the format number, and ends with
 /// a checksum of all preceding bytes.
-fn read(bytes: Option<&[u8]>) -> Found {
-    let Some(bytes) = bytes else { return Found::Nothing };
+fn read(bytes: Option<&[u8]>) -> RecordState {
+    let Some(bytes) = bytes else { return RecordState::Nothing };
     let Some((mut body, mut checksum)) = bytes.split_at_checked(bytes.len().saturating_sub(4))
     else {
-        return Found::Damage;
+        return RecordState::Damage;
     };
     if checksum.try_get_u32() != Ok(crc32fast::hash(body)) || !body.starts_with(MAGIC) {
-        return Found::Damage;
+        return RecordState::Damage;
     }
     body.advance(MAGIC.len());
     match body.try_get_u32() {
@@ -539,12 +549,12 @@ fn read(bytes: Option<&[u8]>) -> Found {
             let (store, lease_end) = (StoreId(body.get_u128()), body.get_u64());
             // Keeps leases from overflowing. The limit allows 2⁴³ restarts.
             if lease_end > u64::MAX / 2 {
-                return Found::Damage;
+                return RecordState::Damage;
             }
-            Found::Record(Record { host, store, lease_end })
+            RecordState::Record(Record { host, store, lease_end })
         }
-        Ok(format) if format > FORMAT => Found::Newer { format },
-        _ => Found::Damage,
+        Ok(format) if format > FORMAT => RecordState::Newer { format },
+        _ => RecordState::Damage,
     }
 }
 

@@ -44,10 +44,10 @@ use super::watermark::Watermark;
 use crate::clock::Stopwatch;
 use crate::durations::Durations;
 use chains::Chains;
-pub use checkpoint::{CopiedPage, CopiedRows};
-use open::Reading;
-use reclaim::Reclaimed;
-use room::{Room, free_bytes, is_out_of_room};
+pub use checkpoint::{CheckpointPage, CheckpointReader};
+use open::ReplayMode;
+use reclaim::ReclaimState;
+use room::{FreeSpaceCheck, free_bytes, is_out_of_room};
 
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
 const REMOVAL_PART: u64 = 8;
@@ -90,8 +90,8 @@ pub struct RocksEngine {
     options: RocksOptions,
     recovery: Mutex<Recovery>,
     log: Mutex<Log>,
-    room: Room,
-    reclaimed: Reclaimed,
+    room: FreeSpaceCheck,
+    reclaimed: ReclaimState,
     reads: ReadCounters,
     sync_times: Durations,
     merges: Arc<MergeCounters>,
@@ -129,7 +129,7 @@ impl RocksEngine {
         watermark.watch_manifest(path)?;
         let recovery = watermark.judge(db.latest_sequence_number());
         if recovery == Recovery::Damaged {
-            watermark.condemn()?;
+            watermark.mark_damaged()?;
         }
         Ok(Self::new(db, path, options, merges, watermark, recovery))
     }
@@ -138,11 +138,12 @@ impl RocksEngine {
     ///
     /// # Errors
     /// [`EngineError::Corrupt`], also if there are `SSTables` that the manifest does not list.
-    pub(super) fn open_as_it_is(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
+    pub(super) fn open_read_only(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         headers::repair(path)?;
         let merges = Arc::<MergeCounters>::default();
-        let db = open::open_db(path, &options, &merges, Reading::AsItIs).map_err(read_error)?;
-        leave_out::refuse_strays(&db, path)?;
+        let db = open::open_db(path, &options, &merges, ReplayMode::SalvageReadOnly)
+            .map_err(read_error)?;
+        leave_out::reject_unlisted_sstables(&db, path)?;
         let watermark = Watermark::open(path, false)?;
         Ok(Self::new(db, path, options, merges, watermark, Recovery::Damaged))
     }
@@ -166,8 +167,8 @@ impl RocksEngine {
                 failure: None,
                 stats: EngineStats::default(),
             }),
-            room: Room::default(),
-            reclaimed: Reclaimed::default(),
+            room: FreeSpaceCheck::default(),
+            reclaimed: ReclaimState::default(),
             reads: ReadCounters::default(),
             sync_times: Durations::default(),
             merges,
@@ -196,7 +197,7 @@ impl RocksEngine {
                 let is_news = known.is_none();
                 if is_news {
                     tracing::error!(reason, "the store is damaged");
-                    if let Err(error) = salvage::condemn(&self.path, reason) {
+                    if let Err(error) = salvage::mark_damaged(&self.path, reason) {
                         tracing::error!(%error, "could not record the damage on disk");
                     }
                     *known = Some(reason.clone());
@@ -371,7 +372,7 @@ impl Engine for RocksEngine {
         Ok(())
     }
 
-    fn give_back(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+    fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
         self.sync()?;
         self.drop_tables(family, range)
     }

@@ -306,8 +306,8 @@ impl Engine for RowCache {
         committed
     }
 
-    fn give_back(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        self.engine.give_back(family, range)
+    fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+        self.engine.reclaim_range(family, range)
     }
 
     fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {

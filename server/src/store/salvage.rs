@@ -35,7 +35,7 @@ use super::directory::{read_small, replace, sync_directory};
 use super::engine::{Engine as _, EngineError, Family};
 use super::rocks::{RocksEngine, RocksOptions};
 use super::suspect_ranges;
-use copy::Copying;
+use copy::SalvageCopier;
 
 /// The file that marks a rows directory as damaged. It contains the reason.
 const NOTE: &str = "DAMAGED";
@@ -44,7 +44,7 @@ const NOTE: &str = "DAMAGED";
 const REASON_MAX: usize = 1_000;
 
 /// Durably marks `rows` as damaged.
-pub(super) fn condemn(rows: &Path, reason: &str) -> Result<(), EngineError> {
+pub(super) fn mark_damaged(rows: &Path, reason: &str) -> Result<(), EngineError> {
     let end = reason.floor_char_boundary(REASON_MAX);
     replace(rows, NOTE, &reason.as_bytes()[..end])
 }
@@ -111,7 +111,7 @@ impl<'a> Salvage<'a> {
 
     fn run(&self, reason: &str) -> Result<(), EngineError> {
         tracing::error!(reason, "the store is damaged: recovering readable rows");
-        condemn(&self.rows, reason)?;
+        mark_damaged(&self.rows, reason)?;
         let earlier = damaged(self.home)?;
         // Delete earlier damaged directories, because the salvage may need their space.
         earlier.iter().try_for_each(|(_, path)| remove(path))?;
@@ -135,7 +135,7 @@ impl<'a> Salvage<'a> {
     /// Builds the new store and makes it durable.
     fn fill(&self) -> Result<Salvaged, EngineError> {
         let target = RocksEngine::open(&self.new, self.options.clone())?;
-        let mut copying = Copying::new(&target);
+        let mut copying = SalvageCopier::new(&target);
         let (gaps, suspect_ranges) = match self.damaged_rows() {
             Some(source) => {
                 let mut stored = whole();
@@ -159,7 +159,7 @@ impl<'a> Salvage<'a> {
 
     /// Opens the damaged store as it is or, if that fails, without its unreadable files.
     fn damaged_rows(&self) -> Option<Source> {
-        let opened = RocksEngine::open_as_it_is(&self.rows, self.options.clone())
+        let opened = RocksEngine::open_read_only(&self.rows, self.options.clone())
             .map(|rows| Source { rows, lacks_files: false });
         let opened = opened.or_else(|error| {
             tracing::warn!(
@@ -183,14 +183,14 @@ impl<'a> Salvage<'a> {
         remove(&self.rest)?;
         link_files(&self.rows, &self.rest)?;
         RocksEngine::leave_unreadable_files_out(&self.rest)?;
-        RocksEngine::open_as_it_is(&self.rest, self.options.clone())
+        RocksEngine::open_read_only(&self.rest, self.options.clone())
     }
 
     /// Copies the rows that other files hold in the gaps. A damaged file hides them from a normal
     /// scan. Returns the number of gaps.
     fn copy_around(
         &self,
-        copying: &mut Copying<'_>,
+        copying: &mut SalvageCopier<'_>,
         gaps: &[(Family, KeyRange)],
     ) -> Result<usize, EngineError> {
         if gaps.is_empty() {

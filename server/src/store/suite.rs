@@ -210,7 +210,7 @@ pub(super) fn a_range_deletion_removes_exactly_its_range(mut lab: impl Lab) {
         lab.engine().remove_range(Family::Rows, &range).unwrap();
         if round % 3 == 0 {
             lab.flush();
-            lab.engine().give_back(Family::Rows, &range).unwrap();
+            lab.engine().reclaim_range(Family::Rows, &range).unwrap();
         }
         model.retain(|key, _| !range.contains(key));
         let left: Vec<_> = model.iter().map(own).collect();

@@ -150,7 +150,7 @@ impl Watermark {
     }
 
     /// Durably marks the WAL as damaged, until [`Watermark::settle`] is called.
-    pub(super) fn condemn(&mut self) -> Result<(), EngineError> {
+    pub(super) fn mark_damaged(&mut self) -> Result<(), EngineError> {
         self.synced = CONDEMNED;
         self.write()?;
         self.sync()
@@ -325,7 +325,7 @@ mod tests {
     fn damaged_mark_persists_until_it_is_settled() {
         let home = tempfile::tempdir().unwrap();
         let mut note = Watermark::open(home.path(), true).unwrap();
-        note.condemn().unwrap();
+        note.mark_damaged().unwrap();
         note.raise(12).unwrap();
         let mut note = Watermark::open(home.path(), false).unwrap();
         assert!(note.is_above(12));

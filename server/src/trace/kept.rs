@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Asked, Kept, Trace};
+use super::{Trace, TraceRecord, TraceRequest};
 
 /// The value of [`TracedSession::duration_us`] while the request is in progress.
 const UNDER_WAY: u64 = u64::MAX;
@@ -26,19 +26,19 @@ pub struct TracedSession {
     started_us: i64,
     begun: Instant,
     duration_us: AtomicU64,
-    asked: Mutex<Option<Asked>>,
+    asked: Mutex<Option<TraceRequest>>,
 }
 
 impl TracedSession {
     /// Records the client's request.
-    pub fn note_asked(&self, asked: Asked) {
+    pub fn note_asked(&self, asked: TraceRequest) {
         *self.asked() = Some(asked);
     }
 
     /// Returns a snapshot for `system_traces`.
-    pub fn show(&self) -> Kept {
+    pub fn show(&self) -> TraceRecord {
         let duration_us = self.duration_us.load(Ordering::Acquire);
-        Kept {
+        TraceRecord {
             id: self.id,
             coordinator: self.coordinator,
             started_us: self.started_us,
@@ -55,18 +55,18 @@ impl TracedSession {
         size_of::<Self>() + parameters + self.trace.bytes()
     }
 
-    fn asked(&self) -> MutexGuard<'_, Option<Asked>> {
+    fn asked(&self) -> MutexGuard<'_, Option<TraceRequest>> {
         self.asked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Serializes a trace for another node.
-pub fn encode_kept(kept: &Kept) -> Bytes {
+pub fn encode_trace(kept: &TraceRecord) -> Bytes {
     postcard::to_stdvec(kept).expect("serializing a trace does not fail").into()
 }
 
 /// Deserializes a trace from another node. Returns `None` if `body` is empty or malformed.
-pub fn decode_kept(body: &[u8]) -> Option<Kept> {
+pub fn decode_trace(body: &[u8]) -> Option<TraceRecord> {
     postcard::from_bytes(body).ok()
 }
 

@@ -129,7 +129,8 @@ async fn a_trace_expires_after_the_maximum_age() {
 async fn a_session_has_a_duration_when_its_client_is_answered() {
     let traces = Traces::new(limits());
     let session = begin(&traces, 7);
-    let asked = Asked { client: node(9).ip(), request: "QUERY".to_owned(), parameters: Vec::new() };
+    let asked =
+        TraceRequest { client: node(9).ip(), request: "QUERY".to_owned(), parameters: Vec::new() };
     session.note_asked(asked.clone());
     assert_eq!(session.show().duration_us, None);
     tokio::time::advance(ms(12)).await;
@@ -148,7 +149,7 @@ fn a_trace_round_trips_and_garbage_decodes_to_none() {
     session.trace.note(Component::Replica, || "é".to_owned());
     traces.finish(&session, clock().now());
     let kept = session.show();
-    assert_eq!(decode_kept(&encode_kept(&kept)), Some(kept));
-    assert_eq!(decode_kept(&[]), None);
-    assert_eq!(decode_kept(&[255; 9]), None);
+    assert_eq!(decode_trace(&encode_trace(&kept)), Some(kept));
+    assert_eq!(decode_trace(&[]), None);
+    assert_eq!(decode_trace(&[255; 9]), None);
 }

@@ -42,9 +42,9 @@ use schema::{EpochState, TableId};
 use tokio::time::Instant;
 
 use self::budget::Budget;
-use self::fenced::Fetched;
+use self::fenced::RecoveryProgress;
 use self::history::RepairHistory;
-use self::moved::IN_A_HURRY;
+use self::moved::STREAMING_AGE_MAX;
 use self::round::Rounds;
 use self::session::SessionOutcome;
 use self::shared_ranges::{SharedRanges, held, shares};
@@ -56,9 +56,9 @@ use crate::register::MetadataCache;
 use crate::replica::{Digests, Fence, Replica};
 use crate::upkeep::scrub::Scrub;
 
-pub use answer::Asked;
-pub use history::Exchanges;
-pub use moved::Copied;
+pub use answer::RepairRequestHeader;
+pub use history::PeerRepairStatus;
+pub use moved::CopyOutcome;
 pub use round::{PeerRound, Round, RoundRefusal, RoundRequest};
 pub use urgent::UrgentRepairs;
 
@@ -230,7 +230,7 @@ impl AntiEntropy {
     }
 
     /// Returns the repair status for each table and peer.
-    pub fn exchanges(&self) -> Vec<Exchanges> {
+    pub fn exchanges(&self) -> Vec<PeerRepairStatus> {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let (store, shares) =
             (self.replica.store_identity().store, shares(&snapshot, self.cluster.me()));
@@ -246,7 +246,7 @@ impl AntiEntropy {
             let of_table: &mut BTreeMap<_, _> = roots.entry(table).or_default();
             for partition in held {
                 let (number, tokens) = (partition.number(), partitions.tokens_of(partition));
-                let held = self.digests.of(table_epoch, number, &tokens, IN_A_HURRY).await;
+                let held = self.digests.of(table_epoch, number, &tokens, STREAMING_AGE_MAX).await;
                 of_table.insert(number, held.tree.root().to_string());
             }
         }
@@ -259,7 +259,7 @@ impl AntiEntropy {
     }
 
     async fn run_background(&self) {
-        let mut fetched = Fetched::default();
+        let mut fetched = RecoveryProgress::default();
         let mut liveness = self.cluster.watch_liveness();
         let mut store_identity = self.replica.watch_store_identity();
         let mut last_round = self.clock.now();
@@ -283,7 +283,7 @@ impl AntiEntropy {
                 }
                 () = tokio::time::sleep_until(next_round) => {
                     let now = self.clock.now();
-                    if now < last_round + REST_MAX && self.are_moves_first() {
+                    if now < last_round + REST_MAX && self.should_yield_to_streaming() {
                         next_round = now + FETCH_PAUSE;
                         continue;
                     }
@@ -305,7 +305,7 @@ impl AntiEntropy {
     /// Returns whether to postpone a round in favor of streaming, which uses the same disks. That
     /// is the case if ring partitions are moving, all members are live, and no node is known to
     /// have missed writes.
-    fn are_moves_first(&self) -> bool {
+    fn should_yield_to_streaming(&self) -> bool {
         let (Some(snapshot), alive) = (self.cluster.snapshot(), self.cluster.alive()) else {
             return false;
         };

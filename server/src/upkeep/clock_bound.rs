@@ -43,7 +43,7 @@ pub async fn keep(clock: Arc<HybridClock>, commits: CommitHandle, cluster: Arc<C
         }
         tokio::select! {
             biased;
-            () = clock.is_held_back() => {}
+            () = clock.wait_held_back() => {}
             () = tokio::time::sleep(PAUSE) => {}
         }
     }

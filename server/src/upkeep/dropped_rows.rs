@@ -71,7 +71,7 @@ fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, En
         if snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) == EpochState::Ended
         {
             engine.remove_range(Family::Rows, &range)?;
-            engine.give_back(Family::Rows, &range)?;
+            engine.reclaim_range(Family::Rows, &range)?;
             removed.push(table_epoch);
         }
         match range.end() {

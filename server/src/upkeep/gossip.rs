@@ -38,7 +38,7 @@ use ring::{HostId, StoreId};
 use schema::PeerMetadata;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
-use transport::{Internode, SOMEBODY};
+use transport::{ANY_CONTACT, Internode};
 
 use crate::clock::Clock;
 use crate::cluster::{Cluster, Feature, Features};
@@ -98,7 +98,7 @@ pub struct GossipOptions {
 
 /// A peer that reported newer metadata than this node has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ahead {
+pub struct PeerAhead {
     /// The address to fetch the metadata from.
     pub address: SocketAddr,
     /// The version of that metadata.
@@ -116,7 +116,7 @@ pub async fn run(
     cluster: Arc<Cluster>,
     phase: Arc<ArcSwap<Phase>>,
     inbox: mpsc::Receiver<Heartbeat>,
-    ahead: watch::Sender<Option<Ahead>>,
+    ahead: watch::Sender<Option<PeerAhead>>,
 ) -> anyhow::Result<()> {
     let transport = Internode::new(Arc::clone(&pool), Arc::clone(&cluster), options.address, inbox);
     let handle = start(&options, &transport).await?;
@@ -172,7 +172,7 @@ fn chitchat_config(options: &GossipOptions) -> ChitchatConfig {
         cluster_id: options.cluster_name.clone(),
         gossip_interval: options.interval,
         listen_addr: options.address,
-        seed_nodes: vec![SOMEBODY.to_string()],
+        seed_nodes: vec![ANY_CONTACT.to_string()],
         failure_detector_config: FailureDetectorConfig {
             phi_threshold: options.phi,
             initial_interval: options.interval,
@@ -235,7 +235,7 @@ fn read_bound(value: &str) -> Option<(StoreId, i64)> {
 }
 
 /// The result of probing a node.
-struct Answered {
+struct ProbeResult {
     host: HostId,
     outcome: Outcome,
     took: Duration,
@@ -249,7 +249,7 @@ struct Watcher {
     liveness: Liveness,
     /// Rotates the peers used for indirect probes.
     turn: usize,
-    ahead: watch::Sender<Option<Ahead>>,
+    ahead: watch::Sender<Option<PeerAhead>>,
 }
 
 impl Watcher {
@@ -291,7 +291,7 @@ impl Watcher {
 
     fn note_version(&self, address: SocketAddr, version: Version) {
         if Some(version) > self.cluster.version() {
-            self.ahead.send_replace(Some(Ahead { address, version }));
+            self.ahead.send_replace(Some(PeerAhead { address, version }));
         }
     }
 
@@ -303,24 +303,24 @@ impl Watcher {
     }
 
     /// Returns a probe for each node that is due for one.
-    fn ask(&mut self) -> Vec<BoxFuture<'static, Answered>> {
+    fn ask(&mut self) -> Vec<BoxFuture<'static, ProbeResult>> {
         let open = self.liveness.ask(self.clock.now());
         let asked = open.into_iter().filter_map(|host| {
             let target = Target { address: self.address_of(host)?, host: Some(host) };
             let helpers = self.helpers(host);
             let (pool, clock) = (Arc::clone(&self.pool), Arc::clone(&self.clock));
             let begun = clock.now();
-            let asked: BoxFuture<'static, Answered> = Box::pin(async move {
+            let asked: BoxFuture<'static, ProbeResult> = Box::pin(async move {
                 let outcome = ask(&pool, clock.as_ref(), host, target, helpers).await;
                 let took = clock.now().saturating_duration_since(begun);
-                Answered { host, outcome, took }
+                ProbeResult { host, outcome, took }
             });
             Some(asked)
         });
         asked.collect()
     }
 
-    fn on_asked(&mut self, Answered { host, outcome, took }: Answered) {
+    fn on_asked(&mut self, ProbeResult { host, outcome, took }: ProbeResult) {
         match self.liveness.on_asked(host, outcome, took, self.clock.now()) {
             None => return,
             Some(Verdict::Up) => {
@@ -328,7 +328,7 @@ impl Watcher {
                 tracing::info!(%host, "node {name} is up");
             }
             Some(Verdict::Down { hold }) => {
-                self.cluster.note_death();
+                self.cluster.note_marked_down();
                 let name = self.name_of(host);
                 tracing::info!(%host, "node {name} is down: no node can reach it");
                 if !hold.is_zero() {

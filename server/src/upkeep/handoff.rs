@@ -36,7 +36,7 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
-use crate::replica::{Delivered, Replica};
+use crate::replica::{DeliveredHint, Replica};
 use crate::store::engine::{EngineError, Family};
 
 /// The interval between rounds while liveness does not change.
@@ -200,7 +200,7 @@ impl HandOff {
                 join_all(sends).await.into_iter().flatten().collect()
             };
         let is_stuck = !batch.receivers().all(|to| reached.contains(to));
-        let delivered: Vec<Delivered> = batch.delivered_to(&reached);
+        let delivered: Vec<DeliveredHint> = batch.delivered_to(&reached);
         if !delivered.is_empty()
             && let Err(error) = self.replica.forget(delivered).await
         {

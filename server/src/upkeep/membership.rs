@@ -29,7 +29,7 @@ use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secr
 use tokio::time::{Instant, timeout};
 
 pub use self::phase::Phase;
-pub use self::remarks::Remarks;
+pub use self::remarks::MembershipWarnings;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
@@ -84,7 +84,7 @@ pub struct Membership {
     /// The source of ids, keys and jitter.
     pub random: Random,
     /// The settings that this node proposes if it forms the cluster.
-    pub terms: FoundingTerms,
+    pub terms: FormationSettings,
     /// This node's share of the ring, relative to other nodes.
     pub weight: u16,
     /// The addresses and location that this node registers.
@@ -95,7 +95,7 @@ pub struct Membership {
 
 /// The settings that are fixed when a cluster is formed.
 #[derive(Debug, Clone)]
-pub struct FoundingTerms {
+pub struct FormationSettings {
     /// The cluster name from the configuration.
     pub name: String,
     /// The number of equal ring partitions.
@@ -155,7 +155,7 @@ impl Membership {
             let is_calm = phase == Phase::Member || phase.obstacle().is_some();
             self.enter(phase, has_joined);
             if self.should_look(looked_at) {
-                self.look_around().await;
+                self.ping_seeds().await;
                 looked_at = Some(self.clock.now());
             }
             self.tell(&mut told);
@@ -201,7 +201,7 @@ impl Membership {
 
     async fn advance(&self, all_answered_at: &mut Option<Instant>) -> Phase {
         if self.cluster.snapshot().is_none() {
-            let found = self.look_around().await;
+            let found = self.ping_seeds().await;
             if self.cluster.snapshot().is_none() {
                 // There is no cluster yet, so no peer can have seen this store.
                 self.fence.note_asked();
@@ -220,7 +220,7 @@ impl Membership {
     /// Logs the warnings about members that are new since the previous round.
     fn tell(&self, told: &mut Vec<String>) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
-        let remarks = Remarks::of(&self.cluster, &snapshot.value).on_members();
+        let remarks = MembershipWarnings::of(&self.cluster, &snapshot.value).on_members();
         for remark in remarks.iter().filter(|remark| !told.contains(remark)) {
             tracing::info!("{remark}");
         }
@@ -248,7 +248,7 @@ impl Membership {
     }
 
     /// Pings every seed and fetches the newest metadata that any of them has.
-    async fn look_around(&self) -> Found {
+    async fn ping_seeds(&self) -> Found {
         let dials = self.proposals.seeds().as_slice().iter().map(|seed| self.dial(seed));
         let found: Found = join_all(dials).await;
         let replies = found.iter().filter_map(|(_, reply)| reply.as_ref());
@@ -308,7 +308,7 @@ impl Membership {
     }
 
     fn founding(&self) -> InitialMetadata {
-        let FoundingTerms { name, partitions, claim_spread, nodes_min } = self.terms.clone();
+        let FormationSettings { name, partitions, claim_spread, nodes_min } = self.terms.clone();
         let mut key = [0; 32];
         key[..16].copy_from_slice(&self.random.next_u128().to_be_bytes());
         key[16..].copy_from_slice(&self.random.next_u128().to_be_bytes());
@@ -407,7 +407,7 @@ impl Membership {
             if *known == member {
                 return Phase::Member;
             }
-            let moved = moved_under_data(&snapshot, known, &member);
+            let moved = check_location_change(&snapshot, known, &member);
             let obstacle = moved.or(self.twin(known).await);
             if obstacle.is_some() {
                 return Phase::Registering { obstacle };
@@ -508,7 +508,7 @@ fn has_lost_only_voter(snapshot: &Snapshot, member: &Member) -> bool {
 
 /// Returns an error message if the node's rack or data center has changed while keyspaces exist.
 /// They determine replica placement, so they must not change once there can be rows.
-fn moved_under_data(snapshot: &Snapshot, known: &Member, member: &Member) -> Option<String> {
+fn check_location_change(snapshot: &Snapshot, known: &Member, member: &Member) -> Option<String> {
     let place = |member: &Member| format!("{} / {}", member.datacenter, member.rack);
     let (was, is) = (place(known), place(member));
     (was != is && !snapshot.keyspaces.is_empty()).then(|| {

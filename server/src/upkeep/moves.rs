@@ -41,7 +41,7 @@ use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
 use crate::register::Proposals;
 use crate::replica::Replica;
-use crate::upkeep::anti_entropy::{AntiEntropy, Copied};
+use crate::upkeep::anti_entropy::{AntiEntropy, CopyOutcome};
 
 /// The interval between rounds when there is nothing to do.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -109,7 +109,7 @@ pub struct Moves {
     /// The client connections, which are closed before this node leaves.
     pub clients: Arc<dyn Clients>,
     /// Signaled when this node is no longer a member.
-    pub gone: Arc<Gone>,
+    pub gone: Arc<DepartureState>,
     /// Held while the rows of unowned ring partitions are deleted.
     pub removing: tokio::sync::Mutex<()>,
     /// Injected faults.
@@ -120,7 +120,7 @@ pub struct Moves {
 
 /// The state of this node's departure from the cluster.
 #[derive(Debug, Default)]
-pub struct Gone {
+pub struct DepartureState {
     /// Whether this node is leaving and nothing more can move until a down node returns.
     pub is_held_up: AtomicBool,
     /// Whether this node has announced that the other nodes have all its rows.
@@ -187,7 +187,7 @@ impl Moves {
             let is_done = match self.snapshot() {
                 Some(snapshot) => {
                     self.withdraw(&snapshot).await;
-                    self.keep_seats(&snapshot).await;
+                    self.replace_leaving_acceptor(&snapshot).await;
                     self.complete(&snapshot, &mut lacking).await
                 }
                 None => true,
@@ -248,7 +248,7 @@ impl Moves {
     async fn withdraw(&self, snapshot: &Snapshot) {
         let now = self.clock.now();
         let alive = self.cluster.alive();
-        let is_dead = |host: HostId| self.cluster.silent_for(host, now) >= DEAD_MAX;
+        let is_dead = |host: HostId| self.cluster.down_for(host, now) >= DEAD_MAX;
         let partitions = self.view(snapshot, &alive).to_withdraw(is_dead);
         if !partitions.is_empty() {
             tracing::info!(
@@ -260,7 +260,7 @@ impl Moves {
     }
 
     /// Replaces an acceptor that is leaving with a member that stays.
-    async fn keep_seats(&self, snapshot: &Snapshot) {
+    async fn replace_leaving_acceptor(&self, snapshot: &Snapshot) {
         if let Some((old, new)) = self.view(snapshot, &self.cluster.alive()).seats() {
             tracing::info!(%old, %new, "moving a leaving node's metadata vote to another node");
             self.propose(MetadataChange::ReplaceAcceptor { old, new }).await;
@@ -351,7 +351,7 @@ impl Moves {
         &self,
         asked: Sources,
         at_once: usize,
-        mut note: impl FnMut(HostId, &[u16], Copied),
+        mut note: impl FnMut(HostId, &[u16], CopyOutcome),
     ) {
         let copies = asked.all().map(async |(Source { keyspace, peer }, partitions)| {
             (self.anti_entropy.copy(&keyspace, peer, &partitions).await, peer, partitions)

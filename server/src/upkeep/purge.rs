@@ -33,7 +33,7 @@ use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, RowList, Target};
-use crate::replica::{Removed, Replica};
+use crate::replica::{PurgeCandidates, Replica};
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 
@@ -76,7 +76,7 @@ pub struct PurgeCounters {
 }
 
 /// A table's ring partition whose first replica is this node.
-struct Duty<'a> {
+struct PurgeTask<'a> {
     snapshot: &'a Snapshot,
     table_epoch: TableEpoch,
     partition: PartitionId,
@@ -152,7 +152,7 @@ impl PurgeWorker {
         self.counters.rounds.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn duties<'a>(&self, snapshot: &'a Snapshot) -> Vec<Duty<'a>> {
+    fn duties<'a>(&self, snapshot: &'a Snapshot) -> Vec<PurgeTask<'a>> {
         let me = self.cluster.me();
         let mut duties = Vec::new();
         for entry in snapshot.keyspaces.values() {
@@ -167,7 +167,7 @@ impl PurgeWorker {
                 }
                 let table_epoch =
                     |table: &Table| TableEpoch { table: table.id.0, epoch: table.epoch };
-                let duty = |table| Duty {
+                let duty = |table| PurgeTask {
                     snapshot,
                     table_epoch: table_epoch(table),
                     partition,
@@ -183,12 +183,12 @@ impl PurgeWorker {
 
     /// Purges the eligible tombstones of a ring partition. Returns the number of rows that wait for
     /// a second confirmation.
-    async fn execute(&self, duty: &Duty<'_>) -> Result<usize, Blocked> {
+    async fn execute(&self, duty: &PurgeTask<'_>) -> Result<usize, Blocked> {
         let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
         let age = i64::try_from(self.age.as_micros()).unwrap_or(i64::MAX);
         let removed =
             self.replica.removed(duty.table_epoch, &tokens, self.clock.wall_us(), age).await?;
-        let Removed { new, ripe, covered, stale, waiting } = removed;
+        let PurgeCandidates { new, ripe, covered, stale, waiting } = removed;
         if self.faults.on(Fault::PurgeEarly) {
             return self.purge(duty, new).await.map(|()| 0);
         }
@@ -196,7 +196,7 @@ impl PurgeWorker {
         if new.is_empty() && ripe.is_empty() && covered.is_empty() {
             return Ok(waiting);
         }
-        self.nobody_keeps_anything(duty).await?;
+        self.check_no_hints(duty).await?;
         self.fold(duty, &covered).await?;
         let asked = new.iter().chain(&ripe).map(|(_, digest)| *digest).collect();
         let held = self.held_by_all(duty, asked).await?;
@@ -226,7 +226,7 @@ impl PurgeWorker {
     }
 
     /// Checks that no member has hints for the ring partition, and hence no stand-in copies.
-    async fn nobody_keeps_anything(&self, duty: &Duty<'_>) -> Result<(), Blocked> {
+    async fn check_no_hints(&self, duty: &PurgeTask<'_>) -> Result<(), Blocked> {
         let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
         let me = self.cluster.me();
         if self.replica.has_hints(duty.table_epoch, &tokens)? {
@@ -250,7 +250,7 @@ impl PurgeWorker {
     /// Returns those of the digests in `held` whose rows all other replicas also hold.
     async fn held_by_all(
         &self,
-        duty: &Duty<'_>,
+        duty: &PurgeTask<'_>,
         mut held: BTreeSet<Digest>,
     ) -> Result<BTreeSet<Digest>, Blocked> {
         if held.is_empty() {
@@ -276,14 +276,18 @@ impl PurgeWorker {
     }
 
     /// Writes the deletion of the covering range tombstone into each row, on all replicas.
-    async fn fold(&self, duty: &Duty<'_>, covered: &[(Bytes, i64)]) -> Result<(), Blocked> {
+    async fn fold(&self, duty: &PurgeTask<'_>, covered: &[(Bytes, i64)]) -> Result<(), Blocked> {
         for piece in covered.chunks(TOGETHER) {
             self.fold_piece(duty, piece).await?;
         }
         Ok(())
     }
 
-    async fn fold_piece(&self, duty: &Duty<'_>, covered: &[(Bytes, i64)]) -> Result<(), Blocked> {
+    async fn fold_piece(
+        &self,
+        duty: &PurgeTask<'_>,
+        covered: &[(Bytes, i64)],
+    ) -> Result<(), Blocked> {
         let operand = |(key, deletion): &(Bytes, i64)| {
             let mut row = cells::Row::default();
             row.delete(*deletion);
@@ -309,7 +313,7 @@ impl PurgeWorker {
 
     /// Purges rows on all replicas. If a replica misses the request, anti-entropy restores its
     /// tombstones to the others and the process starts over.
-    async fn purge(&self, duty: &Duty<'_>, rows: Vec<(Bytes, Digest)>) -> Result<(), Blocked> {
+    async fn purge(&self, duty: &PurgeTask<'_>, rows: Vec<(Bytes, Digest)>) -> Result<(), Blocked> {
         let made_us = self.clock.wall_us();
         for piece in rows.chunks(TOGETHER) {
             let mut list = RowList::default();
@@ -328,7 +332,7 @@ impl PurgeWorker {
 
     async fn ask(
         &self,
-        duty: &Duty<'_>,
+        duty: &PurgeTask<'_>,
         host: HostId,
         request: PeerRequest,
         body: Bytes,

@@ -15,7 +15,9 @@ use schema::{
     KeyRange, Order, PartitionPrefix, ReplicaMutation, RowCopy, RowKey, TableEpoch,
 };
 use starling_server::faults::{Fault, Faults};
-use starling_server::replica::{Apply, FetchFailure, Incoming, Missed, ReplicaPage, WriteFailure};
+use starling_server::replica::{
+    Apply, FetchFailure, IncomingRow, Missed, ReplicaPage, WriteFailure,
+};
 use starling_server::store::commit::CommitError;
 use starling_server::store::engine::Family;
 use starling_server::store::memory::Room;
@@ -67,7 +69,7 @@ fn stored(store: &Store, key: &RowKey) -> Option<Bytes> {
     store.engine.get(Family::Rows, key.as_bytes()).expect("the disk reads")
 }
 
-fn apply(store: &mut Store, rows: Vec<Incoming>) -> Result<(), Refused<WriteFailure>> {
+fn apply(store: &mut Store, rows: Vec<IncomingRow>) -> Result<(), Refused<WriteFailure>> {
     let counters = std::sync::Arc::clone(&store.counters);
     Ok(store.committer.run(Apply { rows, missed: Missed::new(), rule: SafeRule, counters })??)
 }
@@ -81,7 +83,7 @@ fn a_thousand_blind_writes_read_nothing() {
         let changes = rows.iter().map(|row| cell(row, timestamp, "x")).collect();
         assert_eq!(store.stamp_all(changes, SafeRule), Ok(Vec::new()));
         let (key, operand) = (rows[0].as_bytes().clone(), row(timestamp, None).encode().into());
-        apply(&mut store, vec![Incoming::Cells { key, operand }]).unwrap();
+        apply(&mut store, vec![IncomingRow::Cells { key, operand }]).unwrap();
     }
     let after = store.engine.stats();
     assert_eq!((after.reads, after.rows_read), (before.reads, before.rows_read));
@@ -324,7 +326,7 @@ fn cells_are_deleted_when_only_the_reserve_of_the_disk_is_left() {
 fn replicated_deletes_are_accepted_when_only_the_disk_reserve_is_left() {
     let mut store = Store::new(1);
     let row_key = partition(1).row(b"a");
-    let cells = |row: cells::Row| Incoming::Cells {
+    let cells = |row: cells::Row| IncomingRow::Cells {
         key: row_key.as_bytes().clone(),
         operand: row.encode().into(),
     };

@@ -8,7 +8,7 @@ use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
 use repair::version::{Change, Columns, SafeRule, Siblings, VersionVector};
 use ring::Token;
 use schema::{PartitionPrefix, TableEpoch};
-use starling_server::replica::{Apply, Incoming, Missed, RepairRows, WriteFailure};
+use starling_server::replica::{Apply, IncomingRow, Missed, RepairRows, WriteFailure};
 use starling_server::store::engine::Family;
 
 use super::store::{Refused, Store, key, write};
@@ -17,7 +17,7 @@ fn insert() -> Change {
     Change::Insert { columns: Columns::default(), marker: Expiry::Never }
 }
 
-fn mended(store: &Store) -> u64 {
+fn repaired_count(store: &Store) -> u64 {
     store.counters.repaired_rows.load(Ordering::Relaxed)
 }
 
@@ -36,9 +36,13 @@ fn an_unreadable_siblings_row_is_repaired_with_a_fresh_actor_epoch() {
     assert_eq!(found.versions(), row.versions());
     let own = |row: &Siblings| row.vector().actors().filter(|it| it.store == mine.id()).count();
     assert_eq!((own(&row), own(&found)), (1, 2), "the repair takes a fresh actor epoch");
-    assert_eq!(mended(&mine), 1);
+    assert_eq!(repaired_count(&mine), 1);
     mine.apply(key(1), row, SafeRule).unwrap();
-    assert_eq!((mine.row(&key(1)), mended(&mine)), (Some(found), 1), "the row is healthy now");
+    assert_eq!(
+        (mine.row(&key(1)), repaired_count(&mine)),
+        (Some(found), 1),
+        "the row is healthy now"
+    );
 }
 
 #[test]
@@ -50,7 +54,7 @@ fn an_io_error_does_not_trigger_a_repair() {
     let refused = mine.apply(key(1), row, SafeRule);
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Damaged)));
     mine.disk.set_reads_fail(false);
-    assert_eq!((mine.row(&key(1)), mended(&mine)), (None, 0));
+    assert_eq!((mine.row(&key(1)), repaired_count(&mine)), (None, 0));
 }
 
 fn cell(column: u32, timestamp: i64) -> cells::Row {
@@ -61,11 +65,11 @@ fn cell(column: u32, timestamp: i64) -> cells::Row {
 }
 
 fn repair_rows(store: &mut Store, key: &Bytes, operand: Vec<u8>) {
-    mend_pieces(store, key, [operand]);
+    repair_pieces(store, key, [operand]);
 }
 
-fn mend_pieces<const N: usize>(store: &mut Store, key: &Bytes, pieces: [Vec<u8>; N]) {
-    let read = |piece: Vec<u8>| Incoming::read(key.clone(), piece.into());
+fn repair_pieces<const N: usize>(store: &mut Store, key: &Bytes, pieces: [Vec<u8>; N]) {
+    let read = |piece: Vec<u8>| IncomingRow::read(key.clone(), piece.into());
     let rows = pieces.map(|piece| read(piece).expect("it was just encoded")).into();
     let counters = Arc::clone(&store.counters);
     let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
@@ -87,11 +91,11 @@ fn repairing_poisoned_cells_keeps_their_readable_part() {
     let mut both = readable;
     both.merge(&incoming);
     assert_eq!(stored(&store, key(1).as_bytes()), both.encode());
-    assert_eq!(mended(&store), 1);
+    assert_eq!(repaired_count(&store), 1);
     repair_rows(&mut store, key(1).as_bytes(), cell(3, 4).encode());
     both.merge(&cell(3, 4));
     assert_eq!(stored(&store, key(1).as_bytes()), both.encode());
-    assert_eq!(mended(&store), 1, "healthy cells need no repair");
+    assert_eq!(repaired_count(&store), 1, "healthy cells need no repair");
 }
 
 #[test]
@@ -111,7 +115,7 @@ fn damaged_cells_and_range_tombstones_are_repaired() {
     store.plant(&prefix.row(&[]), Some(damaged.into()));
     repair_rows(&mut store, prefix.as_bytes(), ranges.encode());
     assert_eq!(stored(&store, prefix.as_bytes()), ranges.encode());
-    assert_eq!(mended(&store), 2);
+    assert_eq!(repaired_count(&store), 2);
 }
 
 #[test]
@@ -123,7 +127,7 @@ fn all_pieces_of_a_row_are_kept_whether_it_is_new_sound_or_damaged() {
     for before in [None, Some(sound), Some(poisoned)] {
         let mut store = Store::new(1);
         store.plant(&key(1), before.clone().map(Bytes::from));
-        mend_pieces(&mut store, key(1).as_bytes(), pieces.clone());
+        repair_pieces(&mut store, key(1).as_bytes(), pieces.clone());
         assert_eq!(stored(&store, key(1).as_bytes()), whole, "{before:?}");
     }
 }

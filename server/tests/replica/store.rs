@@ -7,7 +7,7 @@ use repair::version::{self, ActorRule, SiblingLimits, Siblings, Stamped, Version
 use ring::{StoreId, Token};
 use schema::{ReplicaMutation, RowKey, TableEpoch};
 use starling_server::faults::Faults;
-use starling_server::replica::{Apply, Incoming, Missed, ReplicaCounters, Stamp, WriteFailure};
+use starling_server::replica::{Apply, IncomingRow, Missed, ReplicaCounters, Stamp, WriteFailure};
 use starling_server::store::commit::{CommitError, Committer, Mutation, View};
 use starling_server::store::engine::{Engine, Family};
 use starling_server::store::memory::MemoryDisk;
@@ -99,7 +99,7 @@ impl Store {
         incoming: Siblings,
         rule: R,
     ) -> Result<(), Refused<WriteFailure>> {
-        let rows = vec![Incoming::Siblings { key, row: incoming }];
+        let rows = vec![IncomingRow::Siblings { key, row: incoming }];
         let apply =
             Apply { rows, missed: Missed::new(), rule, counters: Arc::clone(&self.counters) };
         Ok(self.committer.run(apply)??)

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use server::clock::Random;
-use server::network::{Connection, Listening, Network, PEER_SILENCE_MAX, Purpose};
+use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose};
 use tests::meddler::FrameAction;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -240,7 +240,7 @@ impl Network for HostNetwork {
         self.fabric.connection(TcpStream::connect(to).await?, carries)
     }
 
-    async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn Listening>> {
+    async fn listen(&self, at: SocketAddr, purpose: Purpose) -> io::Result<Box<dyn ListenSocket>> {
         // A simulated host has one address, but listeners must bind the wildcard address.
         let socket = TcpListener::bind((Ipv4Addr::UNSPECIFIED, at.port())).await?;
         Ok(Box::new(Port { fabric: self.fabric.clone(), socket, at, purpose }))
@@ -261,7 +261,7 @@ impl fmt::Debug for Port {
 }
 
 #[async_trait]
-impl Listening for Port {
+impl ListenSocket for Port {
     async fn accept(&self) -> io::Result<Connection> {
         let (stream, _) = self.socket.accept().await?;
         let carries = match self.purpose {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use starling_tests::place::repository;
 
-use super::{CRATES, Source, assert_none};
+use super::{CRATES, assert_none, files, read};
 
 /// The paths that a text names as inline code: `ring/src/token.rs`, `coord/write.rs`, `conf/`.
 fn paths(text: &str) -> Vec<&str> {
@@ -28,12 +28,14 @@ fn exists(path: &str) -> bool {
 }
 
 #[test]
-fn paths_in_the_architecture_doc_exist() {
-    let map = Source::read("ARCHITECTURE.md".as_ref());
-    let missing: Vec<_> = paths(&map.text).into_iter().filter(|path| !exists(path)).collect();
-    assert_none(
-        &missing.iter().map(|path| format!("ARCHITECTURE.md: no {path}")).collect::<Vec<_>>(),
-    );
+fn paths_in_the_contributor_docs_exist() {
+    let pages = ["ARCHITECTURE.md", "CONTRIBUTING.md"].map(Into::into);
+    let mut findings = Vec::new();
+    for page in pages.into_iter().chain(files(&["docs/internals"])).map(read) {
+        let missing = paths(&page.text).into_iter().filter(|path| !exists(path));
+        findings.extend(missing.map(|path| format!("{}: no {path}", page.path.display())));
+    }
+    assert_none(&findings);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ring::HostId;
 use schema::PeerMetadata;
-use schema::traced::{Asked, Component, Event, Kept};
+use schema::traced::{Component, Event, TraceRecord, TraceRequest};
 use types::CqlType;
 use uuid::Uuid;
 
@@ -374,7 +374,7 @@ fn answered(fixture: &Fixture, text: &str, records: &[Record]) -> Vec<String> {
     }
 }
 
-fn kept(id: u128, steps: &[(u64, &str)]) -> Kept {
+fn kept(id: u128, steps: &[(u64, &str)]) -> TraceRecord {
     let source = ([127, 0, 0, 2], 7000).into();
     let event = |(at_us, activity): &(u64, &str)| Event {
         at_us: *at_us,
@@ -383,12 +383,12 @@ fn kept(id: u128, steps: &[(u64, &str)]) -> Kept {
         component: Component::Coord,
         activity: (*activity).to_owned(),
     };
-    Kept {
+    TraceRecord {
         id: Uuid::from_u128(id),
         coordinator: ([127, 0, 0, 1], 7000).into(),
         started_us: 1_700_000_000_000_000,
         duration_us: Some(1_234),
-        asked: Some(Asked {
+        asked: Some(TraceRequest {
             client: [10, 0, 0, 1].into(),
             request: "Execute CQL3 query".to_owned(),
             parameters: vec![

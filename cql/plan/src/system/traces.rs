@@ -1,6 +1,6 @@
 //! The `system_traces` keyspace: sessions and events of traced requests.
 
-use schema::traced::{Event, Kept};
+use schema::traced::{Event, TraceRecord};
 use types::Value;
 use uuid::Uuid;
 
@@ -46,11 +46,11 @@ pub(super) const TABLES: &[SystemTable] = &[
 ];
 
 /// A row for each traced request.
-pub fn sessions(kept: &[Kept]) -> Vec<Record> {
+pub fn sessions(kept: &[TraceRecord]) -> Vec<Record> {
     kept.iter().map(session).collect()
 }
 
-fn session(kept: &Kept) -> Record {
+fn session(kept: &TraceRecord) -> Record {
     let mut record = vec![
         ("session_id", Value::Uuid(kept.id)),
         ("command", text(COMMAND)),
@@ -71,15 +71,15 @@ fn session(kept: &Kept) -> Record {
 }
 
 /// A row for each event of the traced requests. Event ids are ordered by the coordinator's clock.
-pub fn events(kept: &[Kept]) -> Vec<Record> {
-    let of_one = |kept: &Kept| {
+pub fn events(kept: &[TraceRecord]) -> Vec<Record> {
+    let of_one = |kept: &TraceRecord| {
         let numbered = (0_u64..).zip(&kept.events);
         numbered.map(|(number, step)| event(kept, number, step)).collect::<Vec<_>>()
     };
     kept.iter().flat_map(of_one).collect()
 }
 
-fn event(kept: &Kept, number: u64, step: &Event) -> Record {
+fn event(kept: &TraceRecord, number: u64, step: &Event) -> Record {
     let at_us = kept.started_us.saturating_add(step.at_us.try_into().unwrap_or(i64::MAX));
     vec![
         ("session_id", Value::Uuid(kept.id)),

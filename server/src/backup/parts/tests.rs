@@ -3,7 +3,7 @@
 use repair::cells::Row;
 use schema::testing::founded;
 
-use super::super::manifest::Heading;
+use super::super::manifest::ManifestHeader;
 use super::*;
 use crate::store::engine::{Batch, Durability, Engine as _, Family};
 use crate::store::rocks::{RocksEngine, RocksOptions};
@@ -27,7 +27,7 @@ fn part(home: &Path, node: &str, taken_us: i64, rows: &[(&str, i64)]) -> PathBuf
     let part = home.join(format!("node-{node}"));
     std::fs::create_dir(&part).unwrap();
     store.copy_to(&part.join(ROWS)).unwrap();
-    let heading = Heading {
+    let heading = ManifestHeader {
         backup: uuid::Uuid::from_u128(1),
         node: name(node),
         members: ["a", "b"].map(name).to_vec(),

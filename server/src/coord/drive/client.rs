@@ -12,10 +12,10 @@ use schema::{Conflict, Order, ReadDigest, RowCopy, RowKey, TableEpoch};
 use tokio::time::Instant;
 
 use super::in_flight::row_list;
-use super::range::{PieceRead, Wanted, table_epoch};
+use super::range::{PieceRead, RangeRequestKind, table_epoch};
 use super::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
 use super::{Coordinator, len};
-use crate::coord::page::Found;
+use crate::coord::page::PageResponse;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
 use crate::replica::{Replica, ReplicaPage};
 use crate::trace::Component;
@@ -150,8 +150,8 @@ impl ReplicaClient<'_> {
     pub(super) async fn page(
         &self,
         piece_read: &PieceRead<'_>,
-        wanted: Wanted,
-    ) -> Result<Found, NewerEpoch> {
+        wanted: RangeRequestKind,
+    ) -> Result<PageResponse, NewerEpoch> {
         let (conflict, order) = (piece_read.read.table.conflict, piece_read.read.order);
         let snapshot = &self.plan.snapshot;
         let partitions = Span::of(snapshot.ring.partitions(), &piece_read.piece.tokens);
@@ -164,8 +164,8 @@ impl ReplicaClient<'_> {
                 Err(failure) => failure.to_string(),
             });
             let found = page.map(|page| match wanted {
-                Wanted::Digest => Found::Digest(page.digest()),
-                Wanted::Page | Wanted::HeldPage => Found::Page(page),
+                RangeRequestKind::Digest => PageResponse::Digest(page.digest()),
+                RangeRequestKind::Page | RangeRequestKind::HeldPage => PageResponse::Page(page),
             });
             self.coordinator.check_local_epoch(plan_epoch)?;
             return found.map_err(|_| NewerEpoch::default());
@@ -175,13 +175,13 @@ impl ReplicaClient<'_> {
             Ok(reply @ PeerReply { answer: PeerAnswer::Rows { heads, more }, .. }) => {
                 self.check_epoch(plan_epoch, &reply).await?;
                 let page = decode_page(conflict, order, reply.body, heads, more);
-                page.map(Found::Page).ok_or_else(NewerEpoch::default)
+                page.map(PageResponse::Page).ok_or_else(NewerEpoch::default)
             }
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. })
-                if wanted == Wanted::Digest =>
+                if wanted == RangeRequestKind::Digest =>
             {
                 self.check_epoch(plan_epoch, &reply).await?;
-                Ok(Found::Digest(ReadDigest(digest)))
+                Ok(PageResponse::Digest(ReadDigest(digest)))
             }
             other => Err(self.newer(other)),
         }
@@ -231,7 +231,9 @@ impl ReplicaClient<'_> {
             list.push(key, &[]);
         }
         let reply = self.ask(PeerRequest::Hint { missed }, Body::from_iter([list.into_body()]));
-        tokio::time::timeout_at(self.deadline, reply).await.is_ok_and(|reply| reply.is_ok())
+        tokio::time::timeout_at(self.deadline, reply)
+            .await
+            .is_ok_and(|reply| reply.is_ok_and(|it| it.answer == PeerAnswer::Applied))
     }
 }
 
@@ -239,7 +241,7 @@ fn apply_request(made_us: i64) -> PeerRequest {
     PeerRequest::Apply { made_us, missed: Vec::new(), as_stand_in: false }
 }
 
-fn page_request(piece_read: &PieceRead<'_>, wanted: Wanted) -> (PeerRequest, Body) {
+fn page_request(piece_read: &PieceRead<'_>, wanted: RangeRequestKind) -> (PeerRequest, Body) {
     let PieceRead { read, piece, rows_max } = piece_read;
     let tokens = &piece.tokens;
     let TableEpoch { table, epoch } = table_epoch(read);
@@ -252,8 +254,8 @@ fn page_request(piece_read: &PieceRead<'_>, wanted: Wanted) -> (PeerRequest, Bod
         start_len: len(&start),
         rows_max: *rows_max,
         is_reverse: read.order == Order::Reverse,
-        as_stand_in: wanted == Wanted::HeldPage,
-        digest: wanted == Wanted::Digest,
+        as_stand_in: wanted == RangeRequestKind::HeldPage,
+        digest: wanted == RangeRequestKind::Digest,
     };
     let end = piece.range.end().cloned().unwrap_or_default();
     (request, Body::from_iter([start, end]))

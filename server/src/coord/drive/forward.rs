@@ -28,7 +28,7 @@ const ANSWER_EARLY_PART: u32 = 20;
 
 /// The internode encoding of one row's change. It is sent together with the row's key.
 #[derive(Serialize, Deserialize)]
-enum Forwarded {
+enum ForwardedChange {
     Versioned {
         context: VersionVector,
         change: Change,
@@ -43,7 +43,7 @@ enum Forwarded {
 
 /// The internode encoding of a [`WrittenRow`].
 #[derive(Serialize, Deserialize)]
-pub(super) struct Outcome {
+pub(super) struct ForwardedRow {
     pub(super) row: Bytes,
     pub(super) replaced: usize,
     pub(super) has_equal_sibling: bool,
@@ -82,7 +82,8 @@ impl Coordinator {
             Err(unavailable) => Err(unavailable.into()),
         };
         let outcome = outcome.map(|done| {
-            let written: Vec<Outcome> = done.written.into_iter().map(Outcome::from).collect();
+            let written: Vec<ForwardedRow> =
+                done.written.into_iter().map(ForwardedRow::from).collect();
             (written, done.ack_count)
         });
         Ok(postcard::to_stdvec(&outcome).expect("serializing an outcome cannot fail").into())
@@ -134,14 +135,14 @@ impl Coordinator {
     }
 }
 
-impl From<WrittenRow> for Outcome {
+impl From<WrittenRow> for ForwardedRow {
     fn from(written: WrittenRow) -> Self {
         let WrittenRow { row, replaced, has_equal_sibling, is_crowded } = written;
         Self { row: row.encode().into(), replaced, has_equal_sibling, is_crowded }
     }
 }
 
-impl Outcome {
+impl ForwardedRow {
     fn read(self) -> Option<WrittenRow> {
         let Self { row, replaced, has_equal_sibling, is_crowded } = self;
         let row = Siblings::decode(&row).ok()?;
@@ -154,14 +155,16 @@ pub(super) fn forwarded_body(write: &PartitionWrite) -> Bytes {
     let mut rows = RowList::default();
     for change in &write.changes {
         let forwarded = match &change.change {
-            ReplicaMutation::Versioned { write, .. } => Forwarded::Versioned {
+            ReplicaMutation::Versioned { write, .. } => ForwardedChange::Versioned {
                 context: write.context.clone(),
                 change: write.change.clone(),
                 now: write.now,
                 write_time: write.write_time,
                 reads_first: change.reads_first,
             },
-            ReplicaMutation::Cells { operand, .. } => Forwarded::Cells { operand: operand.clone() },
+            ReplicaMutation::Cells { operand, .. } => {
+                ForwardedChange::Cells { operand: operand.clone() }
+            }
         };
         let forwarded = postcard::to_stdvec(&forwarded).expect("serializing a write cannot fail");
         rows.push(change.change.key(), &forwarded);
@@ -183,11 +186,11 @@ pub(super) fn read_forwarded(
             return None;
         }
         Some(match postcard::from_bytes(&body).ok()? {
-            Forwarded::Versioned { context, change, now, write_time, reads_first } => {
+            ForwardedChange::Versioned { context, change, now, write_time, reads_first } => {
                 let write = Write { context, change, now, write_time, limits };
                 RowChange::versioned(table, key, write, reads_first)
             }
-            Forwarded::Cells { operand } => RowChange::cells(table, key, operand),
+            ForwardedChange::Cells { operand } => RowChange::cells(table, key, operand),
         })
     };
     let changes = changes.into_iter().map(read).collect::<Option<Vec<_>>>()?;
@@ -195,10 +198,10 @@ pub(super) fn read_forwarded(
 }
 
 fn read_outcome(body: &[u8], tally: &Tally) -> Result<WriteResult, WriteError> {
-    let outcome: Result<(Vec<Outcome>, AckCount), WriteError> =
+    let outcome: Result<(Vec<ForwardedRow>, AckCount), WriteError> =
         postcard::from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
     let (written, ack_count) = outcome?;
-    let written = written.into_iter().map(Outcome::read).collect::<Option<Vec<_>>>();
+    let written = written.into_iter().map(ForwardedRow::read).collect::<Option<Vec<_>>>();
     written
         .map(|written| WriteResult { written, ack_count })
         .ok_or_else(|| WriteError::timeout(tally))

@@ -228,7 +228,7 @@ impl WriteInFlight {
         }
         let count = rows.len();
         coordinator.trace.note(Component::Replica, || format!("Merging here: {count} rows"));
-        let missed = coordinator.hinted_beside(&self.plan, &send.missed);
+        let missed = coordinator.hints_to_store_with_row(&self.plan, &send.missed);
         let write = Arc::clone(self);
         coordinator.replica.apply_with_callback(rows.to_vec(), &missed, move |outcome| {
             write.coordinator.trace.note(Component::Replica, || match &outcome {

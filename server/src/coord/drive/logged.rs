@@ -47,7 +47,7 @@ const WITHDRAWALS_MAX: usize = 8;
 const WITHDRAWAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// The result of asking a node to store a batch log.
-enum Kept {
+enum LogWriteOutcome {
     Yes,
     No,
     /// The node may have the log on disk.
@@ -126,7 +126,7 @@ impl Coordinator {
         let (soon, deadline) = (begun + patience, begun + self.timeouts.write);
         let ask = |host: HostId| {
             let (body, until) = (body.clone(), deadline.min(self.clock.now() + patience));
-            async move { (host, self.have_kept(host, id, body, until).await) }
+            async move { (host, self.store_log_on(host, id, body, until).await) }
         };
         let mut others = holders.iter().copied();
         let mut keepers: Vec<HostId> = others.by_ref().take(needed).collect();
@@ -136,9 +136,9 @@ impl Coordinator {
             && let Some((host, kept)) = asked.next().await
         {
             match kept {
-                Kept::Yes => count += 1,
-                Kept::Unknown => {}
-                Kept::No => keepers.retain(|it| *it != host),
+                LogWriteOutcome::Yes => count += 1,
+                LogWriteOutcome::Unknown => {}
+                LogWriteOutcome::No => keepers.retain(|it| *it != host),
             }
             let until = if count == 0 { deadline } else { soon };
             if count + asked.len() < needed
@@ -158,19 +158,27 @@ impl Coordinator {
         Ok(keepers)
     }
 
-    async fn have_kept(&self, host: HostId, id: BatchId, batch: Bytes, until: Instant) -> Kept {
+    async fn store_log_on(
+        &self,
+        host: HostId,
+        id: BatchId,
+        batch: Bytes,
+        until: Instant,
+    ) -> LogWriteOutcome {
         if host == self.cluster.me() {
             return match self.replica.batch_log().keep(host, id, batch).await {
-                Ok(()) => Kept::Yes,
-                Err(WriteFailure::Store | WriteFailure::NoSpaceAfterSending) => Kept::Unknown,
-                Err(_) => Kept::No,
+                Ok(()) => LogWriteOutcome::Yes,
+                Err(WriteFailure::Store | WriteFailure::NoSpaceAfterSending) => {
+                    LogWriteOutcome::Unknown
+                }
+                Err(_) => LogWriteOutcome::No,
             };
         }
         let request = PeerRequest::KeepBatch { id: id.0 };
         match self.ask_holder(host, request, batch, until).await {
-            Some(Ok(PeerAnswer::Applied)) => Kept::Yes,
-            Some(Err(CallError::Lost)) => Kept::Unknown,
-            Some(Ok(_) | Err(CallError::NotSent { .. })) | None => Kept::No,
+            Some(Ok(PeerAnswer::Applied)) => LogWriteOutcome::Yes,
+            Some(Err(CallError::Lost)) => LogWriteOutcome::Unknown,
+            Some(Ok(_) | Err(CallError::NotSent { .. })) | None => LogWriteOutcome::No,
         }
     }
 
@@ -201,7 +209,7 @@ impl Coordinator {
     async fn withdraw_from(&self, id: BatchId, host: HostId) {
         for _ in 0..WITHDRAWALS_MAX {
             let until = self.clock.now() + WITHDRAWAL_PAUSE;
-            if self.have_forgotten(id, host, true, until).await {
+            if self.delete_log_on(id, host, true, until).await {
                 return;
             }
             tokio::time::sleep_until(until).await;
@@ -213,11 +221,11 @@ impl Coordinator {
     /// is harmless.
     pub(super) async fn forget_logged(&self, id: BatchId, keepers: &[HostId]) {
         let until = self.clock.now() + self.timeouts.write;
-        let told = keepers.iter().map(|host| self.have_forgotten(id, *host, false, until));
+        let told = keepers.iter().map(|host| self.delete_log_on(id, *host, false, until));
         futures::future::join_all(told).await;
     }
 
-    async fn have_forgotten(
+    async fn delete_log_on(
         &self,
         id: BatchId,
         host: HostId,

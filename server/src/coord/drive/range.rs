@@ -14,13 +14,13 @@ use schema::{RangeRead, Snapshot, TableEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::Coordinator;
-use super::range_repair::{Lacking, RangeRepair};
+use super::range_repair::{MissingRows, RangeRepair};
 use super::replica_plan::{NewerEpoch, ReplicaPlan, keyspace_of};
 use super::speculation::Speculation;
 use crate::coord::error::{PlacementError, ReadError};
-use crate::coord::gather::{Gather, Hosts};
+use crate::coord::gather::{Hosts, ReplicaSelector};
 use crate::coord::latency::Kind;
-use crate::coord::page::{Answers, Found, MergedPage, behind, merge_pages};
+use crate::coord::page::{MergedPage, PageResponse, PageResponses, behind, merge_pages};
 use crate::coord::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::replica::ReplicaPage;
 
@@ -36,7 +36,7 @@ pub(super) struct PieceRead<'a> {
 
 /// What a range request asks a node for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum RangeRequestKind {
     Page,
     Digest,
     /// The page of rows that the node holds as a stand-in.
@@ -173,15 +173,16 @@ impl Coordinator {
         let mut speculation = self.speculation(retry, &nearest, Kind::Range, deadline);
         let at_last = speculation.at_last();
         let helpers = self.helpers(plan, piece_read).into_iter();
-        let ask =
-            async |of| self.client(plan, of, at_last).page(piece_read, Wanted::HeldPage).await;
+        let ask = async |of| {
+            self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage).await
+        };
         // A stand-in that does not respond needs a timeout of its own.
         let held = helpers.map(|of| timeout_at(at_last, ask(of)));
         let asked = self.ask_replicas(plan, nearest, piece_read, &mut speculation, deadline, newer);
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
-            Ok(Ok(Found::Page(page))) => Some(page),
+            Ok(Ok(PageResponse::Page(page))) => Some(page),
             _ => None,
         });
         let (merged, lacking) = self.merge(piece_read, answers, held.collect());
@@ -200,21 +201,22 @@ impl Coordinator {
         speculation: &mut Speculation,
         deadline: Instant,
         newer: &mut NewerEpoch,
-    ) -> Result<(Answers, Gather), ReadError> {
-        let (mut gather, first) = Gather::begin(&nearest, plan.tally().clone());
+    ) -> Result<(PageResponses, ReplicaSelector), ReadError> {
+        let (mut gather, first) = ReplicaSelector::begin(&nearest, plan.tally().clone());
         let ask = |(of, wanted)| async move {
             (of, self.client(plan, of, deadline).page(piece_read, wanted).await)
         };
-        let wanted = iter::once(Wanted::Page).chain(iter::repeat(Wanted::Digest));
+        let wanted =
+            iter::once(RangeRequestKind::Page).chain(iter::repeat(RangeRequestKind::Digest));
         let mut asked: FuturesUnordered<_> = first.into_iter().zip(wanted).map(ask).collect();
-        let mut answers = Answers::default();
+        let mut answers = PageResponses::default();
         loop {
             if gather.is_met() {
                 let different = gather.on_different(answers.take_different());
                 if different.is_empty() {
                     return Ok((answers, gather));
                 }
-                asked.extend(different.into_iter().map(|of| ask((of, Wanted::Page))));
+                asked.extend(different.into_iter().map(|of| ask((of, RangeRequestKind::Page))));
             }
             let others = match timeout_at(speculation.until(), asked.next()).await {
                 Ok(Some((from, Ok(found)))) => {
@@ -240,7 +242,7 @@ impl Coordinator {
                 },
                 Ok(None) => return Err(gather.timeout()),
             };
-            asked.extend(others.into_iter().map(|of| ask((of, Wanted::Page))));
+            asked.extend(others.into_iter().map(|of| ask((of, RangeRequestKind::Page))));
         }
     }
 
@@ -249,9 +251,9 @@ impl Coordinator {
     fn merge(
         &self,
         piece_read: &PieceRead<'_>,
-        answers: Answers,
+        answers: PageResponses,
         held: Vec<ReplicaPage>,
-    ) -> (MergedPage, Vec<Lacking>) {
+    ) -> (MergedPage, Vec<MissingRows>) {
         let order = piece_read.read.order;
         let pages = answers.into_pages();
         if held.is_empty() && pages.len() == 1 {
@@ -262,7 +264,7 @@ impl Coordinator {
         let all = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
         let merged = merge_pages(all, order);
         self.note(|| format!("Merged the answers: {} rows", merged.rows.len()));
-        let lacking = |(hosts, page)| Lacking { hosts, rows: behind(&page, &merged) };
+        let lacking = |(hosts, page)| MissingRows { hosts, rows: behind(&page, &merged) };
         let lacking = pages.into_iter().map(lacking).collect();
         (merged, lacking)
     }

@@ -17,12 +17,12 @@ use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::speculation::Speculation;
 use super::{CoordCounters, Coordinator};
 use crate::coord::error::ReadError;
-use crate::coord::gather::{Gather, Hosts};
+use crate::coord::gather::{Hosts, ReplicaSelector};
 use crate::coord::read::repairs_first;
 use crate::faults::Fault;
 
 /// A group of replicas that have the same page, and the merged rows that this page lacks.
-pub(super) struct Lacking {
+pub(super) struct MissingRows {
     pub(super) hosts: Hosts,
     pub(super) rows: Vec<(Bytes, RowCopy)>,
 }
@@ -31,7 +31,7 @@ pub(super) struct Lacking {
 pub(super) struct RangeRepair<'a> {
     pub(super) coordinator: &'a Coordinator,
     pub(super) plan: &'a ReplicaPlan,
-    pub(super) lacking: Vec<Lacking>,
+    pub(super) lacking: Vec<MissingRows>,
     /// The wall time at which the round began.
     pub(super) begun_us: i64,
     pub(super) deadline: Instant,
@@ -43,7 +43,7 @@ impl RangeRepair<'_> {
     pub(super) async fn run(
         &self,
         read: &RangeRead,
-        gather: &Gather,
+        gather: &ReplicaSelector,
         mut speculation: Speculation,
         newer: &mut NewerEpoch,
     ) -> Result<(), ReadError> {
@@ -65,7 +65,7 @@ impl RangeRepair<'_> {
         }
         speculation.on_repairs(coordinator.clock.now());
         let mut sent: FuturesUnordered<_> = stale.iter().map(|to| self.send(*to)).collect();
-        let mut repairs = Gather::of_repairs(stale, gather.unheard().collect(), tally);
+        let mut repairs = ReplicaSelector::of_repairs(stale, gather.unheard().collect(), tally);
         while !repairs.is_met() {
             let others = match timeout_at(speculation.until(), sent.next()).await {
                 Ok(Some((to, Ok(())))) => {

@@ -211,7 +211,7 @@ impl Coordinator {
     }
 
     fn asking(&self, plan: &ReplicaPlan, read: &RowRead, replicas: Hosts) -> ReadTargets {
-        let others = read.at_least.as_ref().map(|_| self.may_have_stood_in(plan));
+        let others = read.at_least.as_ref().map(|_| self.former_stand_ins(plan));
         ReadTargets {
             replicas,
             stand_ins: plan.stand_ins(),

@@ -209,8 +209,8 @@ impl Coordinator {
         let replicas: Hosts = placement.replicas(partition).into();
         let (alive_replicas, down): (Hosts, Hosts) =
             replicas.iter().copied().partition(|host| alive.contains(host));
-        let (stand_ins, tally) =
-            ClusterView { snapshot, alive, me }.who_counts(placement, partition, level, is_sloppy);
+        let (stand_ins, tally) = ClusterView { snapshot, alive, me }
+            .stand_ins_and_tally(placement, partition, level, is_sloppy);
         let counts_dead = self.faults.on(Fault::CountHintAtQuorum);
         let may_count = |host| alive.contains(&host) || counts_dead;
         tally.check_alive(may_count).map_err(PlacementError::Unavailable)?;
@@ -278,7 +278,7 @@ impl Coordinator {
 
     /// Returns up to [`OTHERS_MAX`] live nodes of this data center that are neither replicas nor
     /// current stand-ins. They may have been stand-ins earlier.
-    pub(super) fn may_have_stood_in(&self, plan: &ReplicaPlan) -> Hosts {
+    pub(super) fn former_stand_ins(&self, plan: &ReplicaPlan) -> Hosts {
         let alive = self.cluster.alive();
         let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
         let near = datacenter(self.cluster.me());

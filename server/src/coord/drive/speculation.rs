@@ -85,10 +85,10 @@ impl Coordinator {
         kind: Kind,
         call: BoxFuture<'static, Result<PeerReply, CallError>>,
         deadline: Instant,
-    ) -> Timed {
+    ) -> TimedCall {
         let begun = self.clock.now();
         self.latencies.note_asked(host, begun.into_std());
-        Timed { call: Some(call), timing: self.timing(host, kind, begun, deadline) }
+        TimedCall { call: Some(call), timing: self.timing(host, kind, begun, deadline) }
     }
 
     /// Prepares to record the latency of a request that is sent at `begun`.
@@ -165,7 +165,7 @@ pub(super) fn kind_of(request: &PeerRequest) -> Option<Kind> {
 
 /// A request whose latency is recorded even if the future is dropped. Otherwise a replica that
 /// loses to a speculative request would appear as fast as the winner.
-pub(super) struct Timed {
+pub(super) struct TimedCall {
     call: Option<BoxFuture<'static, Result<PeerReply, CallError>>>,
     timing: Timing,
 }
@@ -199,7 +199,7 @@ impl Timing {
     }
 }
 
-impl Future for Timed {
+impl Future for TimedCall {
     type Output = Result<PeerReply, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -211,7 +211,7 @@ impl Future for Timed {
     }
 }
 
-impl Drop for Timed {
+impl Drop for TimedCall {
     fn drop(&mut self) {
         let (Some(call), Ok(runtime)) = (self.call.take(), Handle::try_current()) else { return };
         let timing = self.timing.clone();

@@ -56,7 +56,7 @@ impl WriteInFlight {
         if !coordinator.admits(&self.plan, changes.iter().map(ReplicaMutation::size)) {
             return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
         }
-        let missed = coordinator.hinted_beside(&self.plan, missed);
+        let missed = coordinator.hints_to_store_with_row(&self.plan, missed);
         let count = changes.len();
         coordinator.trace.note(Component::Replica, || format!("Stamping here: {count} changes"));
         let listener = PendingStamp { write: Arc::clone(self), is_sent: false };

@@ -28,7 +28,7 @@ use crate::coord::write::WrittenRow;
 const READS_AT_ONCE: usize = 32;
 
 /// A batch's changes to one row of a siblings table, in statement order.
-struct Changed {
+struct BatchRowChanges {
     table: Arc<Table>,
     key: RowKey,
     /// The changes, and whether each is a DELETE without a context.
@@ -38,7 +38,7 @@ struct Changed {
 
 /// The encoded row after the batch, and the result of each change. `row` is empty if the row has
 /// never been written.
-struct Stamped {
+struct StampedBatchRow {
     key: Bytes,
     row: Bytes,
     written: Vec<WrittenRow>,
@@ -52,7 +52,7 @@ impl Coordinator {
         writes: Vec<PartitionWrite>,
         deadline: Instant,
     ) -> Result<(Vec<LoggedWrite>, Vec<WrittenRow>), BatchError> {
-        let mut changed: BTreeMap<Bytes, Changed> = BTreeMap::new();
+        let mut changed: BTreeMap<Bytes, BatchRowChanges> = BTreeMap::new();
         let mut all = Vec::with_capacity(writes.len());
         for PartitionWrite { changes, level, .. } in writes {
             let mut rows = Vec::new();
@@ -63,7 +63,7 @@ impl Coordinator {
                         let plan = key.as_bytes().clone();
                         let row = changed.entry(plan.clone()).or_insert_with(|| {
                             rows.push((plan, Bytes::new()));
-                            Changed { table, key, writes: Vec::new(), level }
+                            BatchRowChanges { table, key, writes: Vec::new(), level }
                         });
                         row.writes.push((write, reads_first));
                     }
@@ -94,9 +94,9 @@ impl Coordinator {
 
     async fn stamp_row_ahead(
         &self,
-        changed: Changed,
+        changed: BatchRowChanges,
         deadline: Instant,
-    ) -> Result<Stamped, BatchError> {
+    ) -> Result<StampedBatchRow, BatchError> {
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
         let before = self.read_ahead(&changed, deadline).await.map_err(refused)?;
         let name = || self.replica.store_identity().store.of_batches(self.random.next_u64());
@@ -116,7 +116,7 @@ impl Coordinator {
         }
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
-        Ok(Stamped { key, row, written })
+        Ok(StampedBatchRow { key, row, written })
     }
 
     /// Reads the row to which the changes apply.
@@ -125,7 +125,7 @@ impl Coordinator {
     /// the read use the batch's level. Other changes can do without the row if the read fails.
     async fn read_ahead(
         &self,
-        changed: &Changed,
+        changed: &BatchRowChanges,
         deadline: Instant,
     ) -> Result<Siblings, WriteError> {
         let reads_first = changed.writes.iter().any(|(_, reads_first)| *reads_first);

@@ -20,13 +20,13 @@ use tokio::sync::Notify;
 use types::{Consistency, CqlType};
 use uuid::Uuid;
 
-use super::forward::{Outcome, forwarded_body, read_forwarded};
+use super::forward::{ForwardedRow, forwarded_body, read_forwarded};
 use super::*;
 use crate::clock::SystemClock;
 use crate::coord::{AckCount, ReadError, WriteError, WriteResult, WrittenRow};
 use crate::network::TcpNetwork;
 use crate::peer::{
-    Class, Handler, Hello, Introduce, Listener, PROTOCOL, PeerAnswer, PoolOptions, Received,
+    Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PoolOptions, ReceivedRequest,
     Refusal, RowList,
 };
 use crate::replica::{ReplicaPage, StandInQuota};
@@ -49,7 +49,7 @@ fn host(number: u128) -> HostId {
 
 struct Local(HostId, SocketAddr);
 
-impl Introduce for Local {
+impl Handshake for Local {
     fn hello(&self, class: Class) -> Hello {
         Hello {
             protocol: PROTOCOL,
@@ -97,7 +97,7 @@ struct Peer {
 }
 
 impl Handler for Peer {
-    async fn handle(&self, _: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
+    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         match received.request {
             PeerRequest::Write { .. } => {}
             PeerRequest::ReadRow { digest, .. } => {
@@ -140,7 +140,8 @@ impl Handler for Peer {
             return Some((PeerAnswer::Refused(Refusal::NotReady), Body::new()));
         }
         let row = Siblings::default().encode().into();
-        let outcome = Outcome { row, replaced: 7, has_equal_sibling: false, is_crowded: false };
+        let outcome =
+            ForwardedRow { row, replaced: 7, has_equal_sibling: false, is_crowded: false };
         let outcome =
             postcard::to_stdvec(&Ok::<_, WriteError>((vec![outcome], AckCount::default())))
                 .unwrap();
@@ -161,7 +162,7 @@ impl Peer {
     }
 
     /// Returns the page for a range request, in forward order.
-    fn page(&self, received: &Received, start_len: u32, rows_max: usize) -> ReplicaPage {
+    fn page(&self, received: &ReceivedRequest, start_len: u32, rows_max: usize) -> ReplicaPage {
         let (start, end) = received.split_body(start_len).unwrap();
         let stored = self.stored.lock().unwrap();
         let mut page = ReplicaPage::default();
@@ -297,7 +298,7 @@ impl Restarted {
             connect_timeout: WAIT,
             frame_bytes_max: 4 << 20,
             queue_max: 1_000,
-            look_pause: Duration::from_millis(500),
+            check_interval: Duration::from_millis(500),
             clock: Arc::clone(&clock),
             network: Arc::new(TcpNetwork::default()),
         };
@@ -466,11 +467,14 @@ async fn a_stand_in_ignores_the_hint_window() {
     let coordinator = &restarted.coordinator;
     let tables = [restarted.table.as_ref()];
     let plan = coordinator.replica_plan(tables, Token::new(0), Consistency::One).unwrap();
-    assert!(coordinator.hinted_beside(&plan, &[host(2)]).is_empty(), "a replica stores none");
+    assert!(
+        coordinator.hints_to_store_with_row(&plan, &[host(2)]).is_empty(),
+        "a replica stores none"
+    );
     assert!(coordinator.admits(&plan, [2 << 20]), "a replica has no quota");
     let mut plan = ReplicaPlan::clone(&plan);
     plan.targets.replicas.retain(|host| *host != coordinator.cluster.me());
-    assert_eq!(coordinator.hinted_beside(&plan, &[host(2)])[..], [host(2)]);
+    assert_eq!(coordinator.hints_to_store_with_row(&plan, &[host(2)])[..], [host(2)]);
     assert!(coordinator.admits(&plan, [1 << 19]));
     assert!(!coordinator.admits(&plan, [1 << 20]), "half of the quota is already used");
 }

@@ -14,7 +14,7 @@ use crate::coord::ack_count::AckCount;
 use crate::coord::error::WriteError;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Target};
 use crate::replica::FetchFailure;
-use crate::trace::{Component, Kept, decode_kept};
+use crate::trace::{Component, TraceRecord, decode_trace};
 
 /// How long to wait for other nodes when looking up a trace.
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ impl Coordinator {
     }
 
     /// Fetches the trace with this id from whichever other live node has it.
-    pub async fn trace_of_others(&self, id: Uuid) -> Option<Kept> {
+    pub async fn trace_of_others(&self, id: Uuid) -> Option<TraceRecord> {
         let snapshot = self.cluster.snapshot()?;
         let deadline = self.clock.now() + OTHERS_WAIT;
         let alive = self.cluster.alive();
@@ -57,7 +57,7 @@ impl Coordinator {
         let asked = others.filter(|member| alive.contains(&member.host)).map(ask);
         let replies = join_all(asked).await.into_iter().flatten();
         let mut told = replies.filter(|reply| reply.answer == PeerAnswer::Trace);
-        told.find_map(|reply| decode_kept(&reply.body))
+        told.find_map(|reply| decode_trace(&reply.body))
     }
 
     /// Adds the replica plan to the trace.

@@ -78,7 +78,7 @@ fn an_unresponsive_peer_counts_as_slow_before_it_responds() {
 fn a_slow_peer_is_probed_periodically() {
     let now = start();
     let latencies = peers(&[(1, 300), (2, 1)], now);
-    let later = now + FORGIVEN_AFTER;
+    let later = now + PROBE_INTERVAL;
     answer(&latencies, 2, ms(1), 100, later);
     assert_eq!(order(&latencies, &[2, 1], later), [1, 2], "it is due for a probe");
     latencies.note_asked(host(1), later);

@@ -137,14 +137,14 @@ fn hosts(numbers: &[u128]) -> Hosts {
 fn a_digest_that_matches_no_page_is_reported_as_different() {
     let [one, two, three, four] = hosts(&[1, 2, 3, 4])[..] else { unreachable!() };
     let (known, other) = (page(&["a"], false), page(&["a", "b"], false));
-    let mut answers = Answers::default();
-    answers.add(two, Found::Digest(known.digest()));
-    answers.add(three, Found::Digest(other.digest()));
-    answers.add(one, Found::Page(known.clone()));
-    answers.add(four, Found::Page(known.clone()));
+    let mut answers = PageResponses::default();
+    answers.add(two, PageResponse::Digest(known.digest()));
+    answers.add(three, PageResponse::Digest(other.digest()));
+    answers.add(one, PageResponse::Page(known.clone()));
+    answers.add(four, PageResponse::Page(known.clone()));
     assert_eq!(answers.take_different(), hosts(&[3]));
     assert_eq!(answers.take_different(), hosts(&[]));
-    answers.add(three, Found::Page(other.clone()));
+    answers.add(three, PageResponse::Page(other.clone()));
     assert_eq!(answers.into_pages(), [(hosts(&[1, 4, 2]), known), (hosts(&[3]), other)]);
 }
 

@@ -12,7 +12,7 @@ use types::Consistency;
 use uuid::Uuid;
 
 use super::*;
-use crate::coord::gather::Gather;
+use crate::coord::gather::ReplicaSelector;
 use crate::coord::page::merge_pages;
 use crate::replica::ReplicaPage;
 
@@ -376,7 +376,7 @@ impl World {
         let placement = placement(ring);
         let partition = ring.partition_of(*piece.tokens.start());
         let tally = placement.tally(partition, Consistency::Quorum, "dc", &[]);
-        let (mut gather, first) = Gather::begin(placement.replicas(partition), tally);
+        let (mut gather, first) = ReplicaSelector::begin(placement.replicas(partition), tally);
         let mut asked: Vec<HostId> = first.to_vec();
         let mut pages = Vec::new();
         while !gather.is_met() {

@@ -22,7 +22,7 @@ use crate::faults::Faults;
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
 use crate::front::{FrontParts, NodeViews, ViewFailure};
 use crate::network::TcpNetwork;
-use crate::peer::{Class, Hello, Introduce, PROTOCOL, Pool, PoolOptions};
+use crate::peer::{Class, Handshake, Hello, PROTOCOL, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
 use crate::store::commit::{QueueLimits, queue};
@@ -63,7 +63,7 @@ impl NodeViews for NoViews {
 
 struct Local(HostId);
 
-impl Introduce for Local {
+impl Handshake for Local {
     fn hello(&self, class: Class) -> Hello {
         Hello {
             protocol: PROTOCOL,
@@ -94,7 +94,7 @@ fn front() -> Arc<Front> {
         connect_timeout: config.timeouts.connect,
         frame_bytes_max: 1 << 20,
         queue_max: 10,
-        look_pause: Duration::from_millis(500),
+        check_interval: Duration::from_millis(500),
         clock: Arc::clone(&clock),
         network: Arc::new(TcpNetwork::default()),
     };
@@ -315,7 +315,7 @@ async fn events_for_a_client_that_does_not_read_are_coalesced() {
     while let Ok(read) = timeout(wait_max, client.reader.read_buf(&mut bytes)).await {
         assert_ne!(read.unwrap(), 0, "the connection stays open");
     }
-    assert!(bytes.len() < TELL_MAX + (4 << 10), "{} bytes of events", bytes.len());
+    assert!(bytes.len() < EVENT_BACKLOG_MAX + (4 << 10), "{} bytes of events", bytes.len());
     let created = bytes.windows(7).filter(|window| window == b"CREATED").count();
     let dropped = bytes.windows(7).filter(|window| window == b"DROPPED").count();
     assert_eq!(created - dropped, value.schema.keyspaces.len());

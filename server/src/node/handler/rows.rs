@@ -13,7 +13,7 @@ use super::{Outcome, PeerHandler, refusal};
 use crate::cluster::Cluster;
 use crate::coord::page_answer;
 use crate::node::table_epoch::current_table;
-use crate::peer::{Body, PeerAnswer, PeerRequest, Received, Refusal, RowList};
+use crate::peer::{Body, PeerAnswer, PeerRequest, ReceivedRequest, Refusal, RowList};
 use crate::replica::Missed;
 use crate::trace::Trace;
 
@@ -110,7 +110,7 @@ impl PeerHandler {
     }
 
     /// Reads a page of a range of keys, or its digest.
-    pub(super) fn read_range(&self, received: &Received) -> Outcome {
+    pub(super) fn read_range(&self, received: &ReceivedRequest) -> Outcome {
         let PeerRequest::ReadRange {
             table,
             table_epoch,

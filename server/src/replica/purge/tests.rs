@@ -70,7 +70,7 @@ impl Replica {
         self.engine().commit(&batch, Durability::Unsynced).unwrap();
     }
 
-    async fn removed_at(&self, now: i64) -> Removed {
+    async fn removed_at(&self, now: i64) -> PurgeCandidates {
         self.removed(TABLE_EPOCH, &ALL, now, AGE).await.unwrap()
     }
 
@@ -104,7 +104,7 @@ async fn waiting_tombstones_do_not_block_later_ones() {
         replica.confirm(&removed.new, 0).await;
     }
     let removed = replica.removed_at(AGE - 1).await;
-    assert_eq!(removed, Removed { waiting: count, ..Removed::default() });
+    assert_eq!(removed, PurgeCandidates { waiting: count, ..PurgeCandidates::default() });
     let mut purged = 0;
     while purged < count {
         let removed = replica.removed_at(AGE).await;
@@ -158,7 +158,7 @@ async fn a_scan_handles_unequal_numbers_of_rows_and_confirmations() {
     replica.note_confirmed(stale.collect()).await.unwrap();
     replica.put((0..3 * PIECE).filter(|it| it % 100 != 0).map(|it| (numbered(it), living(2))));
     let removed = replica.removed_at(0).await;
-    assert_eq!(removed, Removed { waiting: 30, ..Removed::default() });
+    assert_eq!(removed, PurgeCandidates { waiting: 30, ..PurgeCandidates::default() });
 }
 
 #[tokio::test]

@@ -33,10 +33,10 @@ impl<A, T: FnOnce(Result<A, CommitError>) + Send + 'static> Listener<A> for T {
 }
 
 /// A mutation in the commit loop, with the listener for its result.
-pub struct Job(pub(super) Box<dyn Errand>);
+pub struct Job(pub(super) Box<dyn ErasedJob>);
 
 /// A type-erased mutation, so that rows and register records share one WAL.
-pub(super) trait Errand: Send {
+pub(super) trait ErasedJob: Send {
     fn size(&self) -> usize;
     fn may_use_reserve(&self) -> bool;
     /// Returns whether the output was sent to other nodes before it is durable.
@@ -45,13 +45,13 @@ pub(super) trait Errand: Send {
 }
 
 /// Holds the mutation until it runs, and then its result until that is reported.
-struct Awaited<M: Mutation, T: Listener<M::Answer>> {
+struct TypedJob<M: Mutation, T: Listener<M::Answer>> {
     mutation: Option<M>,
     answer: Option<M::Answer>,
     listener: Option<T>,
 }
 
-impl<M: Mutation, T: Listener<M::Answer>> Errand for Awaited<M, T> {
+impl<M: Mutation, T: Listener<M::Answer>> ErasedJob for TypedJob<M, T> {
     fn size(&self) -> usize {
         self.mutation.as_ref().map_or(0, Mutation::size)
     }
@@ -77,7 +77,7 @@ impl<M: Mutation, T: Listener<M::Answer>> Errand for Awaited<M, T> {
     }
 }
 
-impl<M: Mutation, T: Listener<M::Answer>> Drop for Awaited<M, T> {
+impl<M: Mutation, T: Listener<M::Answer>> Drop for TypedJob<M, T> {
     /// Reports [`CommitError::Lost`] if the job is dropped without an outcome.
     fn drop(&mut self) {
         if let Some(listener) = self.listener.take() {
@@ -87,9 +87,9 @@ impl<M: Mutation, T: Listener<M::Answer>> Drop for Awaited<M, T> {
 }
 
 /// Catches a listener's panics, so that one undeliverable result does not stop the node.
-struct Guarded<T>(T);
+struct PanicGuard<T>(T);
 
-impl<A, T: Listener<A>> Listener<A> for Guarded<T> {
+impl<A, T: Listener<A>> Listener<A> for PanicGuard<T> {
     fn on_made(&mut self, answer: &A) -> bool {
         // The listener may have sent the change before it panicked.
         guarded(|| self.0.on_made(answer)).unwrap_or(true)
@@ -121,8 +121,8 @@ impl Job {
 
     /// Creates a job that reports to `listener`.
     pub fn with_callback<M: Mutation>(mutation: M, listener: impl Listener<M::Answer>) -> Self {
-        let (mutation, listener) = (Some(mutation), Some(Guarded(listener)));
-        Self(Box::new(Awaited { mutation, answer: None, listener }))
+        let (mutation, listener) = (Some(mutation), Some(PanicGuard(listener)));
+        Self(Box::new(TypedJob { mutation, answer: None, listener }))
     }
 
     pub(super) fn refuse(mut self, error: CommitError) {

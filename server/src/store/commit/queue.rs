@@ -23,7 +23,7 @@ use super::{
     refusal,
 };
 use crate::faults::Faults;
-use crate::store::Opened;
+use crate::store::OpenStore;
 use crate::store::engine::EngineError;
 use crate::store::identity::StoreIdentity;
 use crate::store::marks::Marks;
@@ -241,7 +241,7 @@ pub struct CommitLoop {
 
 /// Creates a commit loop for a store that was just opened, and a handle to it.
 pub fn queue(
-    opened: Opened,
+    opened: OpenStore,
     limits: QueueLimits,
     faults: Faults,
 ) -> Result<(CommitHandle, CommitLoop), EngineError> {
@@ -265,7 +265,7 @@ pub fn queue(
 /// Whether the loop continues after an iteration.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
-    GoOn,
+    Continue,
     Stop,
 }
 
@@ -348,7 +348,7 @@ impl CommitLoop {
         control: Option<Control>,
     ) -> Result<Turn, CommitFailure> {
         let done = group.and_then(|group| self.committer.commit_group(group));
-        done.and_then(|()| self.obey(control)).map_err(|failure| {
+        done.and_then(|()| self.handle_control(control)).map_err(|failure| {
             self.refuse_the_rest();
             CommitFailure::Log(failure)
         })
@@ -375,9 +375,9 @@ impl CommitLoop {
         (group, control)
     }
 
-    fn obey(&mut self, control: Option<Control>) -> Result<Turn, EngineError> {
+    fn handle_control(&mut self, control: Option<Control>) -> Result<Turn, EngineError> {
         let (done, reply) = match control {
-            None => return Ok(Turn::GoOn),
+            None => return Ok(Turn::Continue),
             Some(Control::Stop) => return Ok(Turn::Stop),
             Some(Control::Confirm { store, seen, fresh, reply }) => {
                 (self.committer.confirm(store, seen, fresh), reply)
@@ -388,7 +388,7 @@ impl CommitLoop {
         // The caller may have stopped waiting.
         let _ = reply.send(done.as_ref().copied().map_err(refusal));
         match done {
-            Ok(_) | Err(EngineError::NoSpace { .. }) => Ok(Turn::GoOn),
+            Ok(_) | Err(EngineError::NoSpace { .. }) => Ok(Turn::Continue),
             Err(failure) => Err(failure),
         }
     }

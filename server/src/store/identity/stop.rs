@@ -19,7 +19,7 @@ const RECORD_BYTES: usize = 1 + 16 + 1 + 8 + 8;
 
 /// The state in which the last run left a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Left {
+pub(super) struct ShutdownState {
     /// True unless the store was shut down cleanly.
     pub(super) in_use: bool,
     /// The first epoch that its last run could issue.
@@ -29,7 +29,7 @@ pub(super) struct Left {
 }
 
 /// Records the shutdown state of `store` in `batch`.
-pub(super) fn note(batch: &mut Batch, store: StoreId, left: Left) {
+pub(super) fn note(batch: &mut Batch, store: StoreId, left: ShutdownState) {
     batch.put(Family::Local, KEY, encode(store, left));
 }
 
@@ -37,17 +37,17 @@ pub(super) fn note(batch: &mut Batch, store: StoreId, left: Left) {
 /// releases without this record sent no rows before their fsync.
 ///
 /// An unreadable record counts as a crash, after which no earlier epoch is safe.
-pub(super) fn read(engine: &dyn Engine, store: StoreId) -> Result<Left, EngineError> {
-    let in_order = Left { in_use: false, since: 0, first_safe_epoch: 0 };
+pub(super) fn read(engine: &dyn Engine, store: StoreId) -> Result<ShutdownState, EngineError> {
+    let in_order = ShutdownState { in_use: false, since: 0, first_safe_epoch: 0 };
     let Some(record) = engine.get(Family::Local, KEY.as_bytes())? else { return Ok(in_order) };
     let Some((noted, left)) = decode(&record) else {
         tracing::error!("the record of the last shutdown cannot be read: assuming a crash");
-        return Ok(Left { in_use: true, ..in_order });
+        return Ok(ShutdownState { in_use: true, ..in_order });
     };
     Ok(if noted == store { left } else { in_order })
 }
 
-fn encode(store: StoreId, left: Left) -> Bytes {
+fn encode(store: StoreId, left: ShutdownState) -> Bytes {
     let mut record = Vec::with_capacity(RECORD_BYTES);
     record.put_u8(VERSION);
     record.put_u128(store.0);
@@ -57,7 +57,7 @@ fn encode(store: StoreId, left: Left) -> Bytes {
     record.into()
 }
 
-fn decode(record: &[u8]) -> Option<(StoreId, Left)> {
+fn decode(record: &[u8]) -> Option<(StoreId, ShutdownState)> {
     let (&[VERSION], rest) = record.split_first_chunk()? else { return None };
     let (store, rest) = rest.split_first_chunk()?;
     let (&[in_use], rest) = rest.split_first_chunk()?;
@@ -69,7 +69,7 @@ fn decode(record: &[u8]) -> Option<(StoreId, Left)> {
         1 => true,
         _ => return None,
     };
-    Some((StoreId(u128::from_be_bytes(*store)), Left { in_use, since, first_safe_epoch }))
+    Some((StoreId(u128::from_be_bytes(*store)), ShutdownState { in_use, since, first_safe_epoch }))
 }
 
 #[cfg(test)]
@@ -79,7 +79,7 @@ mod tests {
     use crate::store::memory::MemoryDisk;
 
     const STORE: StoreId = StoreId(0x0102);
-    const LEFT: Left = Left { in_use: true, since: 5, first_safe_epoch: 0x0304 };
+    const LEFT: ShutdownState = ShutdownState { in_use: true, since: 5, first_safe_epoch: 0x0304 };
 
     #[test]
     fn record_format_is_stable() {
@@ -97,7 +97,7 @@ mod tests {
             batch.put(Family::Local, KEY, record);
             engine.commit(&batch, Durability::Synced).unwrap();
         };
-        let in_order = Left { in_use: false, since: 0, first_safe_epoch: 0 };
+        let in_order = ShutdownState { in_use: false, since: 0, first_safe_epoch: 0 };
         assert_eq!(read(&engine, STORE), Ok(in_order));
         let good = encode(STORE, LEFT);
         keep(good.clone());
@@ -106,7 +106,7 @@ mod tests {
         let newer = [&[2][..], &good[1..]].concat().into();
         for bad in [Bytes::new(), good.slice(..33), newer] {
             keep(bad);
-            assert_eq!(read(&engine, STORE), Ok(Left { in_use: true, ..in_order }));
+            assert_eq!(read(&engine, STORE), Ok(ShutdownState { in_use: true, ..in_order }));
         }
     }
 }

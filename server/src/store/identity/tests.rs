@@ -54,7 +54,7 @@ impl Lab {
 
     fn record(&self) -> Record {
         match read(self.disk.read(NAME).unwrap().as_deref()) {
-            Found::Record(record) => record,
+            RecordState::Record(record) => record,
             other => panic!("{other:?}"),
         }
     }
@@ -66,9 +66,9 @@ fn take(identity: &mut Identity, count: u64) -> (u64, u64) {
     (first, last)
 }
 
-fn drawn(identity: &Identity) -> (Renewal, Option<StoreId>) {
+fn drawn(identity: &Identity) -> (RenewalReason, Option<StoreId>) {
     match identity.store_identity().origin {
-        Origin::Drawn { reason, retired } => (reason, retired),
+        Origin::Generated { reason, retired } => (reason, retired),
         Origin::Kept => panic!("the store id was kept"),
     }
 }
@@ -77,7 +77,7 @@ fn drawn(identity: &Identity) -> (Renewal, Option<StoreId>) {
 fn new_directory_generates_both_ids_and_may_mint_immediately() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
-    assert_eq!(drawn(&identity), (Renewal::NewDirectory, None));
+    assert_eq!(drawn(&identity), (RenewalReason::NewDirectory, None));
     assert_eq!(identity.store_identity().host.0.get_version_num(), 4);
     assert_eq!(identity.store_identity().store, StoreId(2));
     assert_eq!(identity.next_epoch(), Ok(FIRST_EPOCH));
@@ -119,21 +119,21 @@ fn store_whose_peers_saw_a_later_epoch_takes_a_new_id() {
     let old = lab.boot().unwrap().store_identity().store;
     let mut identity = lab.boot().unwrap();
     identity.confirm(&lab.engine, old, Some(1 + LEASE_BLOCK), StoreId(78)).unwrap();
-    assert_eq!(drawn(&identity), (Renewal::PeerSawMore, Some(old)));
+    assert_eq!(drawn(&identity), (RenewalReason::PeerSawMore, Some(old)));
     assert_eq!(identity.next_epoch(), Ok(FIRST_EPOCH));
     assert_eq!(lab.boot().unwrap().store_identity().store, StoreId(78));
 }
 
 /// Boots a copy of `disk` and confirms it with a peer that has seen epoch `seen`. Returns why the
 /// store id was replaced, if it was.
-fn given_up(disk: &MemoryDisk, seen: u64) -> Option<Renewal> {
+fn given_up(disk: &MemoryDisk, seen: u64) -> Option<RenewalReason> {
     let mut lab = Lab { disk: disk.copy(), engine: disk.copy().open(), drawn: 50 };
     let mut identity = lab.boot().unwrap();
     let store = identity.store_identity().store;
     identity.confirm(&lab.engine, store, Some(seen), StoreId(78)).unwrap();
     match identity.store_identity().origin {
         Origin::Kept => None,
-        Origin::Drawn { reason, .. } => Some(reason),
+        Origin::Generated { reason, .. } => Some(reason),
     }
 }
 
@@ -150,8 +150,8 @@ fn store_restored_within_one_lease_takes_a_new_id_and_one_that_crashed_keeps_its
     lab.disk.crash(0);
     assert_eq!(given_up(&lab.disk, last), None);
     assert_eq!(given_up(&earlier, before), None, "no peer saw the lost epochs");
-    assert_eq!(given_up(&earlier, last), Some(Renewal::PeerSawMore));
-    assert_eq!(given_up(&unused, last), Some(Renewal::PeerSawMore));
+    assert_eq!(given_up(&earlier, last), Some(RenewalReason::PeerSawMore));
+    assert_eq!(given_up(&unused, last), Some(RenewalReason::PeerSawMore));
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn crashed_store_keeps_its_id_if_peers_have_rows_that_it_sent_early() {
     assert!(!identity.may_send_early());
     lab.disk.crash(0);
     assert_eq!(given_up(&lab.disk, early), None);
-    assert_eq!(given_up(&lab.disk, late), Some(Renewal::PeerSawMore));
+    assert_eq!(given_up(&lab.disk, late), Some(RenewalReason::PeerSawMore));
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn rollback_after_idle_restarts_is_detected() {
     lab.commit(&mut identity).unwrap();
     assert_eq!(given_up(&lab.disk, lost), None);
     assert_eq!(given_up(&earlier, before), None);
-    assert_eq!(given_up(&earlier, lost), Some(Renewal::PeerSawMore));
+    assert_eq!(given_up(&earlier, lost), Some(RenewalReason::PeerSawMore));
 }
 
 #[test]
@@ -227,10 +227,10 @@ fn store_without_an_issued_record_may_have_used_the_whole_lease() {
     lab.boot().unwrap();
     lab.disk.lose(Family::Local, b"dealt-epochs");
     assert_eq!(given_up(&lab.disk, LEASE_BLOCK), None);
-    assert_eq!(given_up(&lab.disk, 1 + LEASE_BLOCK), Some(Renewal::PeerSawMore));
+    assert_eq!(given_up(&lab.disk, 1 + LEASE_BLOCK), Some(RenewalReason::PeerSawMore));
     lab.boot().unwrap();
     assert_eq!(given_up(&lab.disk, LEASE_BLOCK), None, "the next start still knows it");
-    assert_eq!(given_up(&lab.disk, 1 + LEASE_BLOCK + EARLY_MAX), Some(Renewal::PeerSawMore));
+    assert_eq!(given_up(&lab.disk, 1 + LEASE_BLOCK + EARLY_MAX), Some(RenewalReason::PeerSawMore));
 }
 
 #[test]
@@ -292,19 +292,21 @@ fn failed_sync_of_the_file_is_fatal() {
 #[test]
 fn any_inconsistency_of_the_two_records_changes_the_store_id() {
     type Spoil = fn(&Lab, Record);
-    let cases: [(Renewal, Spoil); 7] = [
-        (Renewal::FileMissing, |lab, _| lab.disk.remove_file(NAME)),
-        (Renewal::FileDamaged, |lab, _| lab.disk.replace(NAME, b"").unwrap()),
-        (Renewal::RecordMissing, |lab, _| lab.set_record(None)),
-        (Renewal::RecordDamaged, |lab, _| lab.set_record(Some(Bytes::from_static(b"STARLING")))),
-        (Renewal::StoresDiffer, |lab, record| {
+    let cases: [(RenewalReason, Spoil); 7] = [
+        (RenewalReason::FileMissing, |lab, _| lab.disk.remove_file(NAME)),
+        (RenewalReason::FileDamaged, |lab, _| lab.disk.replace(NAME, b"").unwrap()),
+        (RenewalReason::RecordMissing, |lab, _| lab.set_record(None)),
+        (RenewalReason::RecordDamaged, |lab, _| {
+            lab.set_record(Some(Bytes::from_static(b"STARLING")));
+        }),
+        (RenewalReason::StoresDiffer, |lab, record| {
             lab.set_record(Some(Record { store: StoreId(99), ..record }.encode()));
         }),
-        (Renewal::RolledBack, |lab, record| {
+        (RenewalReason::RolledBack, |lab, record| {
             let lease_end = record.lease_end - LEASE_BLOCK;
             lab.set_record(Some(Record { lease_end, ..record }.encode()));
         }),
-        (Renewal::LogDamaged, |lab, _| lab.disk.damage()),
+        (RenewalReason::LogDamaged, |lab, _| lab.disk.damage()),
     ];
     for (reason, spoil) in cases {
         let mut lab = Lab::new();
@@ -375,7 +377,7 @@ fn record_format_is_stable() {
     golden.extend_from_slice(b"\0\0\0\0\0\0\x05\x06");
     golden.extend_from_slice(&[0xc6, 0x23, 0x9f, 0x7c]);
     assert_eq!(record.encode().as_ref(), golden);
-    assert_eq!(read(Some(&golden)), Found::Record(record));
+    assert_eq!(read(Some(&golden)), RecordState::Record(record));
 }
 
 #[test]
@@ -386,9 +388,9 @@ fn every_corrupt_byte_of_a_record_is_detected() {
         for flip in [1_u8, 0x80, 0xFF] {
             let mut bad = good.to_vec();
             bad[index] ^= flip;
-            assert_eq!(read(Some(&bad)), Found::Damage);
+            assert_eq!(read(Some(&bad)), RecordState::Damage);
         }
-        assert_eq!(read(Some(&good[..index])), Found::Damage);
+        assert_eq!(read(Some(&good[..index])), RecordState::Damage);
     }
 }
 

@@ -13,7 +13,7 @@ use super::super::commit::{Committer, Mutation, View};
 use super::super::engine::Engine;
 use super::super::memory::{MemoryDisk, Room};
 use super::super::rocks::RocksOptions;
-use super::super::{Opened, open, open_in_memory};
+use super::super::{OpenStore, open, open_in_memory};
 use super::*;
 use crate::faults::Faults;
 
@@ -22,7 +22,7 @@ const ENDED: TableEpoch = TableEpoch { table: 1, epoch: 1 };
 
 /// An event in slice 0 or 1.
 #[derive(Clone, Copy, Debug)]
-enum Happening {
+enum Event {
     Write(usize),
     /// The digest of the slice reads the sequence number.
     Begin(usize),
@@ -77,7 +77,7 @@ struct World {
 }
 
 impl World {
-    fn new(opened: Opened, clears: bool) -> Self {
+    fn new(opened: OpenStore, clears: bool) -> Self {
         let engine = Arc::clone(&opened.engine);
         let committer = Committer::new(opened, Faults::NONE).unwrap();
         Self { engine, committer, writes: 0, slices: Default::default(), clears }
@@ -108,24 +108,24 @@ impl World {
         self.committer.marks().of(TABLE_EPOCH, &slice.tokens())[0]
     }
 
-    fn happen(&mut self, happening: Happening) {
+    fn happen(&mut self, happening: Event) {
         match happening {
-            Happening::Write(slice) => self.write(TABLE_EPOCH, slice),
-            Happening::Remove => {
+            Event::Write(slice) => self.write(TABLE_EPOCH, slice),
+            Event::Remove => {
                 self.write(ENDED, 0);
                 self.engine.remove_range(Family::Rows, &ENDED.range()).unwrap();
             }
-            Happening::Begin(slice) => {
+            Event::Begin(slice) => {
                 let kept = self.slices[slice].kept.take();
                 let sequence = Some(self.engine.sequence());
                 self.slices[slice] = Digesting { sequence, content: None, kept };
             }
-            Happening::Scan(slice) => {
+            Event::Scan(slice) => {
                 if self.slices[slice].sequence.is_some() {
                     self.slices[slice].content = Some(self.content(slice));
                 }
             }
-            Happening::Keep(slice) => {
+            Event::Keep(slice) => {
                 let digesting = &mut self.slices[slice];
                 let Some(content) = digesting.content.take() else { return };
                 digesting.kept = Some((digesting.sequence.take().unwrap(), content));
@@ -148,28 +148,23 @@ impl World {
     }
 }
 
-fn happenings() -> impl Strategy<Value = Vec<Happening>> {
+fn happenings() -> impl Strategy<Value = Vec<Event>> {
     let slice = || 0..2_usize;
     vec(
         prop_oneof![
-            slice().prop_map(Happening::Write),
-            slice().prop_map(Happening::Begin),
-            slice().prop_map(Happening::Scan),
-            slice().prop_map(Happening::Keep),
-            Just(Happening::Remove),
+            slice().prop_map(Event::Write),
+            slice().prop_map(Event::Begin),
+            slice().prop_map(Event::Scan),
+            slice().prop_map(Event::Keep),
+            Just(Event::Remove),
         ],
         0..24,
     )
 }
 
 /// A write between the scan of a digest and its caching.
-const RACE: [Happening; 5] = [
-    Happening::Write(0),
-    Happening::Begin(0),
-    Happening::Scan(0),
-    Happening::Write(0),
-    Happening::Keep(0),
-];
+const RACE: [Event; 5] =
+    [Event::Write(0), Event::Begin(0), Event::Scan(0), Event::Write(0), Event::Keep(0)];
 
 proptest! {
     #[test]
@@ -200,12 +195,12 @@ proptest! {
 fn a_digest_of_an_unchanged_slice_is_current() {
     let home = tempfile::tempdir().unwrap();
     for mut world in [World::in_memory(false), World::on_disk(home.path(), false)] {
-        for happening in [Happening::Write(0), Happening::Begin(0), Happening::Scan(0)] {
+        for happening in [Event::Write(0), Event::Begin(0), Event::Scan(0)] {
             world.happen(happening);
         }
-        world.happen(Happening::Keep(0));
-        world.happen(Happening::Write(1));
-        world.happen(Happening::Remove);
+        world.happen(Event::Keep(0));
+        world.happen(Event::Write(1));
+        world.happen(Event::Remove);
         let (sequence, _) = world.slices[0].kept.clone().unwrap();
         assert!(world.mark(0) > 0 && world.mark(0) <= sequence, "it need not be read again");
         assert!(world.mark(1) > sequence);

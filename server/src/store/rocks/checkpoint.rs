@@ -15,7 +15,7 @@ use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, ReadOptions};
 use schema::KeyRange;
 
-use super::open::{Reading, open_db};
+use super::open::{ReplayMode, open_db};
 use super::{RocksEngine, RocksOptions, read_error};
 use crate::store::engine::{Engine as _, EngineError, Family};
 
@@ -26,7 +26,7 @@ const CACHE_BYTES: usize = 8 << 20;
 const OPEN_FILES_MAX: u16 = 64;
 
 /// Keys and rows, and whether more may follow.
-pub type CopiedPage = (Vec<(Bytes, Bytes)>, bool);
+pub type CheckpointPage = (Vec<(Bytes, Bytes)>, bool);
 
 impl RocksEngine {
     /// See [`Engine::copy_to`](crate::store::engine::Engine::copy_to).
@@ -52,11 +52,11 @@ impl RocksEngine {
 }
 
 /// A read-only checkpoint.
-pub struct CopiedRows {
+pub struct CheckpointReader {
     db: DB,
 }
 
-impl CopiedRows {
+impl CheckpointReader {
     /// Opens a checkpoint.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl CopiedRows {
             open_files_max: OPEN_FILES_MAX,
             ..RocksOptions::default()
         };
-        let db = open_db(folder, &options, &Arc::default(), Reading::AsItIs);
+        let db = open_db(folder, &options, &Arc::default(), ReplayMode::SalvageReadOnly);
         Ok(Self { db: db.map_err(read_error)? })
     }
 
@@ -76,7 +76,7 @@ impl CopiedRows {
     ///
     /// # Errors
     /// [`EngineError::Corrupt`] if a block is corrupt.
-    pub fn page(&self, range: &KeyRange, bytes_max: usize) -> Result<CopiedPage, EngineError> {
+    pub fn page(&self, range: &KeyRange, bytes_max: usize) -> Result<CheckpointPage, EngineError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_iterate_lower_bound(range.start().to_vec());

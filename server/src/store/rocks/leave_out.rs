@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use rocksdb::{DB, Options};
 
-use super::open::{Reading, open_db, set_house, set_merge};
+use super::open::{ReplayMode, open_db, set_db_options, set_merge};
 use super::{RocksEngine, RocksOptions, headers, read_error};
 use crate::store::engine::{EngineError, Family};
 
@@ -41,7 +41,7 @@ impl RocksEngine {
         }
         clear(&donor)?;
         let mut how = Options::default();
-        set_house(&mut how, &options);
+        set_db_options(&mut how, &options);
         set_merge(&mut how, &Arc::default());
         DB::repair(&how, rows).map_err(read_error)
     }
@@ -49,7 +49,7 @@ impl RocksEngine {
 
 /// Rejects a database with complete `SSTables` that its manifest does not list, which happens if
 /// the manifest was truncated. Opening it for writing would delete them.
-pub(super) fn refuse_strays(db: &DB, rows: &Path) -> Result<(), EngineError> {
+pub(super) fn reject_unlisted_sstables(db: &DB, rows: &Path) -> Result<(), EngineError> {
     let named: BTreeSet<_> =
         db.live_files().map_err(read_error)?.into_iter().map(|file| file.name).collect();
     for path in list(rows)?.into_iter().filter(|path| is_table(path)) {
@@ -76,7 +76,7 @@ pub(super) fn holds_tables(rows: &Path) -> Result<bool, EngineError> {
 
 /// Creates one `SSTable` for each family.
 fn make_tables(donor: &Path, options: &RocksOptions) -> Result<Vec<PathBuf>, EngineError> {
-    let db = open_db(donor, options, &Arc::default(), Reading::Strict).map_err(read_error)?;
+    let db = open_db(donor, options, &Arc::default(), ReplayMode::Strict).map_err(read_error)?;
     for family in Family::ALL {
         let family = db.cf_handle(family.name()).expect("it was opened with the database");
         db.delete_cf(family, NO_KEY).and_then(|()| db.flush_cf(family)).map_err(read_error)?;

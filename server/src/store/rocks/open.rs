@@ -20,13 +20,13 @@ use crate::store::watermark::Watermark;
 
 /// How the WAL is replayed when the database is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum ReplayMode {
     /// Accepts a torn tail. Other damage is an error.
     Strict,
     /// Read-only. Replays the records before the first damage.
     UpToDamage,
-    /// Like [`Reading::Salvage`], but read-only.
-    AsItIs,
+    /// Like [`ReplayMode::Salvage`], but read-only.
+    SalvageReadOnly,
     /// Replays every readable record, except in the rest of a damaged block, because the later
     /// writes were acknowledged too. Some rows may then be stale, which a new store id and
     /// anti-entropy correct. Batches stay atomic.
@@ -43,7 +43,7 @@ pub(super) fn open(
     merges: &Arc<MergeCounters>,
     watermark: &mut Watermark,
 ) -> Result<DB, EngineError> {
-    match open_db(path, options, merges, Reading::Strict) {
+    match open_db(path, options, merges, ReplayMode::Strict) {
         Err(error) if error.kind() == ErrorKind::Corruption => {
             open_with_damaged_log(path, options, merges, watermark, &error)
         }
@@ -65,8 +65,8 @@ fn open_with_damaged_log(
     error: &rocksdb::Error,
 ) -> Result<DB, EngineError> {
     let look = |reading| open_db(path, options, merges, reading).ok();
-    let end = look(Reading::UpToDamage).map(|db| db.latest_sequence_number());
-    let all = look(Reading::AsItIs);
+    let end = look(ReplayMode::UpToDamage).map(|db| db.latest_sequence_number());
+    let all = look(ReplayMode::SalvageReadOnly);
     let is_torn = end.is_some_and(|end| !watermark.is_above(end))
         && end == all.as_ref().map(DB::latest_sequence_number);
     if is_torn {
@@ -76,19 +76,19 @@ fn open_with_damaged_log(
         );
     } else {
         tracing::error!(%error, "the write-ahead log is damaged: replaying what can be read");
-        watermark.condemn()?;
+        watermark.mark_damaged()?;
         if let Some(db) = all {
-            leave_out::refuse_strays(&db, path)?;
+            leave_out::reject_unlisted_sstables(&db, path)?;
         }
     }
-    open_db(path, options, merges, Reading::Salvage).map_err(read_error)
+    open_db(path, options, merges, ReplayMode::Salvage).map_err(read_error)
 }
 
 pub(super) fn open_db(
     path: &Path,
     options: &RocksOptions,
     merges: &Arc<MergeCounters>,
-    reading: Reading,
+    reading: ReplayMode,
 ) -> Result<DB, rocksdb::Error> {
     let cache = Cache::new_hyper_clock_cache(options.cache_bytes, 0);
     let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
@@ -99,8 +99,8 @@ pub(super) fn open_db(
     let mut whole = Options::default();
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
-    set_house(&mut whole, options);
-    let is_read_only = matches!(reading, Reading::UpToDamage | Reading::AsItIs);
+    set_db_options(&mut whole, options);
+    let is_read_only = matches!(reading, ReplayMode::UpToDamage | ReplayMode::SalvageReadOnly);
     let families = families_to_open(path, is_read_only).into_iter().map(|name| {
         let family = Family::ALL.into_iter().find(|family| family.name() == name);
         // A family of another release is left alone, so it gets the options of a small one.
@@ -131,21 +131,21 @@ fn families_to_open(path: &Path, is_read_only: bool) -> Vec<String> {
     names
 }
 
-fn set_log(whole: &mut Options, options: &RocksOptions, reading: Reading) {
+fn set_log(whole: &mut Options, options: &RocksOptions, reading: ReplayMode) {
     // A recycled WAL file has old records after its end, which look like a damaged tail.
     whole.set_recycle_log_file_num(0);
     whole.set_max_total_wal_size(options.log_bytes_max);
     whole.set_use_fsync(false); // fdatasync: the WAL's file timestamps are not needed.
     // RocksDB crashes if a database with WAL tracking is opened read-only without it.
-    whole.set_track_and_verify_wals_in_manifest(reading != Reading::Salvage);
+    whole.set_track_and_verify_wals_in_manifest(reading != ReplayMode::Salvage);
     whole.set_wal_recovery_mode(match reading {
-        Reading::Strict => DBRecoveryMode::TolerateCorruptedTailRecords,
-        Reading::UpToDamage => DBRecoveryMode::PointInTime,
-        Reading::Salvage | Reading::AsItIs => DBRecoveryMode::SkipAnyCorruptedRecord,
+        ReplayMode::Strict => DBRecoveryMode::TolerateCorruptedTailRecords,
+        ReplayMode::UpToDamage => DBRecoveryMode::PointInTime,
+        ReplayMode::Salvage | ReplayMode::SalvageReadOnly => DBRecoveryMode::SkipAnyCorruptedRecord,
     });
 }
 
-pub(super) fn set_house(whole: &mut Options, options: &RocksOptions) {
+pub(super) fn set_db_options(whole: &mut Options, options: &RocksOptions) {
     whole.create_if_missing(true);
     whole.create_missing_column_families(true);
     whole.set_paranoid_checks(true);
@@ -230,7 +230,7 @@ mod tests {
 
     use super::*;
     use crate::store::engine::{Batch, Durability, Engine};
-    use crate::store::rocks::{CopiedRows, RocksEngine};
+    use crate::store::rocks::{CheckpointReader, RocksEngine};
 
     /// A store with one row, as another release would leave it: without one of this release's
     /// families, and with one that this release does not know.
@@ -251,7 +251,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         store_of_another_release(directory.path());
         let (rows, _) =
-            CopiedRows::open(directory.path()).unwrap().page(&KeyRange::all(), 99).unwrap();
+            CheckpointReader::open(directory.path()).unwrap().page(&KeyRange::all(), 99).unwrap();
         assert_eq!(rows, [("key".into(), "row".into())]);
     }
 
@@ -259,7 +259,8 @@ mod tests {
     fn a_store_opens_for_salvage_with_the_families_that_it_has() {
         let directory = tempfile::tempdir().unwrap();
         store_of_another_release(directory.path());
-        let engine = RocksEngine::open_as_it_is(directory.path(), RocksOptions::default()).unwrap();
+        let engine =
+            RocksEngine::open_read_only(directory.path(), RocksOptions::default()).unwrap();
         assert!(engine.has_family(Family::Rows) && !engine.has_family(Family::Marks));
         assert_eq!(engine.get(Family::Rows, b"key"), Ok(Some("row".into())));
     }

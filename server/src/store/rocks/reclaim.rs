@@ -22,14 +22,14 @@ use crate::store::engine::{Engine, EngineError, Family};
 
 /// The state at the last manual compaction, so that it is not repeated when nothing has changed.
 #[derive(Debug, Default)]
-pub(super) struct Reclaimed {
+pub(super) struct ReclaimState {
     /// The bytes written to the WAL by the time of that compaction, or 0 before the first.
     log_bytes: AtomicU64,
     /// Whether a range was deleted since then.
     has_removed: AtomicBool,
 }
 
-impl Reclaimed {
+impl ReclaimState {
     /// Records a range deletion, which is small in the WAL but may free much space.
     pub(super) fn note_removed(&self) {
         self.has_removed.store(true, Ordering::Relaxed);
@@ -71,7 +71,7 @@ impl RocksEngine {
         how.set_exclusive_manual_compaction(true);
         let mut behind = None;
         while !self.has_ample_room()
-            && let Some((start, end)) = self.next_to_join(behind.as_deref())?
+            && let Some((start, end)) = self.next_to_compact(behind.as_deref())?
         {
             let rows = self.family(Family::Rows);
             self.db.compact_range_cf_opt(rows, Some(&start), Some(&end), &how);
@@ -105,7 +105,7 @@ impl RocksEngine {
 
     /// Returns the key range of the next `SSTable` above the lowest level. Level 0 `SSTables`
     /// overlap each other, so compacting the first one includes all of them.
-    fn next_to_join(&self, behind: Option<&[u8]>) -> Result<Option<Ends>, EngineError> {
+    fn next_to_compact(&self, behind: Option<&[u8]>) -> Result<Option<Ends>, EngineError> {
         let mut tables = self.db.live_files().map_err(read_error)?;
         tables.retain(|table| table.column_family_name == Family::Rows.name());
         let lowest = tables.iter().map(|table| table.level).max().unwrap_or(0);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rocksdb::{DB, ReadOptions};
 
-use super::open::{Reading, open_db};
+use super::open::{ReplayMode, open_db};
 use super::{RocksEngine, RocksOptions, headers, read_error};
 use crate::store::engine::{EngineError, Family};
 
@@ -53,7 +53,7 @@ impl RocksEngine {
     fn open_beside(&self) -> Result<DB, rocksdb::Error> {
         let options =
             RocksOptions { cache_bytes: 8 << 20, open_files_max: 64, ..self.options.clone() };
-        open_db(&self.path, &options, &Arc::default(), Reading::AsItIs)
+        open_db(&self.path, &options, &Arc::default(), ReplayMode::SalvageReadOnly)
     }
 }
 

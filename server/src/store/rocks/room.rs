@@ -20,14 +20,14 @@ const NEAR_BYTES: u64 = 256 << 20;
 
 /// A cached check of free disk space.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct FreeSpaceCheck {
     /// The bytes that may still be written without a query.
     unasked: AtomicU64,
     /// The largest `kept_bytes` for which that allowance is valid.
     kept: AtomicU64,
 }
 
-impl Room {
+impl FreeSpaceCheck {
     /// Checks that writing `bytes` leaves `kept_bytes` plus `others()` free on the disk at `path`.
     /// `others` is called only when the disk is queried.
     pub(super) fn check(
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_cached_check_covers_some_writes_but_never_a_higher_limit() {
-        let (room, here) = (Room::default(), Path::new("."));
+        let (room, here) = (FreeSpaceCheck::default(), Path::new("."));
         let gone = Path::new("/nowhere/at/all");
         let check = |path, kept_bytes| room.check(path, 1, kept_bytes, || 0);
         check(here, 0).unwrap();

@@ -356,7 +356,7 @@ fn the_space_of_a_deleted_range_is_freed_immediately() {
     join_tables(&lab);
     let before = table_bytes(&lab);
     lab.engine().remove_range(Family::Rows, &KeyRange::all()).unwrap();
-    lab.engine().give_back(Family::Rows, &KeyRange::all()).unwrap();
+    lab.engine().reclaim_range(Family::Rows, &KeyRange::all()).unwrap();
     let after = table_bytes(&lab);
     assert!(after * 4 < before, "{before} bytes have become {after}");
     assert_eq!(lab.rows(Family::Rows), []);

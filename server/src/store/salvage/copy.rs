@@ -33,7 +33,7 @@ const CUTS_MAX: usize = 100_000;
 const MIDDLE_BYTES: usize = 8;
 
 /// A copy in progress.
-pub(super) struct Copying<'a> {
+pub(super) struct SalvageCopier<'a> {
     target: &'a dyn Engine,
     batch: Batch,
     /// How many rows were copied.
@@ -47,7 +47,7 @@ struct Open {
     fruitless: u32,
 }
 
-impl<'a> Copying<'a> {
+impl<'a> SalvageCopier<'a> {
     pub(super) fn new(target: &'a dyn Engine) -> Self {
         Self { target, batch: Batch::default(), taken: 0, cuts_left: CUTS_MAX }
     }

@@ -154,7 +154,7 @@ fn rows_that_reappear_beneath_damage_are_recorded_as_suspect() {
     let removals = home.files("sst").into_iter().max().unwrap();
     let middle = usize::try_from(fs::metadata(&removals).unwrap().len()).unwrap() / 2;
     spoil(&removals, middle, 1);
-    condemn(&home.rows(), "a block is bad").unwrap();
+    mark_damaged(&home.rows(), "a block is bad").unwrap();
     let engine = home.open();
     let risen: Vec<_> = rows(&engine).into_keys().filter(|number| *number < ROWS / 2).collect();
     assert!(!risen.is_empty(), "their tombstones were in the damaged block");
@@ -171,7 +171,7 @@ fn an_interrupted_salvage_loses_no_further_rows() {
     let table = home.files("sst").pop().unwrap();
     let middle = usize::try_from(fs::metadata(&table).unwrap().len()).unwrap() / 2;
     spoil(&table, middle, 1);
-    condemn(&home.rows(), "a block is bad").unwrap();
+    mark_damaged(&home.rows(), "a block is bad").unwrap();
     let salvaged = home.salvage().fill().unwrap();
     home.salvage().open_rest().unwrap();
     assert_eq!(home.salvage().fill(), Ok(salvaged));
@@ -186,7 +186,7 @@ fn several_damaged_blocks_lose_only_their_own_rows() {
     let table = home.files("sst").pop().unwrap();
     let len = usize::try_from(fs::metadata(&table).unwrap().len()).unwrap();
     (1..8).for_each(|eighth| spoil(&table, len / 8 * eighth, 1));
-    condemn(&home.rows(), "blocks are bad").unwrap();
+    mark_damaged(&home.rows(), "blocks are bad").unwrap();
     let left = rows(&home.open());
     let lost = ROWS as usize - left.len();
     assert!((1..7 * 300).contains(&lost), "{lost} rows are lost");
@@ -279,16 +279,16 @@ fn a_salvage_resumes_after_a_crash_at_any_step() {
     };
     // The `DAMAGED` file has been written.
     let home = Home::filled();
-    condemn(&home.rows(), "for a test").unwrap();
+    mark_damaged(&home.rows(), "for a test").unwrap();
     whole(&home, Recovery::Salvaged);
     // The new store is incomplete.
     let home = Home::filled();
-    condemn(&home.rows(), "for a test").unwrap();
+    mark_damaged(&home.rows(), "for a test").unwrap();
     drop(RocksEngine::open(&home.salvage().new, home.options.clone()).unwrap());
     whole(&home, Recovery::Salvaged);
     // Between the two renames.
     let home = Home::filled();
-    condemn(&home.rows(), "for a test").unwrap();
+    mark_damaged(&home.rows(), "for a test").unwrap();
     home.salvage().fill().unwrap();
     fs::rename(home.rows(), home.directory.path().join("rows.damaged-1")).unwrap();
     whole(&home, Recovery::Salvaged);
@@ -298,7 +298,7 @@ fn a_salvage_resumes_after_a_crash_at_any_step() {
 fn only_the_last_damaged_directory_is_kept() {
     let home = Home::filled();
     for _ in 0..3 {
-        condemn(&home.rows(), "for a test").unwrap();
+        mark_damaged(&home.rows(), "for a test").unwrap();
         home.open();
     }
     assert_eq!(home.names(), ["rows", "rows.damaged-3"]);
@@ -308,7 +308,7 @@ fn only_the_last_damaged_directory_is_kept() {
 #[test]
 fn a_long_reason_is_truncated_at_a_character_boundary() {
     let home = Home::filled();
-    condemn(&home.rows(), &"ä".repeat(REASON_MAX)).unwrap();
+    mark_damaged(&home.rows(), &"ä".repeat(REASON_MAX)).unwrap();
     let note = read_small(&home.rows().join(NOTE)).unwrap().unwrap();
     assert!(note.len() <= REASON_MAX && std::str::from_utf8(&note).is_ok());
 }

@@ -10,14 +10,14 @@ use ring::HostId;
 use schema::{EpochState, TableEpoch, TableId};
 
 use super::AntiEntropy;
-use super::moved::IN_A_HURRY;
+use super::moved::STREAMING_AGE_MAX;
 use super::session::ranges;
 use super::shared_ranges::tokens_of;
 use crate::peer::Refusal;
 
 /// The header of an anti-entropy request.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked {
+pub struct RepairRequestHeader {
     /// The requesting node.
     pub from: HostId,
     /// The table and its table epoch.
@@ -36,7 +36,11 @@ impl AntiEntropy {
     ///
     /// # Errors
     /// A [`Refusal`]. In particular, a fenced node serves only other fenced nodes.
-    pub async fn answer(&self, asked: Asked, question: &[u8]) -> Result<(bool, Vec<u8>), Refusal> {
+    pub async fn answer(
+        &self,
+        asked: RepairRequestHeader,
+        question: &[u8],
+    ) -> Result<(bool, Vec<u8>), Refusal> {
         let age_us = self.clock.wall_us().saturating_sub(asked.made_us);
         if i128::from(age_us) > self.options.age_max.as_micros().cast_signed() {
             return Err(Refusal::Stale { age_us });
@@ -65,7 +69,7 @@ impl AntiEntropy {
 
     async fn reply(
         &self,
-        asked: Asked,
+        asked: RepairRequestHeader,
         question: ExchangeRequest,
     ) -> Result<ExchangeReply, Refusal> {
         let table_epoch = asked.table_epoch;
@@ -82,7 +86,7 @@ impl AntiEntropy {
             ExchangeRequest::Buckets(buckets) => {
                 let tokens = self.tokens(asked, buckets.iter().map(|bucket| bucket.partition))?;
                 let is_move = tokens.keys().any(|partition| self.is_moving(asked, *partition));
-                let age_max = if is_move { IN_A_HURRY } else { Duration::MAX };
+                let age_max = if is_move { STREAMING_AGE_MAX } else { Duration::MAX };
                 let digests = self.bucket_digests(table_epoch, &tokens, &buckets, age_max).await;
                 ExchangeReply::Digests(digests.ok_or(Refusal::Damaged)?)
             }
@@ -114,7 +118,7 @@ impl AntiEntropy {
     /// Returns the leaves of each ring partition whose local root differs from the one in `roots`.
     async fn differing(
         &self,
-        asked: Asked,
+        asked: RepairRequestHeader,
         age_max: Duration,
         roots: &[(u16, Digest)],
     ) -> Result<Vec<(u16, Vec<Digest>)>, Refusal> {
@@ -135,14 +139,14 @@ impl AntiEntropy {
 
     /// Returns whether streaming waits for the response, because the requester is receiving the
     /// ring partition or giving it up.
-    fn is_moving(&self, asked: Asked, partition: u16) -> bool {
+    fn is_moving(&self, asked: RepairRequestHeader, partition: u16) -> bool {
         let snapshot = self.cluster.snapshot();
         let place = snapshot.as_ref().and_then(|it| it.value.places.get(usize::from(partition)));
         place.is_some_and(|place| place.joint.is_some()) || !self.is_replica(asked, partition)
     }
 
     /// Returns whether the requester is a replica of a ring partition.
-    fn is_replica(&self, asked: Asked, partition: u16) -> bool {
+    fn is_replica(&self, asked: RepairRequestHeader, partition: u16) -> bool {
         let snapshot = self.cluster.snapshot();
         snapshot
             .is_some_and(|it| tokens_of(&it, asked.table_epoch, partition, asked.from).is_some())
@@ -152,7 +156,7 @@ impl AntiEntropy {
     /// them.
     fn tokens(
         &self,
-        asked: Asked,
+        asked: RepairRequestHeader,
         partitions: impl Iterator<Item = u16>,
     ) -> Result<BTreeMap<u16, std::ops::RangeInclusive<ring::Token>>, Refusal> {
         let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;

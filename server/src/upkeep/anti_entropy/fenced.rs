@@ -36,7 +36,7 @@ type Source = (TableEpoch, HostId, u16);
 
 /// The recovery progress of a fenced store.
 #[derive(Debug, Default)]
-pub(super) struct Fetched {
+pub(super) struct RecoveryProgress {
     store: Option<StoreId>,
     /// Completed pulls from unfenced peers. They stay valid as long as the store id is the same.
     complete: BTreeSet<Source>,
@@ -48,7 +48,7 @@ pub(super) struct Fetched {
 
 /// The other replicas of a ring partition.
 #[derive(Debug, Default)]
-struct Others {
+struct PeerReplicas {
     /// The replica sets that include this node, with this node removed. There can be two during a
     /// move.
     lists: Vec<Vec<HostId>>,
@@ -58,7 +58,7 @@ struct Others {
     fenced: Vec<HostId>,
 }
 
-impl Others {
+impl PeerReplicas {
     /// Creates the value from a ring partition's replica sets, with no replica marked live yet.
     fn of(lists: Vec<Vec<HostId>>, me: HostId) -> Self {
         let mine = lists.into_iter().filter(|list| list.contains(&me));
@@ -95,7 +95,7 @@ impl Others {
 impl AntiEntropy {
     /// Pulls from the available replicas and lowers the fence if recovery is complete. Returns
     /// whether the fence is down.
-    pub(super) async fn fetch(&self, fetched: &mut Fetched) -> bool {
+    pub(super) async fn fetch(&self, fetched: &mut RecoveryProgress) -> bool {
         let store_identity = self.replica.store_identity();
         if store_identity.is_of_new_node() {
             // A new node has never acknowledged a write.
@@ -110,7 +110,10 @@ impl AntiEntropy {
             return false;
         }
         if fetched.store != Some(store_identity.store) {
-            *fetched = Fetched { store: Some(store_identity.store), ..Fetched::default() };
+            *fetched = RecoveryProgress {
+                store: Some(store_identity.store),
+                ..RecoveryProgress::default()
+            };
         }
         let shares = shares(&snapshot, me);
         if !self.fetch_all(&shares, fetched).await {
@@ -124,7 +127,7 @@ impl AntiEntropy {
             tracing::debug!(error, "could not check yet which old rows were deleted");
             return false;
         }
-        if let Err(error) = self.make_hints_good(&snapshot).await {
+        if let Err(error) = self.restore_lost_hints(&snapshot).await {
             tracing::warn!(error, "could not restore hints of rows held for other nodes yet");
             return false;
         }
@@ -154,7 +157,7 @@ impl AntiEntropy {
     /// Stores a hint for each row that this node holds as a stand-in and that has no hint.
     /// Corruption may have destroyed the hint but not the row. Such a row would never be handed off
     /// and would not block a purge.
-    async fn make_hints_good(&self, snapshot: &Snapshot) -> Result<(), String> {
+    async fn restore_lost_hints(&self, snapshot: &Snapshot) -> Result<(), String> {
         for (range, owners) in held_for_others(snapshot, self.cluster.me()) {
             let mut rest = Some(range);
             while let Some(range) = rest {
@@ -178,7 +181,11 @@ impl AntiEntropy {
 
     /// Pulls the ring partitions of `shares`. Returns whether enough replicas of each were pulled
     /// from.
-    pub(super) async fn fetch_all(&self, shares: &[SharedRanges], fetched: &mut Fetched) -> bool {
+    pub(super) async fn fetch_all(
+        &self,
+        shares: &[SharedRanges],
+        fetched: &mut RecoveryProgress,
+    ) -> bool {
         let alive = self.cluster.alive();
         let mut are_fenced = BTreeMap::new();
         for share in shares.iter().filter(|share| alive.contains(&share.peer)) {
@@ -188,7 +195,7 @@ impl AntiEntropy {
                 place.insert(is_fenced);
             }
         }
-        let mut partitions: BTreeMap<(TableEpoch, u16), Others> = BTreeMap::new();
+        let mut partitions: BTreeMap<(TableEpoch, u16), PeerReplicas> = BTreeMap::new();
         let (Some(snapshot), me) = (self.cluster.snapshot(), self.cluster.me()) else {
             return false;
         };
@@ -202,7 +209,7 @@ impl AntiEntropy {
                     lists
                 };
                 let others = partitions.entry((share.table_epoch, *partition));
-                let others = others.or_insert_with(|| Others::of(lists(), me));
+                let others = others.or_insert_with(|| PeerReplicas::of(lists(), me));
                 match are_fenced.get(&share.peer) {
                     Some(false) => others.whole.push(share.peer),
                     Some(true) => others.fenced.push(share.peer),

@@ -33,7 +33,7 @@ struct Entries {
 
 /// The repair status of one table with one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Exchanges {
+pub struct PeerRepairStatus {
     /// Keyspace and table.
     pub table: String,
     /// The host id of the peer.
@@ -169,14 +169,14 @@ impl RepairHistory {
         store: StoreId,
         shares: &[SharedRanges],
         now_us: i64,
-    ) -> Vec<Exchanges> {
+    ) -> Vec<PeerRepairStatus> {
         let show = |share: &SharedRanges| {
             let complete_us = self.complete_of(store, share);
             let is_whole = complete_us.len() == share.partitions.len();
             let oldest = complete_us.values().min().filter(|_| is_whole);
             let entries = self.entries();
             let entry = entries.get(&(share.table_epoch, share.peer));
-            Exchanges {
+            PeerRepairStatus {
                 table: share.table.clone(),
                 peer: share.peer.to_string(),
                 partitions: share.partitions.len(),

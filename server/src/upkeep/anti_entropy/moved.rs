@@ -17,11 +17,11 @@ const PARTITIONS_TOGETHER: usize = 64;
 
 /// A special `age_max`: digests of any age are accepted, but missing ones are computed faster than
 /// in background repair, because a move is waiting for them.
-pub(super) const IN_A_HURRY: Duration = Duration::from_millis(u64::MAX);
+pub(super) const STREAMING_AGE_MAX: Duration = Duration::from_millis(u64::MAX);
 
 /// The result of pulling ring partitions from a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Copied {
+pub struct CopyOutcome {
     /// Whether all of the peer's rows were received.
     pub is_complete: bool,
     /// Whether, in addition, the peer has lost nothing: it is not fenced and can read every row.
@@ -32,9 +32,9 @@ pub struct Copied {
 
 impl AntiEntropy {
     /// Pulls the rows that this node lacks from a peer, for some ring partitions of a keyspace.
-    pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> Copied {
-        let mut copied = Copied { is_complete: true, is_whole: true, bytes: 0 };
-        let Some(snapshot) = self.cluster.snapshot() else { return Copied::default() };
+    pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> CopyOutcome {
+        let mut copied = CopyOutcome { is_complete: true, is_whole: true, bytes: 0 };
+        let Some(snapshot) = self.cluster.snapshot() else { return CopyOutcome::default() };
         let tables = snapshot.keyspaces.get(keyspace).into_iter().flat_map(|it| it.tables.values());
         for table in tables {
             let outcome = self.exchange_moved(table, peer, partitions, Mode::Pull).await;
@@ -63,7 +63,7 @@ impl AntiEntropy {
         tokens: &RangeInclusive<Token>,
     ) -> Option<u64> {
         let table_epoch = table_epoch_of(table);
-        let held = self.digests.of(table_epoch, partition, tokens, IN_A_HURRY).await;
+        let held = self.digests.of(table_epoch, partition, tokens, STREAMING_AGE_MAX).await;
         self.digests.are_readable(table_epoch, &[partition]).then_some(held.rows)
     }
 
@@ -82,7 +82,7 @@ impl AntiEntropy {
             partitions: partitions.to_vec(),
         };
         for part in share.parts(PARTITIONS_TOGETHER) {
-            all.add(self.run_session(&part, mode, IN_A_HURRY).await);
+            all.add(self.run_session(&part, mode, STREAMING_AGE_MAX).await);
             if let Some(failure) = &all.failure {
                 let table = &part.table;
                 tracing::debug!(%table, %peer, %failure, "rows could not be moved, will retry");

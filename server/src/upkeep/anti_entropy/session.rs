@@ -18,10 +18,10 @@ use schema::{KeyRange, RowKey, Snapshot, TableEpoch};
 
 use super::AntiEntropy;
 use super::budget::Budget;
-use super::moved::IN_A_HURRY;
+use super::moved::STREAMING_AGE_MAX;
 use super::shared_ranges::{SharedRanges, tokens_of};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, RowList, Target};
-use crate::replica::{Incoming, WriteFailure, yield_between_rows};
+use crate::replica::{IncomingRow, WriteFailure, yield_between_rows};
 
 /// The delay that lets in-flight writes arrive before a mismatch is examined.
 const SETTLE: Duration = Duration::from_millis(200);
@@ -42,12 +42,12 @@ pub(super) struct SessionOutcome {
     /// Whether the peer reported that it may have lost rows.
     pub(super) is_peer_lacking: bool,
     /// Why the session failed. `None` if it completed.
-    pub(super) failure: Option<TalkFailure>,
+    pub(super) failure: Option<SessionFailure>,
 }
 
 /// Why a repair session failed. Rows merged before the failure stay merged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum TalkFailure {
+pub(super) enum SessionFailure {
     /// The table or the ownership of the ring partitions has changed in the metadata.
     #[error("the partitions or the table have changed")]
     Outdated,
@@ -65,7 +65,7 @@ pub(super) enum TalkFailure {
     Merge(WriteFailure),
 }
 
-impl TalkFailure {
+impl SessionFailure {
     /// Returns whether the failure is routine, so that a later round can succeed without
     /// intervention.
     pub(super) fn is_expected(&self) -> bool {
@@ -114,9 +114,9 @@ impl AntiEntropy {
         age_max: Duration,
     ) -> SessionOutcome {
         let begun = self.clock.now();
-        let mut all = self.talk_once(share, mode, age_max).await;
+        let mut all = self.run_session_once(share, mode, age_max).await;
         let took = self.clock.now().saturating_duration_since(begun);
-        let is_late = matches!(all.failure, Some(TalkFailure::Silent(CallError::Lost)))
+        let is_late = matches!(all.failure, Some(SessionFailure::Silent(CallError::Lost)))
             && took >= self.options.answer_wait;
         if !is_late || share.partitions.len() < 2 {
             return all;
@@ -133,7 +133,7 @@ impl AntiEntropy {
         all
     }
 
-    async fn talk_once(
+    async fn run_session_once(
         &self,
         share: &SharedRanges,
         mode: Mode,
@@ -141,11 +141,13 @@ impl AntiEntropy {
     ) -> SessionOutcome {
         let failed =
             |failure| SessionOutcome { failure: Some(failure), ..SessionOutcome::default() };
-        let Some(snapshot) = self.cluster.snapshot() else { return failed(TalkFailure::Outdated) };
+        let Some(snapshot) = self.cluster.snapshot() else {
+            return failed(SessionFailure::Outdated);
+        };
         let tokens = share.partitions.iter().map(|number| {
             Some((*number, tokens_of(&snapshot, share.table_epoch, *number, share.peer)?))
         });
-        let Some(tokens) = tokens.collect() else { return failed(TalkFailure::Outdated) };
+        let Some(tokens) = tokens.collect() else { return failed(SessionFailure::Outdated) };
         let (table_epoch, peer, outcome) =
             (share.table_epoch, share.peer, SessionOutcome::default());
         let budget = match mode {
@@ -153,10 +155,10 @@ impl AntiEntropy {
             Mode::Pull | Mode::Give => &self.moves_budget,
         };
         let all = self;
-        let mut run_session =
+        let mut session =
             RepairSession { all, snapshot, table_epoch, peer, tokens, budget, age_max, outcome };
-        let failure = run_session.run(mode, age_max).await.err();
-        let outcome = SessionOutcome { failure, ..run_session.outcome };
+        let failure = session.run(mode, age_max).await.err();
+        let outcome = SessionOutcome { failure, ..session.outcome };
         self.count(&outcome);
         outcome
     }
@@ -167,13 +169,13 @@ impl AntiEntropy {
         table_epoch: TableEpoch,
         peer: HostId,
         keys: Vec<Bytes>,
-    ) -> Result<(), TalkFailure> {
-        let mut run_session = self.words(table_epoch, peer).ok_or(TalkFailure::Outdated)?;
-        run_session.push(keys, &BTreeSet::new()).await.map(|_| ())
+    ) -> Result<(), SessionFailure> {
+        let mut session = self.empty_session(table_epoch, peer).ok_or(SessionFailure::Outdated)?;
+        session.push(keys, &BTreeSet::new()).await.map(|_| ())
     }
 
     /// Creates a session without ring partitions, for single requests.
-    fn words(&self, table_epoch: TableEpoch, peer: HostId) -> Option<RepairSession<'_>> {
+    fn empty_session(&self, table_epoch: TableEpoch, peer: HostId) -> Option<RepairSession<'_>> {
         let (tokens, outcome) = (BTreeMap::new(), SessionOutcome::default());
         Some(RepairSession {
             all: self,
@@ -189,9 +191,9 @@ impl AntiEntropy {
 
     /// Asks the peer whether it is fenced. Returns `None` if the request fails.
     pub(super) async fn is_fenced(&self, share: &SharedRanges) -> Option<bool> {
-        let mut run_session = self.words(share.table_epoch, share.peer)?;
+        let mut session = self.empty_session(share.table_epoch, share.peer)?;
         let nothing = ExchangeRequest::Roots { age_max_ms: u64::MAX, roots: Vec::new() };
-        run_session.ask(&nothing).await.ok().map(|(_, is_fenced)| is_fenced)
+        session.ask(&nothing).await.ok().map(|(_, is_fenced)| is_fenced)
     }
 
     fn count(&self, outcome: &SessionOutcome) {
@@ -210,7 +212,7 @@ impl AntiEntropy {
 }
 
 impl RepairSession<'_> {
-    async fn run(&mut self, mode: Mode, age_max: Duration) -> Result<(), TalkFailure> {
+    async fn run(&mut self, mode: Mode, age_max: Duration) -> Result<(), SessionFailure> {
         let mut trees = BTreeMap::new();
         for (partition, tokens) in &self.tokens {
             let held = self.all.digests.of(self.table_epoch, *partition, tokens, age_max).await;
@@ -224,7 +226,7 @@ impl RepairSession<'_> {
                 Step::Ask(question) => {
                     let (reply, is_lacking) = self.ask(&question).await?;
                     self.outcome.is_peer_lacking |= is_lacking;
-                    op.on_reply(reply).map_err(|_| TalkFailure::Unfit)?
+                    op.on_reply(reply).map_err(|_| SessionFailure::Unfit)?
                 }
                 Step::Digest { buckets, settles } => {
                     if settles {
@@ -232,15 +234,15 @@ impl RepairSession<'_> {
                     }
                     let all = self.all;
                     // Only the first pass needs fresh digests. Streaming stays at full speed.
-                    let is_hurried = self.age_max == IN_A_HURRY;
-                    let later = if is_hurried { IN_A_HURRY } else { Duration::MAX };
+                    let is_hurried = self.age_max == STREAMING_AGE_MAX;
+                    let later = if is_hurried { STREAMING_AGE_MAX } else { Duration::MAX };
                     let digests =
                         all.bucket_digests(self.table_epoch, &self.tokens, &buckets, later).await;
-                    op.on_digests(&digests.ok_or(TalkFailure::Unfit)?)
+                    op.on_digests(&digests.ok_or(SessionFailure::Unfit)?)
                 }
                 Step::Read(bucket_range) => {
                     let ranges = ranges(self.table_epoch, &self.tokens, &bucket_range);
-                    let page = self.all.digests.rows(&ranges.ok_or(TalkFailure::Unfit)?).await;
+                    let page = self.all.digests.rows(&ranges.ok_or(SessionFailure::Unfit)?).await;
                     op.on_rows(page.rows, page.until)
                 }
                 Step::Merge(rows) => {
@@ -250,7 +252,7 @@ impl RepairSession<'_> {
                 Step::Push { keys, known } => {
                     // The store may have been found to be rolled back, and fenced, meanwhile.
                     if self.all.fence.is_up() {
-                        return Err(TalkFailure::Refused(Refusal::Fenced));
+                        return Err(SessionFailure::Refused(Refusal::Fenced));
                     }
                     let pushed = self.push(keys, &known).await?;
                     op.on_pushed(pushed)
@@ -265,7 +267,7 @@ impl RepairSession<'_> {
     async fn ask(
         &mut self,
         question: &ExchangeRequest,
-    ) -> Result<(ExchangeReply, bool), TalkFailure> {
+    ) -> Result<(ExchangeReply, bool), SessionFailure> {
         let body = postcard::to_stdvec(question).expect("serializing to memory cannot fail");
         let request = PeerRequest::Exchange {
             table: self.table_epoch.table,
@@ -275,8 +277,9 @@ impl RepairSession<'_> {
         };
         let (answer, body) = self.call(request, body.into()).await?;
         self.outcome.received += body.len() as u64;
-        let PeerAnswer::Exchanged { is_fenced } = answer else { return Err(TalkFailure::Unfit) };
-        let reply: ExchangeReply = postcard::from_bytes(&body).map_err(|_| TalkFailure::Unfit)?;
+        let PeerAnswer::Exchanged { is_fenced } = answer else { return Err(SessionFailure::Unfit) };
+        let reply: ExchangeReply =
+            postcard::from_bytes(&body).map_err(|_| SessionFailure::Unfit)?;
         if matches!(reply, ExchangeReply::Rows { .. }) {
             self.budget.spend(body.len() as u64).await;
         }
@@ -287,8 +290,8 @@ impl RepairSession<'_> {
         &mut self,
         request: PeerRequest,
         body: Bytes,
-    ) -> Result<(PeerAnswer, Bytes), TalkFailure> {
-        let member = self.snapshot.member(self.peer).ok_or(TalkFailure::Outdated)?;
+    ) -> Result<(PeerAnswer, Bytes), SessionFailure> {
+        let member = self.snapshot.member(self.peer).ok_or(SessionFailure::Outdated)?;
         let target = Target { address: member.internode, host: Some(self.peer) };
         let deadline = self.all.clock.now() + self.all.options.answer_wait;
         self.outcome.sent += body.len() as u64;
@@ -301,17 +304,21 @@ impl RepairSession<'_> {
         if let Some(newer) = refusal.epoch() {
             self.all.metadata_cache.catch_up(reply.from.internode, newer, deadline).await;
         }
-        Err(TalkFailure::Refused(refusal))
+        Err(SessionFailure::Refused(refusal))
     }
 
     /// Merges the peer's rows. Skips those that are unreadable or outside this session's ranges.
-    async fn merge(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), TalkFailure> {
+    async fn merge(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), SessionFailure> {
         let ours = rows.into_iter().filter(|(key, _)| self.is_ours(key));
         let readable = ours.filter_map(|(key, value)| {
             yield_between_rows();
-            Incoming::read(key, value).ok()
+            IncomingRow::read(key, value).ok()
         });
-        self.all.replica.repair_decoded_rows(readable.collect()).await.map_err(TalkFailure::Merge)
+        self.all
+            .replica
+            .repair_decoded_rows(readable.collect())
+            .await
+            .map_err(SessionFailure::Merge)
     }
 
     fn is_ours(&self, key: &Bytes) -> bool {
@@ -325,7 +332,7 @@ impl RepairSession<'_> {
         &mut self,
         keys: Vec<Bytes>,
         known: &BTreeSet<Digest>,
-    ) -> Result<u64, TalkFailure> {
+    ) -> Result<u64, SessionFailure> {
         let (mut list, mut pushed) = (RowList::default(), 0);
         for key in keys {
             let row = self.all.digests.row(&key);
@@ -345,12 +352,12 @@ impl RepairSession<'_> {
         Ok(pushed)
     }
 
-    async fn send(&mut self, list: RowList) -> Result<(), TalkFailure> {
+    async fn send(&mut self, list: RowList) -> Result<(), SessionFailure> {
         let bytes = list.len() as u64;
         let request = PeerRequest::RepairRows { made_us: self.all.clock.wall_us() };
         let (answer, _) = self.call(request, list.into_body()).await?;
         self.budget.spend(bytes).await;
-        if answer == PeerAnswer::Applied { Ok(()) } else { Err(TalkFailure::Unfit) }
+        if answer == PeerAnswer::Applied { Ok(()) } else { Err(SessionFailure::Unfit) }
     }
 }
 

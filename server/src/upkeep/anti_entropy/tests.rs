@@ -23,8 +23,8 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::network::TcpNetwork;
 use crate::peer::{
-    Body, Class, Handler, Hello, Introduce, Listener, PROTOCOL, PeerAnswer, PeerRequest,
-    PoolOptions, Received, Refusal, RowList,
+    Body, Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PeerRequest,
+    PoolOptions, ReceivedRequest, Refusal, RowList,
 };
 use crate::replica::{DigestOptions, Missed, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
@@ -39,7 +39,7 @@ const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
 struct Local(HostId, StoreId, SocketAddr);
 
-impl Introduce for Local {
+impl Handshake for Local {
     fn hello(&self, class: Class) -> Hello {
         Hello {
             protocol: PROTOCOL,
@@ -58,14 +58,18 @@ impl Introduce for Local {
 }
 
 /// The handler of a test node's internode requests.
-struct Door {
+struct TestHandler {
     all: Arc<AntiEntropy>,
     /// Requests about more ring partitions than this are delayed until they time out.
     in_time_max: Arc<AtomicUsize>,
 }
 
-impl Door {
-    async fn answer(&self, asked: Asked, question: &[u8]) -> Result<(PeerAnswer, Body), Refusal> {
+impl TestHandler {
+    async fn answer(
+        &self,
+        asked: RepairRequestHeader,
+        question: &[u8],
+    ) -> Result<(PeerAnswer, Body), Refusal> {
         if let Ok(ExchangeRequest::Roots { roots, .. }) = postcard::from_bytes(question)
             && roots.len() > self.in_time_max.load(Ordering::Relaxed)
         {
@@ -76,12 +80,17 @@ impl Door {
     }
 }
 
-impl Handler for Door {
-    async fn handle(&self, from: Arc<Hello>, received: Received) -> Option<(PeerAnswer, Body)> {
+impl Handler for TestHandler {
+    async fn handle(
+        &self,
+        from: Arc<Hello>,
+        received: ReceivedRequest,
+    ) -> Option<(PeerAnswer, Body)> {
         let outcome = match received.request {
             PeerRequest::Exchange { table, table_epoch, is_fenced, made_us } => {
                 let table_epoch = TableEpoch { table, epoch: table_epoch };
-                let asked = Asked { from: from.host, table_epoch, is_fenced, made_us };
+                let asked =
+                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, made_us };
                 self.answer(asked, &received.body).await
             }
             PeerRequest::Recall => {
@@ -113,7 +122,7 @@ struct Node {
 }
 
 /// A test node that has no cluster metadata yet.
-struct Unborn {
+struct PendingNode {
     listener: Listener,
     commits: CommitHandle,
     engine: Arc<dyn Engine>,
@@ -121,7 +130,7 @@ struct Unborn {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the commit loops of the test")]
-async fn unborn(number: u128) -> Unborn {
+async fn unborn(number: u128) -> PendingNode {
     let mut drawn = number << 64;
     let opened = open_in_memory(&MemoryDisk::new(), &mut || {
         drawn += 1;
@@ -134,11 +143,11 @@ async fn unborn(number: u128) -> Unborn {
     let listener =
         Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 16 << 20).await.unwrap();
     let address = listener.address().unwrap();
-    Unborn { listener, commits: handle, engine, address }
+    PendingNode { listener, commits: handle, engine, address }
 }
 
 /// Builds metadata for `nodes` with a table `app.t` at replication factor 3.
-fn metadata(nodes: &[Unborn], conflict: Conflict) -> ClusterMetadata {
+fn metadata(nodes: &[PendingNode], conflict: Conflict) -> ClusterMetadata {
     let mut value = founded(1);
     let members = nodes.iter().map(|node| {
         let store_identity = node.commits.store_identity();
@@ -167,8 +176,8 @@ fn metadata(nodes: &[Unborn], conflict: Conflict) -> ClusterMetadata {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the listeners of the test")]
-fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
-    let Unborn { listener, commits, engine, address } = unborn;
+fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
+    let PendingNode { listener, commits, engine, address } = unborn;
     let store_identity = commits.store_identity();
     let cluster = Arc::new(Cluster::new(store_identity.host));
     cluster.install(Snapshot::new(value.clone()).unwrap());
@@ -178,12 +187,12 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
         connect_timeout: Duration::from_secs(20),
         frame_bytes_max: 16 << 20,
         queue_max: 1_000,
-        look_pause: Duration::from_millis(500),
+        check_interval: Duration::from_millis(500),
         clock: Arc::clone(&clock),
         network: Arc::new(TcpNetwork::default()),
     };
     let local = Arc::new(Local(store_identity.host, store_identity.store, address));
-    let pool = Arc::new(Pool::new(Arc::clone(&local) as Arc<dyn Introduce>, pool_options));
+    let pool = Arc::new(Pool::new(Arc::clone(&local) as Arc<dyn Handshake>, pool_options));
     let metadata_cache = Arc::new(MetadataCache::new(
         Arc::clone(&cluster),
         commits.clone(),
@@ -225,7 +234,7 @@ fn born(unborn: Unborn, value: &ClusterMetadata) -> Node {
         },
     }));
     let in_time_max = Arc::new(AtomicUsize::new(usize::MAX));
-    let door = Door { all: Arc::clone(&all), in_time_max: Arc::clone(&in_time_max) };
+    let door = TestHandler { all: Arc::clone(&all), in_time_max: Arc::clone(&in_time_max) };
     tokio::spawn(listener.serve(local, Arc::new(door), Arc::default()));
     Node { all, commits, engine, host: store_identity.host, in_time_max }
 }
@@ -390,7 +399,7 @@ async fn a_session_that_times_out_is_retried_with_fewer_partitions() {
     nodes[1].in_time_max.store(0, Ordering::Relaxed);
     let share = nodes[0].share(&nodes[1]);
     let two = share.of(share.partitions[..2].to_vec());
-    let silent = Some(session::TalkFailure::Silent(crate::peer::CallError::Lost));
+    let silent = Some(session::SessionFailure::Silent(crate::peer::CallError::Lost));
     assert_eq!(nodes[0].all.run_session(&two, Mode::Repair, Duration::MAX).await.failure, silent);
 }
 
@@ -503,14 +512,19 @@ async fn stale_or_malformed_requests_and_unknown_table_epochs_are_rejected() {
     let question = ExchangeRequest::Roots { age_max_ms: 0, roots: vec![(0, Digest::ZERO)] };
     let question = postcard::to_stdvec(&question).unwrap();
     let made_us = all.clock.wall_us();
-    let asked = Asked { from: nodes[1].host, table_epoch: TABLE_EPOCH, is_fenced: false, made_us };
+    let asked = RepairRequestHeader {
+        from: nodes[1].host,
+        table_epoch: TABLE_EPOCH,
+        is_fenced: false,
+        made_us,
+    };
     assert!(all.answer(asked, &question).await.is_ok());
-    let newcomer = Asked { from: HostId(uuid::Uuid::from_u128(99)), ..asked };
+    let newcomer = RepairRequestHeader { from: HostId(uuid::Uuid::from_u128(99)), ..asked };
     assert!(all.answer(newcomer, &question).await.is_ok(), "a future replica may copy rows");
-    let late = Asked { made_us: made_us - 61_000_000, ..asked };
+    let late = RepairRequestHeader { made_us: made_us - 61_000_000, ..asked };
     let refused = all.answer(late, &question).await;
     assert!(matches!(refused, Err(Refusal::Stale { .. })), "{refused:?}");
-    let unborn = Asked { table_epoch: TableEpoch { table: 0, epoch: 1 }, ..asked };
+    let unborn = RepairRequestHeader { table_epoch: TableEpoch { table: 0, epoch: 1 }, ..asked };
     let refused = all.answer(unborn, &question).await;
     assert_eq!(refused, Err(Refusal::UnknownTable { table: 0 }));
     assert_eq!(all.answer(asked, b"\xff").await, Err(Refusal::Damaged));
@@ -531,9 +545,9 @@ async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
         "a fenced node rejects reads"
     );
     let refused = old[0].run_session(new, Mode::Repair).await.failure;
-    assert_eq!(refused, Some(session::TalkFailure::Refused(Refusal::Fenced)));
+    assert_eq!(refused, Some(session::SessionFailure::Refused(Refusal::Fenced)));
     assert_eq!(new.all.ask_round(RoundRequest::default()), Err(RoundRefusal::Fenced));
-    let mut fetched = Fetched::default();
+    let mut fetched = RecoveryProgress::default();
     new.all.cluster.set_alive(BTreeSet::new());
     assert!(!new.all.fetch(&mut fetched).await, "no peer is live");
     new.all.cluster.set_alive(old.iter().map(|node| node.host).collect());
@@ -553,7 +567,7 @@ async fn stores_that_are_all_fenced_recover_from_each_other() {
         node.write(number * 10..number * 10 + 20, 1).await;
     }
     for node in &nodes {
-        assert!(node.all.fetch(&mut Fetched::default()).await);
+        assert!(node.all.fetch(&mut RecoveryProgress::default()).await);
         assert_eq!(node.rows().len(), 40);
     }
 }
@@ -564,7 +578,7 @@ async fn recovery_pulls_from_a_fenced_peer_if_too_few_are_unfenced() {
     nodes[2].free().await;
     nodes[1].write(0..10, 1).await;
     nodes[2].write(5..20, 1).await;
-    assert!(nodes[0].all.fetch(&mut Fetched::default()).await);
+    assert!(nodes[0].all.fetch(&mut RecoveryProgress::default()).await);
     assert_eq!(nodes[0].rows().len(), 20);
 }
 
@@ -577,7 +591,7 @@ async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
     missed.free().await;
     away.free().await;
     away.write([7], 1).await;
-    let mut fetched = Fetched::default();
+    let mut fetched = RecoveryProgress::default();
     new.all.cluster.set_alive([new.host, missed.host].into());
     let shares = shares(&new.all.cluster.snapshot().unwrap(), new.host);
     let has_all = new.all.fetch_all(&shares, &mut fetched).await;
@@ -591,7 +605,7 @@ async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
 async fn a_store_without_peers_lowers_its_fence_once_it_is_registered() {
     let nodes = fenced(1, Conflict::Lww).await;
     let node = &nodes[0];
-    let mut fetched = Fetched::default();
+    let mut fetched = RecoveryProgress::default();
     let store = node.commits.store_identity().store;
     node.commits.renew(StoreId(4_711)).await.unwrap();
     assert!(!node.all.fetch(&mut fetched).await, "the metadata lists another store id");
@@ -618,7 +632,7 @@ async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() 
     // One row still has a hint, and that hint is not for the first owner.
     let kept = (others[0], owners(&others[0])[1]);
     new.all.replica.keep_hints(vec![key(kept.0).into()], &[kept.1]).await.unwrap();
-    assert!(new.all.fetch(&mut Fetched::default()).await);
+    assert!(new.all.fetch(&mut RecoveryProgress::default()).await);
     let hints = new.engine.rows(Family::Hints, &KeyRange::all(), Order::Forward, 999).unwrap();
     let found: BTreeSet<Bytes> = hints.into_iter().map(|(hint, _)| hint).collect();
     let lost = others[1..].iter().map(|number| (*number, owners(number)[0]));
@@ -649,7 +663,7 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     new.stamp(unspread, new.all.clock.wall_us()).await;
     new.commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, new);
-    assert!(new.all.fetch(&mut Fetched::default()).await);
+    assert!(new.all.fetch(&mut RecoveryProgress::default()).await);
     let left: BTreeSet<Bytes> = new.rows().into_iter().map(|(key, _)| key).collect();
     let kept = found.filter(|number| !purged.contains(number)).chain([unspread]);
     assert_eq!(left, kept.map(|number| key(number).into()).collect());

@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::peer::{Body, Class, PeerRequest, Pool};
 
 /// The placeholder address that stands for any seed or member.
-pub(super) const SOMEBODY: SocketAddr =
+pub(super) const ANY_CONTACT: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 1);
 
 /// Sends and receives chitchat's messages.
@@ -74,7 +74,7 @@ impl InternodeSocket {
 #[async_trait]
 impl Socket for InternodeSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        let to = if to == SOMEBODY { self.somebody() } else { Some(to) };
+        let to = if to == ANY_CONTACT { self.somebody() } else { Some(to) };
         if let Some(to) = to {
             let body = Body::from_iter([Bytes::from(message.serialize_to_vec())]);
             self.pool.cast(to, Class::Gossip, PeerRequest::Gossip, body, PROBE_WAIT);

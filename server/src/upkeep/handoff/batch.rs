@@ -9,7 +9,7 @@ use ring::HostId;
 use schema::{EpochState, RowKey, Snapshot, TableId};
 
 use crate::peer::RowList;
-use crate::replica::Delivered;
+use crate::replica::DeliveredHint;
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// The limit on row bytes in a batch and in a message. The last row may exceed it.
@@ -24,7 +24,7 @@ pub(super) struct Batch {
 }
 
 struct Entry {
-    delivered: Delivered,
+    delivered: DeliveredHint,
     /// The row and its receivers. `None` if there is nothing left to deliver.
     row: Option<(Bytes, Vec<Receiver>)>,
 }
@@ -69,7 +69,7 @@ impl Batch {
             batch.hints += 1;
             let Ok(hint) = Hint::read(key, value) else { continue };
             let row = key.slice_ref(hint.row);
-            if is_unborn(snapshot, &row) {
+            if is_future_table(snapshot, &row) {
                 continue;
             }
             let owners = owners(snapshot, &row);
@@ -78,7 +78,7 @@ impl Batch {
                 None => None,
             };
             let is_owner = owners.as_ref().is_some_and(|owners| owners.contains(&me));
-            let delivered = Delivered {
+            let delivered = DeliveredHint {
                 hint: key.clone(),
                 hint_value: value.clone(),
                 row,
@@ -130,7 +130,7 @@ impl Batch {
     }
 
     /// Returns the entries that can be deleted once the receivers in `reached` have acknowledged.
-    pub(super) fn delivered_to(&self, reached: &[Receiver]) -> Vec<Delivered> {
+    pub(super) fn delivered_to(&self, reached: &[Receiver]) -> Vec<DeliveredHint> {
         let is_delivered = |entry: &&Entry| match &entry.row {
             None => true,
             Some((_, receivers)) => receivers.iter().all(|to| reached.contains(to)),
@@ -163,7 +163,7 @@ pub(super) fn held_bytes(
 
 /// Returns whether the row's table epoch is newer than the metadata, so that its owners are
 /// unknown.
-fn is_unborn(snapshot: &Snapshot, row: &Bytes) -> bool {
+fn is_future_table(snapshot: &Snapshot, row: &Bytes) -> bool {
     let table_epoch = RowKey::read(row.clone()).map(|key| key.table_epoch());
     table_epoch.is_ok_and(|table_epoch| {
         snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) == EpochState::Future

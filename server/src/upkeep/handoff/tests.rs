@@ -94,7 +94,7 @@ fn a_stand_in_sends_to_all_owners_and_deletes_the_row_only_when_all_have_it() {
     let (engine, hints) = hinted(&snapshot, both[0], &[row]);
     let batch = Batch::read(&engine, &snapshot, stays(me), both[0], &hints).unwrap();
     assert_eq!(sent_to(&batch), both.iter().copied().collect());
-    let is_held = |delivered: &Delivered| delivered.held.is_some();
+    let is_held = |delivered: &DeliveredHint| delivered.held.is_some();
     assert!(!batch.delivered_to(&plain(&both[..1])).iter().any(is_held));
     let delivered = batch.delivered_to(&plain(&both));
     assert_eq!(delivered.iter().filter(|it| is_held(it)).count(), 1);

@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, Seed};
 
 /// One node's view of the cluster, from which the warnings are derived.
 #[derive(Debug)]
-pub struct Remarks<'a> {
+pub struct MembershipWarnings<'a> {
     value: &'a ClusterMetadata,
     me: HostId,
     alive: BTreeSet<HostId>,
@@ -19,7 +19,7 @@ pub struct Remarks<'a> {
     seeds: BTreeMap<String, Seed>,
 }
 
-impl<'a> Remarks<'a> {
+impl<'a> MembershipWarnings<'a> {
     /// Captures the state of `cluster` together with the metadata `value`.
     pub fn of(cluster: &Cluster, value: &'a ClusterMetadata) -> Self {
         let alive = BTreeSet::clone(&cluster.alive());
@@ -147,7 +147,8 @@ mod tests {
     fn remarks(value: &ClusterMetadata, alive: &[u128]) -> Vec<String> {
         let seed = Seed { address: member(1).internode, host: None };
         let (alive, seeds) = (alive.iter().copied().map(host), [("one:7000".to_owned(), seed)]);
-        let remarks = Remarks { value, me: host(2), alive: alive.collect(), seeds: seeds.into() };
+        let remarks =
+            MembershipWarnings { value, me: host(2), alive: alive.collect(), seeds: seeds.into() };
         [remarks.on_members(), remarks.on_settings()].concat()
     }
 

@@ -30,7 +30,7 @@ const REST_MAX: Duration = Duration::from_secs(1);
 
 /// A table's ring partition that only other nodes own.
 #[derive(Clone, Copy)]
-struct Foreign<'a> {
+struct UnownedPartition<'a> {
     table: &'a Table,
     partition: PartitionId,
     owners: &'a [HostId],
@@ -65,7 +65,9 @@ impl Moves {
     ) -> bool {
         let mut is_clean = true;
         for table in snapshot.keyspaces[keyspace].tables.values() {
-            if let Err(why) = self.give(snapshot, Foreign { table, partition, owners }).await {
+            if let Err(why) =
+                self.give(snapshot, UnownedPartition { table, partition, owners }).await
+            {
                 tracing::debug!(%why, "could not clean up unowned rows, will retry");
                 is_clean = false;
             }
@@ -76,8 +78,8 @@ impl Moves {
 
     /// Sends the rows to their current owners and deletes them locally, with one range deletion if
     /// possible and otherwise in batches.
-    async fn give(&self, snapshot: &Snapshot, foreign: Foreign<'_>) -> Result<()> {
-        let Foreign { table, partition, owners } = foreign;
+    async fn give(&self, snapshot: &Snapshot, foreign: UnownedPartition<'_>) -> Result<()> {
+        let UnownedPartition { table, partition, owners } = foreign;
         let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
         let tokens = snapshot.ring.partitions().tokens_of(partition);
         if !self.replica.has_rows(table_epoch, &tokens)? {
@@ -86,10 +88,10 @@ impl Moves {
         let begun = self.clock.now();
         if let Some(count) = self.anti_entropy.count_rows(table, partition.number(), &tokens).await
             && let Some(removal) =
-                self.replica.to_give_at_once(table_epoch, &tokens, count, owners)?
+                self.replica.prepare_range_cleanup(table_epoch, &tokens, count, owners)?
         {
             let removing = self.hand_over(foreign).await?;
-            let are_gone = self.replica.drop_at_once(removal, count).await?;
+            let are_gone = self.replica.delete_unowned_range(removal, count).await?;
             drop(removing);
             if are_gone {
                 tracing::debug!(count, "cleanup removed unowned rows");
@@ -111,13 +113,14 @@ impl Moves {
     async fn give_some(
         &self,
         snapshot: &Snapshot,
-        foreign: Foreign<'_>,
+        foreign: UnownedPartition<'_>,
         range: &KeyRange,
     ) -> Result<Option<KeyRange>> {
-        let (rows, behind) = self.replica.to_give(range, foreign.owners).await?;
+        let (rows, behind) = self.replica.next_unowned_rows(range, foreign.owners).await?;
         if !rows.is_empty() {
             let _removing = self.hand_over(foreign).await?;
-            let count = self.replica.drop_given(&rows, self.serves_clients(snapshot)).await?;
+            let count =
+                self.replica.delete_unowned_rows(&rows, self.serves_clients(snapshot)).await?;
             tracing::debug!(count, "cleanup removed unowned rows");
         }
         Ok(behind)
@@ -125,8 +128,8 @@ impl Moves {
 
     /// Ensures that the live owners have all rows. The caller may delete the rows while it holds
     /// the returned guard.
-    async fn hand_over(&self, foreign: Foreign<'_>) -> Result<MutexGuard<'_, ()>> {
-        let Foreign { table, partition, owners } = foreign;
+    async fn hand_over(&self, foreign: UnownedPartition<'_>) -> Result<MutexGuard<'_, ()>> {
+        let UnownedPartition { table, partition, owners } = foreign;
         let alive = self.cluster.alive();
         let living: Vec<HostId> = owners.iter().copied().filter(|it| alive.contains(it)).collect();
         ensure!(!living.is_empty(), "no owner of the rows is live");

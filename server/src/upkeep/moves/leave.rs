@@ -62,7 +62,7 @@ impl Moves {
         }
         let alive = self.cluster.alive();
         let (view, is_free) = (self.view(snapshot, &alive), snapshot.value.is_free(me));
-        let is_dead = |host: HostId| self.cluster.silent_for(host, now) >= DEAD_MAX;
+        let is_dead = |host: HostId| self.cluster.down_for(host, now) >= DEAD_MAX;
         let is_held_up = is_free || view.waits_for_dead(is_dead);
         self.gone.is_held_up.store(is_held_up, Ordering::Relaxed);
         if !is_held_up || !(is_free || view.is_spare()) {

@@ -8,7 +8,7 @@ use schema::{KeyRange, MetadataChange, Order, RowKey};
 use super::*;
 use crate::clock::SystemClock;
 use crate::network::TcpNetwork;
-use crate::peer::{Hello, Introduce, PoolOptions};
+use crate::peer::{Handshake, Hello, PoolOptions};
 use crate::replica::StandInQuota;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
@@ -20,7 +20,7 @@ const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 /// The identity of a node without peers.
 struct Alone;
 
-impl Introduce for Alone {
+impl Handshake for Alone {
     fn hello(&self, _: Class) -> Hello {
         unreachable!("a single node has no peers")
     }
@@ -45,7 +45,7 @@ fn worker() -> PurgeWorker {
         connect_timeout: Duration::from_secs(1),
         frame_bytes_max: 16 << 20,
         queue_max: 1,
-        look_pause: Duration::from_secs(1),
+        check_interval: Duration::from_secs(1),
         clock: Arc::clone(&clock),
         network: Arc::new(TcpNetwork::default()),
     };

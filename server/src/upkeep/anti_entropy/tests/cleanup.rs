@@ -24,13 +24,14 @@ async fn cleanup_deletes_row_by_row_while_a_row_has_a_hint() {
     nodes[0].write(0..1_000, 1).await;
     replica.keep_hints(vec![key(7).into()], &[missed]).await.unwrap();
     let tokens = Token::MIN..=Token::MAX;
-    let at_once = |owners: &[HostId]| replica.to_give_at_once(TABLE_EPOCH, &tokens, 1_000, owners);
+    let at_once =
+        |owners: &[HostId]| replica.prepare_range_cleanup(TABLE_EPOCH, &tokens, 1_000, owners);
     assert!(at_once(&[other]).unwrap().is_some());
     assert!(at_once(&[other, missed]).unwrap().is_none());
     let mut rest = Some(TABLE_EPOCH.range());
     while let Some(range) = rest {
-        let (rows, behind) = replica.to_give(&range, &[other, missed]).await.unwrap();
-        replica.drop_given(&rows, false).await.unwrap();
+        let (rows, behind) = replica.next_unowned_rows(&range, &[other, missed]).await.unwrap();
+        replica.delete_unowned_rows(&rows, false).await.unwrap();
         rest = behind;
     }
     assert_eq!(nodes[0].rows(), [(key(7).into(), cells(1, "value"))]);
