@@ -28,7 +28,9 @@ impl Front {
         planned.clear();
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
-                (plan_text(&query.text, &snapshot, context)?, &query.params)
+                let prepared = plan_text(&query.text, &snapshot, context)?;
+                context.note(|| "Parsed".to_owned());
+                (prepared, &query.params)
             }
             StatementRequest::Execute(execute) => {
                 (self.plan_execute(execute, &snapshot, context, recent)?, &execute.params)
@@ -134,7 +136,6 @@ fn plan_text(
     context: &RequestContext,
 ) -> Result<Arc<Prepared>, ErrorReply> {
     let syntax = parse(text)?;
-    context.note(|| "Parsed".to_owned());
     Ok(Arc::new(plan::prepare(&syntax, context.keyspace.as_deref(), snapshot)?))
 }
 

@@ -37,6 +37,7 @@ use crate::trace::Trace;
 
 mod batches;
 mod cells;
+mod deadlines;
 mod ranges;
 mod repairs;
 mod rows;
@@ -276,7 +277,12 @@ impl Restarted {
         drop(open_in_memory(&disk, &mut || 1).unwrap());
         let opened = open_in_memory(&disk, &mut || 1).unwrap();
         let engine = Arc::clone(&opened.engine);
-        let (commits, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+        let (commits, commit_loop) = queue(
+            opened,
+            QueueLimits { queue_max: 1 << 15, ..QueueLimits::default() },
+            Faults::NONE,
+        )
+        .unwrap();
         let may_commit = Arc::new(Notify::new());
         let (hanging, commit_ms) = (Arc::clone(&may_commit), Arc::new(AtomicU64::new(0)));
         let pace = Arc::clone(&commit_ms);

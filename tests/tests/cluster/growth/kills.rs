@@ -50,7 +50,7 @@ fn three_of_five(name: &str) -> Result<(Cluster, Application)> {
     let builder = Cluster::builder(name)
         .nodes(5)
         .listed(log::PEER_LOSS)
-        .listed(&["is of a node that has left"]);
+        .listed(&["belongs to a node that has left"]);
     let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=1s").build()?;
     (0..3).try_for_each(|node| cluster.node(node).start())?;
     cluster.wait_ready()?;

@@ -82,3 +82,32 @@ async fn a_read_restarts_if_a_repair_reports_a_new_replica_set() {
         assert_eq!(ahead.repairs().iter().sum::<usize>(), 2, "the first one did not count");
     }
 }
+
+#[tokio::test]
+async fn a_read_continues_after_a_digest_mismatch_without_asking_for_the_digest_again() {
+    struct Mismatch(Notify);
+    impl DigestListener for Mismatch {
+        fn on_digest(self: Arc<Self>, is_confirmed: bool) {
+            assert!(!is_confirmed);
+            self.0.notify_one();
+        }
+    }
+    let ahead = Restarted::ahead(1).await;
+    let (key, level) = (ahead.key(b"a"), Consistency::Quorum);
+    let table = Arc::new(Table {
+        speculative_retry: SpeculativeRetry::Never,
+        ..Table::clone(&ahead.table)
+    });
+    let local = ahead.coordinator.read_locally(&table, &key, level).unwrap();
+    let (request, mismatch) = (local.digest_request.unwrap(), Arc::new(Mismatch(Notify::new())));
+    let listener = Arc::downgrade(&mismatch);
+    ahead.coordinator.request_digest(&request, &key, listener);
+    tokio::time::timeout(WAIT, mismatch.0.notified()).await.unwrap();
+    let read = RowRead { table, key, level, at_least: None };
+    let found = ahead.coordinator.continue_read(read, local.row, request).await.unwrap();
+    assert_eq!(Some(found.row), ahead.fetch(b"a"));
+    let mut reads = ahead.peers.each_ref().map(|peer| peer.reads.load(Ordering::Relaxed));
+    reads.sort_unstable();
+    assert_eq!(reads, [0, 2], "one digest and one row, from the same replica");
+    assert_eq!(ahead.repairs().iter().sum::<usize>(), 1);
+}
