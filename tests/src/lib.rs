@@ -1,19 +1,19 @@
-//! Whole-system tests: real `starling` processes on loopback, clients that did not grow up with
-//! them, and the rules of the house.
+//! Whole-system tests: real `starling` processes on loopback, third-party clients, and checks of
+//! the repository's conventions.
 //!
 //! ```text
-//! tests/*.rs --> Cluster --> Node (a child process, a data directory, a log)
-//!            \-> Client  --> one connection to one node, so a test chooses its coordinator
-//!            \-> python, scylla: drivers as their users run them
-//!            \-> terminal: a person in front of the shell
+//! tests/*.rs --> Cluster --> Node: a child process, a data directory and a log
+//!            \-> Client: one connection to one node, so a test chooses its coordinator
+//!            \-> python, scylla: unmodified drivers
+//!            \-> terminal: an interactive shell
 //!            \-> compose: five nodes in containers
-//!            \-> browser: a person in front of the admin port
-//!            \-> proxy: the network between the nodes, and what goes wrong on it
-//!            \-> power: a disk under a node that forgets what was not synced
+//!            \-> browser: the admin page in Chromium
+//!            \-> proxy: the internode network, with injected faults
+//!            \-> power: a disk that loses unsynced data
 //! ```
 //!
-//! Law: every wait has a bound, no process outlives its [`Cluster`], and a node that logs a
-//! warning or an error which its test does not list fails that test.
+//! Invariants: every wait is bounded, and no process outlives its [`Cluster`]. A test fails if a
+//! node logs a warning or an error that the test does not list.
 
 pub mod admin;
 pub mod browser;

@@ -1,7 +1,7 @@
-//! Where things are: the binary under test, scratch directories, and addresses of one's own.
+//! Locations for tests: the binary under test, scratch directories and loopback addresses.
 //!
-//! Tests take a /24 of loopback each, so that clusters of different tests never meet, although
-//! every node uses the standard ports: drivers want one port on all nodes of a cluster.
+//! Each test takes its own /24 of loopback. Clusters of different tests therefore never meet,
+//! although all nodes use the standard ports. Drivers need the same port on all nodes of a cluster.
 
 use std::fs::{self, File};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
@@ -11,29 +11,29 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
 
-/// The port of the drivers.
+/// The CQL port.
 pub const CQL_PORT: u16 = 9042;
-/// The port that nodes speak to each other on.
+/// The internode port.
 pub const INTERNODE_PORT: u16 = 7000;
-/// The port of the operators.
+/// The admin port.
 pub const ADMIN_PORT: u16 = 7080;
 
-/// The second byte of all test networks; the playground is at 127.0.0.x.
+/// The second octet of all test networks. The playground uses 127.0.0.x.
 const NETWORKS: u8 = 77;
-/// The third byte has three digits, so that what a node prints is as wide whichever network it is on.
+/// The third octet always has three digits, so a node's output has the same width on every network.
 const NUMBERS: RangeInclusive<u8> = 100..=250;
 
-/// The directory of the running profile, `target/release` as a rule.
+/// The directory of the running profile, usually `target/release`.
 fn profile_dir() -> Result<PathBuf> {
     let test = std::env::current_exe()?;
-    let deps = test.parent().context("a test binary lies in a directory")?;
+    let deps = test.parent().context("the test binary has no parent directory")?;
     ensure!(deps.ends_with("deps"), "{} is not where cargo puts tests", test.display());
-    Ok(deps.parent().context("deps lies in the directory of its profile")?.to_owned())
+    Ok(deps.parent().context("deps has no parent directory")?.to_owned())
 }
 
 /// The root of the checkout.
 pub fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the checkout")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the checkout")
 }
 
 /// The binary under test, built from the same profile as the tests.
@@ -50,13 +50,13 @@ pub fn binary() -> Result<PathBuf> {
 /// The directory under target/ that all tests share.
 pub fn shared() -> Result<PathBuf> {
     let profile = profile_dir()?;
-    let target = profile.parent().context("a profile lies in the target directory")?;
+    let target = profile.parent().context("the profile directory has no parent")?;
     let shared = target.join("starling-tests");
     fs::create_dir_all(&shared)?;
     Ok(shared)
 }
 
-/// A directory of one's own, removed with its handle.
+/// A new directory that is removed when the handle is dropped.
 pub fn scratch(name: &str) -> Result<TempDir> {
     Ok(tempfile::Builder::new().prefix(&format!("{name}-")).tempdir_in(shared()?)?)
 }
@@ -76,7 +76,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Takes a free network; the search begins at a place that differs from process to process.
+    /// Takes a free network. Each process starts its search at a different number.
     pub fn take() -> Result<Self> {
         let start = std::process::id() as usize % NUMBERS.len();
         for number in NUMBERS.cycle().skip(start).take(NUMBERS.len()) {
@@ -100,7 +100,7 @@ fn address(network: u8, node: usize) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(127, NETWORKS, network, host))
 }
 
-/// Whether nobody outside of these tests listens there.
+/// Whether no other program listens on the network's first address.
 fn is_free(network: u8) -> bool {
     TcpListener::bind((address(network, 0), CQL_PORT)).is_ok()
 }

@@ -95,7 +95,7 @@ pub struct RowRef<'s, K> {
 /// let alice = session.table("shop.carts").key(("alice",));
 /// let removal = alice.delete(&driver::Context::nothing()).await?;
 /// if removal.left > 0 {
-///     println!("somebody else wrote too: {} versions", removal.left);
+///     println!("another client wrote too: {} versions", removal.left);
 /// }
 /// # Ok(())
 /// # }
@@ -145,7 +145,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// let seen = alice.read::<Profile>().await?;
     /// let left = alice.write(&Profile { name: "Alice".to_owned() }, seen.context()).await?;
     /// if left.is_conflict() {
-    ///     println!("somebody else wrote too: {} versions", left.len());
+    ///     println!("another client wrote too: {} versions", left.len());
     /// }
     /// # Ok(())
     /// # }
@@ -166,7 +166,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
     /// let alice = session.table("shop.carts").key(("alice",));
     /// let removal = alice.delete(&driver::Context::nothing()).await?;
-    /// assert_eq!(removal.left, 0, "nobody wrote at the same time");
+    /// assert_eq!(removal.left, 0, "no concurrent write");
     /// # Ok(())
     /// # }
     /// ```

@@ -1,5 +1,5 @@
-//! Everything that needs real processes: a module for each subject, in one program, for each program takes a
-//! minute to build. The runner gives each test a process of its own.
+//! All tests that need real processes, with one module per subject. They form one program, because
+//! each test program takes a minute to build. The runner starts a separate process for each test.
 
 mod anti_entropy;
 mod backup;
