@@ -65,11 +65,13 @@ playground:
 	@echo '==> Starting three nodes and a shell.'
 	$(TARGET)/release/starling playground
 
-test: deps build
+# One build for the program and the tests keeps all cores busy. Clippy checks the examples.
+test: deps
 	cargo fmt --all --check
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
-	cargo nextest run --release --locked --workspace --profile ci -E "$$(tests/runnable)"
+	cargo build --release --locked --workspace --bins --tests
+	cargo nextest run --release --locked --workspace --tests --profile ci -E "$$(tests/runnable)"
 	cargo test --release --locked --workspace --doc
 
 unit: deps

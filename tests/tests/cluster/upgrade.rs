@@ -116,16 +116,21 @@ fn upgrade_under_load_then_grow_and_shrink(release: &str) -> Result<()> {
     cluster.finish()
 }
 
-/// Checks that the last node cannot leave, and that the error names the first `outdated` nodes.
+/// Checks that the last node cannot leave, and that of the running nodes the error names the first
+/// `outdated` ones.
 fn refuse_leave(cluster: &Cluster, outdated: usize) -> Result<()> {
-    let refusal = cluster.command(3, &["leave"]).err().context("the node was allowed to leave")?;
-    let refusal = format!("{refusal:#}");
-    let (_, named) = refusal.split_once(UPGRADE_FIRST).with_context(|| refusal.clone())?;
-    for (index, node) in cluster.nodes().iter().enumerate() {
-        let is_named = named.contains(&format!("{}:{}", node.address(), place::INTERNODE_PORT));
-        ensure!(is_named == (index < outdated), "{refusal}");
-    }
-    Ok(())
+    // The gossip of a node that was just upgraded may still be on its way.
+    wait::until("the refusal to name the outdated nodes", READY_LIMIT, || {
+        let refusal = cluster.command(3, &["leave"]).err().context("the node may leave")?;
+        let refusal = format!("{refusal:#}");
+        let (_, named) = refusal.split_once(UPGRADE_FIRST).with_context(|| refusal.clone())?;
+        let mut running = cluster.nodes().iter().enumerate().filter(|(_, node)| node.is_running());
+        let is_right = running.all(|(index, node)| {
+            let address = format!("{}:{}", node.address(), place::INTERNODE_PORT);
+            named.contains(&address) == (index < outdated)
+        });
+        Ok(is_right.then_some(()))
+    })
 }
 
 fn wait_all_up(cluster: &Cluster) -> Result<()> {
