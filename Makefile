@@ -156,8 +156,8 @@ prove-power: deps build
 
 # BASELINE=PROGRAM adds another build of Starling to the comparison.
 # CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3 adds a running Cassandra.
-bench: build
-	STARLING=$(abspath $(TARGET)/release/starling) cargo bench --profile release --locked --workspace --bench beside
+bench: shipped
+	STARLING=$(abspath $(SHIPPED)) cargo bench --profile release --locked --workspace --bench beside
 
 bench-parts: build-deps
 	cargo bench --profile release --locked --workspace --bench parts
