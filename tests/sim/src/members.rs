@@ -26,6 +26,8 @@ pub(crate) struct Members {
     /// Maximum number of remaining changes.
     left: u32,
     going: Option<PendingRemoval>,
+    /// The members whose removal has ended.
+    removed: Vec<HostId>,
     /// Whether some disk was lost.
     pub(crate) has_lost_disk: bool,
 }
@@ -45,7 +47,14 @@ struct PendingRemoval {
 impl Members {
     pub(crate) fn new(seed: u64) -> Self {
         let plan = Plan::of(seed);
-        Self { plan, seed, left: plan.moves(seed), going: None, has_lost_disk: false }
+        Self {
+            plan,
+            seed,
+            left: plan.moves(seed),
+            going: None,
+            removed: Vec::new(),
+            has_lost_disk: false,
+        }
     }
 
     /// Whether more changes are allowed.
@@ -119,7 +128,7 @@ impl Members {
 
     /// Decommissions a node. A new node then starts at its address.
     fn leave(&mut self, metadata: &Snapshot, node: u8, now: Duration) -> bool {
-        let Some(host) = self.host_of(metadata, node).filter(|_| self.going.is_none()) else {
+        let Some(host) = self.removable_host(metadata, node) else {
             return false;
         };
         self.going = Some(PendingRemoval {
@@ -141,7 +150,7 @@ impl Members {
         node: u8,
     ) -> Option<Disruption> {
         let now = sim.elapsed();
-        let host = self.host_of(metadata, node).filter(|_| self.going.is_none())?;
+        let host = self.removable_host(metadata, node)?;
         if self.has_lost_disk || !world.may_lose_since(node, &MemoryDisk::new()) {
             return None;
         }
@@ -150,6 +159,13 @@ impl Members {
         self.going =
             Some(PendingRemoval { node, host, leaving, epoch: metadata.epoch(), next_at: now });
         Some(world.lose_disk(sim, node))
+    }
+
+    /// Returns a node's host id if its removal may begin now. The surviving disks can still list a
+    /// predecessor at the same address. Removing that one again would wipe the new member's disk.
+    fn removable_host(&self, metadata: &Snapshot, node: u8) -> Option<HostId> {
+        let host = self.host_of(metadata, node)?;
+        (self.going.is_none() && !self.removed.contains(&host)).then_some(host)
     }
 
     /// Returns a node's host id, or `None` if the node is being replaced.
@@ -187,6 +203,7 @@ impl Members {
             // The node's process has exited or is about to.
             world.replace(sim, node);
         }
+        self.removed.push(host);
         self.going = None;
     }
 
