@@ -11,6 +11,7 @@
 #   make prove-copy       COPY of a million rows out and in, with siblings, compared with cqlsh
 #   make prove-power      500 power cuts and 100 damaged files; resumable
 #   make prove-growth     a million rows go from three nodes to four while clients are timed
+#   make prove-soak       30 minutes of expiring, deleted and hot rows, in which nothing may grow
 #   make bench            three nodes, compared with raw RocksDB and a raw connection
 #   make bench-parts      microbenchmarks of merges, plans, frames and commits
 #   make fuzz             every fuzz target for FUZZ_S seconds
@@ -29,7 +30,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster prove-repair prove-network prove-power prove-copy prove-growth prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -143,6 +144,10 @@ prove-growth: deps build
 	    -E 'test(/^growth::cost::/)'
 	GROWTH_ROWS=1000000 GROWTH_APART=$(or $(GROWTH_APART),/dev/shm) \
 	cargo nextest run --release --locked --workspace --profile prove -E 'test(/^growth::cost::a_fourth/)'
+
+prove-soak: deps build
+	SOAK_S=$(or $(SOAK_S),1800) cargo nextest run --release --locked --workspace --profile prove \
+	    --run-ignored only --no-capture -E 'binary(=cluster) and test(/^soak::/)'
 
 # Results that are older than the program are discarded.
 prove-power: deps build

@@ -36,6 +36,7 @@ pub mod proxy;
 pub mod python;
 pub mod terminal;
 pub mod trace;
+pub mod trend;
 pub mod wait;
 
 pub use chance::TestRng;

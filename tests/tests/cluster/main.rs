@@ -31,6 +31,7 @@ mod reads;
 mod scans;
 mod shell;
 mod siblings;
+mod soak;
 mod sql;
 mod tables;
 mod timeouts;

@@ -1,0 +1,192 @@
+//! `make prove-soak`: three real nodes under a steady load with a constant amount of live data.
+//! Every read is checked, and disk, memory, context size and p99 must be flat in the second half.
+//!
+//! `SOAK_S` overrides the duration. A short run ends before the caches are full, so it may report
+//! growth.
+
+mod counters;
+mod expiring;
+mod queue;
+mod report;
+mod session;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use starling_tests::cluster::{READY_LIMIT, settle};
+use starling_tests::{Cluster, Consistency, TestRng, log, wait};
+
+use counters::{Counter, WRITERS};
+use expiring::{Expiring, Layout};
+use queue::Queue;
+use report::{Report, Usage};
+use session::{Samples, Session, Transient};
+
+const TIME: Duration = Duration::from_mins(30);
+
+/// The number of intervals, and so of lines in the report.
+const INTERVALS: u32 = 24;
+
+/// How often disk and memory are sampled.
+const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+
+/// One node restarts in each interval, unless that is more often than this.
+const RESTART_EVERY_MIN: Duration = Duration::from_secs(20);
+
+/// The share of a client's steps that may fail because of restarts and timeouts.
+const FAILED_PERCENT_MAX: u32 = 10;
+
+/// Tombstones are purged, and memtables and caches fill, early in the first half.
+const SETTINGS: &[&str] =
+    &["gc.age=20s", "store.memtable_bytes=2MiB", "store.cache_bytes=8MiB", "node.threads=2"];
+
+const KEYSPACE: &str =
+    "CREATE KEYSPACE soak WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
+
+/// One client, with a model of the data that it has written.
+trait Workload: Send {
+    /// The time between the starts of two steps.
+    fn period(&self) -> Duration;
+
+    /// Sends a few requests and checks the results. After a [`Transient`] error, the model allows
+    /// for both outcomes of the failed request.
+    fn step(&mut self, session: &mut Session<'_>) -> Result<()>;
+
+    /// Reads all data of this client and compares it with the model.
+    fn verify(&mut self, session: &mut Session<'_>) -> Result<()>;
+}
+
+/// A client and the samples of its kind of workload.
+type SampledClient<'a> = (Box<dyn Workload>, &'a Samples);
+
+#[test]
+#[ignore = "takes 30 minutes: run it with `make prove-soak`"]
+fn disk_memory_contexts_and_latency_stay_flat() -> Result<()> {
+    let time = wait::duration_of("SOAK_S", TIME)?;
+    let builder = Cluster::builder("soak").nodes(3).listed(log::PEER_LOSS);
+    let mut cluster = SETTINGS.iter().fold(builder, |builder, it| builder.set(it)).start()?;
+    cluster.define(&[&[KEYSPACE, queue::TABLE, counters::TABLE], expiring::SETUP].concat())?;
+    let samples = ["series", "map", "queue", "hot", "batches"].map(Samples::new);
+    let mut clients = clients(&samples);
+    let (addresses, stop) = (cluster.addresses(), AtomicBool::new(false));
+    let report = thread::scope(|scope| {
+        let running = clients.iter_mut().map(|(workload, samples)| {
+            let (mut session, stop) =
+                (Session::new(&addresses, Consistency::Quorum, samples), &stop);
+            scope.spawn(move || {
+                let outcome = drive(workload.as_mut(), &mut session, stop);
+                stop.store(true, Ordering::Relaxed);
+                outcome.context(samples.name)
+            })
+        });
+        let running: Vec<_> = running.collect();
+        let report = observe(&mut cluster, time, &samples, &stop);
+        stop.store(true, Ordering::Relaxed);
+        running.into_iter().try_for_each(|it| it.join().expect("a client does not panic"))?;
+        report
+    })?;
+    for (workload, samples) in &mut clients {
+        let mut session = Session::new(&addresses, Consistency::All, samples);
+        let verified = settle("all replicas to respond", || match workload.verify(&mut session) {
+            Err(error) if error.is::<Transient>() => Err(error),
+            outcome => Ok(outcome),
+        });
+        verified?.context(samples.name)?;
+    }
+    eprintln!("the data is correct");
+    report.ensure_flat()?;
+    cluster.finish()
+}
+
+fn clients([series, map, queue, hot, batches]: &[Samples; 5]) -> Vec<SampledClient<'_>> {
+    let mut random = TestRng::new("the values");
+    let mut clients: Vec<SampledClient<'_>> = vec![
+        (Box::new(Expiring::new(Layout::TimeSeries, random.split())), series),
+        (Box::new(Expiring::new(Layout::Map, random.split())), map),
+        (Box::new(Queue::default()), queue),
+    ];
+    for writer in 0..WRITERS {
+        clients.push((Box::new(Counter::new(writer, &[0])), hot));
+        clients.push((Box::new(Counter::new(writer, &[1, 2])), batches));
+    }
+    clients
+}
+
+/// Runs the steps of one client at its fixed rate. A client that falls behind skips steps.
+fn drive(workload: &mut dyn Workload, session: &mut Session<'_>, stop: &AtomicBool) -> Result<()> {
+    let (mut due, mut steps, mut failed) = (wait::now(), 0, 0);
+    let mut last_error = String::new();
+    while !stop.load(Ordering::Relaxed) {
+        steps += 1;
+        session.next_coordinator();
+        match workload.step(session) {
+            Err(error) if error.is::<Transient>() => {
+                failed += 1;
+                last_error = error.to_string();
+            }
+            outcome => outcome?,
+        }
+        // The schedule is kept, so that the writers of a hot row stay concurrent.
+        while due <= wait::now() {
+            due += workload.period();
+        }
+        sleep_until(due);
+    }
+    ensure!(
+        failed * 100 <= steps * FAILED_PERCENT_MAX,
+        "{failed} of {steps} steps failed, the last with: {last_error}"
+    );
+    Ok(())
+}
+
+/// Restarts nodes and prints one line per interval, until the time is over or a client has failed.
+fn observe(
+    cluster: &mut Cluster,
+    time: Duration,
+    samples: &[Samples],
+    stop: &AtomicBool,
+) -> Result<Report> {
+    let (begun, interval) = (wait::now(), time / INTERVALS);
+    let (mut report, mut restarts) = (Report::default(), 0);
+    let mut restart_due = begun + interval / 2;
+    for number in 1..=INTERVALS {
+        let (end, mut usage) = (begun + interval * number, Vec::new());
+        while usage.is_empty() || wait::now() < end {
+            ensure!(!stop.load(Ordering::Relaxed), "a client has stopped");
+            if wait::now() >= restart_due {
+                restart(cluster, restarts)?;
+                restarts += 1;
+                restart_due += interval.max(RESTART_EVERY_MIN);
+            }
+            usage.push(Usage::of(cluster)?);
+            sleep_until(end.min(wait::now() + SAMPLE_EVERY));
+        }
+        report.add_interval(begun.elapsed(), &usage, samples);
+    }
+    eprintln!("{restarts} restarts");
+    Ok(report)
+}
+
+/// Restarts node 1 or 2, after SIGKILL or SIGTERM. Node 0 keeps running, because a restart would
+/// hide a memory leak.
+fn restart(cluster: &mut Cluster, number: usize) -> Result<()> {
+    let node = cluster.node(1 + number % 2);
+    if number % 4 < 2 {
+        node.kill()?;
+    } else {
+        node.stop()?;
+    }
+    node.start()?;
+    node.wait_ready(READY_LIMIT)
+}
+
+fn sleep_until(moment: Instant) {
+    thread::sleep(moment.saturating_duration_since(wait::now()));
+}
+
+/// Returns random bytes, which the store cannot compress.
+fn random_bytes(random: &mut TestRng, length: usize) -> Vec<u8> {
+    (0..length).map(|_| random.below(256).to_le_bytes()[0]).collect()
+}

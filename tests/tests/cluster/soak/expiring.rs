@@ -1,0 +1,116 @@
+//! Entries with a TTL, as the rows of a time series or as the elements of a map in one living row.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use starling_tests::cql::blob_literal;
+use starling_tests::{TestRng, wait};
+
+use super::session::Session;
+use super::{Workload, random_bytes};
+
+pub(super) const SETUP: &[&str] = &[
+    "CREATE TABLE soak.series (sensor int, id int, value blob, PRIMARY KEY (sensor, id)) \
+     WITH conflict = 'lww'",
+    "CREATE TABLE soak.users (user int PRIMARY KEY, name text, sessions map<int, blob>) \
+     WITH conflict = 'lww'",
+    "INSERT INTO soak.users (user, name) VALUES (0, 'alice')",
+];
+
+const TTL: Duration = Duration::from_secs(10);
+
+/// Allows for expiry times in whole seconds.
+const MARGIN: Duration = Duration::from_secs(2);
+
+/// All entries are read after this many writes.
+const READ_EVERY: i32 = 5;
+
+/// Where the entries are stored.
+#[derive(Clone, Copy)]
+pub(super) enum Layout {
+    TimeSeries,
+    Map,
+}
+
+/// Writes entries with ascending ids, and checks that exactly the unexpired ones are returned.
+pub(super) struct Expiring {
+    layout: Layout,
+    random: TestRng,
+    /// The acknowledged entries that may not have expired yet, oldest first.
+    entries: VecDeque<Entry>,
+    /// The id of the next entry. A failed write is repeated with the same id.
+    next: i32,
+}
+
+/// An entry whose TTL began between `sent` and `acknowledged`.
+struct Entry {
+    id: i32,
+    sent: Instant,
+    acknowledged: Instant,
+}
+
+impl Expiring {
+    pub(super) fn new(layout: Layout, random: TestRng) -> Self {
+        Self { layout, random, entries: VecDeque::new(), next: 0 }
+    }
+
+    fn next_statement(&mut self) -> String {
+        let (id, ttl) = (self.next, TTL.as_secs());
+        let mut value = |length| blob_literal(&random_bytes(&mut self.random, length));
+        match self.layout {
+            Layout::TimeSeries => format!(
+                "INSERT INTO soak.series (sensor, id, value) VALUES (0, {id}, {}) USING TTL {ttl}",
+                value(2048)
+            ),
+            Layout::Map => format!(
+                "UPDATE soak.users USING TTL {ttl} SET sessions[{id}] = {} WHERE user = 0",
+                value(256)
+            ),
+        }
+    }
+
+    fn read_ids(&self, session: &mut Session<'_>) -> Result<BTreeSet<i32>> {
+        match self.layout {
+            Layout::TimeSeries => {
+                let rows = session.read("SELECT id FROM soak.series WHERE sensor = 0")?;
+                (0..rows.count()).map(|row| rows.int(row, "id")).collect()
+            }
+            Layout::Map => {
+                let select =
+                    "SELECT name, map_keys(sessions) AS ids FROM soak.users WHERE user = 0";
+                let rows = session.read(select)?;
+                ensure!(rows.text(0, "name")? == "alice", "the name has changed: {rows:?}");
+                // A set<int> is a count, followed by a length and a value for each element.
+                let (words, _) = rows.cell(0, "ids")?.unwrap_or_default().as_chunks::<4>();
+                Ok(words.iter().skip(2).step_by(2).map(|id| i32::from_be_bytes(*id)).collect())
+            }
+        }
+    }
+}
+
+impl Workload for Expiring {
+    fn period(&self) -> Duration {
+        Duration::from_millis(100)
+    }
+
+    fn step(&mut self, session: &mut Session<'_>) -> Result<()> {
+        let sent = wait::now();
+        session.write(&self.next_statement())?;
+        self.entries.push_back(Entry { id: self.next, sent, acknowledged: wait::now() });
+        self.next += 1;
+        if self.next % READ_EVERY == 0 { self.verify(session) } else { Ok(()) }
+    }
+
+    fn verify(&mut self, session: &mut Session<'_>) -> Result<()> {
+        self.entries.retain(|entry| entry.acknowledged.elapsed() < TTL + MARGIN);
+        let found = self.read_ids(session)?;
+        let allowed = self.entries.front().map_or(self.next, |entry| entry.id)..=self.next;
+        let expired: Vec<_> = found.iter().filter(|id| !allowed.contains(id)).collect();
+        ensure!(expired.is_empty(), "expired or unwritten entries were returned: {expired:?}");
+        let live = self.entries.iter().filter(|entry| entry.sent.elapsed() + MARGIN < TTL);
+        let lost: Vec<_> = live.map(|entry| entry.id).filter(|id| !found.contains(id)).collect();
+        ensure!(lost.is_empty(), "acknowledged entries are missing: {lost:?}");
+        Ok(())
+    }
+}
