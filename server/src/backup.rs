@@ -25,18 +25,29 @@
 //! were copied from is like applying any stale state. It is refused after half of `gc.age`, because
 //! later tombstones may have been purged by then.
 //!
+//! **A logged batch is whole or absent.** A restore merges the rows of every batch whose log record
+//! is in a part. All nodes retain the records of finished batches from before the first checkpoint,
+//! and cut their batch logs after the last one. A batch with a row in any checkpoint was logged
+//! before the cut. So it is in the cut, or it was finished before the first checkpoint and all its
+//! rows are in the checkpoints. A logged row of a siblings table also carries the versions of
+//! earlier batches, which must then be in the cut too. A node therefore acknowledges no new batch
+//! between its own cut and the last node's cut.
+//!
 //! **No dot is minted twice.** Restored rows keep the dots of the stores that stamped them. In
 //! another cluster, no store mints dots as those actors. In the same cluster, the rows arrive at
 //! `replica::apply` like rows from any peer. If a store finds one of its own version vector entries
 //! that its copy lacks, it takes a fresh actor epoch for the row in the same batch. An actor epoch
 //! is never issued twice, not even for different tables.
 
+mod logged_rows;
 mod manifest;
+mod part_writer;
 mod parts;
 mod restore;
+mod steps;
 mod take;
 
 pub use manifest::{NodeName, PartError};
 pub use parts::{Parts, PartsError, Piece};
 pub use restore::{Restore, RestoreError, RestoreParts, RestoreTarget, Selection};
-pub use take::{BackupError, BackupParts, BackupRequest, Backups, Copied, CopyOrder};
+pub use take::{BackupError, BackupParts, BackupRequest, Backups, Copied, TakenBackup};

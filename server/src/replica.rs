@@ -39,7 +39,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use apply::{Apply, IncomingRow};
-pub use batch_log::{BatchLog, BatchesWaiting};
+pub use batch_log::{BatchLog, BatchRecord, BatchesWaiting, CutRecords, Retention};
 pub(crate) use bulk::yield_between_rows;
 pub use cleanup::UnownedRows;
 pub use digests::{DigestOptions, Digests, FoundRows, PartitionTree, RowDigests};

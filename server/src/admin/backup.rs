@@ -42,7 +42,7 @@ async fn take(
         return refusal;
     }
     match state.backups.take(request).await {
-        Ok(parts) => Json(json!({ "parts": parts })).into_response(),
+        Ok(backup) => Json(backup).into_response(),
         Err(error) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),
     }
 }

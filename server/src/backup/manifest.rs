@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/node-HOST/MANIFEST    a line of JSON, then the BLAKE3 hash of that line in hexadecimal
 //!               metadata    the cluster metadata in its stored form, without secrets
+//!               batches     the cut of the batch log, see logged_rows; not in every part
 //!               rows/       a copy of the store, see store/rocks/checkpoint
 //! DIR/node-HOST.partial/    a part that is being written or was never finished
 //! ```
@@ -25,6 +26,7 @@ const FORMAT: u32 = 1;
 
 const MANIFEST: &str = "MANIFEST";
 const METADATA: &str = "metadata";
+const BATCHES: &str = "batches";
 
 /// The subdirectory of a part that holds the copy of the store.
 pub(super) const ROWS: &str = "rows";
@@ -35,7 +37,7 @@ const PREFIX: &str = "node-";
 /// The suffix of a part's directory until the part is finished.
 const PARTIAL: &str = ".partial";
 
-/// The maximum size of a manifest or metadata file.
+/// The maximum size of a file that is read into memory.
 const SMALL_BYTES_MAX: u64 = 256 << 20;
 
 /// Identifies a node in a backup.
@@ -86,6 +88,7 @@ struct FileMark {
 }
 
 /// The fields of a manifest that are known before the files are written.
+#[derive(Clone)]
 pub(super) struct ManifestHeader {
     pub(super) backup: Uuid,
     pub(super) node: NodeName,
@@ -186,15 +189,20 @@ pub(super) fn parts_in(folder: &Path) -> Result<Vec<PathBuf>, PartError> {
 }
 
 impl Manifest {
-    /// Durably writes the metadata and then the manifest into a part. Returns the part's size in
-    /// bytes.
+    /// Durably writes the metadata, the cut of the batch log and then the manifest into a part.
+    /// Returns the part's size in bytes.
     pub(super) fn write(
         part: &Path,
         heading: ManifestHeader,
         metadata: &ClusterMetadata,
+        batches: Option<&[u8]>,
     ) -> Result<u64, PartError> {
         write_synced(&part.join(METADATA), &metadata.without_secrets().encode())?;
         let mut files = BTreeMap::from([(METADATA.to_owned(), FileMark::of(part, METADATA)?)]);
+        if let Some(batches) = batches {
+            write_synced(&part.join(BATCHES), batches)?;
+            files.insert(BATCHES.to_owned(), FileMark::of(part, BATCHES)?);
+        }
         let rows = part.join(ROWS);
         for entry in fs::read_dir(&rows).map_err(failed("read", &rows))? {
             let name = entry.map_err(failed("read", &rows))?.file_name();
@@ -226,6 +234,11 @@ impl Manifest {
     /// The total size of the part's files.
     pub(super) fn bytes(&self) -> u64 {
         self.files.values().map(|file| file.bytes).sum()
+    }
+
+    /// Reads the cut of the batch log, if the part has one.
+    pub(super) fn read_batches(&self, part: &Path) -> Result<Option<Vec<u8>>, PartError> {
+        self.files.contains_key(BATCHES).then(|| read_small(&part.join(BATCHES))).transpose()
     }
 
     /// Reads a part's manifest and verifies the files against it. Also returns the cluster

@@ -8,7 +8,7 @@
 //!
 //! Most rows are in several parts, and the copies are usually equal. Rows that a node held as a
 //! stand-in are treated like all others. Hints are skipped, because the target cluster has
-//! different replicas.
+//! different replicas. The rows of logged batches are merged in like those of one more part.
 //!
 //! Invariant: unreadable data is an error that names the part, never a missing row.
 
@@ -21,8 +21,9 @@ use repair::is_sound;
 use repair::version::Siblings;
 use schema::{ClusterMetadata, KeyRange, Table, TableEpoch};
 
+use super::logged_rows::LoggedRows;
 use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
-use crate::store::engine::EngineError;
+use crate::store::engine::{EngineError, Family};
 use crate::store::rocks::CheckpointReader;
 
 /// The approximate number of bytes read from each part at a time.
@@ -93,6 +94,18 @@ pub enum PartsError {
         /// The engine's error.
         source: EngineError,
     },
+    /// The logged batches of a part cannot be read.
+    #[error(
+        "cannot read the batch log of {}: {why}. Copy the part again, or use --accept-missing to \
+         restore without the logged batches that no other node had",
+        part.display()
+    )]
+    BatchLog {
+        /// The part.
+        part: PathBuf,
+        /// The cause.
+        why: String,
+    },
     /// A row is corrupt.
     #[error("{} has a damaged row in {table}", part.display())]
     Row {
@@ -105,14 +118,16 @@ pub enum PartsError {
 
 /// The parts of a backup.
 pub struct Parts {
-    parts: Vec<Part>,
+    opened: Vec<Part>,
+    logged: LoggedRows,
     metadata: ClusterMetadata,
 }
 
-struct Part {
-    folder: PathBuf,
-    manifest: Manifest,
-    rows: CheckpointReader,
+/// An opened part.
+pub(super) struct Part {
+    pub(super) folder: PathBuf,
+    pub(super) manifest: Manifest,
+    pub(super) rows: CheckpointReader,
 }
 
 /// A page of a table's rows, in key order.
@@ -126,7 +141,7 @@ pub struct Piece {
 
 impl Parts {
     /// Opens the parts in these directories. A directory may also be a part itself. With
-    /// `accepts_missing`, the parts of some nodes may be missing.
+    /// `accepts_missing`, the parts of some nodes may be missing, and batch logs may be unreadable.
     ///
     /// # Errors
     /// [`PartsError`] if a part is incomplete or the parts do not belong together.
@@ -158,8 +173,15 @@ impl Parts {
                 .map_err(|source| PartsError::Store { part: folder.clone(), source })?;
             Ok(Part { folder, manifest, rows })
         };
-        let parts = read.into_iter().map(open).collect::<Result<_, PartsError>>()?;
-        Ok(Self { parts, metadata })
+        let parts = read.into_iter().map(open).collect::<Result<Vec<_>, PartsError>>()?;
+        let mut logged = LoggedRows::default();
+        for part in &parts {
+            match logged.add_part(part) {
+                Err(PartsError::BatchLog { .. }) if accepts_missing => {}
+                added => added?,
+            }
+        }
+        Ok(Self { opened: parts, logged, metadata })
     }
 
     /// The cluster metadata at the time of the backup.
@@ -169,13 +191,16 @@ impl Parts {
 
     /// When the first copy was made, in microseconds since the Unix epoch.
     pub fn taken_us(&self) -> i64 {
-        self.parts.iter().map(|part| part.manifest.taken_us).min().unwrap_or(0)
+        self.opened.iter().map(|part| part.manifest.taken_us).min().unwrap_or(0)
     }
 
     /// A hash that identifies this set of parts.
     pub fn name(&self) -> String {
         let part = |part: &Part| format!("{}/{}", part.manifest.backup, part.manifest.node.host);
-        let parts: Vec<_> = self.parts.iter().map(part).collect();
+        let mut parts: Vec<_> = self.opened.iter().map(part).collect();
+        // A restore must start over if it began without some of the batches.
+        let batches = self.logged.batch_count();
+        parts.extend((batches > 0).then(|| batches.to_string()));
         blake3::hash(parts.join(" ").as_bytes()).to_string()
     }
 
@@ -188,13 +213,18 @@ impl Parts {
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
+        let mut pages = Vec::new();
+        for (at, part) in self.opened.iter().enumerate() {
+            let page = part.rows.page(Family::Rows, &range, PAGE_BYTES);
+            let failed = |source| PartsError::Store { part: part.folder.clone(), source };
+            pages.push((at, page.map_err(failed)?));
+        }
+        // Logged rows were verified when the parts were opened, so no error names their index.
+        pages.push((0, self.logged.page(&range, PAGE_BYTES)));
         // The copies of each key, each with the index of its part.
         let mut copies: BTreeMap<Bytes, Vec<(usize, Bytes)>> = BTreeMap::new();
         let mut horizon: Option<Bytes> = None;
-        for (at, part) in self.parts.iter().enumerate() {
-            let page = part.rows.page(&range, PAGE_BYTES);
-            let (rows, has_more) =
-                page.map_err(|source| PartsError::Store { part: part.folder.clone(), source })?;
+        for (at, (rows, has_more)) in pages {
             if let Some((last, _)) = rows.last().filter(|_| has_more) {
                 horizon = Some(horizon.map_or(last.clone(), |known| known.min(last.clone())));
             }
@@ -209,7 +239,7 @@ impl Parts {
         }
         let merged = |(key, copies): (Bytes, Vec<(usize, Bytes)>)| {
             let row = merged(&copies).map_err(|at| PartsError::Row {
-                part: self.parts[at].folder.clone(),
+                part: self.opened[at].folder.clone(),
                 table: format!("{}.{}", table.keyspace, table.name),
             })?;
             Ok((key.slice(TABLE_BYTES..), row))
@@ -219,8 +249,8 @@ impl Parts {
     }
 }
 
-/// Merges all copies of a row. The error is the index of the part whose copy is unreadable.
-fn merged(copies: &[(usize, Bytes)]) -> Result<Bytes, usize> {
+/// Merges all copies of a row. The error is the label of the copy that is unreadable.
+pub(super) fn merged<Label: Copy>(copies: &[(Label, Bytes)]) -> Result<Bytes, Label> {
     let (first_part, first) = &copies[0];
     if let Some((part, _)) = copies.iter().find(|(_, row)| !is_sound(row)) {
         return Err(*part);

@@ -1,39 +1,38 @@
-//! Takes a backup: each node copies its store into a directory on its own machine.
+//! Coordinates a backup: sends each of its [steps](super::steps) to all nodes.
 //!
-//! Invariant: a part is complete or absent, because it gets its final name only when all of it is
-//! durable. Existing files are never modified, except that a resumed backup replaces the node's own
-//! unfinished part. The operator names a new directory, and nodes on one machine share it.
+//! Invariant: no node receives a step before all nodes have responded to the previous one. A node
+//! that fails a step receives no further step, and the others finish their parts.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Component, Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use ring::HostId;
-use schema::{Member, Snapshot};
+use schema::Member;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
-use uuid::Uuid;
 
-use super::manifest::{
-    Manifest, ManifestHeader, NodeName, PartError, ROWS, failed, is_part_of, places,
+use super::manifest::PartError;
+use super::part_writer::{CopyOrder, checked, name_of};
+use super::steps::{
+    Coverage, PAUSE_MAX, Participant, RETAINED_BYTES_MAX, Step, StepOutcome, encode,
 };
 use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
 use crate::register::MetadataCache;
 use crate::replica::Replica;
 use crate::store::engine::EngineError;
 
-/// The timeout for the copies of all nodes. Creating the hard links takes seconds.
-const TAKE_MAX: Duration = Duration::from_mins(2);
+/// The timeout for a checkpoint. Creating the hard links takes seconds.
+const COPY_MAX: Duration = Duration::from_mins(2);
 
-/// The maximum length of a backup path.
-const PATH_BYTES_MAX: usize = 4096;
+/// The timeout for writing the logged batches and the manifest.
+const FINISH_MAX: Duration = Duration::from_secs(30);
+
+/// The timeout for the steps that do not use the disk.
+const STEP_MAX: Duration = Duration::from_secs(10);
 
 /// The dependencies of [`Backups`].
 pub struct BackupParts {
@@ -56,8 +55,7 @@ pub struct BackupParts {
 /// Takes backups.
 pub struct Backups {
     parts: BackupParts,
-    /// Held while this node's copy is made.
-    copying: Arc<Mutex<()>>,
+    participant: Participant,
 }
 
 /// The target directory of a backup, and the nodes to include.
@@ -77,13 +75,13 @@ pub struct BackupRequest {
     resume: bool,
 }
 
-/// The request that each node receives.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyOrder {
-    folder: String,
-    backup: u128,
-    members: Vec<NodeName>,
-    resume: bool,
+/// A finished backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TakenBackup {
+    /// The part of each node.
+    pub parts: Vec<Copied>,
+    /// The reasons why a logged batch may be restored only in part.
+    pub warnings: Vec<String>,
 }
 
 /// Describes the finished copy of one node.
@@ -96,9 +94,9 @@ pub struct Copied {
     /// The total size of the part's files.
     pub bytes: u64,
     /// The node's metadata epoch before the copy was made.
-    epoch: u64,
+    pub(super) epoch: u64,
     /// The time of the copy, in microseconds since the Unix epoch.
-    taken_us: i64,
+    pub(super) taken_us: i64,
 }
 
 /// Why a backup failed.
@@ -132,6 +130,9 @@ pub enum BackupError {
     /// Another backup is in progress.
     #[error("another backup is in progress")]
     Busy,
+    /// The node has lost the state of this backup between two steps.
+    #[error("the node restarted, timed out or began another backup meanwhile")]
+    Interrupted,
     /// This node has not joined a cluster yet.
     #[error("the node has not joined a cluster yet")]
     NoCluster,
@@ -172,10 +173,22 @@ pub enum BackupError {
     Apart,
 }
 
+/// How far a node has come in a backup.
+enum Progress {
+    /// The node expects the next step.
+    Running,
+    /// The part is finished. A node of an earlier release reports no coverage.
+    Finished(Copied, Option<Coverage>),
+    Failed(String),
+}
+
 impl Backups {
     /// Creates the backup service.
     pub fn new(parts: BackupParts) -> Self {
-        Self { parts, copying: Arc::default() }
+        let (cluster, replica) = (Arc::clone(&parts.cluster), Arc::clone(&parts.replica));
+        let participant =
+            Participant::new(cluster, replica, Arc::clone(&parts.clock), parts.gc_age);
+        Self { parts, participant }
     }
 
     /// Has all members, or only this node, copy their stores into a directory on their own
@@ -183,7 +196,7 @@ impl Backups {
     ///
     /// # Errors
     /// [`BackupError`]. Some nodes may have made their copies anyway, but the backup is incomplete.
-    pub async fn take(&self, request: BackupRequest) -> Result<Vec<Copied>, BackupError> {
+    pub async fn take(&self, request: BackupRequest) -> Result<TakenBackup, BackupError> {
         let BackupRequest { folder, this_node, accept_missing, resume } = request;
         checked(&folder)?;
         let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
@@ -200,242 +213,194 @@ impl Backups {
         let members = snapshot.value.members.iter().map(name_of).collect();
         let order = CopyOrder { folder, backup: self.parts.random.next_u128(), members, resume };
         tracing::info!(folder = order.folder, nodes = asked.len(), "taking a backup");
-        let copies = join_all(asked.iter().map(|member| self.copy_at(member, &snapshot, &order)));
-        let (mut copied, mut nodes) = (Vec::new(), Vec::new());
-        for (member, copy) in asked.iter().zip(copies.await) {
-            match copy {
-                Ok(copy) => copied.push(copy),
-                Err(why) => nodes.push(format!("{}: {why}", member.internode)),
-            }
-        }
-        if !nodes.is_empty() {
-            return Err(BackupError::Failed { nodes });
-        }
-        let times = copied.iter().map(|copy| copy.taken_us);
+        let TakenBackup { parts, warnings } = self.run_steps(&asked, order).await?;
+        let times = parts.iter().map(|copy| copy.taken_us);
         let apart_us = times.clone().max().unwrap_or(0).abs_diff(times.min().unwrap_or(0));
         if Duration::from_micros(apart_us) > self.parts.gc_age / 2 {
             return Err(BackupError::Apart);
         }
-        let oldest = copied.iter().map(|copy| copy.epoch).min().unwrap_or(0);
+        let oldest = parts.iter().map(|copy| copy.epoch).min().unwrap_or(0);
         let now = self.parts.cluster.snapshot().ok_or(BackupError::NoCluster)?;
-        if now.value.has_moved_since(oldest) { Err(BackupError::Moved) } else { Ok(copied) }
+        if now.value.has_moved_since(oldest) {
+            return Err(BackupError::Moved);
+        }
+        Ok(TakenBackup { parts, warnings })
     }
 
-    /// Has a member copy its store, this node or another one.
-    async fn copy_at(
+    /// Executes a [`PeerRequest::BackupStep`] and returns the body for [`PeerAnswer::Copied`].
+    /// Returns `None` if the request cannot be decoded.
+    pub async fn step_for(&self, step: &[u8]) -> Option<Bytes> {
+        let outcome = self.participant.execute(postcard::from_bytes(step).ok()?).await;
+        Some(encode(&outcome.map_err(|error| error.to_string())))
+    }
+
+    /// Like [`Self::step_for`], but for the [`PeerRequest::Copy`] of an earlier release.
+    pub async fn copy_for(&self, order: &[u8]) -> Option<Bytes> {
+        let copied = self.participant.copy_at_once(postcard::from_bytes(order).ok()?).await;
+        Some(encode(&copied.map_err(|error| error.to_string())))
+    }
+
+    /// Frees the state of backups that their coordinators have abandoned. Never returns.
+    pub async fn expire_sessions(&self) {
+        self.participant.expire_sessions().await;
+    }
+
+    async fn run_steps(
+        &self,
+        members: &[&Member],
+        order: CopyOrder,
+    ) -> Result<TakenBackup, BackupError> {
+        let BackupParts { cluster, clock, .. } = &self.parts;
+        let knows_steps =
+            |member: &&Member| cluster.supports(member.host, Feature::BackupSteps) == Some(true);
+        let (stepping, older): (Vec<_>, Vec<_>) = members.iter().copied().partition(knows_steps);
+        let mut nodes: Vec<_> = stepping.into_iter().map(|it| (it, Progress::Running)).collect();
+        self.step_all(&mut nodes, Step::Begin(order.backup), STEP_MAX).await;
+        let (older, ()) = futures::join!(
+            join_all(older.into_iter().map(|member| self.copy_at_older(member, &order))),
+            self.step_all(&mut nodes, Step::Copy(order.clone()), COPY_MAX),
+        );
+        let cut_begun = clock.now();
+        self.step_all(&mut nodes, Step::Cut(order.backup), STEP_MAX).await;
+        let was_cut_late = nodes.len() > 1 && clock.now() > cut_begun + PAUSE_MAX;
+        self.step_all(&mut nodes, Step::Finish(order.backup), FINISH_MAX).await;
+        nodes.extend(older);
+        nodes.sort_by_key(|(node, _)| members.iter().position(|it| it.host == node.host));
+        summarize(nodes, was_cut_late)
+    }
+
+    /// Has all running nodes execute a step, and waits for their responses.
+    async fn step_all(&self, nodes: &mut [(&Member, Progress)], step: Step, timeout: Duration) {
+        let mut steps = Vec::new();
+        for (member, progress) in nodes {
+            if matches!(progress, Progress::Running) {
+                let step = &step;
+                steps.push(async move { *progress = self.step_at(member, step, timeout).await });
+            }
+        }
+        join_all(steps).await;
+    }
+
+    async fn step_at(&self, member: &Member, step: &Step, timeout: Duration) -> Progress {
+        let outcome: Result<StepOutcome, String> = if member.host == self.parts.cluster.me() {
+            self.participant.execute(step.clone()).await.map_err(|error| error.to_string())
+        } else {
+            self.call(member, PeerRequest::BackupStep, encode(step), timeout).await
+        };
+        match outcome {
+            Ok(None) => Progress::Running,
+            Ok(Some((copied, coverage))) => Progress::Finished(copied, Some(coverage)),
+            Err(why) => Progress::Failed(why),
+        }
+    }
+
+    /// Has a node of an earlier release write its whole part.
+    async fn copy_at_older<'a>(
+        &self,
+        member: &'a Member,
+        order: &CopyOrder,
+    ) -> (&'a Member, Progress) {
+        let copied = self.call(member, PeerRequest::Copy, encode(order), COPY_MAX).await;
+        (member, copied.map_or_else(Progress::Failed, |copied| Progress::Finished(copied, None)))
+    }
+
+    async fn call<T: DeserializeOwned>(
         &self,
         member: &Member,
-        snapshot: &Snapshot,
-        order: &CopyOrder,
-    ) -> Result<Copied, String> {
-        if member.host == self.parts.cluster.me() {
-            return self.copy(order.clone()).await.map_err(|error| error.to_string());
-        }
-        let deadline = self.parts.clock.now() + TAKE_MAX;
-        let body = postcard::to_stdvec(order).expect("encoding to memory cannot fail");
+        request: PeerRequest,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<T, String> {
+        let deadline = self.parts.clock.now() + timeout;
         let target = Target { address: member.internode, host: Some(member.host) };
-        let (epoch, body) = (snapshot.epoch(), Body::from_iter([Bytes::from(body)]));
-        let request = PeerRequest::Copy;
+        let (epoch, body) = (self.parts.cluster.epoch(), Body::from_iter([body]));
         let call = self.parts.pool.call(target, Class::Control, epoch, request, body, deadline);
         let reply = call.await.map_err(|error| error.to_string())?;
         // The member may have newer metadata that shows that ring partitions have moved.
         self.parts.metadata_cache.catch_up(member.internode, reply.epoch, deadline).await;
         match reply.answer {
-            PeerAnswer::Copied => postcard::from_bytes(&reply.body)
-                .unwrap_or_else(|_| Err("it sent an unexpected response".to_owned())),
-            PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
-            _ => Err("it sent an unexpected response".to_owned()),
-        }
-    }
-
-    /// Executes another node's copy request and returns the body for [`PeerAnswer::Copied`].
-    /// Returns `None` if the request cannot be decoded.
-    pub async fn copy_for(&self, order: &[u8]) -> Option<Bytes> {
-        let order = postcard::from_bytes(order).ok()?;
-        let copied = self.copy(order).await.map_err(|error| error.to_string());
-        Some(postcard::to_stdvec(&copied).expect("encoding to memory cannot fail").into())
-    }
-
-    /// Copies this node's store.
-    async fn copy(&self, order: CopyOrder) -> Result<Copied, BackupError> {
-        // The copy runs to completion and holds the lock even if this future is dropped.
-        let turn = Arc::clone(&self.copying).try_lock_owned().map_err(|_| BackupError::Busy)?;
-        let BackupParts { cluster, replica, clock, gc_age, .. } = &self.parts;
-        if replica.is_fenced() {
-            return Err(BackupError::Recovering);
-        }
-        let snapshot = cluster.snapshot().ok_or(BackupError::NoCluster)?;
-        let me = cluster.me();
-        let copying = CopyJob {
-            node: snapshot.member(me).map(name_of).ok_or(BackupError::NoCluster)?,
-            taken_us: clock.wall_us(),
-            epoch: snapshot.epoch(),
-            gc_age_us: i64::try_from(gc_age.as_micros()).unwrap_or(i64::MAX),
-            cluster: Arc::clone(cluster),
-            replica: Arc::clone(replica),
-            order,
-        };
-        let copied = tokio::task::spawn_blocking(move || {
-            let copied = copying.run();
-            drop(turn);
-            copied
-        });
-        let copied = copied.await.map_err(|_| BackupError::Stopping)?;
-        match &copied {
-            Ok(Copied { folder, bytes, .. }) => tracing::info!(folder, bytes, "copied the store"),
-            // Logged at info level, because the requester receives the error and handles it.
-            Err(error) => tracing::info!(%error, "could not copy the store for a backup"),
-        }
-        copied
-    }
-}
-
-/// A copy in progress.
-struct CopyJob {
-    node: NodeName,
-    taken_us: i64,
-    epoch: u64,
-    gc_age_us: i64,
-    cluster: Arc<Cluster>,
-    replica: Arc<Replica>,
-    order: CopyOrder,
-}
-
-impl CopyJob {
-    fn run(self) -> Result<Copied, BackupError> {
-        let folder = checked(&self.order.folder)?;
-        let is_new = make_folder(&folder, &self.order.members)?;
-        let [part, partial] = places(&folder, &self.node.host);
-        let (node, shown) = (self.node.address.clone(), part.display().to_string());
-        if self.order.resume && part.exists() {
-            let (kept, _) = Manifest::read(&part)?;
-            // The node may have crashed between renaming the part and syncing the directory.
-            sync_folder(&folder)?;
-            let (bytes, epoch, taken_us) = (kept.bytes(), kept.epoch, kept.taken_us);
-            return Ok(Copied { node, folder: shown, bytes, epoch, taken_us });
-        }
-        let made = self.make(&part, &partial);
-        if made.is_err() && is_new {
-            // This fails, as intended, if another node has put its part there.
-            let _ = fs::remove_dir(&folder);
-        }
-        Ok(Copied { node, folder: shown, bytes: made?, epoch: self.epoch, taken_us: self.taken_us })
-    }
-
-    fn make(&self, part: &Path, partial: &Path) -> Result<u64, BackupError> {
-        if self.order.resume && partial.exists() {
-            fs::remove_dir_all(partial).map_err(failed("remove", partial))?;
-        }
-        if let Some(begun) = [part, partial].into_iter().find(|path| path.exists()) {
-            return Err(BackupError::Begun { path: begun.to_owned() });
-        }
-        make_new(partial)?;
-        let filled = self.fill(partial).and_then(|bytes| {
-            fs::rename(partial, part).map_err(failed("rename", partial))?;
-            Ok(bytes)
-        });
-        if filled.is_err() {
-            // Safe to remove: this call created it.
-            let _ = fs::remove_dir_all(partial);
-        }
-        let bytes = filled?;
-        sync_folder(part.parent().unwrap_or(part))?;
-        Ok(bytes)
-    }
-
-    fn fill(&self, partial: &Path) -> Result<u64, BackupError> {
-        self.replica.engine().copy_to(&partial.join(ROWS))?;
-        // Read after the copy, so that it shows the move of any rows that cleanup had dropped by
-        // then.
-        let snapshot = self.cluster.snapshot().ok_or(BackupError::NoCluster)?;
-        let heading = ManifestHeader {
-            backup: Uuid::from_u128(self.order.backup),
-            node: self.node.clone(),
-            members: self.order.members.clone(),
-            taken_us: self.taken_us,
-            epoch: self.epoch,
-            gc_age_us: self.gc_age_us,
-        };
-        Ok(Manifest::write(partial, heading, &snapshot.value)?)
-    }
-}
-
-fn sync_folder(folder: &Path) -> Result<(), PartError> {
-    File::open(folder).and_then(|it| it.sync_all()).map_err(failed("sync", folder))
-}
-
-fn name_of(member: &Member) -> NodeName {
-    let HostId(host) = member.host;
-    NodeName { host: host.to_string(), address: member.internode.to_string() }
-}
-
-/// Validates that `folder` is a plain absolute path, which means the same on every node.
-fn checked(folder: &str) -> Result<PathBuf, BackupError> {
-    let path = Path::new(folder);
-    let is_plain = |it: Component<'_>| matches!(it, Component::RootDir | Component::Normal(_));
-    let is_fit = path.is_absolute()
-        && path.parent().is_some()
-        && path.components().all(is_plain)
-        && folder.len() <= PATH_BYTES_MAX;
-    if is_fit {
-        return Ok(path.to_owned());
-    }
-    Err(BackupError::NotAbsolute { folder: folder.chars().take(PATH_BYTES_MAX).collect() })
-}
-
-/// Creates the backup directory, or accepts an existing one that holds only parts of these members.
-/// Returns whether it was created.
-fn make_folder(folder: &Path, members: &[NodeName]) -> Result<bool, BackupError> {
-    match make_new(folder) {
-        Err(BackupError::Exists { path }) => {
-            let entries = fs::read_dir(folder);
-            let Ok(entries) = entries else { return Err(BackupError::Exists { path }) };
-            for entry in entries {
-                let name = entry.map_err(failed("read", folder))?.file_name();
-                if !name.to_str().is_some_and(|name| is_part_of(name, members)) {
-                    return Err(BackupError::Exists { path });
-                }
+            PeerAnswer::Copied => {
+                postcard::from_bytes(&reply.body).unwrap_or_else(|_| Err(UNEXPECTED.to_owned()))
             }
-            Ok(false)
+            PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
+            _ => Err(UNEXPECTED.to_owned()),
         }
-        made => made.map(|()| true),
     }
 }
 
-/// Creates a directory that only this user can access, because it will hold the node's data.
-fn make_new(folder: &Path) -> Result<(), BackupError> {
-    match DirBuilder::new().mode(0o700).create(folder) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            Err(BackupError::Exists { path: folder.to_owned() })
+const UNEXPECTED: &str = "it sent an unexpected response";
+
+/// Returns the parts and the warnings, or the errors of all nodes that made no part.
+fn summarize(
+    nodes: Vec<(&Member, Progress)>,
+    was_cut_late: bool,
+) -> Result<TakenBackup, BackupError> {
+    let (mut parts, mut causes, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    for (member, progress) in nodes {
+        let node = member.internode;
+        match progress {
+            Progress::Finished(copied, coverage) => {
+                parts.push(copied);
+                causes.extend(gap_in(coverage).map(|gap| format!("{node} {gap}")));
+            }
+            Progress::Failed(why) => failures.push(format!("{node}: {why}")),
+            Progress::Running => failures.push(format!("{node}: {UNEXPECTED}")),
         }
-        made => Ok(made.map_err(failed("create", folder))?),
     }
+    if !failures.is_empty() {
+        return Err(BackupError::Failed { nodes: failures });
+    }
+    if was_cut_late {
+        causes.push(format!(
+            "a node took more than {PAUSE_MAX:?} to respond. Take another backup under less load"
+        ));
+    }
+    let warning = |cause| {
+        format!("a logged batch that ran during the backup may be restored only in part: {cause}")
+    };
+    Ok(TakenBackup { parts, warnings: causes.into_iter().map(warning).collect() })
+}
+
+/// Says why a node's part may lack logged batches, and what to do about it.
+fn gap_in(coverage: Option<Coverage>) -> Option<String> {
+    Some(match coverage {
+        Some(Coverage::Complete) => return None,
+        Some(Coverage::Gaps) => format!(
+            "could not retain all finished batches (limit {} MiB). Take another backup under less \
+             load",
+            RETAINED_BYTES_MAX >> 20
+        ),
+        Some(Coverage::EarlierAttempt) => {
+            "kept its part from an earlier attempt. Take a backup into a new folder".to_owned()
+        }
+        None => "runs an earlier release. Upgrade it and take another backup".to_owned(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use schema::testing::member;
+
     use super::*;
 
     #[test]
-    fn only_plain_absolute_paths_are_accepted() {
-        assert_eq!(checked("/var/lib/x").unwrap(), Path::new("/var/lib/x"));
-        let long = format!("/{}", "x".repeat(PATH_BYTES_MAX));
-        for refused in ["", "x", "./x", "/", "/x/../y", "~/x", &long] {
-            assert!(checked(refused).is_err(), "{refused}");
+    fn every_gap_in_the_logged_batches_is_a_warning() {
+        let member = member(1);
+        let warnings = |coverage, was_cut_late| {
+            let (node, folder) = (String::new(), String::new());
+            let copied = Copied { node, folder, bytes: 0, epoch: 0, taken_us: 0 };
+            let nodes = vec![(&member, Progress::Finished(copied, coverage))];
+            summarize(nodes, was_cut_late).unwrap().warnings.concat()
+        };
+        assert_eq!(warnings(Some(Coverage::Complete), false), "");
+        assert!(warnings(Some(Coverage::Complete), true).contains("more than 500ms"));
+        for (coverage, cause) in [
+            (Some(Coverage::Gaps), "could not retain all finished batches (limit 64 MiB)"),
+            (Some(Coverage::EarlierAttempt), "kept its part"),
+            (None, "runs an earlier release"),
+        ] {
+            let warning = warnings(coverage, false);
+            assert!(warning.contains(&format!("{} {cause}", member.internode)), "{warning}");
         }
-    }
-
-    #[test]
-    fn the_directory_must_be_new_or_hold_only_parts() {
-        let home = tempfile::tempdir().unwrap();
-        let folder = home.path().join("monday");
-        let members = ["a", "b"].map(|host| NodeName { host: host.into(), address: host.into() });
-        assert!(make_folder(&folder, &members).unwrap());
-        fs::create_dir(folder.join("node-b.partial")).unwrap();
-        assert!(!make_folder(&folder, &members).unwrap());
-        fs::write(folder.join("notes"), "mine").unwrap();
-        let refused = make_folder(&folder, &members).unwrap_err();
-        assert!(matches!(refused, BackupError::Exists { .. }), "{refused}");
-        assert_eq!(fs::read(folder.join("notes")).unwrap(), b"mine");
     }
 }

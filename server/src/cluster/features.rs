@@ -22,6 +22,8 @@ pub enum Feature {
     MetadataV4,
     /// Storing the batch log of other nodes.
     BatchLog,
+    /// Taking a backup in steps, which keeps logged batches whole.
+    BackupSteps,
 }
 
 /// The features of one node.
@@ -41,7 +43,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 2] = [Self::MetadataV4, Self::BatchLog];
+    pub const ALL: [Self; 3] = [Self::MetadataV4, Self::BatchLog, Self::BackupSteps];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
     /// never change.
@@ -49,6 +51,7 @@ impl Feature {
         match self {
             Self::MetadataV4 => ("format", "4"),
             Self::BatchLog => ("batches", "kept"),
+            Self::BackupSteps => ("backup", "steps"),
         }
     }
 
@@ -57,6 +60,7 @@ impl Feature {
         match self {
             Self::MetadataV4 => "this change of the members or the schema",
             Self::BatchLog => "a LOGGED batch of several partitions",
+            Self::BackupSteps => "a backup with whole logged batches",
         }
     }
 }

@@ -209,6 +209,10 @@ impl PeerHandler {
                 self.forget_batch(id, is_withdrawn).await
             }
             PeerRequest::Trace { session } => Ok((PeerAnswer::Trace, self.trace_of(session))),
+            PeerRequest::BackupStep => {
+                let outcome = self.backups.step_for(&received.body).await;
+                Ok((PeerAnswer::Copied, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
+            }
             PeerRequest::Copy => {
                 let copied = self.backups.copy_for(&received.body).await;
                 Ok((PeerAnswer::Copied, Body::from_iter([copied.ok_or(Refusal::Damaged)?])))
@@ -262,6 +266,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Purge { .. }
         | PeerRequest::Recall
         | PeerRequest::Copy
+        | PeerRequest::BackupStep
         | PeerRequest::KeepBatch { .. }
         | PeerRequest::ForgetBatch { .. } => true,
         PeerRequest::Ping

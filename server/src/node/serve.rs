@@ -282,6 +282,8 @@ impl Parts {
             let (proposals, clock) = (Arc::clone(&self.proposals), Arc::clone(&self.clock));
             jobs.start("orders", execute(proposals, clock, orders.clone()));
         }
+        let sessions = Arc::clone(&backups);
+        jobs.start("backup timeouts", async move { sessions.expire_sessions().await });
         if let Some(port) = listeners.admin {
             let admin = self.admin(front, backups);
             jobs.start_fallible("admin port", async move { Ok(admin::serve(port, admin).await?) });

@@ -207,6 +207,8 @@ pub enum PeerRequest {
         /// Whether the batch was cancelled before any write. If so, it must not be stored later.
         is_withdrawn: bool,
     },
+    /// Executes one step of a backup. Body: the step.
+    BackupStep,
 }
 
 /// The response to a [`PeerRequest`].
@@ -260,7 +262,7 @@ pub enum PeerAnswer {
     },
     /// Body: the trace, or nothing if it is not stored.
     Trace,
-    /// Body: the outcome of the backup copy.
+    /// Body: the outcome of the backup copy or step.
     Copied,
 }
 

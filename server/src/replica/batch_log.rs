@@ -16,6 +16,8 @@
 //! Invariant: the index contains every batch on disk. Otherwise purging would not wait for the
 //! batch, and the next start would replay rows that have been deleted since.
 
+mod retention;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -30,6 +32,8 @@ use uuid::Uuid;
 use super::WriteFailure;
 use crate::store::commit::{CommitHandle, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
+
+pub use retention::{BatchRecord, CutRecords, Retention};
 
 const PREFIX: &[u8] = b"batch-log/";
 const VERSION: u8 = 1;
@@ -73,6 +77,8 @@ struct BatchIndex {
     round: u64,
     /// Whether loading from disk failed, so that the index may be incomplete.
     is_unread: bool,
+    /// Has a strong reference while a backup is taken.
+    retained: Weak<retention::Retained>,
 }
 
 /// A batch that waits to be completed by its coordinator, or to be replayed.
@@ -220,7 +226,10 @@ impl BatchLog {
         }
         let (turn, state) = (turn_of(me, &read), Arc::clone(&self.state));
         match self.commits.commit(StoreBatch { id, batch, turn, state }).await {
-            Ok(Some(_)) => Ok(()),
+            Ok(Some(_)) => {
+                self.wait_for_cut().await;
+                Ok(())
+            }
             // The coordinator has withdrawn the batch, or this node is about to leave the cluster.
             Ok(None) => Err(WriteFailure::Overloaded),
             Err(error) => Err(error.into()),
@@ -233,6 +242,9 @@ impl BatchLog {
     /// # Errors
     /// The batch may still be stored.
     pub async fn forget(&self, id: BatchId, is_withdrawn: bool) -> Result<(), WriteFailure> {
+        if !is_withdrawn {
+            self.retain_finished(id);
+        }
         let forget = DeleteBatch { id, is_withdrawn, state: Arc::clone(&self.state) };
         self.commits.commit(forget).await?;
         // The read updates the index. If the batch was stored again meanwhile, it stays, and is

@@ -49,7 +49,7 @@ pub const EARLY_MAX: u64 = 1 << 10;
 /// The format of data directories that this release writes.
 pub const FORMAT: u32 = 1;
 
-const NAME: &str = "identity";
+pub(super) const NAME: &str = "identity";
 const MAGIC: &[u8; 8] = b"STARLING";
 const RECORD_BYTES: usize = 8 + 4 + 16 + 16 + 8 + 4;
 const FIRST_EPOCH: u64 = 1;
@@ -216,6 +216,14 @@ pub fn refuse_newer_format(files: &dyn Directory) -> Result<(), IdentityError> {
             Err(IdentityError::NewerFormat { found: format, known: FORMAT })
         }
         RecordState::Nothing | RecordState::Damage | RecordState::Record(_) => Ok(()),
+    }
+}
+
+/// Returns the store id in an identity record, or `None` if the record is missing or unreadable.
+pub(super) fn store_in(record: Option<&[u8]>) -> Option<StoreId> {
+    match read(record) {
+        RecordState::Record(record) => Some(record.store),
+        RecordState::Nothing | RecordState::Damage | RecordState::Newer { .. } => None,
     }
 }
 

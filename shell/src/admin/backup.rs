@@ -8,6 +8,7 @@ use super::http::Answer;
 use super::{AdminArgs, ended};
 use crate::Exit;
 use crate::print::Table;
+use crate::screen::note;
 
 /// The request timeout. The nodes time out earlier.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -46,6 +47,9 @@ struct Request<'a> {
 #[derive(Debug, Deserialize)]
 struct BackupResult {
     parts: Vec<Part>,
+    /// Nodes of earlier releases send none.
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -61,7 +65,13 @@ pub fn backup(args: &BackupArgs) -> Exit {
     let (this_node, accept_missing, resume) = (*this_node, *accept_missing, *resume);
     let request = Request { folder, this_node, accept_missing, resume };
     let answer = Answer::post_within(admin, "/api/backup", &request, LIMIT);
-    ended(answer.and_then(|answer| answer.text(admin, |taken: BackupResult| taken.text())))
+    let show = |taken: BackupResult| {
+        for warning in &taken.warnings {
+            note(&format!("warning: {warning}"));
+        }
+        taken.text()
+    };
+    ended(answer.and_then(|answer| answer.text(admin, show)))
 }
 
 impl BackupResult {

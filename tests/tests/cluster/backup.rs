@@ -1,6 +1,8 @@
 //! Backup and restore of live clusters. A restore contains every acknowledged row with all its
 //! versions, and no deleted row.
 
+mod batches;
+
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -258,7 +260,9 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
     fs::remove_file(made[1].join("MANIFEST"))?;
     fs::rename(&made[1], made[1].with_extension("partial"))?;
     fs::remove_dir_all(&made[2])?;
-    done(node, &["backup", name, "--resume"])?;
+    let resumed = run(node, &["backup", name, "--resume"])?;
+    ensure!(resumed.status.success(), "{}", resumed.stderr);
+    ensure!(resumed.stderr.matches("kept its part").count() == 1, "{}", resumed.stderr);
     ensure!(parts(&folder)?.len() == 3, "{:?}", parts(&folder)?);
     ensure!(fs::read(made[0].join("MANIFEST"))? == finished, "a finished part was made again");
     assert_eq!(count_of(&done(node, &["restore", name, "--dry-run"])?, "app.log")?, 100);

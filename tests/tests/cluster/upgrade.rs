@@ -69,6 +69,38 @@ fn nodes_of_the_second_release_serve_together_with_new_ones() -> Result<()> {
     serve_together(SECOND)
 }
 
+#[test]
+fn either_release_takes_and_reads_the_backup_of_a_mixed_cluster() -> Result<()> {
+    let (released, directory) = released(SECOND)?;
+    let builder = Cluster::builder("upgrade-backup").program(&released);
+    let mut cluster = builder.set("cluster.nodes_min=3").build()?;
+    for node in 0..2 {
+        cluster.node(node).replace_program(place::binary()?);
+    }
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    wait_all_up(&cluster)?;
+    cluster.define(&[
+        "CREATE KEYSPACE app WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE app.t (k int PRIMARY KEY)",
+    ])?;
+    let mut client = cluster.nodes()[0].client()?;
+    (0..30).try_for_each(|k| client.run(&format!("INSERT INTO app.t (k) VALUES ({k})")))?;
+    let warning = format!("{}:{} runs an earlier", cluster.addresses()[2], place::INTERNODE_PORT);
+    for (coordinator, is_new) in [(0, true), (2, false)] {
+        let folder = format!("{}/{coordinator}", directory.path().display());
+        let taken = cluster.command(coordinator, &["backup", &folder, "--json"])?;
+        ensure!(taken.contains(&warning) == is_new, "{taken}");
+        for program in [&place::binary()?, &released] {
+            let mut restore = Command::new(program);
+            let read = wait::run(restore.args(["restore", &folder, "--dry-run"]), READY_LIMIT)?;
+            ensure!(read.stdout.trim_end().ends_with(" 30"), "{}: {read:?}", program.display());
+        }
+    }
+    cluster.finish()
+}
+
 fn upgrade_under_load_then_grow_and_shrink(release: &str) -> Result<()> {
     let (released, _directory) = released(release)?;
     let builder = Cluster::builder("upgrade-grows").nodes(5).program(&released);

@@ -1,11 +1,18 @@
 //! Tests how copies are merged, and which sets of parts are rejected.
 
 use repair::cells::Row;
+use repair::logged::{BatchId, LoggedBatch, LoggedWrite};
+use ring::StoreId;
 use schema::testing::founded;
+use types::Consistency;
 
+use super::super::logged_rows::encode_cut;
 use super::super::manifest::ManifestHeader;
 use super::*;
-use crate::store::engine::{Batch, Durability, Engine as _, Family};
+use crate::replica::BatchRecord;
+use crate::store::engine::{Batch, Durability, Engine as _};
+use crate::store::identity::Identity;
+use crate::store::memory::MemoryDisk;
 use crate::store::rocks::{RocksEngine, RocksOptions};
 
 const DAY_US: i64 = 24 * HOUR_US;
@@ -14,14 +21,45 @@ fn name(node: &str) -> NodeName {
     NodeName { host: node.to_owned(), address: format!("{node}:7000") }
 }
 
+/// A row of table 0 that was deleted at this time.
+fn row((key, deletion): &(&str, i64)) -> (Bytes, Bytes) {
+    let mut row = Row::default();
+    row.delete(*deletion);
+    ([&[0; 8], key.as_bytes()].concat().into(), row.encode().into())
+}
+
+/// The store id of every part.
+const OWN_STORE: u128 = 7;
+
+/// The log record of a batch with one write per row.
+fn record(made_us: i64, store: u128, rows: &[(&str, i64)]) -> (Bytes, Bytes) {
+    let write = |it| LoggedWrite { level: Consistency::One, rows: vec![row(it)] };
+    let batch = LoggedBatch { holders: Vec::new(), writes: rows.iter().map(write).collect() };
+    BatchRecord { id: BatchId::new(made_us, 0), store: StoreId(store), batch }.encode()
+}
+
 /// Writes the part of node a or b of a two-node cluster, with these rows in table 0.
 fn part(home: &Path, node: &str, taken_us: i64, rows: &[(&str, i64)]) -> PathBuf {
+    part_with_log(home, node, taken_us, rows, &[], Some(&[]))
+}
+
+/// Like [`part`], with batch log records in the checkpoint and in the cut.
+fn part_with_log(
+    home: &Path,
+    node: &str,
+    taken_us: i64,
+    rows: &[(&str, i64)],
+    pending: &[(Bytes, Bytes)],
+    cut: Option<&[(Bytes, Bytes)]>,
+) -> PathBuf {
     let store = RocksEngine::open(&home.join(format!("{node}.store")), RocksOptions::default());
     let (store, mut batch) = (store.unwrap(), Batch::default());
-    for (key, deletion) in rows {
-        let mut row = Row::default();
-        row.delete(*deletion);
-        batch.merge(Family::Rows, [&[0; 8], key.as_bytes()].concat(), row.encode());
+    Identity::boot(&store, Box::new(MemoryDisk::new()), &mut || OWN_STORE).unwrap();
+    for (key, row) in rows.iter().map(row) {
+        batch.merge(Family::Rows, key, row);
+    }
+    for (key, record) in pending {
+        batch.put(Family::Local, key.clone(), record.clone());
     }
     store.commit(&batch, Durability::Synced).unwrap();
     let part = home.join(format!("node-{node}"));
@@ -35,7 +73,7 @@ fn part(home: &Path, node: &str, taken_us: i64, rows: &[(&str, i64)]) -> PathBuf
         epoch: 1,
         gc_age_us: 10 * DAY_US,
     };
-    Manifest::write(&part, heading, &founded(1)).unwrap();
+    Manifest::write(&part, heading, &founded(1), cut.map(encode_cut).as_deref()).unwrap();
     part
 }
 
@@ -74,6 +112,78 @@ fn each_key_is_returned_once_with_all_copies_merged() {
     assert_eq!(rest.rows, piece.rows[1..]);
 }
 
+/// Returns the keys and deletion times of all pieces, and the number of pieces.
+fn restored(home: &Path, accepts_missing: bool) -> (Vec<(String, i64)>, usize) {
+    let parts = Parts::open(&[home.to_owned()], accepts_missing).unwrap();
+    let (mut rows, mut from) = (Vec::new(), None::<Bytes>);
+    for pieces in 1..10 {
+        let piece = parts.piece(&table(), from.as_deref()).unwrap();
+        rows.extend(piece.rows.iter().map(|(key, row)| {
+            let deletion = Row::decode(row).unwrap().deletion().unwrap();
+            (String::from_utf8(key.to_vec()).unwrap(), deletion)
+        }));
+        from = piece.rest;
+        if from.is_none() {
+            return (rows, pieces);
+        }
+    }
+    panic!("the pieces do not end");
+}
+
+#[track_caller]
+fn assert_restored(home: &Path, accepts_missing: bool, expected: &[(&str, i64)]) {
+    let expected: Vec<_> = expected.iter().map(|(key, at)| ((*key).to_owned(), *at)).collect();
+    assert_eq!(restored(home, accepts_missing).0, expected);
+}
+
+#[test]
+fn batches_in_a_checkpoint_or_a_cut_are_completed_and_replace_nothing_newer() {
+    let home = tempfile::tempdir().unwrap();
+    let pending = [record(1, OWN_STORE, &[("k1", 1), ("k2", 1), ("k3", 1)])];
+    let cut = [record(2, OWN_STORE, &[("k3", 2), ("k4", 2)])];
+    // Part a is like that of an earlier release: it has no cut.
+    part_with_log(home.path(), "a", 0, &[("k1", 1), ("k2", 9)], &pending, None);
+    part_with_log(home.path(), "b", 0, &[("k5", 5)], &[], Some(&cut));
+    assert_restored(home.path(), false, &[("k1", 1), ("k2", 9), ("k3", 2), ("k4", 2), ("k5", 5)]);
+}
+
+#[test]
+fn logged_rows_are_paged_like_stored_ones() {
+    let home = tempfile::tempdir().unwrap();
+    let keys: Vec<_> = (0..250).map(|number| format!("{number:010000}")).collect();
+    let rows: Vec<_> = keys.iter().map(|key| (key.as_str(), 1)).collect();
+    part_with_log(home.path(), "a", 0, &[], &[], Some(&[record(1, OWN_STORE, &rows)]));
+    part(home.path(), "b", 0, &[(&keys[200], 2)]);
+    let (found, pieces) = restored(home.path(), false);
+    assert!(found.iter().map(|(key, _)| key).eq(&keys));
+    assert_eq!((found[200].1, pieces), (2, 3));
+}
+
+#[test]
+fn only_an_old_batch_of_an_older_store_is_skipped() {
+    let home = tempfile::tempdir().unwrap();
+    let pending = [
+        record(1, OWN_STORE, &[("old", 1)]),
+        record(2, OWN_STORE + 1, &[("old, foreign", 1)]),
+        record(2 * DAY_US, OWN_STORE + 1, &[("recent, foreign", 1)]),
+    ];
+    part_with_log(home.path(), "a", 6 * DAY_US, &[], &pending, None);
+    part(home.path(), "b", 6 * DAY_US, &[]);
+    assert_restored(home.path(), false, &[("old", 1), ("recent, foreign", 1)]);
+}
+
+#[test]
+fn a_damaged_log_record_is_an_error_that_can_be_accepted() {
+    let home = tempfile::tempdir().unwrap();
+    let (key, value) = record(1, OWN_STORE, &[("logged", 1)]);
+    let damaged = [(key, value.slice(..value.len() - 1))];
+    let spoilt = part_with_log(home.path(), "a", 0, &[("stored", 1)], &damaged, None);
+    part(home.path(), "b", 0, &[]);
+    let error = refusal(&[home.path().to_owned()]);
+    assert!(error.starts_with(&format!("cannot read the batch log of {}", spoilt.display())));
+    assert_restored(home.path(), true, &[("stored", 1)]);
+}
+
 #[test]
 fn a_missing_part_is_reported_and_can_be_skipped() {
     let home = tempfile::tempdir().unwrap();
@@ -100,7 +210,7 @@ fn every_file_is_verified_against_the_manifest() {
     let folder = [home.path().to_owned()];
     Parts::open(&folder, false).unwrap();
     let files = std::fs::read_dir(part.join(ROWS)).unwrap().map(|it| it.unwrap().path());
-    let files = files.chain([part.join("metadata"), part.join("MANIFEST")]);
+    let files = files.chain(["metadata", "batches", "MANIFEST"].map(|name| part.join(name)));
     for file in files {
         let content = std::fs::read(&file).unwrap();
         // SSTables are hard links, so replace the file instead of writing to it.
@@ -137,7 +247,9 @@ fn a_damaged_block_is_an_error_that_names_the_part() {
         std::fs::remove_file(&file).unwrap();
         std::fs::write(&file, content).unwrap();
     }
-    let parts = Parts::open(&[home.path().to_owned()], false).unwrap();
+    let error = refusal(&[home.path().to_owned()]);
+    assert!(error.contains(&format!("the batch log of {}", spoilt.display())), "{error}");
+    let parts = Parts::open(&[home.path().to_owned()], true).unwrap();
     let error = parts.piece(&table(), None).err().unwrap().to_string();
     assert!(error.contains(&spoilt.display().to_string()), "{error}");
 }

@@ -74,6 +74,7 @@ fn requests_keep_their_bytes() {
         (R::Copy, ""),
         (R::KeepBatch { id: ID }, "ID"),
         (R::ForgetBatch { id: ID, is_withdrawn: true }, "ID 01"),
+        (R::BackupStep, ""),
     ]);
 }
 

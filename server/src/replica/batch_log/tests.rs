@@ -1,5 +1,9 @@
 //! Tests of the batch log: durability, the replay schedule and withdrawal.
 
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
 use super::*;
 use crate::faults::Faults;
 use crate::store::commit::{QueueLimits, queue};
@@ -88,6 +92,73 @@ async fn a_batch_stored_right_after_its_deletion_stays_in_the_index() {
     assert_eq!(futures::future::join(forget, keep).await, (Ok(()), Ok(())));
     assert!(log.read(id(1)).unwrap().is_some());
     assert_eq!(due(&log).first(), Some(&(5, id(1))));
+}
+
+fn ids_in(cut: &CutRecords) -> Vec<BatchId> {
+    cut.records.iter().map(|(key, value)| BatchRecord::decode(key, value).unwrap().id).collect()
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test's clock is paused")]
+fn now() -> Instant {
+    Instant::now()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_has_the_pending_and_the_retained_batches_and_no_withdrawn_one() {
+    let log = log(&MemoryDisk::new());
+    let keep = async |number| log.keep(host(1), id(number), batch(&[1])).await.unwrap();
+    let finish = async |number| log.forget(id(number), false).await.unwrap();
+    keep(1).await;
+    keep(2).await;
+    finish(1).await;
+    let mut retention = log.retain(1 << 20);
+    for number in 3..=7 {
+        keep(number).await;
+    }
+    finish(2).await;
+    finish(3).await;
+    log.forget(id(4), true).await.unwrap();
+    assert_eq!(log.waiting().all, 3, "a retained batch is not pending");
+    retention.cut(now());
+    finish(5).await;
+    log.forget(id(6), true).await.unwrap();
+    keep(8).await;
+    finish(8).await;
+    let cut = retention.into_records().unwrap();
+    assert_eq!((ids_in(&cut), cut.has_gaps), ([2, 3, 5, 7].map(id).to_vec(), false));
+    assert_eq!(log.state.kept().retained.strong_count(), 0, "the memory is freed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_beyond_the_limit_of_a_retention_are_reported() {
+    let log = log(&MemoryDisk::new());
+    let mut retention = log.retain(2 * (HEAD_BYTES + batch(&[1]).len()));
+    for number in 1..=3 {
+        log.keep(host(1), id(number), batch(&[1])).await.unwrap();
+        log.forget(id(number), false).await.unwrap();
+    }
+    retention.cut(now());
+    let cut = retention.into_records().unwrap();
+    assert_eq!((ids_in(&cut), cut.has_gaps), (vec![id(1), id(2)], true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_cut_no_batch_is_acknowledged_until_the_pause_ends() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let log = log(&MemoryDisk::new());
+    for (ending, seconds) in [("resume", 1), ("drop", 1), ("deadline", 3)] {
+        let (mut retention, begun) = (log.retain(1 << 20), now());
+        retention.cut(begun + 3 * SECOND);
+        let mut keep = std::pin::pin!(log.keep(host(1), id(1), batch(&[1])));
+        assert!(timeout(SECOND, &mut keep).await.is_err(), "{ending}");
+        match ending {
+            "resume" => retention.resume(),
+            "drop" => drop(retention),
+            _ => {}
+        }
+        keep.await.unwrap();
+        assert_eq!((now() - begun).as_secs(), seconds, "{ending}");
+    }
 }
 
 #[test]

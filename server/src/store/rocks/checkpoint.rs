@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ring::StoreId;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, ReadOptions};
 use schema::KeyRange;
@@ -18,6 +19,7 @@ use schema::KeyRange;
 use super::open::{ReplayMode, open_db};
 use super::{RocksEngine, RocksOptions, read_error};
 use crate::store::engine::{Engine as _, EngineError, Family};
+use crate::store::identity;
 
 /// The block cache for reading a checkpoint. It is small because each row is read once.
 const CACHE_BYTES: usize = 8 << 20;
@@ -71,20 +73,34 @@ impl CheckpointReader {
         Ok(Self { db: db.map_err(read_error)? })
     }
 
-    /// Returns about `bytes_max` bytes of rows from the start of a range, and at least one row
-    /// unless the range is empty.
+    /// Returns the id of the store that was copied, or `None` if it has no valid identity record.
     ///
     /// # Errors
     /// [`EngineError::Corrupt`] if a block is corrupt.
-    pub fn page(&self, range: &KeyRange, bytes_max: usize) -> Result<CheckpointPage, EngineError> {
+    pub fn store_id(&self) -> Result<Option<StoreId>, EngineError> {
+        let family = self.db.cf_handle(Family::Local.name()).expect("a required family is opened");
+        let record = self.db.get_cf(family, identity::NAME).map_err(read_error)?;
+        Ok(identity::store_in(record.as_deref()))
+    }
+
+    /// Returns about `bytes_max` bytes of rows from the start of a range, and at least one row
+    /// unless the range is empty. The family must be a required one.
+    ///
+    /// # Errors
+    /// [`EngineError::Corrupt`] if a block is corrupt.
+    pub fn page(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        bytes_max: usize,
+    ) -> Result<CheckpointPage, EngineError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_iterate_lower_bound(range.start().to_vec());
         if let Some(end) = range.end() {
             options.set_iterate_upper_bound(end.to_vec());
         }
-        let family =
-            self.db.cf_handle(Family::Rows.name()).expect("the rows family is always opened");
+        let family = self.db.cf_handle(family.name()).expect("a required family is opened");
         let mut found = self.db.raw_iterator_cf_opt(family, options);
         found.seek_to_first();
         let (mut rows, mut bytes) = (Vec::new(), 0);

@@ -250,8 +250,10 @@ mod tests {
     fn a_backup_opens_with_the_families_that_it_has() {
         let directory = tempfile::tempdir().unwrap();
         store_of_another_release(directory.path());
-        let (rows, _) =
-            CheckpointReader::open(directory.path()).unwrap().page(&KeyRange::all(), 99).unwrap();
+        let (rows, _) = CheckpointReader::open(directory.path())
+            .unwrap()
+            .page(Family::Rows, &KeyRange::all(), 99)
+            .unwrap();
         assert_eq!(rows, [("key".into(), "row".into())]);
     }
 

@@ -1,0 +1,266 @@
+//! Executes the steps of a backup on one node.
+//!
+//! ```text
+//! Begin    retain the log records of finished batches
+//! Copy     write a checkpoint into the unfinished part
+//! Cut      fix the set of logged batches, and pause the acknowledgement of new ones
+//! Finish   end the pause, add the batches and the manifest, and rename the part
+//! ```
+//!
+//! Invariant: a node takes part in one backup at a time. The retention ends when a step fails, when
+//! another backup begins, or after [`SESSION_MAX`].
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+use super::logged_rows::encode_cut;
+use super::part_writer::{CopyOrder, PartWriter};
+use super::take::{BackupError, Copied};
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::replica::{Replica, Retention};
+
+/// How long a node waits for the last step. It exceeds the sum of the coordinator's timeouts.
+const SESSION_MAX: Duration = Duration::from_mins(3);
+
+/// The longest pause after a cut. It is below the timeout for storing a batch, and far below the
+/// delay of a replay.
+pub(super) const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The limit on the retained records of finished batches.
+pub(super) const RETAINED_BYTES_MAX: usize = 64 << 20;
+
+/// A request from the coordinator of a backup. The number is the backup's id. Variants may only be
+/// appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Step {
+    Begin(u128),
+    Copy(CopyOrder),
+    Cut(u128),
+    Finish(u128),
+}
+
+/// The response to [`Step::Finish`]. The other steps respond with `None`.
+pub(super) type StepOutcome = Option<(Copied, Coverage)>;
+
+/// Which logged batches a part contains. Variants may only be appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Coverage {
+    /// All that the node held during the backup.
+    Complete,
+    /// Some finished batches could not be retained.
+    Gaps,
+    /// The part is from an earlier attempt.
+    EarlierAttempt,
+}
+
+/// This node's side of a backup.
+pub(super) struct Participant {
+    cluster: Arc<Cluster>,
+    replica: Arc<Replica>,
+    clock: Arc<dyn Clock>,
+    gc_age: Duration,
+    /// Held while this node writes into a part.
+    writing: Arc<tokio::sync::Mutex<()>>,
+    session: Mutex<Option<Session>>,
+    /// Notified when a session begins.
+    begun: Notify,
+}
+
+/// The state of a backup between its steps.
+struct Session {
+    backup: u128,
+    begun: Instant,
+    retention: Retention,
+    part: Option<PartWriter>,
+}
+
+impl Participant {
+    pub(super) fn new(
+        cluster: Arc<Cluster>,
+        replica: Arc<Replica>,
+        clock: Arc<dyn Clock>,
+        gc_age: Duration,
+    ) -> Self {
+        let (writing, session, begun) = (Arc::default(), Mutex::default(), Notify::new());
+        Self { cluster, replica, clock, gc_age, writing, session, begun }
+    }
+
+    /// Executes one step.
+    pub(super) async fn execute(&self, step: Step) -> Result<StepOutcome, BackupError> {
+        let (backup, outcome) = match step {
+            Step::Begin(backup) => (backup, self.begin(backup).map(|()| None)),
+            Step::Copy(order) => (order.backup, self.copy(order).await.map(|()| None)),
+            Step::Cut(backup) => (backup, self.cut(backup).map(|()| None)),
+            Step::Finish(backup) => (backup, self.finish(backup).await.map(Some)),
+        };
+        if outcome.is_err() {
+            self.session().take_if(|session| session.backup == backup);
+        }
+        outcome
+    }
+
+    /// Writes a whole part without a cut, for a coordinator of an earlier release.
+    pub(super) async fn copy_at_once(&self, order: CopyOrder) -> Result<Copied, BackupError> {
+        let part = self.checkpoint(order).await?;
+        let cluster = Arc::clone(&self.cluster);
+        self.write(move || part.finish(&cluster, None)).await
+    }
+
+    /// Ends the sessions that their coordinators have abandoned. Never returns.
+    pub(super) async fn expire_sessions(&self) {
+        let deadline = || self.session().as_ref().map(|session| session.begun + SESSION_MAX);
+        loop {
+            self.begun.notified().await;
+            while let Some(deadline) = deadline() {
+                sleep_until(deadline).await;
+                if self.session().take_if(|it| it.begun + SESSION_MAX <= deadline).is_some() {
+                    tracing::info!("gave up a backup that its coordinator did not finish");
+                }
+            }
+        }
+    }
+
+    /// Replaces any earlier session, so that an interrupted backup can be resumed at once.
+    fn begin(&self, backup: u128) -> Result<(), BackupError> {
+        let _turn = self.writing.try_lock().map_err(|_| BackupError::Busy)?;
+        let mut session = self.session();
+        let retention = self.replica.batch_log().retain(RETAINED_BYTES_MAX);
+        *session = Some(Session { backup, begun: self.clock.now(), retention, part: None });
+        self.begun.notify_one();
+        Ok(())
+    }
+
+    async fn copy(&self, order: CopyOrder) -> Result<(), BackupError> {
+        let backup = order.backup;
+        // The rows of retained batches are as old as the session, like those of an earlier copy.
+        let begun = self.with_session(backup, |session| session.begun)?;
+        if self.clock.now() > begun + self.gc_age / 2 {
+            return Err(BackupError::Apart);
+        }
+        let part = self.checkpoint(order).await?;
+        self.with_session(backup, |session| session.part = Some(part))
+    }
+
+    fn cut(&self, backup: u128) -> Result<(), BackupError> {
+        self.with_session(backup, |session| session.retention.cut(self.clock.now() + PAUSE_MAX))
+    }
+
+    async fn finish(&self, backup: u128) -> Result<(Copied, Coverage), BackupError> {
+        let session = self.session().take_if(|session| session.backup == backup);
+        let Some(Session { retention, part: Some(part), .. }) = session else {
+            return Err(BackupError::Interrupted);
+        };
+        retention.resume();
+        let cluster = Arc::clone(&self.cluster);
+        self.write(move || {
+            if part.is_from_earlier_attempt() {
+                return Ok((part.finish(&cluster, None)?, Coverage::EarlierAttempt));
+            }
+            let cut = retention.into_records()?;
+            let coverage = if cut.has_gaps { Coverage::Gaps } else { Coverage::Complete };
+            Ok((part.finish(&cluster, Some(&encode_cut(&cut.records)))?, coverage))
+        })
+        .await
+    }
+
+    async fn checkpoint(&self, order: CopyOrder) -> Result<PartWriter, BackupError> {
+        if self.replica.is_fenced() {
+            return Err(BackupError::Recovering);
+        }
+        let mut part = PartWriter::new(order, &self.cluster, self.clock.wall_us(), self.gc_age)?;
+        let replica = Arc::clone(&self.replica);
+        self.write(move || part.checkpoint(&replica).map(|()| part)).await
+    }
+
+    /// Runs `work` on a thread that may block. It runs to completion and holds the lock even if
+    /// this future is dropped.
+    async fn write<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+    ) -> Result<T, BackupError> {
+        let turn = Arc::clone(&self.writing).try_lock_owned().map_err(|_| BackupError::Busy)?;
+        let written = tokio::task::spawn_blocking(move || {
+            let written = work();
+            drop(turn);
+            written
+        });
+        let written = written.await.map_err(|_| BackupError::Stopping)?;
+        // Logged at info level, because the requester receives the error and handles it.
+        written.inspect_err(|error| tracing::info!(%error, "could not copy the store for a backup"))
+    }
+
+    fn with_session<T>(
+        &self,
+        backup: u128,
+        work: impl FnOnce(&mut Session) -> T,
+    ) -> Result<T, BackupError> {
+        let mut session = self.session();
+        let session = session.as_mut().filter(|session| session.backup == backup);
+        session.map(work).ok_or(BackupError::Interrupted)
+    }
+
+    fn session(&self) -> MutexGuard<'_, Option<Session>> {
+        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Encodes the body of a request or response.
+pub(super) fn encode(message: &impl Serialize) -> Bytes {
+    postcard::to_stdvec(message).expect("encoding to memory cannot fail").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::super::NodeName;
+    use super::*;
+    use crate::clock::SystemClock;
+    use crate::faults::Faults;
+    use crate::replica::StandInQuota;
+    use crate::store::commit::{QueueLimits, queue};
+    use crate::store::memory::MemoryDisk;
+    use crate::store::open_in_memory;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_ends_when_another_begins_or_its_time_is_over() {
+        let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
+        let (engine, host) = (Arc::clone(&opened.engine), opened.identity.store_identity().host);
+        let (commits, _commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+        let replica = Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0)));
+        let cluster = Arc::new(Cluster::new(host));
+        let node = Participant::new(cluster, replica, Arc::new(SystemClock), SESSION_MAX);
+        let is_accepted = async |step| node.execute(step).await.is_ok();
+        let mut job = std::pin::pin!(node.expire_sessions());
+        assert!(is_accepted(Step::Begin(1)).await);
+        timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
+        assert!(is_accepted(Step::Begin(2)).await);
+        assert!(!is_accepted(Step::Cut(1)).await);
+        timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
+        assert!(is_accepted(Step::Cut(2)).await, "the first session's deadline does not apply");
+        timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
+        assert!(node.session().is_none());
+    }
+
+    #[test]
+    fn steps_and_their_responses_keep_their_bytes() {
+        let members = vec![NodeName { host: "h".into(), address: "a".into() }];
+        let order = CopyOrder { folder: "/".into(), backup: 7, members, resume: true };
+        let steps = [Step::Begin(7), Step::Copy(order), Step::Cut(7), Step::Finish(7)];
+        let bytes: [&[u8]; 4] = [&[0, 7], b"\x01\x01/\x07\x01\x01h\x01a\x01", &[2, 7], &[3, 7]];
+        assert_eq!(steps.map(|step| encode(&step)), bytes);
+        let copied =
+            Copied { node: "a".into(), folder: "/".into(), bytes: 2, epoch: 3, taken_us: 4 };
+        let coverages = [Coverage::Complete, Coverage::Gaps, Coverage::EarlierAttempt];
+        for (index, coverage) in (0..).zip(coverages) {
+            let response: Result<StepOutcome, String> = Ok(Some((copied.clone(), coverage)));
+            assert_eq!(encode(&response), [0, 1, 1, b'a', 1, b'/', 2, 3, 8, index][..]);
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Retains finished batches while a backup is taken, and cuts the batch log for that backup.
+//!
+//! Nodes take their checkpoints at different moments. A batch can therefore be in one checkpoint
+//! and not in another, while no checkpoint contains its log record. `crate::backup` explains how
+//! the retained records close this gap.
+//!
+//! Invariant: a cut contains every batch that this node acknowledged before the cut, unless the
+//! batch was withdrawn, or was finished before the retention began. No other batch is acknowledged
+//! until the pause after the cut ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use repair::logged::{BatchId, LoggedBatch};
+use ring::StoreId;
+use schema::KeyRange;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+use super::{BatchLog, PREFIX, Shared, key, read_key, read_stored};
+use crate::store::engine::{Engine, EngineError, Family};
+
+/// Keeps the records of finished batches in memory until it is dropped.
+pub struct Retention {
+    retained: Arc<Retained>,
+    log: Arc<Shared>,
+    engine: Arc<dyn Engine>,
+    /// The batches in the cut.
+    cut: BTreeSet<BatchId>,
+}
+
+/// The batch log records in a cut.
+#[derive(Debug, Default)]
+pub struct CutRecords {
+    /// Their keys and values, as they are stored.
+    pub records: Vec<(Bytes, Bytes)>,
+    /// Whether finished batches are missing, because they exceeded the limit or were unreadable.
+    pub has_gaps: bool,
+}
+
+/// A decoded record of the batch log.
+#[derive(Debug)]
+pub struct BatchRecord {
+    /// The id of the batch.
+    pub id: BatchId,
+    /// The store that accepted the batch.
+    pub store: StoreId,
+    /// The batch.
+    pub batch: LoggedBatch,
+}
+
+/// The state that a [`Retention`] shares with the batch log.
+pub(super) struct Retained {
+    finished: Mutex<FinishedBatches>,
+    /// Until when acknowledgements of stored batches wait.
+    paused_until: watch::Sender<Option<Instant>>,
+}
+
+struct FinishedBatches {
+    records: BTreeMap<BatchId, Bytes>,
+    bytes_left: usize,
+    has_gaps: bool,
+}
+
+impl BatchLog {
+    /// Starts to retain up to `bytes_max` of finished batches. An earlier retention ends.
+    pub fn retain(&self, bytes_max: usize) -> Retention {
+        let finished =
+            FinishedBatches { records: BTreeMap::new(), bytes_left: bytes_max, has_gaps: false };
+        let retained = Arc::new(Retained {
+            finished: Mutex::new(finished),
+            paused_until: watch::Sender::new(None),
+        });
+        self.state.kept().retained = Arc::downgrade(&retained);
+        let (log, engine) = (Arc::clone(&self.state), Arc::clone(&self.engine));
+        Retention { retained, log, engine, cut: BTreeSet::new() }
+    }
+
+    /// Copies the record of a finished batch into the retention, if there is one. Call this before
+    /// the record is deleted.
+    pub(super) fn retain_finished(&self, id: BatchId) {
+        let Some(retained) = self.state.kept().retained.upgrade() else { return };
+        let stored = self.engine.get(Family::Local, &key(id));
+        let mut finished = retained.finished();
+        match stored {
+            Ok(None) => {}
+            Ok(Some(_)) if finished.records.contains_key(&id) => {}
+            Ok(Some(record)) if record.len() <= finished.bytes_left => {
+                finished.bytes_left -= record.len();
+                finished.records.insert(id, record);
+            }
+            Ok(Some(_)) | Err(_) => finished.has_gaps = true,
+        }
+    }
+
+    /// Waits until the pause after a cut is over. Call this between storing a batch and
+    /// acknowledging it.
+    pub(super) async fn wait_for_cut(&self) {
+        let retained = self.state.kept().retained.upgrade();
+        let Some(mut pause) = retained.map(|it| it.paused_until.subscribe()) else { return };
+        let Some(until) = *pause.borrow() else { return };
+        // The pause also ends at its deadline, and when the retention is dropped.
+        let _ = timeout_at(until, pause.wait_for(Option::is_none)).await;
+    }
+}
+
+impl Retention {
+    /// Fixes the set of batches for the backup, and pauses the acknowledgement of further batches
+    /// until [`Self::resume`] or the deadline.
+    pub fn cut(&mut self, deadline: Instant) {
+        self.retained.paused_until.send_replace(Some(deadline));
+        // The order matters: a batch is retained before it leaves the index.
+        self.cut = self.log.kept().waiting.keys().copied().collect();
+        self.cut.extend(self.retained.finished().records.keys());
+    }
+
+    /// Ends the pause after the cut.
+    pub fn resume(&self) {
+        self.retained.paused_until.send_replace(None);
+    }
+
+    /// Returns the records in the cut, without those that were withdrawn since. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub fn into_records(self) -> Result<CutRecords, EngineError> {
+        let mut records = Vec::new();
+        for id in &self.cut {
+            // The order matters: a batch is retained before it leaves the disk.
+            let stored = self.engine.get(Family::Local, &key(*id))?;
+            let record = stored.or_else(|| self.retained.finished().records.get(id).cloned());
+            records.extend(record.map(|record| (key(*id), record)));
+        }
+        Ok(CutRecords { records, has_gaps: self.retained.finished().has_gaps })
+    }
+}
+
+impl BatchRecord {
+    /// The keys of all records in [`Family::Local`].
+    pub fn keys() -> KeyRange {
+        KeyRange::prefix(PREFIX)
+    }
+
+    /// Decodes a stored record. Returns `None` if it is damaged or has an unknown format.
+    pub fn decode(key: &[u8], value: &Bytes) -> Option<Self> {
+        let (store, batch) = read_stored(value)?;
+        Some(Self { id: read_key(key)?, store, batch: LoggedBatch::decode(&batch).ok()? })
+    }
+
+    /// Encodes the record as the batch log stores it.
+    #[cfg(test)]
+    pub(crate) fn encode(&self) -> (Bytes, Bytes) {
+        (key(self.id), super::stored(self.store, &self.batch.encode()))
+    }
+}
+
+impl Retained {
+    fn finished(&self) -> MutexGuard<'_, FinishedBatches> {
+        self.finished.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
