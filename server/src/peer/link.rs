@@ -16,12 +16,13 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use ring::HostId;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
@@ -399,7 +400,21 @@ struct Dialler {
 }
 
 impl Dialler {
+    /// Serves the link until it is dropped. Response callbacks run on this task, and nothing
+    /// restarts it, so a panic ends only the current connection.
     async fn run(self) {
+        while AssertUnwindSafe(self.serve_requests()).catch_unwind().await.is_err() {
+            let (peer, class) = (self.address, self.class.name());
+            tracing::error!(%peer, class, "the task of a peer connection panicked, reconnecting");
+            // Dropped futures fail at once, and operations with callbacks end at their deadlines.
+            let callers = self.shared.line().disconnect();
+            drop(callers);
+            sleep(REDIAL_AFTER).await;
+            self.shared.line().refusal = None;
+        }
+    }
+
+    async fn serve_requests(&self) {
         while self.is_wanted().await {
             match self.dial().await {
                 Ok(connection) => self.serve(connection).await,

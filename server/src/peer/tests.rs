@@ -476,3 +476,24 @@ async fn a_traced_request_returns_the_events_of_the_peer() {
     assert_eq!(event.source, ([127, 0, 0, 9], 7000).into());
     assert_eq!((event.component, event.activity.as_str()), (Component::Replica, "reading"));
 }
+
+#[tokio::test]
+async fn a_link_reconnects_after_a_response_callback_panics() {
+    struct Panicking(Notify);
+
+    impl OnReply for Panicking {
+        fn on_reply(self: Arc<Self>, _: HostId, _: Result<PeerReply, CallError>) {
+            self.0.notify_one();
+            panic!("a bug in a callback");
+        }
+    }
+
+    let address = listener(local("c", 2, None)).await;
+    let pool = pool(local("c", 1, None));
+    let callback = Arc::new(Panicking(Notify::new()));
+    let deadline = SystemClock.now() + Duration::from_secs(20);
+    pool.ask_for(callback.clone(), (host(2), address), 7, READ, Body::new(), deadline);
+    callback.0.notified().await;
+    let reply = ask(&pool, Target { address, host: Some(host(2)) }, READ, "again").await;
+    assert_eq!(reply.unwrap().body, "again");
+}

@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -91,7 +92,10 @@ impl Coordinator {
             let _ = timeout_at(next, self.deadlines.earlier_deadline.notified()).await;
             let now = self.clock.now();
             while let Some(write) = self.deadlines.pop_due(now) {
-                write.event(WriteOp::on_deadline);
+                // If a panic ended this task, no later write would ever time out.
+                if catch_unwind(AssertUnwindSafe(|| write.event(WriteOp::on_deadline))).is_err() {
+                    tracing::error!("a write panicked at its deadline");
+                }
             }
         }
     }

@@ -40,3 +40,14 @@ async fn writes_that_do_not_fit_into_the_deadline_queue_time_out_too() {
         assert!(matches!(result, Ok(Err(WriteError::Timeout { .. }))), "{result:?}");
     }
 }
+
+#[tokio::test]
+async fn writes_still_time_out_after_one_has_panicked_at_its_deadline() {
+    let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
+    restarted.coordinator.parts_mut().timeouts.write = SHORT;
+    restarted.coordinator.start_write(restarted.write(), |_| panic!("a bug in a callback"));
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    restarted.coordinator.start_write(restarted.write(), |result| drop(sender.send(result)));
+    let result = timeout(WAIT, receiver).await.unwrap();
+    assert!(matches!(result, Ok(Err(WriteError::Timeout { .. }))), "{result:?}");
+}
