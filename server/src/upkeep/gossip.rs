@@ -17,6 +17,7 @@
 //! for indirect probes; van Renesse et al., *Efficient reconciliation and flow control for
 //! anti-entropy protocols* (2008).
 
+mod dead_nodes;
 mod transport;
 
 use std::collections::BTreeMap;
@@ -24,12 +25,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use chitchat::transport::Transport;
 use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, spawn_chitchat,
 };
+use dead_nodes::DigestFilter;
 use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
@@ -108,7 +111,7 @@ pub struct PeerAhead {
 /// Gossips until the task is dropped.
 ///
 /// # Errors
-/// Fails only if chitchat stops, which this transport never causes.
+/// Fails if chitchat's task ends. Without it, this node would never see a peer come up again.
 pub async fn run(
     options: GossipOptions,
     pool: Arc<Pool>,
@@ -119,11 +122,32 @@ pub async fn run(
     ahead: watch::Sender<Option<PeerAhead>>,
 ) -> anyhow::Result<()> {
     let transport = Internode::new(Arc::clone(&pool), Arc::clone(&cluster), options.address, inbox);
-    let handle = start(&options, &transport).await?;
+    let handle = start(&options, transport, &cluster).await?;
+    let watcher = Watcher { pool, clock, cluster, liveness: Liveness::default(), turn: 0, ahead };
+    supervise(&handle, follow(&handle, &options, watcher, &phase)).await
+}
+
+/// Runs `work` until it ends or chitchat's task does.
+async fn supervise(
+    handle: &ChitchatHandle,
+    work: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    tokio::select! {
+        biased;
+        ended = handle.termination_watcher() => ended.context("gossip has stopped"),
+        ended = work => ended,
+    }
+}
+
+/// Publishes this node's keys, and derives the live nodes from chitchat's state and from probes.
+async fn follow(
+    handle: &ChitchatHandle,
+    options: &GossipOptions,
+    mut watcher: Watcher,
+    phase: &ArcSwap<Phase>,
+) -> anyhow::Result<()> {
     let mut live = handle.chitchat().lock().await.live_nodes_watcher();
-    let mut epoch = cluster.watch_epoch();
-    let mut watcher =
-        Watcher { pool, clock, cluster, liveness: Liveness::default(), turn: 0, ahead };
+    let mut epoch = watcher.cluster.watch_epoch();
     let mut asked = FuturesUnordered::new();
     let mut probe = tokio::time::interval(PROBE_WAIT);
     probe.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -133,7 +157,7 @@ pub async fn run(
             biased;
             changed = epoch.changed() => {
                 changed?;
-                tell(&handle, &watcher.cluster, &phase.load()).await;
+                tell(handle, &watcher.cluster, &phase.load()).await;
             }
             changed = live.changed() => {
                 changed?;
@@ -144,11 +168,14 @@ pub async fn run(
             Some(answered) = asked.next(), if !asked.is_empty() => watcher.on_asked(answered),
             _ = probe.tick() => {
                 // Phase changes send no notification, so poll for them.
-                tell(&handle, &watcher.cluster, &phase.load()).await;
+                tell(handle, &watcher.cluster, &phase.load()).await;
                 // Metadata that peers reported earlier may not have been fetched yet.
                 let nodes = live.borrow().clone();
                 watcher.hear(&nodes);
                 asked.extend(watcher.ask());
+                if let Some(new) = dead_nodes::forget(handle, options, &watcher.cluster).await {
+                    live = new;
+                }
             }
         }
     }
@@ -158,11 +185,15 @@ pub async fn run(
 /// first, because they assume that a live node without them runs the first release.
 async fn start(
     options: &GossipOptions,
-    transport: &dyn Transport,
+    transport: impl Transport,
+    cluster: &Arc<Cluster>,
 ) -> anyhow::Result<ChitchatHandle> {
     let entries = Feature::ALL.map(Feature::gossip_entry);
     let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    spawn_chitchat(chitchat_config(options), entries.into(), transport).await
+    let filter = DigestFilter::new(transport, Arc::clone(cluster));
+    let handle = spawn_chitchat(chitchat_config(options), entries.into(), &filter).await?;
+    filter.attach(&handle);
+    Ok(handle)
 }
 
 fn chitchat_config(options: &GossipOptions) -> ChitchatConfig {
@@ -394,7 +425,7 @@ mod tests {
 
     use super::*;
 
-    fn options(number: u8) -> GossipOptions {
+    pub(super) fn options(number: u8) -> GossipOptions {
         GossipOptions {
             cluster_name: "starling".to_owned(),
             host: HostId(uuid::Uuid::from_u128(number.into())),
@@ -408,8 +439,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_node_is_not_live_in_gossip_until_its_features_are_known() {
         let network = ChannelTransport::default();
-        let listener = start(&options(1), &network).await.unwrap();
-        let new = start(&options(2), &network).await.unwrap();
+        let cluster = Arc::new(Cluster::new(options(1).host));
+        let listener = start(&options(1), network.clone(), &cluster).await.unwrap();
+        let new = start(&options(2), network.clone(), &cluster).await.unwrap();
         let old = spawn_chitchat(chitchat_config(&options(3)), Vec::new(), &network).await.unwrap();
         let live = listener.chitchat().lock().await.live_nodes_watcher();
         let heard_of = async |node: &ChitchatHandle| {
@@ -426,6 +458,20 @@ mod tests {
         assert_eq!(heard_of(&old).await, None, "heartbeats without keys do not count");
         old.with_chitchat(|it| it.self_node_state().set(CLIENTS_KEY, SERVED)).await;
         assert_eq!(heard_of(&old).await, Some(Features::from_iter([])));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn gossip_fails_when_the_task_of_chitchat_dies() {
+        let cluster = Arc::new(Cluster::new(options(1).host));
+        let handle = start(&options(1), ChannelTransport::default(), &cluster).await.unwrap();
+        let work = async {
+            // An aborted task, like one that panics, never reports its result.
+            handle.abort();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            Ok(())
+        };
+        let error = supervise(&handle, work).await.unwrap_err();
+        assert_eq!(format!("{error:#}"), "gossip has stopped: Chitchat server panicked");
     }
 
     #[test]
