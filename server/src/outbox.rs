@@ -78,7 +78,9 @@ impl<T> Outbox<T> {
     pub fn take_back(&self) -> Vec<T> {
         let mut ready = self.ready();
         ready.ended = 0;
-        std::mem::take(&mut ready.rest)
+        // The next batch is probably as long. Growing it step by step would copy large items.
+        let next = Vec::with_capacity(ready.rest.len());
+        std::mem::replace(&mut ready.rest, next)
     }
 
     /// Returns `Ready` if there is something to take. Otherwise registers the task's waker.
