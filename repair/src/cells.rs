@@ -17,13 +17,14 @@
 //! Cells are ordered by [`WriteStamp`]: first by timestamp, then by an operation id that is random
 //! per statement. The cells of one statement therefore win or lose together. If the stamps are
 //! equal, null beats a value, and then the greater value wins. A tombstone covers everything up to
-//! and including its timestamp. Merges never read a clock: an expired cell is kept, and readers
-//! treat it as a tombstone.
+//! and including its timestamp. Merges never read a clock: readers treat an expired cell as a
+//! tombstone, and [`crate::expiry`] later turns it into one.
 //!
 //! Source: Cassandra's cell reconciliation, with the operation id added between timestamp and
 //! value.
 
 mod codec;
+mod dead;
 mod merge;
 mod ranges;
 mod row;

@@ -8,6 +8,7 @@ mod codec;
 pub mod bucket;
 pub mod cells;
 pub mod exchange;
+pub mod expiry;
 pub mod hint;
 pub mod logged;
 pub mod merkle;

@@ -14,9 +14,11 @@
 //! first confirmation           (unchanged in between)       resends T, and the cycle restarts
 //! ```
 //!
-//! Expired data counts as deleted from its expiry time. A row is purged entirely or not at all. Age
-//! alone is not enough, because a read repair that was sent before T reached all replicas may
-//! arrive afterwards.
+//! Expired data counts as deleted from its expiry time. Age alone is not enough, because a read
+//! repair that was sent before T reached all replicas may arrive afterwards.
+//!
+//! The null cells of a live LWW row follow the same rule, with those cells as T. The rest of the
+//! row may change between the confirmations.
 //!
 //! In the server, `upkeep/purge` applies these rules.
 
@@ -26,8 +28,11 @@ use crate::cells::{self, Kind, Ranges, kind_of};
 use crate::merkle::{DIGEST_LEN, Digest};
 use crate::version::Siblings;
 
-/// The version byte of a stored confirmation, and the only one so far.
+/// The first byte of a stored confirmation of a row.
 const FORMAT: u8 = 1;
+
+/// The first byte of a stored confirmation of cells. Earlier releases discard such a record.
+const CELLS_FORMAT: u8 = 2;
 
 /// Whether a stored value has no live data at `now`, in microseconds since the Unix epoch. Range
 /// tombstones never have live data. Returns `false` for an unreadable value.
@@ -39,6 +44,14 @@ pub fn is_removed(value: &Bytes, now: i64) -> bool {
         Some(Kind::Ranges) => Ranges::decode(value).is_ok(),
         Some(Kind::Poisoned) | None => false,
     }
+}
+
+/// Returns the null cells that can be purged from a stored LWW row, encoded as a row.
+pub fn null_cells(value: &Bytes) -> Option<Bytes> {
+    if kind_of(value)? != Kind::Row {
+        return None;
+    }
+    Some(cells::Row::decode(value).ok()?.null_cells()?.encode().into())
 }
 
 /// Returns the time of the latest write to a stored row, in microseconds since the Unix epoch.
@@ -156,6 +169,34 @@ impl PurgeConfirmation {
     }
 }
 
+/// A record that all replicas held some null cells of a live row, and when that was confirmed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CellConfirmation {
+    /// The null cells, encoded as a row.
+    pub cells: Bytes,
+    /// The time of the first confirmation, in microseconds since the Unix epoch.
+    pub since: i64,
+}
+
+impl CellConfirmation {
+    /// Whether a second confirmation at `now` allows the purge. `age` is in microseconds.
+    pub fn is_ripe(&self, now: i64, age: i64) -> bool {
+        now.saturating_sub(self.since) >= age
+    }
+
+    /// Encodes the record as format byte, time and cells.
+    pub fn encode(&self) -> Vec<u8> {
+        [&[CELLS_FORMAT][..], &self.since.to_be_bytes(), &self.cells].concat()
+    }
+
+    /// Decodes a stored record. Returns `None` if it is anything else.
+    pub fn decode(bytes: &Bytes) -> Option<Self> {
+        let (since, cells) = bytes.strip_prefix(&[CELLS_FORMAT])?.split_first_chunk()?;
+        let (since, cells) = (i64::from_be_bytes(*since), bytes.slice_ref(cells));
+        crate::is_sound(&cells).then_some(Self { cells, since })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -224,6 +265,17 @@ mod tests {
             );
         }
         assert!(PurgeConfirmation::decode(&[2; 25]).is_err());
+    }
+
+    #[test]
+    fn the_encoding_of_a_cell_confirmation_is_stable() {
+        let cells = Bytes::from(Row::default().encode());
+        let golden = Bytes::from([&[2, 0, 0, 0, 0, 0, 0, 1, 2][..], &cells].concat());
+        let confirmed = CellConfirmation { cells, since: 0x0102 };
+        assert_eq!(confirmed.encode(), golden);
+        assert_eq!(CellConfirmation::decode(&golden), Some(confirmed));
+        assert_eq!(CellConfirmation::decode(&golden.slice(..golden.len() - 1)), None);
+        assert!(PurgeConfirmation::decode(&golden).is_err());
     }
 
     #[test]

@@ -143,6 +143,17 @@ impl Siblings {
         Merged { changed, duplicate_dots }
     }
 
+    /// Removes the versions that have expired entirely at `now`. Returns whether there were any.
+    ///
+    /// The vector still covers their dots, so they count as deleted. A version that is partly live
+    /// stays whole, because the content of a dot never changes.
+    pub(crate) fn drop_expired(&mut self, now: i64) -> bool {
+        let expired = self.versions.extract_if(.., |version| !version.is_living(now));
+        let Some(written) = expired.map(|version| version.write_time).max() else { return false };
+        self.remove_at(written);
+        true
+    }
+
     /// Splits the row into parts whose join is the row. The versions come first, grouped by actor.
     /// A part has at most `bytes_max` bytes of columns, unless it has only one actor. The actors
     /// without a version come last, so that a superseded version is not dropped before its

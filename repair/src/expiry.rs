@@ -1,0 +1,140 @@
+//! Drops expired values long before their rows can be purged.
+//!
+//! An expired value must keep covering older values until it is purged, but its bytes are not
+//! needed for that. An LWW cell becomes a null cell with the same stamp. A version of a siblings
+//! row is removed, and its dot stays in the version vector.
+//!
+//! Invariant: the result is above the original row in the order of the merge. Replicas that drop a
+//! value at different times end with the same bytes, and a merge with a replica that still has the
+//! value does not bring it back. The result is in the ordinary row format, so all releases merge it
+//! correctly.
+//!
+//! In the server, `upkeep/expiry` applies this rule.
+
+use bytes::Bytes;
+
+use crate::cells::{Kind, Row, kind_of};
+use crate::version::{Expiry, Siblings, Version};
+
+/// A row is rewritten only if that frees this many bytes. An expired collection element always
+/// qualifies, because only null elements can be purged from a live row.
+const WORTH_BYTES: usize = 64;
+
+/// Returns the time from which [`drop_expired`] is worthwhile for a stored value, in microseconds
+/// since the Unix epoch. Returns `None` if it never is, or if the value is unreadable.
+pub fn worth_dropping_at(value: &Bytes) -> Option<i64> {
+    let mut expiring: Vec<(i64, usize)> = match kind_of(value)? {
+        Kind::Row => {
+            let weigh = |(at, value, is_element): (i64, &Bytes, bool)| {
+                (at, if is_element { WORTH_BYTES } else { value.len() })
+            };
+            Row::decode(value).ok()?.expiring().map(weigh).collect()
+        }
+        Kind::Siblings => {
+            let weigh = |it: &Version| Some((end_of(it)?, it.columns.as_bytes().len()));
+            Siblings::decode(value).ok()?.versions().iter().filter_map(weigh).collect()
+        }
+        Kind::Ranges | Kind::Poisoned => return None,
+    };
+    expiring.sort_unstable();
+    let mut bytes = 0;
+    expiring.into_iter().find_map(|(at, len)| {
+        bytes += len;
+        (bytes >= WORTH_BYTES).then_some(at)
+    })
+}
+
+/// Returns a stored value without the data that has expired at `now`. Returns `None` if there is no
+/// such data, or if the value is unreadable.
+pub fn drop_expired(value: &Bytes, now: i64) -> Option<Vec<u8>> {
+    match kind_of(value)? {
+        Kind::Row => {
+            let mut row = Row::decode(value).ok()?;
+            row.drop_expired(now).then(|| row.encode())
+        }
+        Kind::Siblings => {
+            let mut row = Siblings::decode(value).ok()?;
+            row.drop_expired(now).then(|| row.encode())
+        }
+        Kind::Ranges | Kind::Poisoned => None,
+    }
+}
+
+/// Returns when the last part of a version expires, or `None` if some part never does.
+fn end_of(version: &Version) -> Option<i64> {
+    match version.columns.iter().map(|column| column.expiry).chain(version.marker).max()? {
+        Expiry::At(at) => Some(at),
+        Expiry::Never => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::cells::{WriteStamp, merge_encoded, samples as cell_samples};
+    use crate::version::samples as version_samples;
+
+    fn dropped(value: &Bytes, now: i64) -> Bytes {
+        drop_expired(value, now).map_or_else(|| value.clone(), Bytes::from)
+    }
+
+    fn cell(timestamp: i64, expiry: Expiry, len: usize) -> Bytes {
+        let mut row = Row::default();
+        row.set(1, WriteStamp { timestamp, operation: 1 }, expiry, Some(vec![7; len].into()));
+        row.encode().into()
+    }
+
+    #[test]
+    fn a_dropped_value_leaves_a_small_marker_that_covers_older_values() {
+        let value = cell(5, Expiry::At(100), 100_000);
+        assert_eq!((worth_dropping_at(&value), drop_expired(&value, 99)), (Some(100), None));
+        let marker = dropped(&value, 100);
+        assert!(marker.len() < 32, "{}", marker.len());
+        assert_eq!(merge_encoded(Some(&marker), [&cell(4, Expiry::Never, 1)[..]]), marker);
+        assert_eq!(worth_dropping_at(&marker), None);
+    }
+
+    #[test]
+    fn small_values_and_values_without_a_ttl_are_left_alone() {
+        assert_eq!(worth_dropping_at(&cell(5, Expiry::At(100), WORTH_BYTES - 1)), None);
+        assert_eq!(worth_dropping_at(&cell(5, Expiry::Never, 100_000)), None);
+    }
+
+    proptest! {
+        #[test]
+        fn lww_replicas_agree_whenever_they_drop(
+            row in cell_samples::row(),
+            early in -5..20_i64,
+            wait in 0..20_i64,
+        ) {
+            let (value, late) = (Bytes::from(row.encode()), early + wait);
+            let (first, both) = (dropped(&value, early), dropped(&value, late));
+            prop_assert_eq!(dropped(&first, late), &both);
+            prop_assert_eq!(merge_encoded(Some(&value), [&first[..], &both[..]]), &both[..]);
+            let after = Row::decode(&both).unwrap();
+            prop_assert_eq!(after.is_living(late), row.is_living(late));
+            for column in 0..8 {
+                prop_assert_eq!(after.cell(column, late), row.cell(column, late));
+                prop_assert!(after.elements(column, late).eq(row.elements(column, late)));
+            }
+        }
+
+        #[test]
+        fn siblings_replicas_agree_whenever_they_drop(
+            row in version_samples::siblings(),
+            early in -5..20_i64,
+            wait in 0..20_i64,
+        ) {
+            let (value, late) = (Bytes::from(row.encode()), early + wait);
+            let both = dropped(&value, late);
+            prop_assert_eq!(dropped(&dropped(&value, early), late), &both);
+            let (after, mut merged) = (Siblings::decode(&both).unwrap(), row.clone());
+            merged.merge(&after);
+            prop_assert!(after.living(late).eq(row.living(late)));
+            prop_assert!(merged.living(late).eq(row.living(late)));
+            prop_assert_eq!(dropped(&merged.encode().into(), late), both);
+        }
+    }
+}
