@@ -192,8 +192,8 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
 
 fn read(file: &Path) -> Result<Report, BenchError> {
     let failed = |why: String| BenchError::File { file: file.to_owned(), why };
-    let text = fs::read_to_string(file).map_err(|error| failed(error.to_string()))?;
-    serde_json::from_str(&text).map_err(|error| failed(error.to_string()))
+    let text = crate::json_file::read(file).map_err(|error| failed(error.to_string()))?;
+    serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))
 }
 
 /// Returns the CPU time of a local process, or `None` if the process does not exist.

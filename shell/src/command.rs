@@ -160,6 +160,11 @@ const WATCH_MAX_S: f64 = 86_400.0;
 impl Command {
     /// Parses a command, with or without a semicolon. Returns `None` if the text is a statement.
     pub(crate) fn parse(text: &str) -> Option<Parsed> {
+        /// A longer text is a statement. Splitting it into words would take many times its size.
+        const COMMAND_BYTES_MAX: usize = 1 << 20;
+        if text.len() > COMMAND_BYTES_MAX {
+            return None;
+        }
         if let Some(copy) = CopyCommand::parse(text) {
             return Some(copy.map(|copy| Self::Copy(Box::new(copy))).map_err(Into::into));
         }

@@ -3,10 +3,15 @@
 //! A statement ends at a semicolon, anywhere in a line. A command ends at the end of its line. The
 //! CQL grammar's [`split`] decides which semicolons count.
 
-use sql::{Tone, split, tones};
+use std::io::{self, BufRead, Read as _};
+
+use sql::{LineScanner, STATEMENT_BYTES_MAX, split_at_most};
 
 use crate::command::Command;
 use crate::copy::is_copy;
+
+/// The maximum number of statements that end in one line.
+const LINE_STATEMENTS_MAX: usize = 1_000_000;
 
 /// The text of one command or statement, without its semicolon.
 pub(crate) type Item = String;
@@ -15,12 +20,53 @@ pub(crate) type Item = String;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pending {
     text: String,
+    /// Has scanned `text`.
+    scanner: LineScanner,
 }
 
-/// A statement exceeds the maximum length.
+/// The input exceeds a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("statement longer than {} bytes", sql::STATEMENT_BYTES_MAX)]
-pub(crate) struct TooLong;
+pub(crate) enum TooLong {
+    #[error(
+        "statement longer than {STATEMENT_BYTES_MAX} bytes: check for an unclosed quote or a \
+         missing semicolon"
+    )]
+    Statement,
+    #[error("more than {LINE_STATEMENTS_MAX} statements in one line: add line breaks")]
+    Statements,
+    #[error(
+        "line {number} is longer than {STATEMENT_BYTES_MAX} bytes: add line breaks between \
+         statements, and load data with COPY"
+    )]
+    Line { number: u64 },
+}
+
+/// Returns the lines of a script, like [`BufRead::lines`]. It stops reading at the first error,
+/// which may be a line that is longer than any statement.
+pub(crate) fn lines(reader: impl BufRead) -> impl Iterator<Item = io::Result<String>> {
+    let mut reader = Some(reader);
+    (1..).map_while(move |number| {
+        let line = read_line(reader.as_mut()?, number).transpose()?;
+        reader.take_if(|_| line.is_err());
+        Some(line)
+    })
+}
+
+fn read_line(reader: &mut impl BufRead, number: u64) -> io::Result<Option<String>> {
+    let mut line = Vec::new();
+    let with_ending = (STATEMENT_BYTES_MAX + "\r\n".len()) as u64;
+    if reader.take(with_ending).read_until(b'\n', &mut line)? == 0 {
+        return Ok(None);
+    }
+    if line.pop_if(|last| *last == b'\n').is_some() {
+        line.pop_if(|last| *last == b'\r');
+    }
+    if line.len() > STATEMENT_BYTES_MAX {
+        return Err(io::Error::other(TooLong::Line { number }));
+    }
+    let invalid = |_| io::Error::other(format!("line {number} is not valid UTF-8"));
+    String::from_utf8(line).map(Some).map_err(invalid)
+}
 
 impl Pending {
     /// Adds one or more lines, and returns the items that are now complete.
@@ -35,24 +81,27 @@ impl Pending {
 
     fn push_line(&mut self, line: &str) -> Result<Vec<Item>, TooLong> {
         let is_begun = !self.is_empty();
-        if is_begun && line.trim_start().starts_with('\\') && self.ends_in_code() {
+        if is_begun && line.trim_start().starts_with('\\') && self.scanner.is_in_code() {
             return Ok(vec![line.trim().to_owned()]); // As in psql, the statement stays open.
         }
         if is_begun {
             self.text.push('\n');
         }
         self.text.push_str(line);
-        if is_begun && !line.contains(';') && self.text.len() <= sql::STATEMENT_BYTES_MAX {
-            return Ok(Vec::new()); // No statement can end on this line.
+        if is_begun && !self.scanner.ends_in(line) && self.text.len() <= STATEMENT_BYTES_MAX {
+            return Ok(Vec::new());
         }
-        let text = std::mem::take(&mut self.text);
-        let split = split(&text);
+        let Self { text, .. } = std::mem::take(self);
+        let split = split_at_most(&text, LINE_STATEMENTS_MAX).ok_or(TooLong::Statements)?;
         let mut items: Vec<Item> =
             split.statements.iter().map(|fragment| fragment.text.to_owned()).collect();
         match split.rest {
             Some(rest) if is_command(rest.text) => items.push(rest.text.trim().to_owned()),
-            Some(rest) if rest.text.len() > sql::STATEMENT_BYTES_MAX => return Err(TooLong),
-            Some(rest) => rest.text.clone_into(&mut self.text),
+            Some(rest) if rest.text.len() > STATEMENT_BYTES_MAX => return Err(TooLong::Statement),
+            Some(rest) => {
+                rest.text.clone_into(&mut self.text);
+                self.scanner.ends_in(rest.text);
+            }
             None => {}
         }
         Ok(items)
@@ -61,13 +110,6 @@ impl Pending {
     /// Returns the incomplete statement.
     pub(crate) fn text(&self) -> &str {
         &self.text
-    }
-
-    /// Whether the text ends outside any quotes or comment.
-    fn ends_in_code(&self) -> bool {
-        let next = format!("{}\n\\", self.text);
-        let tone = tones(&next).last().map(|(tone, _)| *tone);
-        !matches!(tone, Some(Tone::Text | Tone::Quoted | Tone::Comment))
     }
 
     /// Whether there is no incomplete statement.
@@ -138,9 +180,29 @@ mod tests {
     #[test]
     fn an_unterminated_statement_is_bounded() {
         let mut pending = Pending::default();
-        let line = "x".repeat(sql::STATEMENT_BYTES_MAX / 2);
+        let line = "x".repeat(STATEMENT_BYTES_MAX / 2);
         assert_eq!(pending.push(&line), Ok(vec![]));
-        assert_eq!(pending.push(&line), Err(TooLong));
+        assert_eq!(pending.push(&line), Err(TooLong::Statement));
         assert!(pending.is_empty());
+    }
+
+    #[test]
+    fn a_line_of_too_many_statements_is_refused() {
+        let line = "a;".repeat(LINE_STATEMENTS_MAX + 1);
+        assert_eq!(Pending::default().push(&line), Err(TooLong::Statements));
+    }
+
+    #[test]
+    fn a_command_may_follow_a_comment_of_several_lines() {
+        assert_eq!(cut(&["/* a", "b */", "EXIT"]), (vec!["EXIT".to_owned()], String::new()));
+    }
+
+    #[test]
+    fn an_endless_line_is_read_only_up_to_the_limit() {
+        let endless = io::BufReader::new(b"a\r\n\nb\n".chain(io::repeat(b'x')));
+        let read: Vec<_> = lines(endless).map(|line| line.map_err(|it| it.to_string())).collect();
+        let line = |text: &str| Ok(text.to_owned());
+        let error = Err(TooLong::Line { number: 4 }.to_string());
+        assert_eq!(read, [line("a"), line(""), line("b"), error]);
     }
 }

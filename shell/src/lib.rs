@@ -24,6 +24,7 @@ mod exit;
 mod help;
 mod host;
 mod input;
+mod json_file;
 mod playground;
 mod print;
 mod repl;

@@ -15,7 +15,7 @@ mod password;
 mod tab;
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, IsTerminal as _};
+use std::io::{self, BufReader, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{iter, thread};
@@ -27,7 +27,7 @@ use crate::Exit;
 use crate::causal::CONTEXTS_MAX;
 use crate::execute::{Next, Options, Shell, ShellError};
 use crate::host::Host;
-use crate::input::{Item, Pending, TooLong};
+use crate::input::{self, Item, Pending, TooLong};
 use crate::print::{Format, harmless_lines};
 use crate::screen::{data, note};
 
@@ -37,8 +37,8 @@ use more::More;
 /// The default CQL port.
 pub(crate) const CQL_PORT: u16 = 9042;
 
-/// How many lines of standard input are read ahead.
-const LINES_MAX: usize = 64;
+/// How many lines of standard input are read ahead. Each can be as long as a statement.
+const LINES_MAX: usize = 2;
 
 /// The maximum nesting depth of SOURCE.
 const SOURCES_MAX: usize = 16;
@@ -166,7 +166,7 @@ impl<'a> Repl<'a> {
         if io::stdin().is_terminal() {
             return self.terminal();
         }
-        let lines = input(self.runtime)?;
+        let lines = standard_input(self.runtime)?;
         self.shell.take_input();
         self.script("standard input", lines)
     }
@@ -187,7 +187,7 @@ impl<'a> Repl<'a> {
         let name = path.display().to_string();
         let file =
             File::open(path).map_err(|error| ShellError::Script { name: name.clone(), error })?;
-        self.script(&name, BufReader::new(file).lines().map(Ok))
+        self.script(&name, input::lines(BufReader::new(file)).map(Ok))
     }
 
     /// Runs the statements in these lines. An item's outer error, such as Ctrl-C, is not attributed
@@ -375,13 +375,13 @@ impl PendingEntry {
 ///
 /// A dedicated thread reads them, because a blocking read cannot be cancelled. It ends with the
 /// process.
-fn input(
+fn standard_input(
     runtime: &Runtime,
 ) -> io::Result<impl Iterator<Item = Result<io::Result<String>, ShellError>>> {
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
     let read = move || {
         // A send error means that the receiver is gone.
-        let _ = io::stdin().lines().try_for_each(|line| sender.blocking_send(line));
+        let _ = input::lines(io::stdin().lock()).try_for_each(|line| sender.blocking_send(line));
     };
     thread::Builder::new().name("stdin".to_owned()).spawn(read)?;
     let next = move || {

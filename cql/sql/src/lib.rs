@@ -45,7 +45,7 @@ pub use error::SyntaxError;
 pub use function::{FUNCTIONS, Form, Function, FunctionId, Parameter, ReturnType};
 pub use parser::{DEPTH_MAX, parse};
 pub use position::{At, Position};
-pub use split::{Fragment, Open, Rest, Split, split};
+pub use split::{Fragment, LineScanner, Open, Rest, Split, split, split_at_most};
 pub use statement::{
     AlterKeyspace, AlterTable, Alteration, Batch, BatchKind, BatchStatement, ColumnDefinition,
     CreateKeyspace, CreateTable, Delete, DropKeyspace, DropTable, Insert, Missing, PrimaryKey,

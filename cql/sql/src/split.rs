@@ -52,8 +52,50 @@ pub enum Open {
     Comment,
 }
 
+/// Finds the line in which a statement ends. Each line is scanned once, so a statement of many
+/// lines takes linear time.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LineScanner {
+    words: Words,
+    /// The delimiter that began the open quotation or comment, or the empty string.
+    opener: &'static str,
+}
+
+impl LineScanner {
+    /// Scans the next lines. Returns whether a statement ends in them, or whether all text so far is
+    /// whitespace and complete comments. The scanner is then used up.
+    pub fn ends_in(&mut self, lines: &str) -> bool {
+        let text = format!("{}\n{lines}", std::mem::take(&mut self.opener));
+        for piece in pieces(&text) {
+            if piece.kind == PieceKind::Semicolon && !self.words.needs_more() {
+                return true;
+            }
+            self.words.take(piece);
+            self.opener = match opened_by(piece.kind) {
+                _ if piece.is_closed => "",
+                Open::Text => "'",
+                Open::Name => "\"",
+                Open::Dollar => "$$",
+                Open::Comment => "/*",
+                Open::Statement | Open::Batch => "",
+            };
+        }
+        self.words.count == 0 && self.is_in_code()
+    }
+
+    /// Whether the lines end outside any quotation or comment.
+    pub fn is_in_code(&self) -> bool {
+        self.opener.is_empty()
+    }
+}
+
 /// Splits a script into statements.
 pub fn split(script: &str) -> Split<'_> {
+    split_at_most(script, usize::MAX).expect("a script has fewer statements than bytes")
+}
+
+/// Like [`split`], but returns `None` if there are more than `statements_max` statements.
+pub fn split_at_most(script: &str, statements_max: usize) -> Option<Split<'_>> {
     let mut statements = Vec::new();
     let mut current = Current::default();
     let mut at = 0;
@@ -62,14 +104,17 @@ pub fn split(script: &str) -> Split<'_> {
         if !piece.is_closed {
             open = opened_by(piece.kind);
         }
-        if piece.kind != PieceKind::Semicolon || current.needs_more() {
+        if piece.kind != PieceKind::Semicolon || current.words.needs_more() {
             current.take(piece, at);
         } else if let Some(fragment) = std::mem::take(&mut current).fragment(script) {
+            if statements.len() == statements_max {
+                return None;
+            }
             statements.push(fragment);
         }
         at += piece.text.len();
     }
-    if open == Open::Statement && current.needs_more() {
+    if open == Open::Statement && current.words.needs_more() {
         open = Open::Batch;
     }
     let begin = current.begin.or_else(|| {
@@ -78,7 +123,7 @@ pub fn split(script: &str) -> Split<'_> {
         Some((script.len() - last.text.len(), last.at))
     });
     let rest = begin.map(|(begin, position)| Rest { text: &script[begin..], position, open });
-    Split { statements, rest }
+    Some(Split { statements, rest })
 }
 
 fn opened_by(kind: PieceKind) -> Open {
@@ -93,50 +138,84 @@ fn opened_by(kind: PieceKind) -> Open {
 
 /// The statement being scanned.
 #[derive(Default)]
-struct Current<'a> {
+struct Current {
     begin: Option<(usize, Position)>,
     end: usize,
-    /// The first three words.
-    first: Vec<&'a str>,
-    /// The two last words.
-    last: [&'a str; 2],
+    words: Words,
 }
 
-impl<'a> Current<'a> {
-    fn take(&mut self, piece: Piece<'a>, at: usize) {
-        if matches!(piece.kind, PieceKind::Space | PieceKind::Comment) {
-            return;
+impl Current {
+    fn take(&mut self, piece: Piece<'_>, at: usize) {
+        if !matches!(piece.kind, PieceKind::Space | PieceKind::Comment) {
+            self.begin.get_or_insert((at, piece.at));
+            self.end = at + piece.text.len();
         }
-        self.begin.get_or_insert((at, piece.at));
-        self.end = at + piece.text.len();
-        if piece.kind != PieceKind::Code {
-            self.last = [self.last[1], ""];
-            return;
-        }
-        for word in piece.text.split_inclusive(|char: char| !char.is_ascii_alphanumeric()) {
-            if self.first.len() < 3 {
-                self.first.push(word);
+        self.words.take(piece);
+    }
+
+    fn fragment(self, script: &str) -> Option<Fragment<'_>> {
+        let (begin, position) = self.begin?;
+        Some(Fragment { text: &script[begin..self.end], position })
+    }
+}
+
+/// The words of a statement that decide whether a semicolon ends it.
+#[derive(Debug, Clone, Copy, Default)]
+struct Words {
+    first: [Word; 3],
+    last: [Word; 2],
+    count: usize,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Word {
+    Begin,
+    /// `LOGGED`, `UNLOGGED` or `COUNTER`.
+    Kind,
+    Batch,
+    Apply,
+    #[default]
+    Other,
+}
+
+const KEYWORDS: [(&str, Word); 6] = [
+    ("BEGIN", Word::Begin),
+    ("LOGGED", Word::Kind),
+    ("UNLOGGED", Word::Kind),
+    ("COUNTER", Word::Kind),
+    ("BATCH", Word::Batch),
+    ("APPLY", Word::Apply),
+];
+
+impl Words {
+    fn take(&mut self, piece: Piece<'_>) {
+        match piece.kind {
+            PieceKind::Space | PieceKind::Comment => {}
+            PieceKind::Code => {
+                for text in piece.text.split_inclusive(|char: char| !char.is_ascii_alphanumeric()) {
+                    let keyword = KEYWORDS.iter().find(|(name, _)| text.eq_ignore_ascii_case(name));
+                    self.push(keyword.map_or(Word::Other, |(_, word)| *word));
+                }
             }
-            self.last = [self.last[1], word];
+            _ => self.push(Word::Other),
         }
+    }
+
+    fn push(&mut self, word: Word) {
+        if let Some(place) = self.first.get_mut(self.count) {
+            *place = word;
+        }
+        self.count += 1;
+        self.last = [self.last[1], word];
     }
 
     /// Returns whether the statement is a batch that has not reached `APPLY BATCH`.
     fn needs_more(&self) -> bool {
-        let is = |word: Option<&&str>, wanted: &str| {
-            word.is_some_and(|word| word.eq_ignore_ascii_case(wanted))
-        };
-        let first = |place: usize, wanted| is(self.first.get(place), wanted);
-        let has_kind = ["LOGGED", "UNLOGGED", "COUNTER"].iter().any(|kind| first(1, kind));
-        let kind = usize::from(has_kind);
-        let is_batch = first(0, "BEGIN") && first(1 + kind, "BATCH");
-        let is_ended = is(self.last.first(), "APPLY") && is(self.last.get(1), "BATCH");
-        is_batch && !is_ended
-    }
-
-    fn fragment(self, script: &'a str) -> Option<Fragment<'a>> {
-        let (begin, position) = self.begin?;
-        Some(Fragment { text: &script[begin..self.end], position })
+        let is_batch = matches!(
+            self.first,
+            [Word::Begin, Word::Batch, _] | [Word::Begin, Word::Kind, Word::Batch]
+        );
+        is_batch && self.last != [Word::Apply, Word::Batch]
     }
 }
 
@@ -200,6 +279,25 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn the_line_scanner_agrees_with_the_splitter(
+            script in "(BEGIN BATCH |APPLY|BATCH|[a ;'\"\n\n]|\\$\\$|/\\*|\\*/|--){0,20}",
+        ) {
+            let (mut scanner, mut text) = (LineScanner::default(), String::new());
+            for line in script.split('\n') {
+                text.extend([line, "\n"]);
+                let Split { statements, rest } = split(&text);
+                if scanner.ends_in(line) {
+                    // The semicolon may end an empty statement, which the splitter omits.
+                    prop_assert!(!statements.is_empty() || rest.is_none() || line.contains(';'));
+                    break;
+                }
+                prop_assert!(statements.is_empty() && rest.is_some());
+                let is_in_code = matches!(open(&text), Some(Open::Statement | Open::Batch));
+                prop_assert_eq!(scanner.is_in_code(), is_in_code);
+            }
+        }
+
         #[test]
         fn cutting_a_cut_statement_changes_nothing(script in "[a-c ;'\"$/*\n-]{0,40}") {
             for fragment in split(&script).statements {

@@ -317,7 +317,7 @@ impl RestoreArgs {
 
 impl Progress {
     fn read(path: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(path).ok()?).ok()
+        serde_json::from_slice(&crate::json_file::read(path).ok()?).ok()
     }
 
     /// Writes a temporary file and renames it, so that readers never see a partial file.

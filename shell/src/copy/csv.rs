@@ -13,6 +13,10 @@
 //! backslashes and line breaks twice, so such text is imported the same way as cqlsh imports it.
 //! Spreadsheets write paths with single backslashes, which cqlsh drops and this module keeps.
 
+/// The maximum number of fields in a record. The rest of a longer record becomes one more field,
+/// because an empty field takes 32 times its size in memory.
+pub(super) const FIELDS_MAX: usize = 1 << 16;
+
 /// The special characters and markers of a CSV file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Dialect {
@@ -101,7 +105,11 @@ impl Dialect {
             } else if at == At::Quoted {
                 field.bytes.push(byte);
             } else if byte == self.delimiter {
-                fields.push(std::mem::take(&mut field));
+                if fields.len() < FIELDS_MAX {
+                    fields.push(std::mem::take(&mut field));
+                } else {
+                    field.bytes.push(byte);
+                }
                 at = At::Start;
             } else if byte == b'\r' && next.is_none() && !is_end {
                 return Scan::Incomplete; // A line feed may follow.
@@ -205,6 +213,13 @@ mod tests {
         assert_eq!(fields("\"a,\nb\",\"x\\\"y\""), [quoted("a,\nb"), quoted("x\"y")]);
         assert_eq!(fields("a\"b,"), [plain("a\"b"), plain("")]);
         assert_eq!(fields("\"ab\"c"), [quoted("abc")]);
+    }
+
+    #[test]
+    fn surplus_fields_are_joined_and_their_quotes_still_hide_line_ends() {
+        let text = format!("{}a,\"\n\",b\nnext", ",".repeat(FIELDS_MAX));
+        let fields = fields(&text);
+        assert_eq!((fields.len(), &*fields[FIELDS_MAX].0), (FIELDS_MAX + 1, "a,\n,b"));
     }
 
     #[test]

@@ -10,6 +10,9 @@ use super::table::Table;
 /// Common field delimiters.
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 
+/// How many characters of an unknown name an error shows.
+const SHOWN_CHARS_MAX: usize = 2_000;
+
 /// Reads the header, if any. Returns the file's layout and how many of the next rows to skip.
 ///
 /// SKIPROWS normally counts data rows, as in cqlsh. If the first line is not a valid header, it
@@ -41,7 +44,7 @@ pub(super) async fn layout(
         match Layout::of_names(&options, table, &names) {
             Ok(layout) => return Ok((layout, if above == 0 { skipped } else { 0 })),
             Err(CopyError::NoColumn { column, .. }) => {
-                first_error.get_or_insert_with(|| not_a_header(&names, column, table));
+                first_error.get_or_insert_with(|| not_a_header(&names, &column, table));
             }
             Err(error) => return Err(error),
         }
@@ -57,7 +60,8 @@ pub(super) async fn layout(
 }
 
 /// Builds the error for a first line that contains the unknown name `column`.
-fn not_a_header(names: &[String], column: String, table: &Table) -> CopyError {
+fn not_a_header(names: &[String], column: &str, table: &Table) -> CopyError {
+    let column: String = column.chars().take(SHOWN_CHARS_MAX).collect();
     // Spreadsheets choose the delimiter by locale and do not record it in the file.
     let found = column.chars().find(|char| DELIMITERS.contains(char)).filter(|_| names.len() == 1);
     if let Some(found) = found {

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use encoding_rs::{Encoding, UTF_8};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -33,6 +34,9 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 const END: &[u8] = b"\\.";
 /// How often the standard input thread checks whether it should exit.
 const LOOK_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+
+/// How long a long record waits for more input before it is scanned again.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// One raw record of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +160,7 @@ impl Input {
                     return Ok(Some(Record { text, fields, end: self.spot }));
                 }
                 Found::Incomplete if self.is_end => return Ok(None),
-                Found::Incomplete => self.fill().await?,
+                Found::Incomplete => self.extend().await?,
             }
         }
     }
@@ -167,6 +171,19 @@ impl Input {
         self.spot.bytes += len as u64;
         self.spot.lines += line_ends(&text);
         text
+    }
+
+    /// Reads more of an incomplete record. A pipe delivers small chunks, so a long record is doubled
+    /// before it is scanned again, unless the input pauses.
+    async fn extend(&mut self) -> Result<(), CopyError> {
+        let scanned = self.buffer.len() - self.at;
+        self.fill().await?;
+        let wanted = if scanned > CHUNK { RECORD_BYTES_MAX.min(2 * scanned) } else { 0 };
+        while self.buffer.len() < wanted && !self.is_end {
+            let Ok(filled) = tokio::time::timeout(PAUSE, self.fill()).await else { break };
+            filled?;
+        }
+        Ok(())
     }
 
     async fn fill(&mut self) -> Result<(), CopyError> {

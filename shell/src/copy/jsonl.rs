@@ -84,6 +84,25 @@ pub(super) fn read(
     }))
 }
 
+/// Estimates the number of values in a JSON text without parsing it. An array or object counts as
+/// 16 values, because it takes about that much memory.
+pub(super) fn count_values(text: &[u8]) -> usize {
+    let (mut count, mut is_quoted) = (0, false);
+    let mut bytes = text.iter();
+    while let Some(byte) = bytes.next() {
+        match (byte, is_quoted) {
+            (b'"', _) => is_quoted = !is_quoted,
+            (b'\\', true) => {
+                bytes.next();
+            }
+            (b',' | b':', false) => count += 1,
+            (b'[' | b'{', false) => count += 16,
+            _ => {}
+        }
+    }
+    count
+}
+
 /// Writes a row and its line terminator.
 pub(super) fn put(row: Map<String, Json>, out: &mut Vec<u8>) {
     out.extend_from_slice(Json::Object(row).to_string().as_bytes());

@@ -9,12 +9,12 @@ use serde_json::{Map, Value as Json};
 use types::{CqlType, Value, ValueError};
 
 use super::CopyError;
-use super::csv::{Dialect, Field, Scan};
+use super::csv::{Dialect, FIELDS_MAX, Field, Scan};
 use super::jsonl::{self, JsonError};
 use super::options::{FileFormat, Options};
 use super::spelling::Spelling;
 use super::table::{Column, Table};
-use super::value::FieldError;
+use super::value::{FieldError, VALUES_MAX};
 
 /// The name of the context column.
 const CONTEXT: &str = "context()";
@@ -52,6 +52,8 @@ pub(super) struct Layout {
 pub(super) enum RecordError {
     #[error("{found} field{} instead of {wanted}", if *found == 1 { "" } else { "s" })]
     Count { wanted: usize, found: usize },
+    #[error("more than {FIELDS_MAX} fields instead of {wanted}")]
+    TooManyFields { wanted: usize },
     #[error("field {place} has a value, but the header has no name for it")]
     Unnamed { place: usize },
     #[error("the file ends inside this record: a quote is not closed")]
@@ -68,6 +70,8 @@ pub(super) enum RecordError {
     NullKey { column: String },
     #[error("not a JSON object: {why}")]
     NoObject { why: String },
+    #[error("the line has more than {VALUES_MAX} values; an array or object counts as 16")]
+    TooManyValues,
     #[error("the table has no column {column}")]
     NoColumn { column: String },
 }
@@ -269,6 +273,9 @@ impl Layout {
         if fields.last().is_some_and(|field| field.is_open) {
             return Err(RecordError::Open);
         }
+        if fields.len() > FIELDS_MAX {
+            return Err(RecordError::TooManyFields { wanted: self.slots.len() });
+        }
         if fields.len() != self.slots.len() {
             return Err(RecordError::Count { wanted: self.slots.len(), found: fields.len() });
         }
@@ -307,8 +314,7 @@ impl Layout {
     }
 
     fn decode_object(&self, text: &[u8], to: &mut Decoded) -> Result<(), RecordError> {
-        let no_object = |why: serde_json::Error| RecordError::NoObject { why: why.to_string() };
-        let object: Map<String, Json> = serde_json::from_slice(text).map_err(no_object)?;
+        let object = parse_object(text)?;
         to.was_refused = object.contains_key(REASON);
         for (name, json) in &object {
             let slot = match self.names().position(|it| it == name) {
@@ -379,8 +385,7 @@ impl Layout {
                 out.push(b'\n');
             }
             FileFormat::Jsonl => {
-                let object = serde_json::from_slice::<Map<String, Json>>(text);
-                let mut object = object.unwrap_or_else(|_| {
+                let mut object = parse_object(text).unwrap_or_else(|_| {
                     let text = String::from_utf8_lossy(text).into_owned();
                     Map::from_iter([("line()".to_owned(), Json::String(text))])
                 });
@@ -389,6 +394,14 @@ impl Layout {
             }
         }
     }
+}
+
+/// Parses a JSON line, unless its values would take too much memory.
+fn parse_object(text: &[u8]) -> Result<Map<String, Json>, RecordError> {
+    if jsonl::count_values(text) > VALUES_MAX {
+        return Err(RecordError::TooManyValues);
+    }
+    serde_json::from_slice(text).map_err(|why| RecordError::NoObject { why: why.to_string() })
 }
 
 fn is_empty(value: &Value) -> bool {

@@ -43,7 +43,7 @@ impl StateFile {
 
     /// Loads the checkpoint, if there is one.
     pub(super) fn load<M: DeserializeOwned>(&self) -> Result<Option<M>, CopyError> {
-        let text = match fs::read(&self.path) {
+        let text = match crate::json_file::read(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(of_file(&self.path)(error)),

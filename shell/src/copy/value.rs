@@ -5,6 +5,9 @@
 
 use types::{CqlType, LiteralError, UserType, Value};
 
+/// The maximum number of values in a field or JSON line. A default request frame cannot hold more.
+pub(super) const VALUES_MAX: usize = 1 << 22;
+
 /// Why a field is not a valid value for its column.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FieldError {
@@ -23,6 +26,9 @@ pub(super) enum FieldError {
     /// A collection or tuple has a syntax error.
     #[error("{kind}: expected {wanted} at character {at}")]
     Form { kind: CqlType, wanted: &'static str, at: usize },
+    /// A collection would take too much memory.
+    #[error("more than {VALUES_MAX} elements and fields: split the collection")]
+    TooManyValues,
     /// A number does not use the configured separators.
     #[error("'{text}' does not match the number format set by DECIMALSEP and THOUSANDSSEP")]
     Number { text: String },
@@ -54,7 +60,7 @@ pub(super) fn read(
         | CqlType::Map(..)
         | CqlType::Tuple(_)
         | CqlType::User(_)
-        | CqlType::Vector(..) => Nested { text, at: 0, booleans }.whole(kind),
+        | CqlType::Vector(..) => Nested { text, at: 0, values: 0, booleans }.whole(kind),
         kind => scalar(kind, text.trim(), booleans),
     }
 }
@@ -72,6 +78,8 @@ struct Nested<'a> {
     text: &'a str,
     /// The offset of the next byte.
     at: usize,
+    /// The number of values so far, including omitted fields.
+    values: usize,
     booleans: &'a [String; 2],
 }
 
@@ -86,6 +94,15 @@ impl Nested<'_> {
     fn value(&mut self, kind: &CqlType, ends: &[char]) -> Result<Value, FieldError> {
         self.space();
         let kind = kind.thawed();
+        self.values += match kind {
+            CqlType::Tuple(of) => 1 + of.len(),
+            // Each field has a copy of its name.
+            CqlType::User(user) => 1 + user.names.iter().map(|it| 2 + it.len() / 32).sum::<usize>(),
+            _ => 1,
+        };
+        if self.values > VALUES_MAX {
+            return Err(FieldError::TooManyValues);
+        }
         match kind {
             CqlType::List(of) | CqlType::Vector(of, _) => {
                 Ok(Value::List(self.elements(kind, of, '[', ']')?))

@@ -130,3 +130,14 @@ fn a_record_with_an_open_quote_does_not_swallow_later_rows() {
         assert_eq!(fields.len(), 5);
     }
 }
+
+#[test]
+fn a_record_with_too_many_fields_or_values_is_refused() {
+    let commas = format!("1{}", ",".repeat(2 * FIELDS_MAX));
+    assert_eq!(decoded(&layout(&[]), &commas).unwrap_err(), "more than 65536 fields instead of 3");
+    let objects = "{},".repeat(VALUES_MAX / 16);
+    let nested = format!("{{\"w\": [{objects}{{}}]}}");
+    assert_eq!(parse_object(nested.as_bytes()), Err(RecordError::TooManyValues));
+    let quoted = format!("{{\"w\": \"\\\"{objects}\"}}");
+    assert!(parse_object(quoted.as_bytes()).is_ok(), "the content of a string does not count");
+}

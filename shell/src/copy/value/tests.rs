@@ -70,3 +70,11 @@ proptest! {
         let _ = read(&kind, &text, &booleans());
     }
 }
+
+#[test]
+fn omitted_fields_count_towards_the_limit_on_values() {
+    let kind = CqlType::List(Box::new(CqlType::Tuple(vec![CqlType::Int; 1_023])));
+    let booleans = ["True".to_owned(), "False".to_owned()];
+    let text = format!("[{}()]", "(),".repeat(VALUES_MAX / 1_024));
+    assert_eq!(read(&kind, &text, &booleans).err(), Some(FieldError::TooManyValues));
+}
