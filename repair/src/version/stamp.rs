@@ -62,8 +62,11 @@ pub enum StampError {
         /// The current number of siblings.
         siblings: usize,
     },
-    /// The row would exceed its size limit.
-    #[error("the row would have {bytes} bytes with all its siblings: more than siblings.bytes_max")]
+    /// The row, or all rows that the write produces, would exceed the size limit.
+    #[error(
+        "the row would have {bytes} bytes with all its siblings: more than siblings.bytes_max; or \
+         the request rewrites that many bytes of rows, more than four times the setting: split it"
+    )]
     TooLong {
         /// How many bytes its columns would have.
         bytes: usize,

@@ -95,8 +95,8 @@ pub enum RowError {
     /// A counter in the context is so large that the next dot would overflow.
     #[error("write counter of this row is exhausted")]
     Counter,
-    /// The row would exceed its size limit.
-    #[error("the row would have {bytes} bytes with all its siblings: more than siblings.bytes_max")]
+    /// The row, or all rows that the write produces, would exceed the size limit.
+    #[error("{}", StampError::TooLong { bytes: *bytes })]
     TooLong {
         /// The size that its columns would have, in bytes.
         bytes: usize,

@@ -39,8 +39,17 @@ pub(super) struct ReadyWrites {
     /// Set if `RETURNING` needs more than the one row that is written.
     extra_rows: Option<Returning>,
     warnings: Vec<String>,
+    row_warnings: RowWarnings,
     /// The table of the first change, and whether all changes belong to it.
     table: Option<(Arc<Table>, bool)>,
+}
+
+/// The warnings about the rows that were written so far.
+#[derive(Default)]
+struct RowWarnings {
+    texts: BTreeSet<String>,
+    /// Whether a row has so many siblings that the client is warned.
+    is_crowded: bool,
 }
 
 impl Front {
@@ -53,7 +62,17 @@ impl Front {
         let mut tables = writes.iter().flat_map(|write| &write.changes).map(|it| &it.table);
         let first = tables.next();
         let table = first.map(|first| (Arc::clone(first), tables.all(|it| it.id == first.id)));
-        ReadyWrites { writes, is_logged, level, returning, extra_rows, warnings, table }
+        let row_warnings = RowWarnings::default();
+        ReadyWrites {
+            writes,
+            is_logged,
+            level,
+            returning,
+            extra_rows,
+            warnings,
+            row_warnings,
+            table,
+        }
     }
 
     pub(super) async fn read_and_write(
@@ -98,7 +117,7 @@ impl ReadyWrites {
             let result = result.map_err(|error| errors::of_batch(&error, self.level))?;
             return Ok(self.finish(result));
         }
-        let mut result = write_all(writes, coordinator).await?;
+        let mut result = write_all(writes, &mut self.row_warnings, coordinator).await?;
         if let (Some(extra_rows), Some(shown)) = (self.extra_rows.take(), &mut self.returning) {
             Box::pin(extra_rows.settle(&mut result, shown, coordinator)).await?;
         }
@@ -106,11 +125,11 @@ impl ReadyWrites {
     }
 
     fn finish(self, WriteResult { written, ack_count }: WriteResult) -> Done {
-        let Self { returning, mut warnings, table, is_logged, .. } = self;
+        let Self { returning, mut warnings, mut row_warnings, table, is_logged, .. } = self;
         warnings.extend(ack_count.warning());
-        let of_rows: BTreeSet<String> = written.iter().flat_map(warnings_of).collect();
-        warnings.extend(of_rows.into_iter().take(WARNINGS_MAX));
-        let is_crowded = written.iter().any(|row| row.is_crowded);
+        row_warnings.add(&written);
+        let RowWarnings { texts, is_crowded } = row_warnings;
+        warnings.extend(texts.into_iter().take(WARNINGS_MAX));
         let collects = table.and_then(|(table, is_only)| (is_only && is_crowded).then_some(table));
         let outcome = match (returning, written.into_iter().next()) {
             (Some((key, answer)), Some(WrittenRow { row, .. })) => {
@@ -167,8 +186,11 @@ async fn read_for(
     Ok(())
 }
 
+/// Executes the writes. If there are several, the result holds no rows: only their warnings are
+/// kept, because the rows can be much larger than the request.
 async fn write_all(
     writes: Vec<PartitionWrite>,
+    warnings: &mut RowWarnings,
     coordinator: &Coordinator,
 ) -> Result<WriteResult, ErrorReply> {
     let write = |write: PartitionWrite| async {
@@ -185,7 +207,11 @@ async fn write_all(
         match outcome {
             Ok(WriteResult { written, ack_count }) => {
                 done += 1;
-                all.written.extend(written);
+                if partitions == 1 {
+                    all.written = written;
+                } else {
+                    warnings.add(&written);
+                }
                 all.ack_count = all.ack_count.and(ack_count);
                 if failed.is_none() {
                     running.extend(waiting.next().map(&write));
@@ -199,6 +225,13 @@ async fn write_all(
         Some((error, level, table)) => {
             Err(errors::of_write(&error, &table, errors::Progress { level, done, partitions }))
         }
+    }
+}
+
+impl RowWarnings {
+    fn add(&mut self, written: &[WrittenRow]) {
+        self.texts.extend(written.iter().flat_map(warnings_of));
+        self.is_crowded |= written.iter().any(|row| row.is_crowded);
     }
 }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::version::{
-    ActorRule, Dot, EpochSource, Minter, SafeRule, Siblings, Stamped, Write, stamp_after,
+    ActorRule, Dot, EpochSource, Minter, RewrittenBytes, SafeRule, Siblings, Stamped, Write,
+    stamp_after,
 };
 use ring::HostId;
 use schema::{ReplicaMutation, RowKey};
@@ -35,7 +36,8 @@ pub struct Stamp<R = SafeRule> {
 /// The result of a write on the replica that stamped it.
 #[derive(Debug, PartialEq)]
 pub struct StampedRows {
-    /// The results of the versioned changes, in order.
+    /// The results of the versioned changes, in order. If a row was changed several times, only
+    /// the last result holds the row.
     pub stamped: Vec<Stamped>,
     /// The keys and encoded values that the other replicas must merge. A row that was stamped more
     /// than once appears only in its final state, which includes all changes.
@@ -83,7 +85,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         }
         let Self { changes, missed, rule, counters } = self;
         let keys: Vec<_> = hinted_keys(&changes, &missed);
-        let mut stamping = Stamping { rows: BTreeMap::new(), stamped: Vec::new() };
+        let mut stamping = Stamping::default();
         let mut operands = Vec::new();
         for change in changes {
             match change {
@@ -119,10 +121,12 @@ fn hinted_keys(changes: &[ReplicaMutation], missed: &[HostId]) -> Vec<Bytes> {
 }
 
 /// The versioned changes of a write that have been stamped so far.
+#[derive(Default)]
 struct Stamping {
     /// The changed rows. The map is ordered so that the batch is deterministic.
     rows: BTreeMap<RowKey, StampedRow>,
     stamped: Vec<Stamped>,
+    rewritten: RewrittenBytes,
 }
 
 /// A row and the dots that the write has minted for it.
@@ -130,6 +134,8 @@ struct StampedRow {
     row: Option<Siblings>,
     own: Vec<Dot>,
     changed: bool,
+    /// The index of its last result in [`Stamping::stamped`].
+    last: Option<usize>,
 }
 
 impl Stamping {
@@ -148,7 +154,7 @@ impl Stamping {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
                 let row = read_row(view, place.key(), counters)?;
-                place.insert(StampedRow { row, own: Vec::new(), changed: false })
+                place.insert(StampedRow { row, own: Vec::new(), changed: false, last: None })
             }
         };
         let store = view.store();
@@ -157,7 +163,15 @@ impl Stamping {
         if let Some(error) = minter.epochs.failure {
             return Err(WriteFailure::Epoch(error));
         }
-        let stamped = stamped.map_err(WriteFailure::Row)?;
+        let mut stamped = stamped.map_err(WriteFailure::Row)?;
+        self.rewritten.count(write, &stamped).map_err(WriteFailure::Row)?;
+        if let Some(at) = known.last.replace(self.stamped.len()) {
+            // Free the intermediate row. Its warning moves to this result if siblings remain.
+            let earlier = &mut self.stamped[at];
+            earlier.row = Siblings::default();
+            let was_crowded = std::mem::take(&mut earlier.is_crowded);
+            stamped.is_crowded |= was_crowded && stamped.row.versions().len() > 1;
+        }
         if stamped.changed {
             known.row = Some(stamped.row.clone());
             known.own.extend(stamped.dot);

@@ -3,6 +3,7 @@
 //! Invariant: a stamp that is already queued cannot be withdrawn. If it runs after the deadline,
 //! its rows are still sent to the other replicas.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -99,20 +100,26 @@ impl Coordinator {
     /// version vector the context. Returns whether all reads succeeded.
     async fn read_contexts(&self, write: &mut PartitionWrite, deadline: Instant) -> bool {
         let level = write.level;
-        let reads = write.changes.iter_mut().map(async |change| {
-            if let RowChange {
-                table,
-                reads_first: true,
-                change: ReplicaMutation::Versioned { key, write },
-            } = change
-            {
-                let found = self.read_row_by(&row_read(table, key, level, None), deadline).await;
-                if let Some(row) = found.ok()?.row.as_siblings() {
-                    write.context = row.vector().clone();
-                }
+        // A batch may delete one row many times. The row is read once.
+        let mut deletes: BTreeMap<_, (_, Vec<_>)> = BTreeMap::new();
+        for RowChange { table, reads_first, change } in &mut write.changes {
+            if let (true, ReplicaMutation::Versioned { key, write }) = (*reads_first, change) {
+                deletes.entry(&*key).or_insert((&*table, Vec::new())).1.push(write);
             }
-            Some(())
-        });
+        }
+        let mut reads = Vec::with_capacity(deletes.len());
+        for (key, (table, writes)) in deletes {
+            let read = row_read(table, key, level, None);
+            reads.push(async move {
+                let found = self.read_row_by(&read, deadline).await;
+                if let Some(row) = found.ok()?.row.as_siblings() {
+                    for write in writes {
+                        write.context = row.vector().clone();
+                    }
+                }
+                Some(())
+            });
+        }
         join_all(reads).await.iter().all(Option::is_some)
     }
 

@@ -13,7 +13,7 @@ use futures::StreamExt;
 use futures::stream;
 use repair::logged::LoggedWrite;
 use repair::version::{
-    Change, Dot, Minter, Siblings, StampError, VersionVector, Write, stamp_after,
+    Change, Dot, Minter, RewrittenBytes, Siblings, StampError, VersionVector, Write, stamp_after,
 };
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::Instant;
@@ -71,7 +71,9 @@ impl Coordinator {
             }
             all.push(LoggedWrite { level, rows });
         }
-        let stamped = changed.into_values().map(|row| self.stamp_row_ahead(row, deadline));
+        let rewritten = RewrittenBytes::default();
+        let stamped =
+            changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, deadline));
         let stamped: Vec<_> = stamped.collect();
         let mut stamped = stream::iter(stamped).buffer_unordered(READS_AT_ONCE);
         let (mut rows, mut written) = (BTreeMap::new(), Vec::new());
@@ -95,6 +97,7 @@ impl Coordinator {
     async fn stamp_row_ahead(
         &self,
         changed: BatchRowChanges,
+        rewritten: &RewrittenBytes,
         deadline: Instant,
     ) -> Result<StampedBatchRow, BatchError> {
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
@@ -109,6 +112,7 @@ impl Coordinator {
             }
             let mut minter = Minter { store: rule.store, epochs: NoEpochs, rule };
             let stamped = stamp_after(Some(&row), &write, &own, &mut minter)
+                .and_then(|stamped| rewritten.count(&write, &stamped).map(|()| stamped))
                 .map_err(|error| refused(of_stamp(&error, changed.level)))?;
             own.extend(stamped.dot);
             row = stamped.row.clone();

@@ -1,0 +1,34 @@
+//! Bounds the stored data that one write rewrites.
+//!
+//! Every change to a row of a siblings table produces the whole row. A small batch can therefore
+//! produce much data, if it changes large rows or changes one row many times.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::{Dot, StampError, Stamped, Version, Write};
+
+/// The limit, as a multiple of the size limit of one row.
+const ROWS_MAX: usize = 4;
+/// The limit is at least this many bytes.
+const BYTES_MIN: usize = 128 << 20;
+
+/// The total size of the rows that the changes of one write have produced.
+#[derive(Debug, Default)]
+pub struct RewrittenBytes(AtomicUsize);
+
+impl RewrittenBytes {
+    /// Counts the row that `write` has produced.
+    ///
+    /// # Errors
+    /// [`StampError::TooLong`] if the total exceeds the limit.
+    pub fn count(&self, write: &Write, stamped: &Stamped) -> Result<(), StampError> {
+        let of_version = |it: &Version| size_of::<Version>() + it.columns.as_bytes().len();
+        let versions: usize = stamped.row.versions().iter().map(of_version).sum();
+        let row = versions + stamped.row.vector().dots().count() * size_of::<Dot>();
+        let bytes = self.0.fetch_add(row, Ordering::Relaxed) + row;
+        if bytes > write.limits.bytes_max.saturating_mul(ROWS_MAX).max(BYTES_MIN) {
+            return Err(StampError::TooLong { bytes });
+        }
+        Ok(())
+    }
+}
