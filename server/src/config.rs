@@ -355,6 +355,8 @@ pub struct GuardrailConfig {
     pub page_rows_max: u32,
     /// The maximum size of an unpaged result.
     pub result_bytes_max: ByteSize,
+    /// The maximum size of what one statement writes, and of one row of its result.
+    pub statement_bytes_max: ByteSize,
     /// The maximum number of statements in a BATCH.
     pub batch_statements_max: u32,
     /// The maximum size of the keys and values in a BATCH.
@@ -408,6 +410,7 @@ impl Default for GuardrailConfig {
             page_rows_max: 10_000,
             result_bytes_max: ByteSize::mib(64),
             in_max: 10_000,
+            statement_bytes_max: ByteSize::mib(64),
             batch_statements_max: 10_000,
             batch_bytes_max: ByteSize::mib(4),
             in_warn: 1_000,

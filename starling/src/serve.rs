@@ -23,6 +23,10 @@ use tracing_subscriber::filter::ParseError;
 
 use crate::{addresses, processor};
 
+/// The stack size of the threads that serve clients. The planner recurses over expressions, and the
+/// deepest one that the parser accepts overflows the default of 2 MiB in an unoptimized build.
+const STACK_BYTES: usize = 8 << 20;
+
 /// How long to wait for a stopped node's threads to exit.
 const SHUTDOWN_MAX: Duration = Duration::from_millis(500);
 
@@ -111,6 +115,7 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
         tracing::warn!("{warning}");
     }
     let mut threads = Builder::new_multi_thread();
+    threads.thread_stack_size(STACK_BYTES);
     if config.node.threads > 0 {
         threads.worker_threads(config.node.threads.into());
     }

@@ -25,14 +25,15 @@ use types::key::decode_component;
 use self::evaluate::{Execution, ResultRow, RowCells, View};
 pub(super) use self::group::Group;
 use super::bind::BoundValues;
+use super::budget::Budget;
 use super::column::order_of;
 use super::context::BindContext;
-use super::error::{DamagedKey, PlanError};
+use super::error::{DamagedKey, PlanError, Resource};
 use super::filter::Filter;
 use super::functions::Calls;
-use super::project::{Item, Projection, ResolvedSelector, ValueSource};
+use super::project::{Item, Projection, ValueSource};
 use super::seal::{Purpose, seal};
-use super::total::AggregateState;
+use super::total::{Aggregate, AggregateState};
 use super::writers::Writers;
 
 /// Formats the result rows of one statement execution.
@@ -57,6 +58,10 @@ pub struct ResultFormat {
     static_at_least: Option<VersionVector>,
     /// Whether the filter reads static columns.
     tests_static: bool,
+    /// The maximum size of the result rows of one stored row, or of one aggregate row.
+    row_bytes_max: usize,
+    /// The size of the statement's bound values and keys.
+    bound_bytes: usize,
 }
 
 /// The running state of an aggregate result row.
@@ -72,8 +77,8 @@ enum RunningItem {
     Aggregate(AggregateState),
     /// A non-aggregate selection, which takes its value from the first row.
     First(Option<Vec<u8>>),
-    /// An expression over aggregates: its operands, and what is needed to evaluate it.
-    Made(Vec<RunningItem>, Box<(ResolvedSelector, Execution)>),
+    /// The operands of an expression over aggregates.
+    Made(Vec<RunningItem>),
 }
 
 impl ResultFormat {
@@ -105,6 +110,8 @@ impl ResultFormat {
             static_row: None,
             static_at_least: None,
             tests_static: false,
+            row_bytes_max: request.limits.statement_bytes_max,
+            bound_bytes: 0,
         }
     }
 
@@ -129,6 +136,16 @@ impl ResultFormat {
     /// Yields only the rows that pass `filter`.
     pub(super) fn filtered(self, filter: Option<Filter>) -> Self {
         Self { filter: filter.map(Arc::new), ..self }
+    }
+
+    /// Records the size of the values and keys that were bound.
+    pub(super) fn holding(self, values: &BoundValues<'_>) -> Self {
+        Self { bound_bytes: values.spent(), ..self }
+    }
+
+    /// The size of the statement's bound values and keys, in bytes.
+    pub(super) fn bound_bytes(&self) -> usize {
+        self.bound_bytes
     }
 
     /// Whether there is a filter.
@@ -157,7 +174,7 @@ impl ResultFormat {
         }
         let mut totals = self.totals();
         self.add(&mut totals, key.as_bytes(), row)?;
-        totals.write(out)
+        self.write_totals(out, &totals)
     }
 
     /// Whether the result is a single row that aggregates all rows.
@@ -170,6 +187,7 @@ impl ResultFormat {
         let is_static = RowKey::is_of_static_row(key);
         let living = if is_static { self.living_static(row) } else { self.living(row) };
         let Some(filter) = self.filter.as_ref().filter(|_| living > 0) else { return Ok(living) };
+        self.refill(key, row);
         let cells = if filter.needs_key() {
             self.key_cells(&row_key(key)?)?
         } else {
@@ -185,22 +203,8 @@ impl ResultFormat {
 
     /// Returns the initial aggregate state.
     pub(super) fn totals(&self) -> AggregateRow {
-        let items = self.execution.projection.items.iter().map(|item| self.begin(item)).collect();
+        let items = self.execution.projection.items.iter().map(RunningItem::new).collect();
         AggregateRow { items, has_row: false }
-    }
-
-    fn begin(&self, item: &Item) -> RunningItem {
-        match item {
-            Item::Each(_) => RunningItem::First(None),
-            Item::Aggregate(total, shown) => {
-                let kind = shown.as_ref().map_or(types::CqlType::Bigint, |it| it.kind.clone());
-                RunningItem::Aggregate(total.begin(kind))
-            }
-            Item::Made(shown, parts) => {
-                let made = Box::new((shown.clone(), self.execution.clone()));
-                RunningItem::Made(parts.iter().map(|part| self.begin(part)).collect(), made)
-            }
-        }
     }
 
     /// Adds the result rows of a stored row to the aggregates.
@@ -241,7 +245,7 @@ impl ResultFormat {
         let line = move |version| self.line(cells, version);
         self.versions(cells.is_static, row).map(line).filter_map(move |line| {
             let Some(filter) = &self.filter else { return Some(Ok(line)) };
-            match filter.passes(|of| line.cell(of)) {
+            match filter.passes(|of| line.counted(of)) {
                 Ok(passes) => passes.then_some(Ok(line)),
                 Err(error) => Some(Err(error)),
             }
@@ -251,7 +255,24 @@ impl ResultFormat {
     fn add_line(&self, totals: &mut AggregateRow, line: &ResultRow<'_>) -> Result<(), PlanError> {
         let is_first = !std::mem::replace(&mut totals.has_row, true);
         let mut items = self.execution.projection.items.iter().zip(&mut totals.items);
-        items.try_for_each(|(item, running)| running.add(item, line, is_first))
+        let size = self.row_budget();
+        items.try_for_each(|(item, running)| running.add(item, line, is_first, &size))
+    }
+
+    /// Appends the aggregate result row.
+    ///
+    /// # Errors
+    /// Returns [`PlanError::Overflow`] if an aggregate does not fit its type.
+    pub(super) fn write_totals(
+        &self,
+        out: &mut impl wire::CellWriter,
+        totals: &AggregateRow,
+    ) -> Result<(), PlanError> {
+        let size = self.row_budget();
+        for (item, running) in self.execution.projection.items.iter().zip(&totals.items) {
+            write_cell(out, running.finish(item, &self.execution)?.as_deref(), &size)?;
+        }
+        Ok(())
     }
 
     /// Appends at most `limit` versions of a row, newest first.
@@ -268,27 +289,40 @@ impl ResultFormat {
             return Ok(());
         }
         let cells = self.row_cells(key, row)?;
+        let size = self.row_budget();
         if !has_living {
-            return self.write_line(out, &self.line(&cells, View::Nothing));
+            return self.write_line(out, &self.line(&cells, View::Nothing), &size);
         }
-        self.lines(&cells, row).take(limit).try_for_each(|line| self.write_line(out, &line?))
+        self.lines(&cells, row).take(limit).try_for_each(|line| self.write_line(out, &line?, &size))
     }
 
     fn write_line(
         &self,
         out: &mut impl wire::CellWriter,
         line: &ResultRow<'_>,
+        size: &Budget,
     ) -> Result<(), PlanError> {
         for item in &self.execution.projection.items {
             if let Item::Each(shown) = item {
-                line.write(shown, out)?;
+                write_cell(out, line.cell(&shown.of)?.as_deref(), size)?;
             }
         }
         Ok(())
     }
 
-    /// Computes the values that all result rows of a stored row share.
+    fn row_budget(&self) -> Budget {
+        Budget::new(Resource::Row, self.row_bytes_max)
+    }
+
+    /// Refills the budget for computed values before a stored row is evaluated.
+    fn refill(&self, key: &[u8], row: &RowCopy) {
+        let statics = self.static_row.as_ref();
+        self.execution.refill(|| key.len() + row.bytes() + statics.map_or(0, RowCopy::bytes));
+    }
+
+    /// Begins to evaluate a stored row: computes the values that all its result rows share.
     fn row_cells(&self, key: &RowKey, row: &RowCopy) -> Result<RowCells, DamagedKey> {
+        self.refill(key.as_bytes(), row);
         let siblings = if key.is_static() { self.living_static(row) } else { self.living(row) };
         let siblings = i32::try_from(siblings).unwrap_or(i32::MAX);
         Ok(RowCells { context: self.context(key, row), siblings, ..self.key_cells(key)? })
@@ -333,17 +367,6 @@ impl ResultFormat {
 }
 
 impl AggregateRow {
-    /// Appends the aggregate result row.
-    ///
-    /// # Errors
-    /// Returns [`PlanError::Overflow`] if an aggregate does not fit its type.
-    pub(super) fn write(&self, out: &mut impl wire::CellWriter) -> Result<(), PlanError> {
-        for item in self.items.clone() {
-            out.cell(item.finish()?.as_deref());
-        }
-        Ok(())
-    }
-
     fn counts(&mut self) -> impl Iterator<Item = &mut AggregateState> {
         self.items.iter_mut().filter_map(|item| match item {
             RunningItem::Aggregate(running) => Some(running),
@@ -353,35 +376,74 @@ impl AggregateRow {
 }
 
 impl RunningItem {
-    fn add(&mut self, item: &Item, line: &ResultRow<'_>, is_first: bool) -> Result<(), PlanError> {
+    fn new(item: &Item) -> Self {
+        match item {
+            Item::Each(_) => Self::First(None),
+            Item::Aggregate(total, shown) => {
+                let kind = shown.as_ref().map_or(types::CqlType::Bigint, |it| it.kind.clone());
+                Self::Aggregate(total.begin(kind))
+            }
+            Item::Made(_, parts) => Self::Made(parts.iter().map(Self::new).collect()),
+        }
+    }
+
+    /// Adds a result row, and counts the resulting state against `size`.
+    fn add(
+        &mut self,
+        item: &Item,
+        line: &ResultRow<'_>,
+        is_first: bool,
+        size: &Budget,
+    ) -> Result<(), PlanError> {
         match (item, self) {
-            (Item::Each(shown), Self::First(value)) if is_first => *value = line.value(shown)?,
+            (Item::Each(shown), Self::First(value)) => {
+                if is_first {
+                    *value = line.value(shown)?;
+                }
+                size.spend(value.as_ref().map_or(0, Vec::len))?;
+            }
+            (Item::Aggregate(Aggregate::Count, Some(shown)), Self::Aggregate(running)) => {
+                running.add(line.cell(&shown.of)?.as_deref())?;
+            }
             (Item::Aggregate(_, Some(shown)), Self::Aggregate(running)) => {
-                running.add(line.value(shown)?.as_deref())?;
+                running.add(line.counted(&shown.of)?.as_deref())?;
+                size.spend(running.bytes())?;
             }
             (Item::Aggregate(_, None), Self::Aggregate(running)) => running.add_rows(1),
-            (Item::Made(_, parts), Self::Made(running, _)) => {
+            (Item::Made(_, parts), Self::Made(running)) => {
                 let mut parts = parts.iter().zip(running);
-                parts.try_for_each(|(part, running)| running.add(part, line, is_first))?;
+                parts.try_for_each(|(part, running)| running.add(part, line, is_first, size))?;
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn finish(self) -> Result<Option<Vec<u8>>, PlanError> {
-        match self {
-            Self::Aggregate(running) => running.finish(),
-            Self::First(value) => Ok(value),
-            Self::Made(parts, made) => {
-                let (shown, execution) = *made;
-                let parts = parts.into_iter().map(Self::finish).collect::<Result<_, _>>()?;
-                let cells = RowCells { parts, ..RowCells::default() };
+    fn finish(&self, item: &Item, execution: &Execution) -> Result<Option<Vec<u8>>, PlanError> {
+        match (self, item) {
+            (Self::Aggregate(running), _) => running.clone().finish(),
+            (Self::First(value), _) => Ok(value.clone()),
+            (Self::Made(running), Item::Made(shown, parts)) => {
+                let parts = running.iter().zip(parts).map(|(it, part)| it.finish(part, execution));
+                let cells =
+                    RowCells { parts: parts.collect::<Result<_, _>>()?, ..RowCells::default() };
                 let (version, statics) = (View::Nothing, View::Nothing);
-                ResultRow { execution: &execution, cells: &cells, version, statics }.value(&shown)
+                ResultRow { execution, cells: &cells, version, statics }.value(shown)
             }
+            (Self::Made(_), _) => unreachable!("the state was created from this item"),
         }
     }
+}
+
+/// Appends a cell, unless it makes its row exceed `size`.
+fn write_cell(
+    out: &mut impl wire::CellWriter,
+    value: Option<&[u8]>,
+    size: &Budget,
+) -> Result<(), PlanError> {
+    size.spend(size_of::<i32>() + value.map_or(0, <[u8]>::len))?;
+    out.cell(value);
+    Ok(())
 }
 
 fn row_key(key: &Bytes) -> Result<RowKey, DamagedKey> {

@@ -121,6 +121,7 @@ pub(super) fn assignments(
         if column.kind.is_key() {
             return Err(PlanError::SetKey { column: column.name.clone() });
         }
+        markers.count(&column.name, &column.ty)?;
         let operation = operation_of(column, assignment, markers)?;
         add(&mut assigned, table, column, operation)?;
     }
@@ -139,6 +140,7 @@ pub(super) fn removals(
         if column.kind.is_key() {
             return Err(PlanError::DeleteKey { column: column.name.clone() });
         }
+        markers.count(&column.name, &column.ty)?;
         let operation = match target {
             Target::Column(_) => Operation::Clear,
             Target::Element { key, .. } => {

@@ -107,7 +107,7 @@ pub(super) fn together<'a>(
     }
     let mut changes = ChangesOp::new(request.consistency, request).of_batch(request);
     changes = changes.logged(kind == BatchKind::Logged);
-    let mut made = 0;
+    let mut earlier: Option<&Calls> = None;
     for (number, (statement, values)) in (0..).zip(statements) {
         let target = statement.target();
         if target.returns() {
@@ -116,9 +116,11 @@ pub(super) fn together<'a>(
         if target.using.has_level() {
             return Err(PlanError::InBatch { what: "USING CONSISTENCY of a statement" });
         }
-        values.calls().inspect(|calls| calls.advance_past(made));
+        if let Some((calls, earlier)) = values.calls().zip(earlier) {
+            calls.advance_past(earlier);
+        }
         statement.change(values, &statement_of(request, number), &mut changes)?;
-        made = values.calls().map_or(made, Calls::made);
+        earlier = values.calls().or(earlier);
     }
     if changes.is_empty() {
         return Ok(Plan::Nothing);

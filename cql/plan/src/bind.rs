@@ -9,7 +9,7 @@ mod operation;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use sql::{Literal, Marker, Missing, Name, Term, TermKind, TypeName};
 use types::collection::{elements, normalise};
 use types::{CqlType, UserType, vector};
 
+use super::budget::{Budget, ITEM_BYTES, type_bytes};
 use super::error::PlanError;
 use super::functions::{Calls, Function, is_assignable};
 
@@ -31,6 +32,8 @@ pub(super) struct Markers {
     specs: Vec<Option<(String, CqlType)>>,
     /// The number of function calls seen so far.
     calls: u16,
+    /// The size of the plan so far.
+    budget: Budget,
 }
 
 /// A typed term, with the name that error messages use for it.
@@ -89,12 +92,32 @@ pub(super) enum Bound<'a> {
 impl Markers {
     /// Creates a collector for the markers of `statement`.
     pub(super) fn of(statement: &sql::Statement) -> Self {
-        Self { specs: vec![None; statement.markers().len()], calls: 0 }
+        Self { specs: vec![None; statement.markers().len()], ..Self::none() }
     }
 
     /// Creates a collector for a clause that allows no markers.
     pub(super) fn none() -> Self {
-        Self { specs: Vec::new(), calls: 0 }
+        Self { specs: Vec::new(), calls: 0, budget: Budget::of_plan() }
+    }
+
+    /// Plans a clause that allows no markers. It counts towards the size of this statement's plan.
+    pub(super) fn forbidden<T>(&self, plan: impl FnOnce(&mut Self) -> T) -> T {
+        let mut none = Self { budget: self.budget.clone(), ..Self::none() };
+        let planned = plan(&mut none);
+        self.budget.advance_past(&none.budget);
+        planned
+    }
+
+    /// Counts a term, selector or column towards the size of the plan, which holds a copy of its
+    /// name and type.
+    pub(super) fn count(&self, name: &str, kind: &CqlType) -> Result<(), PlanError> {
+        // A type is often held twice: by the term, and by the call or assignment that uses it.
+        Ok(self.budget.spend(size_of::<Expression>() + name.len() + 2 * type_bytes(kind))?)
+    }
+
+    /// The estimated size of the plan, in bytes.
+    pub(super) fn plan_bytes(&self) -> usize {
+        self.budget.spent()
     }
 
     /// Type-checks `term` as a value of type `kind`. Error messages call it `name`.
@@ -104,6 +127,7 @@ impl Markers {
         name: &str,
         kind: &CqlType,
     ) -> Result<Expression, PlanError> {
+        self.count(name, kind)?;
         let slot = match (&term.kind, kind.thawed()) {
             (TermKind::Marker(marker), _) => return Ok(self.marker(marker, name, kind)),
             (TermKind::Hinted { kind: TypeName::Known(hint), term }, wanted)
@@ -198,7 +222,7 @@ impl Markers {
     pub(super) fn json_row(
         &mut self,
         text: &Term,
-        columns: Vec<String>,
+        columns: BTreeSet<String>,
         missing: Missing,
     ) -> Result<Arc<JsonRow>, PlanError> {
         let number = self.number()?;
@@ -251,6 +275,7 @@ impl Markers {
         name: &str,
         user: &UserType,
     ) -> Result<Slot, PlanError> {
+        user.kinds.iter().try_for_each(|kind| self.count(name, kind))?;
         let null = |kind: &CqlType| {
             let slot = Slot::Constant(None);
             Expression { name: name.to_owned(), kind: kind.clone(), slot }
@@ -299,11 +324,13 @@ impl<'a> BoundValues<'a> {
         names: &[(String, CqlType)],
     ) -> Result<Self, PlanError> {
         if values.is_named() {
+            let mut by_name = BTreeMap::new();
+            for bound in values.iter() {
+                by_name.entry(bound.name).or_insert(bound.value);
+            }
             let of_name = |(name, _): &(String, CqlType)| {
-                let found = values.iter().find(|bound| bound.name == Some(name));
-                found
-                    .map(|bound| bound.value)
-                    .ok_or_else(|| PlanError::NoValue { name: name.clone() })
+                let found = by_name.get(&Some(name.as_str()));
+                found.copied().ok_or_else(|| PlanError::NoValue { name: name.clone() })
             };
             return names.iter().map(of_name).collect::<Result<_, _>>().map(Self::of);
         }
@@ -325,6 +352,17 @@ impl<'a> BoundValues<'a> {
     /// The inputs of time and UUID functions.
     pub(super) fn calls(&self) -> Option<&Calls> {
         self.calls.as_ref()
+    }
+
+    /// Counts a value or key of this length against the request's budget.
+    pub(super) fn spend(&self, bytes: usize) -> Result<(), PlanError> {
+        let Some(calls) = &self.calls else { return Ok(()) };
+        Ok(calls.budget().spend(bytes.saturating_add(ITEM_BYTES))?)
+    }
+
+    /// The size of all values and keys that were bound so far.
+    pub(super) fn spent(&self) -> usize {
+        self.calls.as_ref().map_or(0, |calls| calls.budget().spent())
     }
 
     /// Passes all values to `take` in an unambiguous encoding, for hashing.
@@ -389,7 +427,10 @@ impl Expression {
                 Cow::Owned(self.joined(pairs.len(), each, values)?)
             }
             Slot::Fields(each) => Cow::Owned(self.tuple(each, values)?),
-            Slot::Json(json) => return json.column(&self.name, &self.kind, values),
+            Slot::Json(json) => match json.column(&self.name, &self.kind, values)? {
+                Bound::Value(value) => value,
+                absent => return Ok(absent),
+            },
             Slot::Vector(each) => Cow::Owned(self.vector(each, values)?),
             Slot::Call { number, function, arguments } => {
                 match self.called(*number, function, arguments, values)? {
@@ -398,6 +439,7 @@ impl Expression {
                 }
             }
         };
+        values.spend(bytes.len())?;
         Ok(Bound::Value(bytes))
     }
 
@@ -469,8 +511,12 @@ impl Expression {
     ) -> Result<Vec<Vec<u8>>, PlanError> {
         let list = self.there(self.bind_whole(values)?)?;
         let each = elements(&self.kind, &list).map_err(|source| self.refused(source))?;
-        each.map(|element| element.map(<[u8]>::to_vec).map_err(|source| self.refused(source)))
-            .collect()
+        each.map(|element| {
+            let element = element.map_err(|source| self.refused(source))?;
+            values.spend(element.len())?;
+            Ok(element.to_vec())
+        })
+        .collect()
     }
 
     fn normal<'a>(&self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, PlanError> {

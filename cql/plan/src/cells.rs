@@ -5,6 +5,8 @@
 //!
 //! Invariant: all cells of one statement carry the same stamp, so they win or lose together.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use repair::cells::{self, Row, WriteStamp};
 use repair::version::{Expiry, ListEnd};
@@ -13,7 +15,11 @@ use types::collection::elements;
 use types::tuple::fields;
 
 use super::assign::{ColumnEdits, Edit, place_of};
+use super::budget::Budget;
 use super::error::PlanError;
+
+/// The estimated memory of a cell, in addition to its path and value.
+const CELL_BYTES: usize = 128;
 
 /// The stamp of a statement and the expiry of its cells.
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +36,8 @@ pub(super) struct CellStamp {
 pub(super) struct CellWrites {
     pub(super) row: Row,
     pub(super) lists: ListEdits,
+    /// The estimated memory of the cells and list edits.
+    pub(super) bytes: usize,
 }
 
 /// List edits that require a read before the write.
@@ -57,16 +65,19 @@ impl CellWrites {
         self.row.is_unwritten() && self.lists.is_empty()
     }
 
-    /// Adds the edits of one column.
+    /// Adds the edits of one column, unless one row with them would exceed `budget`.
     pub(super) fn edit(
         &mut self,
         edited: ColumnEdits<'_>,
         cell_stamp: CellStamp,
+        budget: &Budget,
     ) -> Result<(), PlanError> {
         let ColumnEdits { column, edits } = edited;
         let refused = |source| PlanError::Value { name: column.name.clone(), source };
         let mut appended = 0;
         for edit in edits {
+            self.bytes = self.bytes.saturating_add(edit_bytes(&column.ty, &edit));
+            budget.check(self.bytes)?;
             let mut builder =
                 CellBuilder { row: &mut self.row, id: column.id.0, cell_stamp, appended };
             if let Some(kind) = builder.write(&column.ty, edit).map_err(refused)? {
@@ -77,6 +88,25 @@ impl CellWrites {
         }
         Ok(())
     }
+}
+
+/// Estimates the memory of the cells that an edit writes.
+fn edit_bytes(kind: &CqlType, edit: &Edit) -> usize {
+    let value = match edit {
+        Edit::Clear => return CELL_BYTES,
+        Edit::Put { at, value } => {
+            return CELL_BYTES + at.len() + value.as_ref().map_or(0, Bytes::len);
+        }
+        Edit::Set(value) | Edit::Add(value) | Edit::Remove(value) | Edit::Extend(_, value) => value,
+    };
+    let elements = match kind {
+        CqlType::Set(_) | CqlType::Map(..) | CqlType::List(_) => {
+            value.first_chunk().map_or(0, |count| u32::from_be_bytes(*count) as usize)
+        }
+        CqlType::User(user) => user.kinds.len(),
+        _ => 0,
+    };
+    value.len() + (1 + elements) * CELL_BYTES
 }
 
 /// Writes the cells of one column.
@@ -195,30 +225,43 @@ impl ListEdits {
         self.0.is_empty()
     }
 
-    /// Resolves the edits against the row `before` and writes the resulting cells to `out`.
+    /// Resolves the edits against the row `before` and writes the resulting cells to `out`. The
+    /// tombstones of elements that are removed by value count against `budget`.
     ///
     /// # Errors
     /// Returns [`PlanError::ListIndex`] if an index is out of bounds.
-    pub(super) fn write(&self, before: &Row, now_us: i64, out: &mut Row) -> Result<(), PlanError> {
-        for ListEdit { column, cell_stamp, kind } in &self.0 {
-            let elements: Vec<_> = before.elements(*column, now_us).collect();
-            match kind {
-                ListEditKind::Put { place, value } => {
-                    let found = usize::try_from(*place).ok().and_then(|place| elements.get(place));
-                    let (path, _) =
-                        found.ok_or(PlanError::ListIndex { index: *place, len: elements.len() })?;
-                    let expiry = if value.is_some() { cell_stamp.expiry } else { Expiry::Never };
-                    let path = Bytes::clone(path);
-                    out.set_element(*column, path, cell_stamp.stamp, expiry, value.clone());
-                }
-                ListEditKind::Remove(values) => {
-                    let is_gone = |value: &Option<Bytes>| {
-                        value.as_ref().is_some_and(|value| values.contains(value))
-                    };
-                    for (path, _) in elements.iter().filter(|(_, cell)| is_gone(&cell.value)) {
-                        let path = Bytes::clone(path);
-                        out.set_element(*column, path, cell_stamp.stamp, Expiry::Never, None);
+    pub(super) fn write(
+        &self,
+        before: &Row,
+        now_us: i64,
+        out: &mut Row,
+        budget: &Budget,
+    ) -> Result<(), PlanError> {
+        // The edits of a column are adjacent and have one stamp, so their order does not matter.
+        for edits in self.0.chunk_by(|one, other| one.column == other.column) {
+            let ListEdit { column, cell_stamp, .. } = edits[0];
+            let elements: Vec<_> = before.elements(column, now_us).collect();
+            let mut removed = BTreeSet::new();
+            for edit in edits {
+                match &edit.kind {
+                    ListEditKind::Put { place, value } => {
+                        let found = usize::try_from(*place).ok().and_then(|at| elements.get(at));
+                        let (index, len) = (*place, elements.len());
+                        let (path, _) = found.ok_or(PlanError::ListIndex { index, len })?;
+                        let expiry =
+                            if value.is_some() { cell_stamp.expiry } else { Expiry::Never };
+                        let path = Bytes::copy_from_slice(path);
+                        out.set_element(column, path, cell_stamp.stamp, expiry, value.clone());
                     }
+                    ListEditKind::Remove(values) => removed.extend(values),
+                }
+            }
+            for (path, cell) in elements {
+                if cell.value.as_ref().is_some_and(|value| removed.contains(value)) {
+                    budget.spend(CELL_BYTES + path.len())?;
+                    // A slice would keep the whole stored row in memory.
+                    let path = Bytes::copy_from_slice(path);
+                    out.set_element(column, path, cell_stamp.stamp, Expiry::Never, None);
                 }
             }
         }

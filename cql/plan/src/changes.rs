@@ -13,6 +13,7 @@
 //! The exception is a large range delete outside a batch, which is split into several commits.
 
 mod replaced;
+mod size;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -20,23 +21,28 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::{Ranges, Row};
-use repair::version::{Change, ColumnChange, Write};
+use repair::version::Write;
 use ring::Token;
 use schema::{
     KeyRange, PartitionPrefix, PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, Table,
 };
 use types::Consistency;
 
+use self::size::{change_bytes, change_memory};
+use super::budget::Budget;
 use super::cells::CellWrites;
 use super::context::BindContext;
-use super::error::PlanError;
+use super::error::{PlanError, Resource};
 use super::guard::Warnings;
-use super::key::RowRange;
+use super::key::{RowRange, span_bytes};
 use super::page::Round;
 use super::remove::RemoveOp;
 
 /// The number of rows per commit when a single statement deletes many rows.
 const REMOVALS_A_COMMIT: usize = 100;
+
+/// The estimated memory of a change to one row or range, in addition to its key and values.
+const CHANGE_BYTES: usize = 256;
 
 /// A multi-partition batch of more bytes than this triggers a warning.
 const BATCH_BYTES_WARN: usize = 5 << 10;
@@ -109,8 +115,11 @@ pub struct ChangesOp {
     now_us: i64,
     is_batch: bool,
     is_logged: bool,
+    /// The size of a batch's keys and values, and its limit.
     bytes: usize,
     bytes_max: usize,
+    /// The estimated memory of all changes.
+    budget: Budget,
     warnings: Warnings,
     items: Vec<Item>,
     /// The index of the first item that may still need a read.
@@ -126,6 +135,7 @@ impl ChangesOp {
             is_logged: false,
             bytes: 0,
             bytes_max: usize::MAX,
+            budget: Budget::new(Resource::Write, request.limits.statement_bytes_max),
             warnings: Warnings::default(),
             items: Vec::new(),
             at: 0,
@@ -152,6 +162,11 @@ impl ChangesOp {
         &mut self.warnings
     }
 
+    /// The budget for the memory of all changes.
+    pub(super) fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
     /// Whether the request changes nothing.
     pub(super) fn is_empty(&self) -> bool {
         self.items.is_empty()
@@ -166,6 +181,7 @@ impl ChangesOp {
         reads_first: bool,
     ) -> Result<(), PlanError> {
         self.count(|| key.as_bytes().len() + change_bytes(&write.change))?;
+        self.budget.spend(CHANGE_BYTES + key.as_bytes().len() + change_memory(&write.change))?;
         let table = Arc::clone(table);
         self.items.push(Item::Versioned { table, key, write, reads_first });
         Ok(())
@@ -180,6 +196,7 @@ impl ChangesOp {
         timestamp: i64,
     ) -> Result<(), PlanError> {
         self.count(|| key.as_bytes().len() + written.row.encode().len())?;
+        self.budget.spend(CHANGE_BYTES + key.as_bytes().len() + written.bytes)?;
         self.items.push(Item::Cells { table: Arc::clone(table), key, written, timestamp });
         Ok(())
     }
@@ -192,6 +209,8 @@ impl ChangesOp {
         removed: RemovedRange,
     ) -> Result<(), PlanError> {
         self.count(|| partition.as_bytes().len() + removed.ranges().encode().len())?;
+        self.budget
+            .spend(CHANGE_BYTES + partition.as_bytes().len() + span_bytes(&removed.clustering))?;
         self.items.push(Item::Ranges { table: Arc::clone(table), partition, removed });
         Ok(())
     }
@@ -202,9 +221,13 @@ impl ChangesOp {
         table: &Arc<Table>,
         row_ranges: &[RowRange],
         request: &BindContext<'_>,
-    ) {
+    ) -> Result<(), PlanError> {
+        // `RemoveOp` holds each range twice.
+        let bytes = row_ranges.iter().map(|it| 2 * (CHANGE_BYTES + span_bytes(&it.range())));
+        self.budget.spend(bytes.sum())?;
         let rows = RemoveOp::new(row_ranges, request);
         self.items.push(Item::Removal { table: Arc::clone(table), rows });
+        Ok(())
     }
 
     /// Enforces the batch size limit. It does not apply to a single statement.
@@ -248,7 +271,7 @@ impl ChangesOp {
             (self.items.get_mut(self.at), row)
         {
             let lists = std::mem::take(&mut written.lists);
-            lists.write(row, self.now_us, &mut written.row)?;
+            lists.write(row, self.now_us, &mut written.row, &self.budget)?;
         }
         self.at += 1;
         Ok(())
@@ -268,7 +291,10 @@ impl ChangesOp {
         let siblings = |(key, row): (Bytes, RowCopy)| Some((key, row.into_siblings()?));
         match self.items.get_mut(self.at) {
             Some(Item::Removal { rows: removal, .. }) => {
-                removal.on_rows(rows.into_iter().filter_map(siblings).collect(), resume_after)
+                let rows: Vec<_> = rows.into_iter().filter_map(siblings).collect();
+                let removed = rows.iter().filter(|(_, row)| !row.versions().is_empty());
+                self.budget.spend(removed.map(|(key, _)| CHANGE_BYTES + key.len()).sum())?;
+                removal.on_rows(rows, resume_after)
             }
             _ => Ok(()),
         }
@@ -347,30 +373,6 @@ fn of_batch(partitions: usize, bytes: usize, tables: &[String], is_logged: bool)
         ));
     }
     warnings
-}
-
-/// Estimates the size in bytes of a change to a row of a siblings table.
-fn change_bytes(change: &Change) -> usize {
-    let of_column = |change: &ColumnChange| match change {
-        ColumnChange::Set { value, .. } => value.len(),
-        ColumnChange::Clear => 0,
-        ColumnChange::SetAdd { elements, .. }
-        | ColumnChange::SetRemove { elements, .. }
-        | ColumnChange::ListAdd { elements, .. }
-        | ColumnChange::ListRemove { elements, .. } => elements.len(),
-        ColumnChange::ListPut { places, .. } => {
-            places.values().flatten().map(|value| 4 + value.len()).sum()
-        }
-        ColumnChange::FieldsPut { fields, .. } => {
-            fields.values().flatten().map(|value| 4 + value.len()).sum()
-        }
-        ColumnChange::MapPut { removed, entries, .. } => removed.len() + entries.len(),
-    };
-    match change {
-        Change::Insert { columns, .. } => columns.as_bytes().len(),
-        Change::Update(changes) => changes.values().map(of_column).sum(),
-        Change::Remove => 0,
-    }
 }
 
 impl Item {

@@ -90,6 +90,8 @@ pub struct Limits {
     pub page_rows_max: u32,
     /// The maximum size of an unpaged result, in bytes.
     pub result_bytes_max: usize,
+    /// The maximum size of what one statement writes, and of one row of its result, in bytes.
+    pub statement_bytes_max: usize,
     /// The maximum number of statements in a BATCH.
     pub batch_statements_max: u32,
     /// The maximum number of bytes that a BATCH may write.

@@ -46,7 +46,7 @@ impl DeletePlan {
         if let Some(columns) = &columns {
             key = columns.key(key, "DELETE")?;
         }
-        let target = WriteTarget::new(table, key, using, &delete.returning)?;
+        let target = WriteTarget::new(table, key, using, &delete.returning, markers)?;
         Ok(Self { target, columns })
     }
 
@@ -65,8 +65,7 @@ impl DeletePlan {
             (false, true) => target.change(&Change::Remove, values, request, changes),
             (false, false) => {
                 let row_ranges = target.key.bind_ranges(values, request.limits.in_max)?;
-                changes.removal(&target.table, &row_ranges, request);
-                Ok(())
+                changes.removal(&target.table, &row_ranges, request)
             }
             (true, true) => {
                 let mut written = CellWrites::default();

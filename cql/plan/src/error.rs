@@ -3,6 +3,7 @@
 //! Messages copy Cassandra's wording where it has an equivalent, because users and tests search for
 //! it.
 
+mod budget;
 mod definition;
 mod describe;
 mod filter;
@@ -16,6 +17,7 @@ use ring::KEY_BYTES_MAX;
 use schema::Table;
 use types::{Consistency, CqlType};
 
+pub use budget::{OverBudget, Resource};
 pub use definition::DefinitionError;
 pub(crate) use definition::TABLE;
 pub use describe::DescribeError;
@@ -609,6 +611,12 @@ pub enum PlanError {
         /// The limit, in bytes.
         max: usize,
     },
+    /// The statement needs too much memory or work.
+    #[error(transparent)]
+    OverBudget(#[from] OverBudget),
+    /// A tuple literal with too many fields.
+    #[error("A tuple has at most {} fields", CqlType::FIELDS_MAX)]
+    TooManyFields,
     /// A replica returned a row with a corrupt key.
     #[error(transparent)]
     Damaged(#[from] DamagedKey),

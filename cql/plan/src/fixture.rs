@@ -134,6 +134,7 @@ fn limits() -> Limits {
         delete_rows_max: 10_000,
         page_rows_max: 10_000,
         result_bytes_max: 64 << 20,
+        statement_bytes_max: 64 << 20,
         batch_statements_max: 10_000,
         batch_bytes_max: 4 << 20,
         future_max_us: 600 * 1_000_000,

@@ -27,7 +27,7 @@ mod vector;
 use std::cell::Cell;
 
 use sql::{FunctionId, Operator};
-use types::{CqlType, Value, validate};
+use types::{CqlType, validate};
 
 pub(super) use arithmetic::beside;
 pub(super) use cast::{cast, is_castable};
@@ -41,6 +41,7 @@ use self::instant::{
     timeuuid_of,
 };
 use self::math::Math;
+use super::budget::{Budget, ITEM_BYTES, number_cost};
 use super::context::BindContext;
 use super::error::PlanError;
 
@@ -71,6 +72,8 @@ pub(super) struct Calls {
     operation: u64,
     /// The number of UUIDs generated so far.
     made: Cell<u64>,
+    /// The budget for the values that are bound, copied or computed.
+    budget: Budget,
 }
 
 const NANOS_PER_US: i64 = 1_000;
@@ -152,7 +155,8 @@ impl Function {
         }
     }
 
-    /// Evaluates the function. Most functions return null for a null or empty argument.
+    /// Evaluates the function. Most functions return null for a null or empty argument. The caller
+    /// counts the arguments and the result against the budget.
     ///
     /// # Errors
     /// Returns [`PlanError::Value`] if an argument is invalid for its type, or the error of a
@@ -162,6 +166,11 @@ impl Function {
         arguments: &[Option<Vec<u8>>],
         calls: &Calls,
     ) -> Result<Option<Vec<u8>>, PlanError> {
+        let typed = self.argument_kinds().iter().zip(arguments);
+        let numbers = typed.filter_map(|(kind, value)| Some(number_cost(kind, value.as_ref()?)));
+        calls.budget.spend(ITEM_BYTES + numbers.sum::<usize>())?;
+        // Many results are as large as all arguments together.
+        calls.budget.check(arguments.iter().flatten().map(Vec::len).sum())?;
         if self.computes_with_empty(arguments) {
             return Ok(None);
         }
@@ -184,11 +193,7 @@ impl Function {
                 };
                 elements::slice(kind, collection, ends)?
             }
-            (Self::JsonRow(names), Some(values)) => {
-                let text = |value: &&[u8]| String::from_utf8_lossy(value).into_owned();
-                let values: Vec<_> = values.iter().map(text).collect();
-                to_json::row(names, &values).into_bytes()
-            }
+            (Self::JsonRow(names), Some(values)) => to_json::row(names, values, &calls.budget)?,
             _ => return Ok(None),
         }))
     }
@@ -196,25 +201,30 @@ impl Function {
     /// Whether an argument is the empty value and the function computes with it. Functions that
     /// only pass on, format or mask their argument accept the empty value.
     fn computes_with_empty(&self, arguments: &[Option<Vec<u8>>]) -> bool {
-        let kinds = match self {
+        let accepts_empty = matches!(
+            self,
             Self::Named {
-                id:
-                    FunctionId::AsBlob
+                id: FunctionId::AsBlob
                     | FunctionId::MaskDefault
                     | FunctionId::MaskHash
                     | FunctionId::MaskReplace
                     | FunctionId::ToJson,
                 ..
             }
-            | Self::Made(_)
-            | Self::Slice { .. }
-            | Self::JsonRow(_) => return false,
+        );
+        let mut each = self.argument_kinds().iter().zip(arguments);
+        !accepts_empty
+            && each.any(|(kind, value)| value.as_ref().is_some_and(|it| kind.is_empty_value(it)))
+    }
+
+    /// Returns the types of the arguments. The slice is empty if the function only rearranges them.
+    fn argument_kinds(&self) -> &[CqlType] {
+        match self {
+            Self::Made(_) | Self::Slice { .. } | Self::JsonRow(_) => &[],
             Self::Named { takes, .. } => takes,
-            Self::Arithmetic(_, kinds, _) => &kinds[..],
+            Self::Arithmetic(_, kinds, _) => kinds,
             Self::Cast(kind, _) | Self::Negated(kind) => std::slice::from_ref(kind),
-        };
-        let mut each = kinds.iter().zip(arguments);
-        each.any(|(kind, value)| value.as_ref().is_some_and(|value| kind.is_empty_value(value)))
+        }
     }
 }
 
@@ -246,14 +256,12 @@ fn named(
         ) => return vector::similarity(id, takes, arguments),
         (FunctionId::MaskReplace, _) => return Ok(arguments.get(1).cloned().flatten()),
         (FunctionId::MaskDefault, _) => {
+            calls.budget.spend(mask::default_values(gives).saturating_mul(ITEM_BYTES))?;
             return mask::default(gives).map(Some).map_err(refused("mask_default()".to_owned()));
         }
         (FunctionId::ToJson, [kind]) => {
-            let value = arguments.first().and_then(Option::as_ref);
-            let value = value.map(|value| Value::decode(kind, value)).transpose();
-            let value = value.map_err(refused("to_json()".to_owned()))?;
-            let json = value.map_or("null".to_owned(), |value| to_json::json(&value));
-            return Ok(Some(json.into_bytes()));
+            let value = arguments.first().and_then(Option::as_deref);
+            return to_json::json(kind, value, &calls.budget).map(Some);
         }
         _ => {}
     }
@@ -264,7 +272,7 @@ fn named(
     if let Some(made) = OfElements::of_id(id) {
         return made.of(of, value);
     }
-    let text = || String::from_utf8_lossy(value);
+    let (text, budget) = (|| String::from_utf8_lossy(value), &calls.budget);
     Ok(Some(match id {
         FunctionId::ToTimestamp | FunctionId::ToUnixTimestamp => {
             instant_ms(of, value).to_be_bytes().to_vec()
@@ -276,8 +284,8 @@ fn named(
             timeuuid_of(next.wrapping_sub(1), GREATEST_NODE).to_vec()
         }
         FunctionId::Floor => return floor(of, arguments),
-        FunctionId::MaskInner => mask::part("mask_inner", &text(), arguments, true)?.into_bytes(),
-        FunctionId::MaskOuter => mask::part("mask_outer", &text(), arguments, false)?.into_bytes(),
+        FunctionId::MaskInner => mask::part("mask_inner", &text(), arguments, true, budget)?,
+        FunctionId::MaskOuter => mask::part("mask_outer", &text(), arguments, false, budget)?,
         FunctionId::MaskHash => mask::hash(value, arguments.get(1).and_then(Option::as_deref))?,
         FunctionId::BlobAs => {
             validate(gives, value).map_err(refused(format!("blob_as_{gives}()")))?;
@@ -285,7 +293,8 @@ fn named(
         }
         FunctionId::FromJson => {
             let source = |source| PlanError::Json { name: "from_json()".to_owned(), source };
-            let value = Json::parse(&text()).and_then(|json| json.value(gives)).map_err(source)?;
+            let json = Json::parse(&text(), budget);
+            let value = json.and_then(|json| json.value(gives, budget)).map_err(source)?;
             let value = value.map(|value| value.encode(gives)).transpose();
             return value.map_err(refused("from_json()".to_owned()));
         }
@@ -296,7 +305,13 @@ fn named(
 
 impl Calls {
     pub(super) fn of(request: &BindContext<'_>) -> Self {
-        Self { now_us: request.wall_us, operation: request.operation, made: Cell::new(0) }
+        let budget = Budget::of_values(request.limits.statement_bytes_max);
+        Self { now_us: request.wall_us, operation: request.operation, made: Cell::new(0), budget }
+    }
+
+    /// The budget for the values that are bound, copied or computed.
+    pub(super) fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     fn now_ms(&self) -> i64 {
@@ -307,14 +322,10 @@ impl Calls {
         self.now_us.rem_euclid(MS_PER_DAY * US_PER_MS) * NANOS_PER_US
     }
 
-    /// The number of UUIDs generated so far.
-    pub(super) fn made(&self) -> u64 {
-        self.made.get()
-    }
-
-    /// Advances the UUID counter past that of an earlier statement in the same batch.
-    pub(super) fn advance_past(&self, made: u64) {
-        self.made.set(made.max(self.made.get()));
+    /// Continues the UUID counter and the budget of an earlier statement in the same batch.
+    pub(super) fn advance_past(&self, earlier: &Self) {
+        self.made.set(earlier.made.get().max(self.made.get()));
+        self.budget.advance_past(&earlier.budget);
     }
 
     /// Returns pseudo-random bytes that are unique to this call.
@@ -347,6 +358,8 @@ impl Calls {
 
 #[cfg(test)]
 mod tests {
+    use types::Value;
+
     use super::*;
     use crate::fixture::{Fixture, hex};
 

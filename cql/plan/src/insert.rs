@@ -56,7 +56,7 @@ impl InsertPlan {
             KeyPlan::of_columns(&table, value_of)?
         };
         let using = UsingPlan::new(&insert.using, &table, Verb::Insert, markers)?;
-        let target = WriteTarget::new(table, key, using, &insert.returning)?;
+        let target = WriteTarget::new(table, key, using, &insert.returning, markers)?;
         Ok(Self { target, columns })
     }
 
@@ -85,7 +85,7 @@ impl InsertPlan {
             for column in &self.columns.regular {
                 if let Some(edited) = column.bind(values)? {
                     self.target.check_edited(&edited, request, changes)?;
-                    written.edit(edited, cell_stamp)?;
+                    written.edit(edited, cell_stamp, changes.budget())?;
                 }
             }
             return self.target.cells(written, values, request, changes);
@@ -135,6 +135,7 @@ fn of_json<'t>(
     markers: &mut Markers,
 ) -> Result<Vec<(&'t Column, Expression)>, PlanError> {
     let [text] = insert.values.as_slice() else { return Err(PlanError::ColumnCount) };
+    table.columns.iter().try_for_each(|column| markers.count(&column.name, &column.ty))?;
     let names = table.columns.iter().map(|column| column.name.clone()).collect();
     let row = markers.json_row(text, names, missing)?;
     let value = |column: &'t Column| (column, Markers::json_column(&row, &column.name, &column.ty));

@@ -31,7 +31,9 @@ use types::CqlType;
 use types::tuple::fields;
 
 pub(super) use self::filter::FilterPlan;
+pub(super) use self::span::span_bytes;
 use super::bind::{BoundValues, Expression};
+use super::budget::ITEM_BYTES;
 use super::error::PlanError;
 use super::filter::comparable;
 
@@ -271,6 +273,7 @@ impl KeyPlan {
         }
         let rows = self.bind_chosen(values, max)?;
         check_product(partitions.len(), rows.len(), max)?;
+        values.spend(product_bytes(&partitions, rows.iter().map(Vec::len)))?;
         let of_partition = |(_, partition): &(Token, PartitionPrefix)| {
             rows.iter().map(|row| partition.row(row)).collect::<Vec<_>>()
         };
@@ -297,6 +300,7 @@ impl KeyPlan {
         partitions.retain(|(token, _)| tokens.contains(token));
         let spans = self.bind_spans(values, max)?;
         check_product(partitions.len(), spans.len(), max)?;
+        values.spend(product_bytes(&partitions, spans.iter().map(span_bytes)))?;
         let has_static = self.takes_static_rows();
         let of_partition = |(token, partition): (Token, PartitionPrefix)| {
             let row_range = move |clustering: &KeyRange| RowRange::Partition {
@@ -326,6 +330,8 @@ impl KeyPlan {
                 for value in chosen.iter().flatten() {
                     let mut sorts_as = sorts_as.clone();
                     comparable(&column.ty, value, &mut sorts_as)?;
+                    // The serialized values take about as much as their encoding.
+                    values.spend(2 * sorts_as.len() + key.len() * size_of::<Cow<'_, [u8]>>())?;
                     let key = key.iter().chain([value]).cloned().collect();
                     longer.insert(sorts_as, key);
                 }
@@ -371,6 +377,7 @@ impl Choice {
                     CqlType::List(of) => of.as_ref(),
                     other => other,
                 };
+                values.spend(each.len().saturating_mul(self.width * ITEM_BYTES))?;
                 each.map(|tuple| parts(of, &tuple, self.width, list.name())).collect()
             }
         }
@@ -586,6 +593,17 @@ fn check_product(these: usize, those: usize, max: u32) -> Result<(), PlanError> 
         return Err(PlanError::TooManyCombinations { max });
     }
     Ok(())
+}
+
+/// Returns the size of all keys that combine one of the partitions with a clustering key of one of
+/// these lengths.
+fn product_bytes(
+    partitions: &[(Token, PartitionPrefix)],
+    clustering: impl ExactSizeIterator<Item = usize>,
+) -> usize {
+    let prefixes: usize = partitions.iter().map(|(_, it)| it.as_bytes().len() + ITEM_BYTES).sum();
+    let of_prefixes = prefixes.saturating_mul(clustering.len());
+    of_prefixes.saturating_add(clustering.sum::<usize>().saturating_mul(partitions.len()))
 }
 
 fn partition_key_missing(columns: String) -> PlanError {

@@ -19,6 +19,7 @@ mod assign;
 mod batch;
 mod batch_request;
 mod bind;
+mod budget;
 mod catalog;
 mod cells;
 mod changes;
@@ -61,11 +62,12 @@ mod tests;
 
 pub use answer::ResultFormat;
 pub use batch_request::bind_batch;
+pub use budget::{Budget, PLAN_BYTES_MAX};
 pub use changes::{Changes, ChangesOp, ChangesRead};
 pub use context::{BindContext, Limits, LocalNode, TypeNames};
 pub use error::{
     ArithmeticError, DamagedKey, DefinitionError, DescribeError, FilterError, GroupError,
-    JsonError, PlanError, StaticError,
+    JsonError, OverBudget, PlanError, Resource, StaticError,
 };
 pub use guard::{Guardrail, Guardrails};
 pub use page::{Page, PageOp, Round};

@@ -312,6 +312,11 @@ impl PageOp {
         self.deleted
     }
 
+    /// The size of the statement's bound values and keys, in bytes.
+    pub(super) fn bound_bytes(&self) -> usize {
+        self.answer.bound_bytes()
+    }
+
     /// Returns the size of the page's cells in bytes.
     pub fn bytes(&self) -> usize {
         self.cells.bytes()
@@ -645,9 +650,9 @@ impl Page {
     /// Fails if an aggregate cannot be computed, for example on overflow.
     pub fn write(&self, out: &mut wire::RowsWriter<'_>) -> Result<(), PlanError> {
         if let Some(totals) = &self.totals {
-            return totals.write(out);
+            return self.answer.write_totals(out, totals);
         }
         out.append(&self.cells);
-        self.last_group.as_ref().map_or(Ok(()), |group| group.write(out))
+        self.last_group.as_ref().map_or(Ok(()), |group| self.answer.write_group(out, group))
     }
 }

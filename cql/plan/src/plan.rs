@@ -105,3 +105,16 @@ pub struct ReadPartitionPlan {
     /// Yields the rounds and assembles the page.
     pub page: PageOp,
 }
+
+impl Plan {
+    /// Estimates the memory of the values, keys and changes that the plan holds while it executes.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Write(plan) => plan.changes.budget().spent(),
+            Self::ReadRow(plan) => plan.answer.bound_bytes(),
+            Self::ReadPartition(plan) => plan.page.bound_bytes(),
+            _ => 0,
+        }
+    }
+}

@@ -35,6 +35,7 @@ pub struct Prepared {
     has_typed_id: bool,
     partition_key: Vec<u16>,
     columns: wire::Columns,
+    bytes: usize,
     kind: Kind,
 }
 
@@ -65,6 +66,7 @@ pub fn prepare(
     let mut markers = Markers::of(statement);
     let kind = Kind::new(statement, session, &mut markers)?;
     let table = kind.table();
+    let bytes = markers.plan_bytes();
     let marker_specs = markers.specs()?;
     let (of_keyspace, of_table) = match &table {
         Some((keyspace, table)) => (keyspace.as_str(), table.as_str()),
@@ -81,6 +83,7 @@ pub fn prepare(
         table_epochs: kind.stored().iter().map(|table| (table.id, table.epoch)).collect(),
         table,
         marker_specs,
+        bytes,
         kind,
     })
 }
@@ -189,6 +192,12 @@ impl Prepared {
     #[inline]
     pub fn epoch(&self) -> u64 {
         self.epoch
+    }
+
+    /// The estimated memory of the statement's terms and selectors, without its constants.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The keyspace and table that the statement reads or writes, if any.

@@ -142,9 +142,13 @@ pub(super) const COLUMNS_MAX: usize = 16_384;
 
 impl Projection {
     /// Resolves a RETURNING list, which allows no bind markers.
-    pub(super) fn new(table: &Arc<Table>, selections: &[Selection]) -> Result<Self, PlanError> {
+    pub(super) fn new(
+        table: &Arc<Table>,
+        selections: &[Selection],
+        markers: &Markers,
+    ) -> Result<Self, PlanError> {
         // A marker here is not recorded in the statement's markers, so `Markers::specs` rejects it.
-        Self::resolve(table, selections, &mut Markers::none(), false)
+        markers.forbidden(|none| Self::resolve(table, selections, none, false))
     }
 
     /// Resolves the selection list of a SELECT.
@@ -175,7 +179,11 @@ impl Projection {
         let mut named = Vec::new();
         for selection in selections {
             match &selection.selector {
-                Selector::All => named.extend(all(table)),
+                Selector::All => {
+                    let mut columns = table.columns.iter();
+                    columns.try_for_each(|it| resolver.markers.count(&it.name, &it.ty))?;
+                    named.extend(all(table));
+                }
                 selector => {
                     let mut one = resolver.item(selector, None)?;
                     if !is_json {
@@ -318,7 +326,7 @@ impl Resolver<'_, '_> {
         selector: &Selector,
         preferred: Option<&CqlType>,
     ) -> Result<Named, PlanError> {
-        match selector {
+        let named = match selector {
             Selector::All => Err(PlanError::unsupported("* inside a call")),
             Selector::Column(name) => Ok(of_column(column::named(self.table, name)?)),
             Selector::CountRows => Ok(Named {
@@ -339,7 +347,9 @@ impl Resolver<'_, '_> {
             | Selector::Map(_)
             | Selector::Fields(_)
             | Selector::Tuple(_) => self.expression(selector, preferred),
-        }
+        }?;
+        self.markers.count(&named.name, &named.item.kind())?;
+        Ok(named)
     }
 
     fn call(&mut self, function: &Qualified, arguments: &[Selector]) -> Result<Named, PlanError> {

@@ -81,8 +81,9 @@ impl RemoveOp {
             if self.removals.len() >= self.rows_max as usize {
                 return Err(PlanError::TooManyRows { max: self.rows_max });
             }
+            // The key is copied, because a slice would keep the whole response in memory.
             let damaged = DamagedKey { len: key.len() };
-            let key = RowKey::read(key).map_err(|_| damaged)?;
+            let key = RowKey::read(Bytes::copy_from_slice(&key)).map_err(|_| damaged)?;
             self.removals.push(Removal { key, write: self.removal(row.vector().clone()) });
         }
         let Some((tokens, range)) = self.rest.pop_front() else { return Ok(()) };

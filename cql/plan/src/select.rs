@@ -128,7 +128,7 @@ impl SelectPlan {
                 is_distinct: self.is_distinct,
                 statics: self.statics,
             };
-            let page = PageOp::new(asked, answer, request)?;
+            let page = PageOp::new(asked, answer.holding(values), request)?;
             let (table, order) = (Arc::clone(&self.table), self.order);
             let plan = ReadPartitionPlan { table, order, level, page };
             return Ok(Plan::ReadPartition(Box::new(plan)));
@@ -143,7 +143,7 @@ impl SelectPlan {
         };
         let at_least = self.using.context(values, &key, request)?;
         let limit = limit.into_iter().chain(per_partition).min();
-        let answer = answer.limited(limit.unwrap_or(usize::MAX));
+        let answer = answer.limited(limit.unwrap_or(usize::MAX)).holding(values);
         let shows_context = self.projection.shows_context()
             && !self.projection.is_total()
             && self.filter.is_empty();

@@ -82,7 +82,7 @@ fn write_cells(
     let mut written = CellWrites::default();
     for column in edited {
         target.check_edited(&column, request, changes)?;
-        written.edit(column, cell_stamp)?;
+        written.edit(column, cell_stamp, changes.budget())?;
     }
     if written.is_empty() {
         return Ok(());

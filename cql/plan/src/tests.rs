@@ -1,6 +1,7 @@
 //! Tests the plans and errors that statements produce.
 
 mod batches;
+mod budgets;
 mod cases;
 mod cells;
 mod expiry;

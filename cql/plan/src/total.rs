@@ -109,6 +109,15 @@ impl AggregateState {
         }
     }
 
+    /// The size of the minimum, maximum or sum so far, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        match (&self.best, &self.sum) {
+            (Some((_, value)), _) => value.len(),
+            (None, Sum::Numbers(sum)) => usize::try_from(sum.unscaled.bits() / 8).unwrap_or(0),
+            (None, _) => 0,
+        }
+    }
+
     /// Adds this many rows to a count.
     pub(super) fn add_rows(&mut self, rows: usize) {
         self.count = self.count.saturating_add(i64::try_from(rows).unwrap_or(i64::MAX));

@@ -43,7 +43,7 @@ impl UpdatePlan {
         let assignments = SplitColumns::new(assignments);
         let key = KeyPlan::of_relations(&table, &update.relations, false, markers)?;
         let key = assignments.key(key, "UPDATE")?;
-        let target = WriteTarget::new(table, key, using, &update.returning)?;
+        let target = WriteTarget::new(table, key, using, &update.returning, markers)?;
         Ok(Self { target, assignments })
     }
 
@@ -77,7 +77,7 @@ pub(super) fn change_columns(
         let cell_stamp = target.cell_stamp(values, request)?;
         let mut written = CellWrites::default();
         for column in edited {
-            written.edit(column, cell_stamp)?;
+            written.edit(column, cell_stamp, changes.budget())?;
         }
         if written.is_empty() {
             return Ok(());

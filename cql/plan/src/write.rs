@@ -12,7 +12,7 @@ use sql::Selection;
 use self::guard::ValueGuard;
 use super::answer::ResultFormat;
 use super::assign::ColumnEdits;
-use super::bind::BoundValues;
+use super::bind::{BoundValues, Markers};
 use super::cells::{CellStamp, CellWrites};
 use super::changes::ChangesOp;
 use super::context::BindContext;
@@ -37,13 +37,14 @@ impl WriteTarget {
         key: KeyPlan,
         using: UsingPlan,
         returning: &[Selection],
+        markers: &Markers,
     ) -> Result<Self, PlanError> {
         let returning = if returning.is_empty() {
             None
         } else if table.conflict == Conflict::Lww {
             return Err(PlanError::no_siblings("RETURNING", &table));
         } else {
-            Some(Arc::new(Projection::new(&table, returning)?))
+            Some(Arc::new(Projection::new(&table, returning, markers)?))
         };
         if returning.as_ref().is_some_and(|shown| shown.is_total()) {
             return Err(PlanError::unsupported("an aggregate after RETURNING"));

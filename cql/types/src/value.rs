@@ -184,8 +184,9 @@ pub enum ValueError {
         /// A description of the actual value, such as `an int` or `a set`.
         value: &'static str,
     },
-    /// A collection or an element of more than 2³¹ - 1 elements or bytes.
-    #[error("{kind} is too large to be written")]
+    /// A collection or an element of more than 2³¹ - 1 elements or bytes, or a value whose tuples
+    /// omit too many fields.
+    #[error("{kind} is too large to be written, counting omitted tuple fields as null")]
     TooLarge {
         /// The type of the collection.
         kind: CqlType,
@@ -195,33 +196,52 @@ pub enum ValueError {
     TooDeep,
 }
 
+/// How many tuple fields a value may omit for each of its bytes. Keys and sets store a null for
+/// each omitted field, so this bounds how much a value grows when it is sorted.
+const OMITTED_PER_BYTE: usize = 16;
+
 /// Checks that `bytes` are a valid value of `kind`. Every bound value must pass this check.
 pub fn validate(kind: &CqlType, bytes: &[u8]) -> Result<(), ValueError> {
-    validate_at(kind, bytes, 0)
+    let mut omitted = 0;
+    validate_at(kind, bytes, 0, &mut omitted)?;
+    if omitted > bytes.len().saturating_mul(OMITTED_PER_BYTE) + 4 * CqlType::FIELDS_MAX {
+        return Err(ValueError::TooLarge { kind: kind.clone() });
+    }
+    Ok(())
 }
 
-fn validate_at(kind: &CqlType, bytes: &[u8], depth: usize) -> Result<(), ValueError> {
+/// Validates a value, and adds the number of omitted tuple fields to `omitted`.
+fn validate_at(
+    kind: &CqlType,
+    bytes: &[u8],
+    depth: usize,
+    omitted: &mut usize,
+) -> Result<(), ValueError> {
     if depth > CqlType::DEPTH_MAX {
         return Err(ValueError::TooDeep);
     }
     match kind {
-        CqlType::Frozen(inner) => validate_at(inner, bytes, depth + 1),
-        CqlType::List(of) | CqlType::Set(of) => {
-            elements(kind, bytes)?.try_for_each(|element| validate_at(of, element?, depth + 1))
-        }
+        CqlType::Frozen(inner) => validate_at(inner, bytes, depth + 1, omitted),
+        CqlType::List(of) | CqlType::Set(of) => elements(kind, bytes)?
+            .try_for_each(|element| validate_at(of, element?, depth + 1, omitted)),
         CqlType::Map(key, value) => {
             let mut sides = [key, value].into_iter().cycle();
             elements(kind, bytes)?.try_for_each(|element| {
                 let side = sides.next().expect("a cycle has no end");
-                validate_at(side, element?, depth + 1)
+                validate_at(side, element?, depth + 1, omitted)
             })
         }
-        CqlType::Tuple(_) | CqlType::User(_) => fields(kind, bytes).try_for_each(|field| {
-            let (of, field) = field?;
-            field.map_or(Ok(()), |field| validate_at(of, field, depth + 1))
-        }),
+        CqlType::Tuple(_) | CqlType::User(_) => {
+            if let CqlType::Tuple(of) = kind {
+                *omitted += of.len().saturating_sub(fields(kind, bytes).count());
+            }
+            fields(kind, bytes).try_for_each(|field| {
+                let (of, field) = field?;
+                field.map_or(Ok(()), |field| validate_at(of, field, depth + 1, omitted))
+            })
+        }
         CqlType::Vector(of, _) => vector::elements(kind, bytes)
-            .try_for_each(|element| validate_at(of, element?, depth + 1)),
+            .try_for_each(|element| validate_at(of, element?, depth + 1, omitted)),
         scalar if scalar.is_empty_value(bytes) => Ok(()),
         scalar => validate_scalar(scalar, bytes),
     }

@@ -20,6 +20,7 @@ impl Config {
             delete_rows_max: self.guardrails.delete_rows_max,
             page_rows_max: self.guardrails.page_rows_max,
             result_bytes_max: self.guardrails.result_bytes_max.as_len(),
+            statement_bytes_max: self.guardrails.statement_bytes_max.as_len(),
             batch_statements_max: self.guardrails.batch_statements_max,
             batch_bytes_max: self.guardrails.batch_bytes_max.as_len(),
             future_max_us: i64::try_from(self.clock.future_max.as_micros()).unwrap_or(i64::MAX),

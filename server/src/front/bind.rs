@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plan::{self, BindContext, Plan, PlanError, Prepared, TypeNames};
+use plan::{self, BindContext, Budget, Plan, PlanError, Prepared, TypeNames};
 use ring::HostId;
 use schema::{PeerMetadata, Snapshot};
 use wire::{Batch, ErrorKind, ErrorReply, Execute, QueryParams, Values};
@@ -15,6 +15,9 @@ use super::statement::{KnownStatement, SentColumns, parse, unprepared};
 /// How many prepared statements a connection caches.
 const RECENT_MAX: usize = 8;
 
+/// A connection does not cache a larger statement, so that its eviction frees its memory.
+const RECENT_BYTES_MAX: usize = 64 << 10;
+
 impl Front {
     /// Plans a request under the current metadata and binds its values. The planned statements are
     /// left in [`InFlightRequest::prepared`].
@@ -23,12 +26,27 @@ impl Front {
         request: &mut InFlightRequest,
         recent: &mut RecentStatements,
     ) -> Result<Plan, ErrorReply> {
+        request.plan_memory = None;
+        let texts = Budget::of_plan();
+        let plan = self.plan(request, recent, &texts)?;
+        let (bytes, of_request) = (plan.bytes() + texts.spent(), request.context.memory.as_deref());
+        request.plan_memory = self.memory.share_for_plan(bytes, of_request)?;
+        Ok(plan)
+    }
+
+    /// Builds the plan. Statements that were not prepared before count against `texts`.
+    fn plan(
+        &self,
+        request: &mut InFlightRequest,
+        recent: &mut RecentStatements,
+        texts: &Budget,
+    ) -> Result<Plan, ErrorReply> {
         let InFlightRequest { statement, context, prepared: planned, .. } = request;
         let (snapshot, peers) = (self.snapshot()?, self.parts.cluster.peer_metadata());
         planned.clear();
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
-                let prepared = plan_text(&query.text, &snapshot, context)?;
+                let prepared = plan_text(&query.text, &snapshot, context, texts)?;
                 context.note(|| "Parsed".to_owned());
                 (prepared, &query.params)
             }
@@ -36,7 +54,7 @@ impl Front {
                 (self.plan_execute(execute, &snapshot, context, recent)?, &execute.params)
             }
             StatementRequest::Batch(batch) => {
-                let statements = self.plan_batch(batch, &snapshot, context)?;
+                let statements = self.plan_batch(batch, &snapshot, context, texts)?;
                 planned.extend(statements.iter().map(|(prepared, _)| Arc::clone(prepared)));
                 let params = batch_params(batch);
                 let bind_context =
@@ -75,13 +93,14 @@ impl Front {
         batch: &Batch,
         snapshot: &Snapshot,
         context: &RequestContext,
+        texts: &Budget,
     ) -> Result<Vec<(Arc<Prepared>, Values)>, ErrorReply> {
         let (count, max) = (batch.statements.len(), self.limits.batch_statements_max);
         if count > max as usize {
             return Err(PlanError::BatchTooLong { count, max }.into());
         }
         let plan = |statement: &wire::Statement| match statement {
-            wire::Statement::Text(text) => plan_text(text, snapshot, context),
+            wire::Statement::Text(text) => plan_text(text, snapshot, context, texts),
             wire::Statement::Prepared(id) => {
                 self.statements.find(id).ok_or_else(|| unprepared(id))?.under(snapshot)
             }
@@ -134,9 +153,12 @@ fn plan_text(
     text: &str,
     snapshot: &Snapshot,
     context: &RequestContext,
+    texts: &Budget,
 ) -> Result<Arc<Prepared>, ErrorReply> {
     let syntax = parse(text)?;
-    Ok(Arc::new(plan::prepare(&syntax, context.keyspace.as_deref(), snapshot)?))
+    let prepared = plan::prepare(&syntax, context.keyspace.as_deref(), snapshot)?;
+    texts.spend(prepared.bytes()).map_err(PlanError::from)?;
+    Ok(Arc::new(prepared))
 }
 
 /// A connection's cache of its most recently used prepared statements.
@@ -159,6 +181,9 @@ impl RecentStatements {
             self.next = 0;
         }
         let known = front.statements.find(id)?;
+        if known.bytes > RECENT_BYTES_MAX {
+            return Some(known);
+        }
         if self.statements.len() < RECENT_MAX {
             self.statements.push(Arc::clone(&known));
         } else {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! partly received requests ┐
+//! expanded plans           │
 //! rows being collected     ├─ counted if at least LONG ─> over the limit: reply with Overloaded,
 //! unsent replies           ┘                              and close the longest-stalled connection
 //! ```
@@ -22,6 +23,11 @@ use crate::clock::Clock;
 
 /// Sizes below this many bytes are not counted.
 pub(super) const LONG: usize = 64 << 10;
+
+/// A plan is counted only as far as it exceeds this many bytes plus [`PLAN_FACTOR`] times its
+/// request. Ordinary plans stay below that, and their requests are counted already.
+const PLAN_FREE_BYTES: usize = 1 << 20;
+const PLAN_FACTOR: usize = 4;
 
 /// A client that has read something within this time does not count as stalled.
 const SLOW: Duration = Duration::from_secs(1);
@@ -75,6 +81,19 @@ impl Memory {
         }
         let mut share = MemoryPermit { all: Arc::clone(self), bytes: 0 };
         if share.resize(bytes) { Ok(Some(share)) } else { Err(overloaded()) }
+    }
+
+    /// Reserves memory for a plan of `bytes`. `request` is the reservation of its request.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Overloaded`] if the budget would be exceeded.
+    pub(super) fn share_for_plan(
+        self: &Arc<Self>,
+        bytes: usize,
+        request: Option<&MemoryPermit>,
+    ) -> Result<Option<MemoryPermit>, ErrorReply> {
+        let free = PLAN_FREE_BYTES + PLAN_FACTOR * request.map_or(0, |it| it.bytes);
+        self.share(bytes.saturating_sub(free))
     }
 
     fn readers(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Arc<Reader>>)> {
@@ -203,6 +222,16 @@ mod tests {
         assert!(connection.resize(1) && connection.resize(4 * LONG));
         drop(connection);
         assert_eq!(all.used.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn only_a_plan_that_is_much_larger_than_its_request_is_counted() {
+        let all = memory(8 << 20);
+        let request = all.share(1 << 20).unwrap();
+        assert!(all.share_for_plan(5 << 20, request.as_ref()).unwrap().is_none());
+        let expanded = all.share_for_plan(5 << 20, None).unwrap();
+        assert_eq!(expanded.as_ref().map(|it| it.bytes), Some(4 << 20));
+        assert!(all.share_for_plan(5 << 20, None).is_err());
     }
 
     #[tokio::test(start_paused = true)]

@@ -33,11 +33,21 @@ pub(super) struct InFlightRequest {
     pub(super) series: Option<(Operation, Consistency)>,
     /// How often it was dispatched. A TRUNCATE during an attempt causes another one.
     pub(super) attempts: usize,
+    /// Accounts for a plan that is much larger than the request.
+    pub(super) plan_memory: Option<MemoryPermit>,
 }
 
 impl InFlightRequest {
     pub(super) fn new(statement: StatementRequest, context: RequestContext) -> Box<Self> {
-        Box::new(Self { statement, context, prepared: SmallVec::new(), series: None, attempts: 0 })
+        let prepared = SmallVec::new();
+        Box::new(Self {
+            statement,
+            context,
+            prepared,
+            series: None,
+            attempts: 0,
+            plan_memory: None,
+        })
     }
 }
 
@@ -87,7 +97,7 @@ pub(super) struct RequestContext {
     /// The request's trace, if the client asked for tracing.
     pub(super) traced: Option<Arc<RequestTrace>>,
     /// Accounts for a large request.
-    pub(super) _memory: Option<Arc<MemoryPermit>>,
+    pub(super) memory: Option<Arc<MemoryPermit>>,
 }
 
 impl RequestContext {

@@ -580,7 +580,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             known_columns: None,
             may_skip_columns: false,
             traced,
-            _memory: memory,
+            memory,
         }
     }
 

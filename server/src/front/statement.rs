@@ -21,11 +21,16 @@ use plan::{self, Prepared, prepared_id};
 use schema::Snapshot;
 use wire::{ErrorKind, ErrorReply};
 
+use super::memory::LONG;
+
 /// The id of a prepared statement.
 pub(super) type StatementId = [u8; 16];
 
 /// The maximum number of changed statements that one connection tracks.
 const SENT_COLUMNS_MAX: usize = 1_000;
+
+/// The approximate memory limit for all cached statements.
+const CACHE_BYTES_MAX: usize = 256 << 20;
 
 /// A statement that was parsed and planned.
 #[derive(Debug)]
@@ -34,6 +39,8 @@ pub(super) struct KnownStatement {
     pub(super) id: StatementId,
     /// The text as the client sent it.
     pub(super) text: Box<str>,
+    /// The estimated memory of the text, the syntax tree and the plan.
+    pub(super) bytes: usize,
     keyspace: Option<Arc<str>>,
     syntax: sql::Statement,
     prepared: ArcSwap<Prepared>,
@@ -79,9 +86,15 @@ pub(super) struct StatementCache {
 
 impl StatementCache {
     pub(super) fn new(statements_max: u32) -> Self {
+        // A large statement counts as several, so that one capacity bounds both number and memory.
+        let unit = CACHE_BYTES_MAX.div_ceil(statements_max.max(1) as usize);
+        let weight = move |_: &StatementId, known: &Arc<KnownStatement>| {
+            u32::try_from(known.bytes.div_ceil(unit)).unwrap_or(u32::MAX).min(statements_max).max(1)
+        };
         // With LRU, a newly prepared statement is always admitted, and an unused one is evicted.
         let known = Cache::builder()
             .max_capacity(statements_max.into())
+            .weigher(weight)
             .eviction_policy(EvictionPolicy::lru());
         Self { known: known.build() }
     }
@@ -112,12 +125,16 @@ impl StatementCache {
             let has_other_markers = prepared.markers() != before.markers();
             marker_changes = known.marker_changes + u32::from(has_other_markers);
         }
+        // Constants are held as text, as syntax and in the plan. The syntax tree of the terms is
+        // smaller than their plan.
+        let bytes = 3 * text.len() + 2 * prepared.bytes();
         let prepared = ArcSwap::from_pointee(prepared);
         let (keyspace, text) = (keyspace.cloned(), text.into());
         let is_over = AtomicBool::new(false);
         let known = Arc::new(KnownStatement {
             id,
             text,
+            bytes,
             keyspace,
             syntax,
             prepared,
@@ -126,6 +143,10 @@ impl StatementCache {
             is_over,
         });
         self.known.insert(id, Arc::clone(&known));
+        if bytes >= LONG {
+            // The cache otherwise defers evictions for many insertions.
+            self.known.run_pending_tasks();
+        }
         Ok(known)
     }
 

@@ -11,6 +11,7 @@ use types::collection::{elements, normalise};
 use types::key::encode_comparable;
 use types::tuple::{fields, with_fields};
 
+use crate::budget::{ITEM_BYTES, number_cost};
 use crate::error::PlanError;
 use crate::functions::{Calls, cast};
 use crate::key::token_of;
@@ -18,6 +19,11 @@ use crate::project::{Ends, Inner, Projection, ResolvedSelector, ValueSource, is_
 use crate::writers::Writers;
 
 const US_PER_SECOND: i64 = 1_000_000;
+
+/// Each stored row makes this many bytes of the budget available again.
+const ROW_REFUND_BYTES: usize = 32 << 10;
+/// So does each of its bytes.
+const BYTE_REFUND_BYTES: usize = 64;
 
 /// State shared by all result rows of one statement execution.
 #[derive(Debug, Clone)]
@@ -66,6 +72,20 @@ pub(super) struct ResultRow<'a> {
     pub(super) statics: View<'a>,
 }
 
+impl Execution {
+    /// Refills the budget for the next stored row, whose size `row_bytes` returns.
+    ///
+    /// The budget is a token bucket. Its capacity bounds the memory for one row. Its refill bounds
+    /// the work for all rows in proportion to the data that is read.
+    pub(super) fn refill(&self, row_bytes: impl FnOnce() -> usize) {
+        let budget = self.calls.budget();
+        budget.refund(ROW_REFUND_BYTES);
+        if budget.spent() > 0 {
+            budget.refund(row_bytes().saturating_mul(BYTE_REFUND_BYTES));
+        }
+    }
+}
+
 impl<'a> View<'a> {
     /// Returns the result rows of a stored row, newest first. Leftover cells of `dropped` columns
     /// do not keep a row live.
@@ -93,23 +113,40 @@ impl<'a> View<'a> {
 }
 
 impl ResultRow<'_> {
-    /// Appends the cell of a selection.
-    pub(super) fn write(
-        &self,
-        shown: &ResolvedSelector,
-        out: &mut impl wire::CellWriter,
-    ) -> Result<(), PlanError> {
-        out.cell(self.cell(&shown.of)?.as_deref());
-        Ok(())
-    }
-
-    /// Returns the value of a selection, or `None` for null.
+    /// Returns a copy of the value of a selection, or `None` for null.
     pub(super) fn value(&self, shown: &ResolvedSelector) -> Result<Option<Vec<u8>>, PlanError> {
-        Ok(self.cell(&shown.of)?.map(Cow::into_owned))
+        Ok(self.counted(&shown.of)?.map(Cow::into_owned))
     }
 
-    /// Evaluates `of` for this row. Returns `None` for null.
+    /// Evaluates `of` for this row. Returns `None` for null. A computed value counts against the
+    /// budget, and a stored one does not.
     pub(super) fn cell(&self, of: &ValueSource) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
+        let cell = self.evaluate(of)?;
+        if let Some(Cow::Owned(value)) = &cell {
+            self.spend(value.len())?;
+        }
+        Ok(cell)
+    }
+
+    /// Like [`Self::cell`], but also counts a stored value, for a caller that copies or scans it.
+    pub(super) fn counted(&self, of: &ValueSource) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
+        let cell = self.evaluate(of)?;
+        self.spend(cell.as_ref().map_or(0, |value| value.len()))?;
+        Ok(cell)
+    }
+
+    fn spend(&self, bytes: usize) -> Result<(), PlanError> {
+        Ok(self.execution.calls.budget().spend(bytes)?)
+    }
+
+    /// Counts one pass over the elements of a column.
+    fn spend_on_elements(&self, id: u32) -> Result<(), PlanError> {
+        let View::Cells(row) = self.view_of(id) else { return Ok(()) };
+        let paths = row.elements(id, self.execution.now_us).map(|(path, _)| 4 + path.len());
+        self.spend(paths.sum())
+    }
+
+    fn evaluate(&self, of: &ValueSource) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
         let known = |bytes: &'_ Vec<u8>| Cow::Owned(bytes.clone());
         Ok(match of {
             ValueSource::Partition(at) => self.cells.partition.get(*at).map(known),
@@ -121,6 +158,7 @@ impl ResultRow<'_> {
             }
             ValueSource::Token => Some(Cow::Owned(self.cells.token.to_be_bytes().to_vec())),
             ValueSource::WriteTime(id) => {
+                self.spend_on_elements(*id)?;
                 self.write_time(*id).map(|time| Cow::Owned(time.to_be_bytes().to_vec()))
             }
             ValueSource::VersionTime => {
@@ -164,6 +202,7 @@ impl ResultRow<'_> {
             }
             ValueSource::Cast(shown, to) => match self.cell(&shown.of)? {
                 Some(value) if !shown.kind.is_empty_value(&value) => {
+                    self.spend(ITEM_BYTES + number_cost(&shown.kind, &value))?;
                     Some(Cow::Owned(cast(&shown.kind, to, &value)?))
                 }
                 _ => None,
@@ -177,7 +216,7 @@ impl ResultRow<'_> {
                 if let Some(found) = self.own_element(shown, key) {
                     return Ok(found.map(Cow::Borrowed));
                 }
-                let Some(collection) = self.cell(&shown.of)? else { return Ok(None) };
+                let Some(collection) = self.counted(&shown.of)? else { return Ok(None) };
                 element(&shown.kind, &collection, key)?.map(Cow::Owned)
             }
             ValueSource::Part(at) => self.cells.parts.get(*at).and_then(Option::as_ref).map(known),
@@ -240,6 +279,7 @@ impl ResultRow<'_> {
         let (View::Cells(row), Some(kind)) = (self.view_of(id), self.kind(id)) else {
             return Ok(None);
         };
+        self.spend_on_elements(id)?;
         let refused = |source| PlanError::Value { name: "an element".to_owned(), source };
         let place_of = |path: &[u8]| -> Result<Vec<u8>, PlanError> {
             let mut place = Vec::new();
@@ -315,6 +355,7 @@ impl ResultRow<'_> {
             return Ok(found.map(|(_, cell)| (cell.stamp.timestamp, cell.expiry)));
         }
         let Some(whole) = self.column(id) else { return Ok(None) };
+        self.spend(whole.len())?;
         let is_there = match part {
             Inner::Element(_) => element(kind, &whole, path)?.is_some(),
             Inner::Field(at) => field(kind, &whole, at)?.is_some(),

@@ -49,6 +49,7 @@ impl ResultFormat {
         let key: RowKey = row_key(key)?;
         let cells = self.key_cells(&key)?;
         let execution = self.by.as_deref().unwrap_or(&self.execution);
+        execution.refill(|| key.as_bytes().len());
         let (version, statics) = (View::Nothing, View::Nothing);
         let line = ResultRow { execution, cells: &cells, version, statics };
         let shown = execution.projection.items.iter().filter_map(|item| match item {
@@ -68,6 +69,18 @@ impl ResultFormat {
         most: usize,
     ) -> Result<(), PlanError> {
         self.add_first(&mut group.totals, key, row, most)
+    }
+
+    /// Appends a group's result row.
+    ///
+    /// # Errors
+    /// Returns [`PlanError::Overflow`] if an aggregate does not fit its type.
+    pub(crate) fn write_group(
+        &self,
+        out: &mut impl wire::CellWriter,
+        group: &Group,
+    ) -> Result<(), PlanError> {
+        self.write_totals(out, &group.totals)
     }
 
     /// Decodes the output of [`Group::encode`].
@@ -93,14 +106,6 @@ impl Group {
         !self.totals.has_row
     }
 
-    /// Appends the group's result row.
-    ///
-    /// # Errors
-    /// Returns [`PlanError::Overflow`] if an aggregate does not fit its type.
-    pub(crate) fn write(&self, out: &mut impl wire::CellWriter) -> Result<(), PlanError> {
-        self.totals.write(out)
-    }
-
     /// Encodes the partial aggregates for the paging state.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut state = vec![VERSION];
@@ -120,7 +125,7 @@ impl RunningItem {
                 out.extend_from_slice(&count.to_be_bytes());
                 put_value(value.as_deref(), out);
             }
-            Self::Made(parts, _) => parts.iter().for_each(|part| part.encode(out)),
+            Self::Made(parts) => parts.iter().for_each(|part| part.encode(out)),
         }
     }
 
@@ -134,7 +139,7 @@ impl RunningItem {
                 let value = take_value(rest)?;
                 running.resume(i64::from_be_bytes(*count), value.as_deref())?;
             }
-            Self::Made(parts, _) => parts.iter_mut().try_for_each(|part| part.resume(rest))?,
+            Self::Made(parts) => parts.iter_mut().try_for_each(|part| part.resume(rest))?,
         }
         Some(())
     }

@@ -105,7 +105,7 @@ impl ResultFormat {
     ) -> Result<(), PlanError> {
         let row = self.static_row();
         let cells = self.row_cells(static_row, &row)?;
-        self.write_line(out, &self.line(&cells, View::Nothing))
+        self.write_line(out, &self.line(&cells, View::Nothing), &self.row_budget())
     }
 
     /// Returns the live versions of a stored row, newest first.

@@ -24,7 +24,9 @@ impl Markers {
             }
             TermKind::Marker(marker) => {
                 let untyped = || PlanError::Untyped { term: term.to_string() };
-                return Ok(self.marker(marker, name, preferred.ok_or_else(untyped)?));
+                let kind = preferred.ok_or_else(untyped)?;
+                self.count(name, kind)?;
+                return Ok(self.marker(marker, name, kind));
             }
             TermKind::Hinted { kind: TypeName::Known(kind), term } => {
                 return self.expression(term, name, kind);
@@ -53,6 +55,9 @@ impl Markers {
                 let kind = CqlType::Map(Box::new(key), Box::new(of));
                 (kind, Slot::Entries(keys.into_iter().zip(values).collect()))
             }
+            TermKind::Tuple(terms) if terms.len() > CqlType::FIELDS_MAX => {
+                return Err(PlanError::TooManyFields);
+            }
             TermKind::Tuple(terms) => {
                 let each = terms.iter().map(|term| self.own(term, name, None));
                 let each = each.collect::<Result<Vec<_>, _>>()?;
@@ -61,6 +66,7 @@ impl Markers {
             }
             TermKind::Fields(_) => return Err(PlanError::Untyped { term: term.to_string() }),
         };
+        self.count(name, &kind)?;
         Ok(Expression { name: name.to_owned(), kind, slot })
     }
 

@@ -47,6 +47,9 @@ pub enum JsonError {
     /// A string or number that is invalid for the type.
     #[error(transparent)]
     Literal(#[from] LiteralError),
+    /// The document has too many values.
+    #[error(transparent)]
+    OverBudget(#[from] super::OverBudget),
     /// Null inside a collection.
     #[error("null inside {kind}")]
     NullElement {

@@ -6,6 +6,7 @@
 
 use types::{CqlType, Value};
 
+use crate::budget::{Budget, ITEM_BYTES};
 use crate::error::JsonError;
 
 /// The maximum nesting depth of arrays and objects.
@@ -25,42 +26,48 @@ pub(crate) enum Json {
 
 impl Json {
     /// Parses a JSON document.
-    pub(crate) fn parse(text: &str) -> Result<Self, JsonError> {
-        let mut reader = Reader { text, at: 0, depth: 0 };
+    pub(crate) fn parse(text: &str, budget: &Budget) -> Result<Self, JsonError> {
+        let mut reader = Reader { text, at: 0, depth: 0, budget };
         let json = reader.value()?;
         reader.skip_space();
         if reader.rest().is_empty() { Ok(json) } else { Err(reader.expected("the end")) }
     }
 
     /// Converts the JSON to a value of type `kind`. Returns `None` for null.
-    pub(crate) fn value(&self, kind: &CqlType) -> Result<Option<Value>, JsonError> {
+    pub(crate) fn value(
+        &self,
+        kind: &CqlType,
+        budget: &Budget,
+    ) -> Result<Option<Value>, JsonError> {
         let each = |of: &CqlType, items: &[Self]| {
-            items.iter().map(|item| item.element(kind, of)).collect::<Result<Vec<_>, _>>()
+            items.iter().map(|item| item.element(kind, of, budget)).collect::<Result<Vec<_>, _>>()
         };
         Ok(Some(match (self, kind.thawed()) {
             (Self::Null, _) => return Ok(None),
             (Self::List(items), CqlType::List(of)) => Value::List(each(of, items)?),
             (Self::List(items), CqlType::Set(of)) => Value::Set(each(of, items)?),
             (Self::List(items), CqlType::Tuple(of)) if items.len() <= of.len() => {
-                let fields = items.iter().zip(of).map(|(item, of)| item.value(of));
+                let fields = items.iter().zip(of).map(|(item, of)| item.value(of, budget));
                 Value::Tuple(fields.collect::<Result<_, _>>()?)
             }
             (Self::List(items), CqlType::Vector(of, len)) if items.len() == usize::from(*len) => {
                 Value::List(each(of, items)?)
             }
             (Self::Object(pairs), CqlType::User(user)) => {
+                // Encoding adds a null of four bytes for each omitted field.
+                budget.spend(4 * user.kinds.len())?;
                 let fields = pairs.iter().map(|(name, item)| {
                     let name = column(name);
                     // An unknown field's value is not decoded. Encoding the UDT rejects the field.
                     let of = user.place_of(&name).map(|place| &user.kinds[place]);
-                    Ok((name, of.map(|of| item.value(of)).transpose()?.flatten()))
+                    Ok((name, of.map(|of| item.value(of, budget)).transpose()?.flatten()))
                 });
                 Value::User(fields.collect::<Result<_, JsonError>>()?)
             }
             (Self::Object(pairs), CqlType::Map(key, of)) => {
                 let pairs = pairs.iter().map(|(name, item)| {
-                    let key = Self::Text(name.clone()).element(kind, key)?;
-                    Ok((key, item.element(kind, of)?))
+                    let key = Self::Text(name.clone()).element(kind, key, budget)?;
+                    Ok((key, item.element(kind, of, budget)?))
                 });
                 Value::Map(pairs.collect::<Result<_, JsonError>>()?)
             }
@@ -72,7 +79,7 @@ impl Json {
                 | CqlType::Tuple(_)
                 | CqlType::Vector(..)
                 | CqlType::User(_)),
-            ) => return Self::parse(text)?.value(kind),
+            ) => return Self::parse(text, budget)?.value(kind, budget),
             (Self::Text(text), kind) if kind.is_empty_value(text.as_bytes()) => Value::EMPTY,
             (Self::Text(text), kind) => Value::parse(kind, text)?,
             (Self::Boolean(claim), CqlType::Boolean) => Value::Boolean(*claim),
@@ -86,8 +93,8 @@ impl Json {
     }
 
     /// Converts the JSON to a non-null element of type `of` in a collection of type `kind`.
-    fn element(&self, kind: &CqlType, of: &CqlType) -> Result<Value, JsonError> {
-        self.value(of)?.ok_or_else(|| JsonError::NullElement { kind: kind.clone() })
+    fn element(&self, kind: &CqlType, of: &CqlType, budget: &Budget) -> Result<Value, JsonError> {
+        self.value(of, budget)?.ok_or_else(|| JsonError::NullElement { kind: kind.clone() })
     }
 
     /// Describes the kind of JSON value, for error messages.
@@ -116,6 +123,7 @@ struct Reader<'a> {
     /// The byte offset, always on a character boundary.
     at: usize,
     depth: usize,
+    budget: &'a Budget,
 }
 
 impl<'a> Reader<'a> {
@@ -143,6 +151,7 @@ impl<'a> Reader<'a> {
         if self.depth == DEPTH_MAX {
             return Err(self.expected("at most 64 levels"));
         }
+        self.budget.spend(ITEM_BYTES)?;
         self.depth += 1;
         let value = if self.takes('[') {
             self.list()?
@@ -182,6 +191,7 @@ impl<'a> Reader<'a> {
             if !self.takes('"') {
                 return Err(self.expected("a name in double quotes"));
             }
+            self.budget.spend(ITEM_BYTES)?;
             let name = self.quoted()?;
             if !self.takes(':') {
                 return Err(self.expected("`:`"));
@@ -286,8 +296,16 @@ mod tests {
 
     use super::*;
 
+    fn budget() -> Budget {
+        Budget::of_values(1 << 20)
+    }
+
+    fn parse(text: &str) -> Result<Json, JsonError> {
+        Json::parse(text, &budget())
+    }
+
     fn read(text: &str, kind: &str) -> Result<String, String> {
-        let value = Json::parse(text).and_then(|json| json.value(&kind.parse().unwrap()));
+        let value = parse(text).and_then(|json| json.value(&kind.parse().unwrap(), &budget()));
         let shown = |value: Option<Value>| value.map_or("null".to_owned(), |it| it.to_string());
         value.map(shown).map_err(|error| error.to_string())
     }
@@ -323,19 +341,20 @@ mod tests {
             assert_eq!(read, wanted, "{text} as {kind}");
         }
         let deep = "[".repeat(100_000);
-        assert!(Json::parse(&deep).unwrap_err().to_string().contains("at most 64 levels"));
+        assert!(parse(&deep).unwrap_err().to_string().contains("at most 64 levels"));
     }
 
     proptest! {
         #[test]
         fn any_text_is_read_or_refused(text: String, near in "[\\[\\]{}\",:0-9a-u\\\\ é-]{0,20}") {
-            let _ = (Json::parse(&text), Json::parse(&near));
+            let _ = (parse(&text), parse(&near));
         }
 
         #[test]
         fn text_round_trips(text: String) {
-            let json = super::super::to_json::json(&Value::Text(text.clone()));
-            prop_assert_eq!(Json::parse(&json), Ok(Json::Text(text)));
+            let json = super::super::to_json::json(&CqlType::Text, Some(text.as_bytes()), &budget());
+            let json = String::from_utf8(json.unwrap()).unwrap();
+            prop_assert_eq!(parse(&json), Ok(Json::Text(text)));
         }
     }
 }

@@ -12,6 +12,7 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 use types::{BigInt, CqlType, Decimal, Duration, Value, ValueError};
 use uuid::Uuid;
 
+use crate::budget::{Budget, ITEM_BYTES};
 use crate::error::PlanError;
 
 /// The default mask for a string.
@@ -24,6 +25,21 @@ const TIMEUUID: Uuid = Uuid::from_u128(0x1000_8000_0000_0000_0000);
 /// Returns the default mask for a type.
 pub(super) fn default(kind: &CqlType) -> Result<Vec<u8>, ValueError> {
     value(kind).encode(kind)
+}
+
+/// Returns the number of values in the default mask for a type. Nested vectors multiply it.
+pub(super) fn default_values(kind: &CqlType) -> usize {
+    let sum = |kinds: &[CqlType]| kinds.iter().map(default_values).fold(1, usize::saturating_add);
+    match kind.thawed() {
+        CqlType::Tuple(of) => sum(of),
+        CqlType::Vector(of, len) => default_values(of).saturating_mul(usize::from(*len)),
+        // Each value has a copy of its field names.
+        CqlType::User(user) => {
+            let names = user.names.iter().map(|name| 1 + name.len() / ITEM_BYTES).sum();
+            sum(&user.kinds).saturating_add(names)
+        }
+        _ => 1,
+    }
 }
 
 fn value(kind: &CqlType) -> Value {
@@ -65,7 +81,8 @@ pub(super) fn part(
     text: &str,
     arguments: &[Option<Vec<u8>>],
     hides_inner: bool,
-) -> Result<String, PlanError> {
+    budget: &Budget,
+) -> Result<Vec<u8>, PlanError> {
     let refused = |takes: &str| PlanError::Arguments {
         function: function.to_owned(),
         takes: takes.to_owned(),
@@ -86,12 +103,13 @@ pub(super) fn part(
             }
         }
     };
+    budget.check(text.len().saturating_mul(padding.len_utf8()))?;
     let behind = text.chars().count().saturating_sub(end);
     let mask = |(at, char)| {
         let is_inner = at >= begin && at < behind;
         if is_inner == hides_inner { padding } else { char }
     };
-    Ok(text.chars().enumerate().map(mask).collect())
+    Ok(text.chars().enumerate().map(mask).collect::<String>().into_bytes())
 }
 
 /// The hash of a value's bytes.
@@ -115,6 +133,7 @@ mod tests {
 
     #[test]
     fn parts_of_texts_are_hidden() {
+        let budget = Budget::of_values(100);
         let int = |number: i32| Some(number.to_be_bytes().to_vec());
         for (begin, end, padding, inner, outer) in [
             (int(1), int(2), None, "s***et", "*ecr**"),
@@ -123,12 +142,12 @@ mod tests {
             (None, None, None, "******", "secret"),
         ] {
             let arguments = [Some(b"secret".to_vec()), begin, end, padding];
-            assert_eq!(part("mask_inner", "secret", &arguments, true).as_deref(), Ok(inner));
-            assert_eq!(part("mask_outer", "secret", &arguments, false).as_deref(), Ok(outer));
+            assert_eq!(part("mask_inner", "secret", &arguments, true, &budget), Ok(inner.into()));
+            assert_eq!(part("mask_outer", "secret", &arguments, false, &budget), Ok(outer.into()));
         }
         for wrong in [[int(-1), None, None], [None, None, Some(b"**".to_vec())]] {
             let arguments = [&[Some(b"x".to_vec())][..], &wrong].concat();
-            assert!(part("mask_inner", "x", &arguments, true).is_err(), "{wrong:?}");
+            assert!(part("mask_inner", "x", &arguments, true, &budget).is_err(), "{wrong:?}");
         }
     }
 

@@ -7,117 +7,229 @@
 //! Numbers keep all their digits. JSON cannot represent NaN and the infinities, so they become
 //! null.
 
-use std::fmt::Write as _;
-
-use types::Value;
+use types::collection::elements;
+use types::tuple::fields;
+use types::{CqlType, Value, ValueError, vector};
 
 use super::text::text;
+use crate::budget::{Budget, number_cost};
+use crate::error::PlanError;
 
-/// Formats a value as JSON.
-pub(super) fn json(value: &Value) -> String {
-    let mut out = String::new();
-    put(value, &mut out);
-    out
+/// Formats a serialized value as JSON. Fails as soon as the text would exceed `budget`.
+///
+/// Collections are not decoded first, because a decoded value can be many times as large.
+pub(super) fn json(
+    kind: &CqlType,
+    value: Option<&[u8]>,
+    budget: &Budget,
+) -> Result<Vec<u8>, PlanError> {
+    let mut writer = Writer { out: Vec::new(), budget };
+    writer.value(kind, value)?;
+    Ok(writer.out)
 }
 
 /// Formats a row as a JSON object. `values` are already JSON.
-pub(super) fn row(names: &[String], values: &[String]) -> String {
-    let mut out = String::from("{");
-    for (place, (name, value)) in names.iter().zip(values).enumerate() {
-        out.push_str(if place > 0 { ", " } else { "" });
+pub(super) fn row(
+    names: &[String],
+    values: &[&[u8]],
+    budget: &Budget,
+) -> Result<Vec<u8>, PlanError> {
+    let mut writer = Writer { out: Vec::new(), budget };
+    writer.separated(*b"{}", names.iter().zip(values), |writer, (name, value)| {
+        writer.name(name)?;
+        writer.put(value)
+    })?;
+    Ok(writer.out)
+}
+
+struct Writer<'a> {
+    out: Vec<u8>,
+    budget: &'a Budget,
+}
+
+impl Writer<'_> {
+    fn value(&mut self, kind: &CqlType, value: Option<&[u8]>) -> Result<(), PlanError> {
+        let Some(value) = value else { return self.put(b"null") };
+        match kind.thawed() {
+            CqlType::List(of) | CqlType::Set(of) => {
+                self.list(of, elements(kind, value).map_err(invalid)?)
+            }
+            CqlType::Vector(of, _) => self.list(of, vector::elements(kind, value)),
+            CqlType::Map(key, of) => {
+                let mut each = elements(kind, value).map_err(invalid)?;
+                let pairs = std::iter::from_fn(|| Some((each.next()?, each.next())));
+                self.separated(*b"{}", pairs, |writer, (first, second)| {
+                    writer.key(key, first.map_err(invalid)?)?;
+                    writer.value(of, second.transpose().map_err(invalid)?)
+                })
+            }
+            CqlType::Tuple(of) => {
+                let each = of.iter().zip(all_fields(kind, value));
+                self.separated(*b"[]", each, |writer, (of, field)| writer.value(of, field?))
+            }
+            CqlType::User(user) => {
+                let each = user.fields().zip(all_fields(kind, value));
+                self.separated(*b"{}", each, |writer, ((name, of), field)| {
+                    writer.name(name)?;
+                    writer.value(of, field?)
+                })
+            }
+            CqlType::Text => self.quoted(value),
+            scalar => {
+                self.budget.spend(number_cost(scalar, value))?;
+                self.scalar(&Value::decode(scalar, value).map_err(invalid)?)
+            }
+        }
+    }
+
+    fn scalar(&mut self, value: &Value) -> Result<(), PlanError> {
+        match value {
+            Value::Float(number) if !number.is_finite() => self.put(b"null"),
+            Value::Double(number) if !number.is_finite() => self.put(b"null"),
+            Value::Boolean(_)
+            | Value::Tinyint(_)
+            | Value::Smallint(_)
+            | Value::Int(_)
+            | Value::Bigint(_)
+            | Value::Varint(_)
+            | Value::Decimal(_)
+            | Value::Float(_)
+            | Value::Double(_) => self.put(text(value).as_bytes()),
+            Value::Timestamp(_) => {
+                self.quoted(value.plain().to_string().replace("+0000", "Z").as_bytes())
+            }
+            other => self.quoted(text(other).as_bytes()),
+        }
+    }
+
+    fn list<'v>(
+        &mut self,
+        of: &CqlType,
+        each: impl Iterator<Item = Result<&'v [u8], ValueError>>,
+    ) -> Result<(), PlanError> {
+        self.separated(*b"[]", each, |writer, it| writer.value(of, Some(it.map_err(invalid)?)))
+    }
+
+    /// Writes items between brackets, separated by commas.
+    fn separated<T>(
+        &mut self,
+        [open, close]: [u8; 2],
+        items: impl Iterator<Item = T>,
+        mut write: impl FnMut(&mut Self, T) -> Result<(), PlanError>,
+    ) -> Result<(), PlanError> {
+        self.put(&[open])?;
+        for (place, item) in items.enumerate() {
+            if place > 0 {
+                self.put(b", ")?;
+            }
+            write(self, item)?;
+        }
+        self.put(&[close])
+    }
+
+    /// Writes a map key and its colon. JSON requires the key to be a string.
+    fn key(&mut self, kind: &CqlType, value: &[u8]) -> Result<(), PlanError> {
+        let start = self.out.len();
+        self.value(kind, Some(value))?;
+        if self.out[start] != b'"' {
+            let key = self.out.split_off(start);
+            self.quoted(&key)?;
+        }
+        self.put(b": ")
+    }
+
+    /// Writes a column or field name and its colon.
+    fn name(&mut self, name: &str) -> Result<(), PlanError> {
         // Case-sensitive names keep their CQL double quotes.
         if name.chars().any(char::is_uppercase) {
-            quote(&format!("\"{name}\""), &mut out);
+            self.quoted(format!("\"{name}\"").as_bytes())?;
         } else {
-            quote(name, &mut out);
+            self.quoted(name.as_bytes())?;
         }
-        out.push_str(": ");
-        out.push_str(value);
+        self.put(b": ")
     }
-    out.push('}');
-    out
-}
 
-fn put(value: &Value, out: &mut String) {
-    match value {
-        Value::Float(number) if !number.is_finite() => out.push_str("null"),
-        Value::Double(number) if !number.is_finite() => out.push_str("null"),
-        Value::Boolean(_)
-        | Value::Tinyint(_)
-        | Value::Smallint(_)
-        | Value::Int(_)
-        | Value::Bigint(_)
-        | Value::Varint(_)
-        | Value::Decimal(_)
-        | Value::Float(_)
-        | Value::Double(_) => out.push_str(&text(value)),
-        Value::List(of) | Value::Set(of) => listed(of.iter().map(Some), out),
-        Value::Tuple(of) => listed(of.iter().map(Option::as_ref), out),
-        Value::Map(pairs) => {
-            out.push('{');
-            for (place, (key, value)) in pairs.iter().enumerate() {
-                out.push_str(if place > 0 { ", " } else { "" });
-                let key = json(key);
-                if key.starts_with('"') {
-                    out.push_str(&key);
-                } else {
-                    quote(&key, out);
+    /// Writes UTF-8 text as a JSON string.
+    fn quoted(&mut self, text: &[u8]) -> Result<(), PlanError> {
+        self.budget.check(self.out.len() + quoted_len(text))?;
+        self.out.push(b'"');
+        for &byte in text {
+            match escape(byte) {
+                None => self.out.push(byte),
+                Some(b'u') => {
+                    let low = b"0123456789ABCDEF"[usize::from(byte & 0xF)];
+                    self.out.extend_from_slice(&[b'\\', b'u', b'0', b'0', b'0' + (byte >> 4), low]);
                 }
-                out.push_str(": ");
-                put(value, out);
+                Some(letter) => self.out.extend_from_slice(&[b'\\', letter]),
             }
-            out.push('}');
         }
-        Value::User(fields) => {
-            let (names, values): (Vec<_>, Vec<_>) = fields
-                .iter()
-                .map(|(name, value)| (name.clone(), value.as_ref().map_or("null".into(), json)))
-                .unzip();
-            out.push_str(&row(&names, &values));
-        }
-        Value::Timestamp(_) => quote(&value.plain().to_string().replace("+0000", "Z"), out),
-        other => quote(&text(other), out),
+        self.out.push(b'"');
+        Ok(())
+    }
+
+    fn put(&mut self, text: &[u8]) -> Result<(), PlanError> {
+        self.budget.check(self.out.len() + text.len())?;
+        self.out.extend_from_slice(text);
+        Ok(())
     }
 }
 
-fn listed<'a>(of: impl Iterator<Item = Option<&'a Value>>, out: &mut String) {
-    out.push('[');
-    for (place, value) in of.enumerate() {
-        out.push_str(if place > 0 { ", " } else { "" });
-        match value {
-            Some(value) => put(value, out),
-            None => out.push_str("null"),
-        }
+/// Returns the character that follows the backslash, if a byte must be escaped.
+fn escape(byte: u8) -> Option<u8> {
+    match byte {
+        b'"' | b'\\' => Some(byte),
+        b'\n' => Some(b'n'),
+        b'\t' => Some(b't'),
+        b'\r' => Some(b'r'),
+        0x08 => Some(b'b'),
+        0x0C => Some(b'f'),
+        ..b' ' => Some(b'u'),
+        _ => None,
     }
-    out.push(']');
 }
 
-fn quote(text: &str, out: &mut String) {
-    out.push('"');
-    for char in text.chars() {
-        match char {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\t' => out.push_str("\\t"),
-            '\r' => out.push_str("\\r"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            control if control < ' ' => {
-                write!(out, "\\u{:04X}", u32::from(control))
-                    .expect("writing to a String cannot fail");
-            }
-            other => out.push(other),
-        }
+/// Returns the length of a text with its quotes and escapes.
+fn quoted_len(text: &[u8]) -> usize {
+    let mut len = 2;
+    for &byte in text {
+        len += match escape(byte) {
+            None => 1,
+            Some(b'u') => 6,
+            Some(_) => 2,
+        };
     }
-    out.push('"');
+    len
+}
+
+/// Returns the fields of a tuple or UDT value, followed by nulls for those that it omits.
+fn all_fields<'v>(
+    kind: &'v CqlType,
+    value: &'v [u8],
+) -> impl Iterator<Item = Result<Option<&'v [u8]>, PlanError>> {
+    let given = fields(kind, value).map(|field| Ok(field.map_err(invalid)?.1));
+    given.chain(std::iter::repeat_with(|| Ok(None)))
+}
+
+fn invalid(source: ValueError) -> PlanError {
+    PlanError::Value { name: "to_json()".to_owned(), source }
 }
 
 #[cfg(test)]
 mod tests {
-    use types::CqlType;
-
     use super::*;
+
+    fn shown(kind: &CqlType, value: &Value) -> String {
+        let json = json(kind, Some(&value.encode(kind).unwrap()), &Budget::of_values(1_000));
+        String::from_utf8(json.unwrap()).unwrap()
+    }
+
+    #[test]
+    fn the_budget_is_checked_against_the_exact_length() {
+        let text = Some(&b"a\"\x1f"[..]);
+        let fitting = json(&CqlType::Text, text, &Budget::new(crate::Resource::Values, 11));
+        assert_eq!(fitting.unwrap(), br#""a\"\u001F""#);
+        assert!(json(&CqlType::Text, text, &Budget::new(crate::Resource::Values, 10)).is_err());
+    }
 
     #[test]
     fn values_are_spelled_as_cassandra_spells_them() {
@@ -137,15 +249,16 @@ mod tests {
             ("boolean", "true", "true"),
         ] {
             let kind: CqlType = kind.parse().unwrap();
-            assert_eq!(json(&Value::parse(&kind, literal).unwrap()), wanted);
+            assert_eq!(shown(&kind, &Value::parse(&kind, literal).unwrap()), wanted);
         }
-        let pair = |key: Value, value: i32| (key, Value::Int(value));
-        let map = Value::Map(vec![
-            pair(Value::Int(1), 2),
-            pair(Value::Tuple(vec![Some(Value::Text("a".to_owned())), None]), 3),
-        ]);
-        assert_eq!(json(&map), r#"{"1": 2, "[\"a\", null]": 3}"#);
-        let (names, values) = (["k", "Cased"].map(str::to_owned), ["1", "null"].map(str::to_owned));
-        assert_eq!(row(&names, &values), r#"{"k": 1, "\"Cased\"": null}"#);
+        let map = |key: Value| Value::Map(vec![(key, Value::Int(2))]);
+        let kind = |text: &str| text.parse::<CqlType>().unwrap();
+        assert_eq!(shown(&kind("map<int, int>"), &map(Value::Int(1))), r#"{"1": 2}"#);
+        let short = map(Value::Tuple(vec![Some(Value::Text("a".to_owned()))]));
+        let of_tuples = kind("map<frozen<tuple<text, int>>, int>");
+        assert_eq!(shown(&of_tuples, &short), r#"{"[\"a\", null]": 2}"#);
+        let names = ["k", "Cased"].map(str::to_owned);
+        let row = row(&names, &[b"1", b"null"], &Budget::of_values(1_000)).unwrap();
+        assert_eq!(row, br#"{"k": 1, "\"Cased\"": null}"#);
     }
 }

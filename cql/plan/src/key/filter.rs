@@ -88,7 +88,7 @@ impl KeyPlan {
         markers: &mut Markers,
     ) -> Result<(Self, FilterPlan), PlanError> {
         let restricted =
-            select.relations.iter().map(|relation| ResolvedRelation::new(table, relation));
+            select.relations.iter().map(|relation| ResolvedRelation::new(table, relation, markers));
         let restricted = restricted.collect::<Result<Vec<_>, _>>()?;
         let names_key = if select.allow_filtering {
             check_contradictions(&restricted)?;
@@ -112,14 +112,16 @@ impl KeyPlan {
 }
 
 impl<'r> ResolvedRelation<'r> {
-    fn new(table: &Table, relation: &'r Relation) -> Result<Self, PlanError> {
+    fn new(table: &Table, relation: &'r Relation, markers: &Markers) -> Result<Self, PlanError> {
         let columns = match &relation.subject {
             Subject::Column(name) => vec![column::named(table, name)?.clone()],
             Subject::Tuple(names) => columns_of_tuple(table, names)?.1,
             Subject::Token(_) => Vec::new(),
             Subject::Element { column, .. } => vec![column::named(table, column)?.clone()],
             Subject::Field { column, field } => {
-                let (column, shown) = field_of(column::named(table, column)?, field)?;
+                let whole = column::named(table, column)?;
+                markers.count(&whole.name, &whole.ty)?;
+                let (column, shown) = field_of(whole, field)?;
                 let columns = vec![column];
                 return Ok(Self {
                     relation,
@@ -129,6 +131,7 @@ impl<'r> ResolvedRelation<'r> {
                 });
             }
         };
+        columns.iter().try_for_each(|column| markers.count(&column.name, &column.ty))?;
         let of = columns.iter().filter_map(ResolvedSelector::of_column).collect();
         Ok(Self { relation, way: RelationKind::of(relation)?, columns, of })
     }
@@ -317,12 +320,14 @@ impl TestPlan {
         let part = |kind: &CqlType, value: &Expression| {
             let mut out = Vec::new();
             comparable(kind, &value.bind_value(values)?, &mut out)?;
+            values.spend(out.len())?;
             Ok::<_, PlanError>(out)
         };
         let passes = match &self.wanted {
             PredicatePlan::Choice(choice) => {
                 let each = choice.bind(values)?;
-                Predicate::Among(each.iter().map(|it| self.joined(it)).collect::<Result<_, _>>()?)
+                let each = each.iter().map(|it| self.joined(it, values));
+                Predicate::Among(each.collect::<Result<_, _>>()?)
             }
             PredicatePlan::Lower(limit) => {
                 Predicate::Above(self.bound(limit, values)?, limit.is_inclusive)
@@ -340,15 +345,20 @@ impl TestPlan {
     }
 
     fn bound(&self, limit: &Limit, values: &BoundValues<'_>) -> Result<Vec<u8>, PlanError> {
-        self.joined(&limit.values.bind(limit.width, values)?)
+        self.joined(&limit.values.bind(limit.width, values)?, values)
     }
 
     /// Concatenates the order-preserving encodings of the column values.
-    fn joined(&self, values: &[impl AsRef<[u8]>]) -> Result<Vec<u8>, PlanError> {
+    fn joined(
+        &self,
+        parts: &[impl AsRef<[u8]>],
+        values: &BoundValues<'_>,
+    ) -> Result<Vec<u8>, PlanError> {
         let mut joined = Vec::new();
-        for (shown, value) in self.of.iter().zip(values) {
+        for (shown, value) in self.of.iter().zip(parts) {
             comparable(&shown.kind, value.as_ref(), &mut joined)?;
         }
+        values.spend(joined.len())?;
         Ok(joined)
     }
 }

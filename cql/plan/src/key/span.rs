@@ -47,8 +47,8 @@ impl KeyPlan {
         let upper = self.bind_limit(self.slice.upper.as_ref(), values)?;
         let mut spans = Vec::new();
         for prefix in chosen {
-            let above = lower.as_ref().map(|limit| limit.pieces(&prefix, Side::Above));
-            let below = upper.as_ref().map(|limit| limit.pieces(&prefix, Side::Below));
+            let above = lower.as_ref().map(|limit| limit.pieces(&prefix, Side::Above, values));
+            let below = upper.as_ref().map(|limit| limit.pieces(&prefix, Side::Below, values));
             match (above.transpose()?, below.transpose()?) {
                 (None, None) => spans.push(KeyRange::prefix(prefix)),
                 (Some(pieces), None) | (None, Some(pieces)) => spans.extend(pieces),
@@ -81,6 +81,7 @@ impl KeyPlan {
                     if bytes > COMBINATIONS_BYTES_MAX {
                         return Err(PlanError::TooManyCombinations { max });
                     }
+                    values.spend(encoded.len())?;
                     longer.insert(encoded);
                 }
             }
@@ -120,7 +121,12 @@ struct BoundLimit<'t> {
 
 impl BoundLimit<'_> {
     /// Returns the keys under `prefix` on one side of the bound, as sorted, non-adjacent ranges.
-    fn pieces(&self, prefix: &[u8], side: Side) -> Result<Vec<KeyRange>, PlanError> {
+    fn pieces(
+        &self,
+        prefix: &[u8],
+        side: Side,
+        values: &BoundValues<'_>,
+    ) -> Result<Vec<KeyRange>, PlanError> {
         let mut pieces = Vec::with_capacity(self.values.len());
         let mut outer = prefix.to_vec();
         for (at, (column, value)) in self.values.iter().enumerate() {
@@ -132,6 +138,7 @@ impl BoundLimit<'_> {
             let is_last = at + 1 == self.values.len();
             let mut encoded = outer.clone();
             put_component(column, value, &mut encoded)?;
+            values.spend(2 * encoded.len())?;
             let is_behind = (side == Side::Above) == (order_of(column) == Order::Ascending);
             pieces.push(beside(outer, &encoded, is_behind, is_last && self.is_inclusive));
             outer = encoded;
@@ -190,6 +197,11 @@ fn common(these: &[KeyRange], those: &[KeyRange]) -> Vec<KeyRange> {
     };
     let all = these.iter().flat_map(|this| those.iter().map(move |that| overlap(this, that)));
     all.filter(|range| !range.is_empty()).collect()
+}
+
+/// Returns the size of a range's bounds.
+pub(crate) fn span_bytes(range: &KeyRange) -> usize {
+    range.start().len() + range.end().map_or(0, Bytes::len)
 }
 
 /// Appends a component of the clustering key.

@@ -92,7 +92,7 @@ impl PageOp {
         let Some(group) = self.groups.as_mut().and_then(|groups| groups.open.take()) else {
             return Ok(());
         };
-        group.write(&mut self.cells)?;
+        self.answer.write_group(&mut self.cells, &group)?;
         self.check_bytes()?;
         self.shown += 1;
         self.left = self.left.map(|left| left.saturating_sub(1));

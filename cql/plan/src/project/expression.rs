@@ -288,6 +288,9 @@ impl Resolver<'_, '_> {
     }
 
     fn tuple(&mut self, of: &[Selector], wanted: &[CqlType]) -> Result<NamedSelector, PlanError> {
+        if of.len() > CqlType::FIELDS_MAX {
+            return Err(PlanError::TooManyFields);
+        }
         let mut each = Vec::with_capacity(of.len());
         let mut names = Vec::with_capacity(of.len());
         for (place, of) in of.iter().enumerate() {

@@ -10,6 +10,7 @@ use types::CqlType;
 use super::computed;
 use super::table::{Cells, Record, SystemTable};
 use crate::answer::ResultFormat;
+use crate::budget::{Budget, ITEM_BYTES};
 use crate::error::PlanError;
 use crate::rows::LocalRows;
 
@@ -25,6 +26,8 @@ pub(super) struct BoundSelect {
     pub(super) group_by: Vec<usize>,
     /// The value of LIMIT.
     pub(super) limit: usize,
+    /// The value of `guardrails.statement_bytes_max`.
+    pub(super) bytes_max: usize,
 }
 
 impl BoundSelect {
@@ -34,11 +37,13 @@ impl BoundSelect {
     /// Returns the error of a failed function call.
     pub(super) fn rows(&self, records: Vec<Record>) -> Result<LocalRows, PlanError> {
         let rows = cells(self.table, records).filter(|cells| self.passes(cells));
+        // The result is not paged, so all its rows share one budget.
+        let budget = Budget::of_values(self.bytes_max);
         let rows = if self.group_by.is_empty() {
-            self.show(rows, self.limit)?
+            self.show(rows, self.limit, &budget)?
         } else {
             let groups = self.groups(rows).into_iter().take(self.limit);
-            let each = groups.map(|group| self.show(group.into_iter(), 1));
+            let each = groups.map(|group| self.show(group.into_iter(), 1, &budget));
             each.collect::<Result<Vec<_>, _>>()?.concat()
         };
         Ok(LocalRows { columns: self.columns.clone(), rows, paging_state: None })
@@ -61,16 +66,23 @@ impl BoundSelect {
         &self,
         rows: impl Iterator<Item = Cells>,
         limit: usize,
+        budget: &Budget,
     ) -> Result<Vec<Vec<Option<Bytes>>>, PlanError> {
         Ok(match &self.shown {
             BoundProjection::Columns(shown) => {
-                rows.take(limit).map(|cells| pick(&cells, shown)).collect()
+                let row = |cells: Cells| {
+                    let bytes = |at: &usize| ITEM_BYTES + cells[*at].as_ref().map_or(0, Vec::len);
+                    budget.spend(shown.iter().map(bytes).sum()).map(|()| pick(&cells, shown))
+                };
+                rows.take(limit).map(row).collect::<Result<_, _>>()?
             }
             BoundProjection::Count => {
                 let count = i64::try_from(rows.count()).unwrap_or(i64::MAX);
                 vec![vec![Some(Bytes::copy_from_slice(&count.to_be_bytes()))]]
             }
-            BoundProjection::Computed(table, answer) => computed::rows(answer, table, rows, limit)?,
+            BoundProjection::Computed(table, answer) => {
+                computed::rows(answer, table, rows, limit, budget)?
+            }
         })
     }
 

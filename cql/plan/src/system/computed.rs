@@ -18,6 +18,7 @@ use types::{CqlType, Order};
 
 use super::table::{Cells, Part, SystemColumn, SystemTable};
 use crate::answer::ResultFormat;
+use crate::budget::{Budget, ITEM_BYTES};
 use crate::error::{DamagedKey, PlanError};
 
 /// Represents a system table as an LWW table. A column's id is its index.
@@ -71,6 +72,7 @@ pub(super) fn rows(
     table: &Table,
     rows: impl Iterator<Item = Cells>,
     limit: usize,
+    budget: &Budget,
 ) -> Result<Vec<Vec<Option<Bytes>>>, PlanError> {
     let mut shown = CellBuffer::default();
     let mut totals = answer.is_total().then(|| answer.totals());
@@ -80,12 +82,14 @@ pub(super) fn rows(
             Some(totals) => answer.add(totals, key.as_bytes(), &row)?,
             None => answer.write_versions(&mut shown, &key, &row, 1)?,
         }
+        shown.count(budget)?;
     }
     if let Some(totals) = totals {
-        totals.write(&mut shown)?;
+        answer.write_totals(&mut shown, &totals)?;
+        shown.count(budget)?;
     }
     let width = answer.columns().len().max(1);
-    Ok(shown.0.chunks(width).map(<[_]>::to_vec).collect())
+    Ok(shown.cells.chunks(width).map(<[_]>::to_vec).collect())
 }
 
 fn as_row(table: &Table, cells: &Cells) -> Result<(RowKey, RowCopy), PlanError> {
@@ -116,10 +120,22 @@ fn as_row(table: &Table, cells: &Cells) -> Result<(RowKey, RowCopy), PlanError> 
 
 /// The cells of all result rows, in row-major order.
 #[derive(Default)]
-struct CellBuffer(Vec<Option<Bytes>>);
+struct CellBuffer {
+    cells: Vec<Option<Bytes>>,
+    /// The size of the cells that no budget has counted yet.
+    uncounted: usize,
+}
+
+impl CellBuffer {
+    /// Counts the new cells against `budget`.
+    fn count(&mut self, budget: &Budget) -> Result<(), PlanError> {
+        Ok(budget.spend(std::mem::take(&mut self.uncounted))?)
+    }
+}
 
 impl wire::CellWriter for CellBuffer {
     fn cell(&mut self, value: Option<&[u8]>) {
-        self.0.push(value.map(Bytes::copy_from_slice));
+        self.uncounted += ITEM_BYTES + value.map_or(0, <[u8]>::len);
+        self.cells.push(value.map(Bytes::copy_from_slice));
     }
 }

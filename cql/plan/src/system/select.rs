@@ -132,7 +132,8 @@ impl SystemSelect {
             }
         };
         let (table, columns, group_by) = (self.table, self.columns.clone(), self.group_by.clone());
-        let bound = BoundSelect { table, columns, shown, filters, group_by, limit };
+        let bytes_max = request.limits.statement_bytes_max;
+        let bound = BoundSelect { table, columns, shown, filters, group_by, limit, bytes_max };
         if let Rows::Node(NodeTable::Conflicts) = table.rows {
             return Ok(SystemAnswer::Conflicts(Box::new(ConflictsOp::new(bound, request)?)));
         }

@@ -114,7 +114,8 @@ fn elements_have_write_times_and_ttls_of_their_own() {
     ] {
         let text = format!("SELECT {selections} FROM bags WHERE k = 1");
         let Ok(sql::Statement::Select(select)) = sql::parse(&text) else { panic!("{text}") };
-        let shown = crate::project::Projection::new(&table, &select.selections).unwrap();
+        let markers = crate::bind::Markers::none();
+        let shown = crate::project::Projection::new(&table, &select.selections, &markers).unwrap();
         let wanted = [wire::ColumnSpec {
             keyspace: &table.keyspace,
             table: &table.name,

@@ -169,3 +169,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_value_cannot_consist_mostly_of_omitted_tuple_fields() {
+    let empty_tuples = |fields: usize| {
+        let kind = CqlType::List(Box::new(CqlType::Tuple(vec![CqlType::Int; fields])));
+        validate(&kind, &[&100_i32.to_be_bytes()[..], &[0; 400]].concat())
+    };
+    assert_eq!(empty_tuples(64), Ok(()));
+    assert!(matches!(empty_tuples(1_024), Err(ValueError::TooLarge { .. })));
+}
