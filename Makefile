@@ -167,8 +167,9 @@ bench: shipped
 bench-parts: build-deps
 	cargo bench --profile release --locked --workspace --bench parts
 
-fuzz: deps
-	BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_S)000 BOLERO_RANDOM_ITERATIONS=1000000000 \
+fuzz: deps build
+	STATEMENT_FUZZ_S=$(FUZZ_S) \
+	    BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_S)000 BOLERO_RANDOM_ITERATIONS=1000000000 \
 	    BOLERO_RANDOM_SEED=$${BOLERO_RANDOM_SEED:-$$RANDOM$$RANDOM} \
 	    PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$RANDOM$$RANDOM} \
 	cargo nextest run --release --locked --workspace --profile fuzz

@@ -19,8 +19,8 @@ pub use reply::{Refusal, Reply, Rows, read as read_reply};
 
 /// Response timeout, longer than every server timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
-/// Maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// The protocol's maximum size of a response body.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Version, flags, stream (two bytes), opcode, length (four bytes).
 pub const HEADER_BYTES: usize = 9;
 

@@ -1,0 +1,77 @@
+//! Small requests that expand to much data inside the node, after they were planned.
+
+use anyhow::{Result, ensure};
+use starling_tests::cql::{Ask, frame_bytes, opcode, query_body, read_reply};
+use starling_tests::{Cluster, Consistency, Reply};
+
+use super::{MEMORY_CAP, one_node_of};
+
+const MIB: usize = 1 << 20;
+const UNPREPARED: i32 = 0x2500;
+
+fn capped(name: &str) -> starling_tests::cluster::Builder {
+    Cluster::builder(name).under(MEMORY_CAP).set("timeouts.write=20s")
+}
+
+#[test]
+fn a_batch_cannot_rewrite_a_large_row_without_bound() -> Result<()> {
+    let (cluster, mut client) = one_node_of(capped("rewrites"))?;
+    let body = "x".repeat(MIB);
+    client.run(&format!(
+        "BEGIN BATCH INSERT INTO app.notes (note_id, body) VALUES (1, '{body}'); {} APPLY BATCH",
+        "UPDATE app.notes SET tags = tags + {'a'} WHERE note_id = 1;".repeat(100)
+    ))?;
+    let updates = "UPDATE app.notes SET tags = {'b'} WHERE note_id = 2;".repeat(9_000);
+    // With a second partition, the batch is logged and its coordinator stamps the rows.
+    for other in ["", "DELETE FROM app.notes WHERE note_id = 3;"] {
+        let refusal = client.refusal(&format!(
+            "BEGIN BATCH INSERT INTO app.notes (note_id, body) VALUES (2, '{body}'); {updates} \
+             {other} APPLY BATCH"
+        ))?;
+        ensure!(refusal.message.contains("the request rewrites"), "{refusal:?}");
+    }
+    let rows = client.rows("SELECT note_id, tags FROM app.notes")?;
+    assert_eq!(rows.shown()?, ["1 | {a}"]);
+    cluster.finish()
+}
+
+#[test]
+fn concurrent_expanded_writes_share_the_memory_limit() -> Result<()> {
+    const REQUESTS: i16 = 20;
+    let (cluster, mut client) = one_node_of(capped("expanded").set("cql.memory_max=8MiB"))?;
+    let keys: Vec<_> = (0..300).map(|key| key.to_string()).collect();
+    let (body, keys) = ("x".repeat(20_000), keys.join(", "));
+    let update = format!("UPDATE app.notes SET body = '{body}' WHERE note_id IN ({keys})");
+    let body = query_body(&update, &Ask::at(Consistency::One));
+    let frames = (0..REQUESTS).flat_map(|stream| frame_bytes(4, stream, opcode::QUERY, &body));
+    client.send(&frames.collect::<Vec<_>>())?;
+    let (mut done, mut refused) = (0, 0);
+    for _ in 0..REQUESTS {
+        match read_reply(&client.receive()?)?.0 {
+            Reply::Void => done += 1,
+            Reply::Refused(refusal) if refusal.message.contains("cql.memory_max") => refused += 1,
+            reply => anyhow::bail!("{reply:?}"),
+        }
+    }
+    ensure!(done > 0 && refused > 0, "{done} were done, {refused} refused");
+    client.run(&update)?;
+    cluster.finish()
+}
+
+#[test]
+fn large_prepared_statements_are_evicted_by_their_size() -> Result<()> {
+    let (cluster, mut client) = one_node_of(capped("large-prepared"))?;
+    let comment = "x".repeat(12 * MIB);
+    let mut executions = Vec::new();
+    for key in 0..10 {
+        let text = format!("SELECT body FROM app.notes WHERE note_id = {key} /* {comment} */");
+        let Reply::Prepared(id) = client.prepare(&text)? else { anyhow::bail!("not prepared") };
+        // The id, consistency level ONE, and no flags.
+        executions.push([&[0, 16], &id[..], &[0, 1, 0]].concat());
+    }
+    let first = client.exchange(opcode::EXECUTE, &executions[0])?;
+    ensure!(matches!(&first, Reply::Refused(it) if it.code == UNPREPARED), "{first:?}");
+    let last = client.exchange(opcode::EXECUTE, &executions[9])?;
+    ensure!(matches!(last, Reply::Rows(_)), "{last:?}");
+    cluster.finish()
+}
