@@ -44,6 +44,7 @@ mod write;
 pub use ack_count::AckCount;
 pub use ack_tracker::{KeepHint, SendTo, WriteTargets};
 pub use availability::{ClusterView, Extent};
+pub use batch_dots::BATCH_DOTS_MAX;
 pub use drive::{
     BACKGROUND_MAX, CoordCounters, Coordinator, CoordinatorParts, DigestListener, DigestRequest,
     LocalRead, ReplicaPlanCache, page_answer,

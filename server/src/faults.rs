@@ -91,10 +91,20 @@ planted_bugs! {
     AskHalfOfFewer = "ask_half_of_fewer",
     /// A purge asks only the replicas, not the nodes that have streamed ahead.
     PurgeByOwners = "purge_by_owners",
+    /// Null cells are purged from a live row although some replica may not have them.
+    PurgeCellsEarly = "purge_cells_early",
+    /// An expired value is dropped without leaving a null cell.
+    ForgetExpired = "forget_expired",
     /// A batch log entry is deleted before its partitions are written.
     ForgetLogEarly = "forget_log_early",
     /// Replaying a logged batch gives its rows new dots.
     StampReplay = "stamp_replay",
+    /// A logged batch is written as soon as one node has its log.
+    LogOnOneNode = "log_on_one_node",
+    /// A client is told that nothing was written, although a node may have logged the batch.
+    DenyLoggedBatch = "deny_logged_batch",
+    /// A logged batch continues a forgotten actor without reading all replicas.
+    ReuseBatchActor = "reuse_batch_actor",
     /// A range tombstone also deletes the static row of its CQL partition.
     RangeTakesStatic = "range_takes_static",
     /// A row's context also covers static-row siblings that the client never saw.

@@ -21,15 +21,19 @@ mod apply;
 mod batch_log;
 mod bulk;
 mod cleanup;
+mod dead_cells;
 mod digests;
+mod expiry;
 mod failure;
 mod faults;
 mod fence;
 mod fetch;
+mod garbage;
 mod hints;
 mod missed_unhinted;
 mod purge;
 mod repair_rows;
+mod rewrite;
 mod stamp;
 mod stand_in_quota;
 mod suspect_ranges;
@@ -43,9 +47,11 @@ pub use batch_log::{BatchLog, BatchRecord, BatchesWaiting, CutRecords, Retention
 pub(crate) use bulk::yield_between_rows;
 pub use cleanup::UnownedRows;
 pub use digests::{DigestOptions, Digests, FoundRows, PartitionTree, RowDigests};
+pub use expiry::ExpiredRows;
 pub use failure::WriteFailure;
 pub use fence::Fence;
 pub use fetch::{FetchFailure, ReplicaPage};
+pub use garbage::{Garbage, GarbageRegion};
 pub use hints::{DeliveredHint, Missed};
 pub use missed_unhinted::MissedUnhinted;
 pub use purge::PurgeCandidates;
@@ -56,6 +62,8 @@ pub use suspect_ranges::OldRow;
 
 use tokio::sync::watch;
 
+use self::dead_cells::RecentPurges;
+use self::expiry::ExpiringTables;
 use crate::faults::Faults;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
@@ -70,6 +78,9 @@ pub struct Replica {
     missed_unhinted: MissedUnhinted,
     fence: Option<Arc<Fence>>,
     batch_log: BatchLog,
+    garbage: Garbage,
+    expiring: ExpiringTables,
+    recent_purges: RecentPurges,
     /// The rows per commit of bulk work. If `None`, the number is derived from the fsync latency.
     piece_rows: Option<usize>,
     faults: Faults,
@@ -86,6 +97,10 @@ pub struct ReplicaCounters {
     pub repaired_rows: AtomicU64,
     /// Tombstones that were purged.
     pub purged_rows: AtomicU64,
+    /// Null cells that were purged from live rows.
+    pub purged_cells: AtomicU64,
+    /// Bytes of expired values that were dropped.
+    pub expired_bytes: AtomicU64,
     /// Rows that cleanup removed because other nodes own them now.
     pub cleaned_up_rows: AtomicU64,
     /// Writes of rows whose version vector has more actors than it should.
@@ -116,6 +131,9 @@ impl Replica {
             missed_unhinted: MissedUnhinted::default(),
             fence: None,
             batch_log,
+            garbage: Garbage::default(),
+            expiring: ExpiringTables::default(),
+            recent_purges: RecentPurges::default(),
             piece_rows: None,
             faults: Faults::NONE,
         }
@@ -134,6 +152,11 @@ impl Replica {
     /// The logged batches that this node stores.
     pub fn batch_log(&self) -> &BatchLog {
         &self.batch_log
+    }
+
+    /// What purges and expiry have removed, and compaction has not reclaimed yet.
+    pub fn garbage(&self) -> &Garbage {
+        &self.garbage
     }
 
     /// Attaches a fence. While it is up, the replica rejects reads and does not stamp writes.

@@ -2,8 +2,11 @@
 
 pub mod anti_entropy;
 pub mod clock_bound;
+pub mod compaction;
 pub mod disk_room;
 pub mod dropped_rows;
+mod duty_cycle;
+pub mod expiry;
 pub mod gossip;
 pub mod handoff;
 pub mod liveness;

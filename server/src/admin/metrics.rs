@@ -123,6 +123,10 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "hints_past_window", past, &done.hints_past_window);
     let purged = &state.replica.counters().purged_rows;
     counter(registry, "purged_rows", "Tombstones purged", purged);
+    let cells = &state.replica.counters().purged_cells;
+    counter(registry, "purged_cells", "Null cells purged from live rows", cells);
+    let expired = &state.replica.counters().expired_bytes;
+    counter(registry, "expired_bytes", "Bytes of expired values dropped", expired);
     counter(registry, "purge_rounds", "Rounds of tombstone purging", &state.purged.rounds);
     let waiting = state.purged.waiting.load(Ordering::Relaxed);
     gauge(registry, "purge_waiting", "Tombstones that await confirmation", waiting);

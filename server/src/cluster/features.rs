@@ -24,6 +24,8 @@ pub enum Feature {
     BatchLog,
     /// Taking a backup in steps, which keeps logged batches whole.
     BackupSteps,
+    /// Dropping expired values, purging cells, and the refusal of a row that is too large to send.
+    DeadCells,
 }
 
 /// The features of one node.
@@ -43,7 +45,8 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 3] = [Self::MetadataV4, Self::BatchLog, Self::BackupSteps];
+    pub const ALL: [Self; 4] =
+        [Self::MetadataV4, Self::BatchLog, Self::BackupSteps, Self::DeadCells];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
     /// never change.
@@ -52,6 +55,7 @@ impl Feature {
             Self::MetadataV4 => ("format", "4"),
             Self::BatchLog => ("batches", "kept"),
             Self::BackupSteps => ("backup", "steps"),
+            Self::DeadCells => ("cells", "purged"),
         }
     }
 
@@ -61,6 +65,7 @@ impl Feature {
             Self::MetadataV4 => "this change of the members or the schema",
             Self::BatchLog => "a LOGGED batch of several partitions",
             Self::BackupSteps => "a backup with whole logged batches",
+            Self::DeadCells => "purging cells",
         }
     }
 }

@@ -3,92 +3,284 @@
 //! A replay must not stamp. Its dot would look like that of a new write, and a version that was
 //! replaced in the meantime would reappear. The coordinator therefore mints the dots before it logs
 //! the batch, and the log contains the stamped rows. The dots belong to dedicated actors, whose
-//! counters no replica advances.
-//!
-//! ```text
-//! (b,1):1   minted for row K, still in flight          a concurrent batch for K gets (b,2):1
-//! (b,1):1   present in the row that was read for K     the next batch for K gets (b,1):2
-//! ```
+//! counters no replica advances. Each actor belongs to one process and one row.
 //!
 //! Invariant: a dot implies all earlier dots of its actor, so an actor is reused only if the row
-//! that was read covers the actor's last dot. The last dots are kept only in memory; if they are
-//! lost, a new actor starts. A row thus gets one actor per concurrent batch of a coordinator, and
-//! one more per restart.
+//! that was read covers the actor's last dot. There are two ways to know that:
+//!
+//! * The last dot is remembered. That is the case while its batch may be incomplete, and for a
+//!   while afterwards.
+//! * The last dot was acknowledged by replicas, and the row was read from all replicas afterwards.
+//!   So memory does not grow with the number of rows.
+//!
+//! Invariant: no dot is minted twice. All actor epochs and counters come from one sequence.
 
-use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Mutex, PoisonError};
+use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU64;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use repair::version::{
     Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, VersionVector,
 };
 use ring::StoreId;
-use schema::RowKey;
-use smallvec::SmallVec;
 
-/// The maximum number of rows whose last dots are remembered.
-const ROWS_MAX: usize = 16_384;
+/// The maximum number of batches that write a row at once, and so of the actors that they need.
+pub(super) const ACTORS_MAX: usize = 8;
 
-/// The maximum number of reusable actors per row.
-const ACTORS_MAX: usize = 8;
+/// How many dots of finished batches are remembered.
+pub const BATCH_DOTS_MAX: usize = 16_384;
 
-/// The dots that this node has minted for rows of logged batches.
+/// How many dots of batches that may be incomplete are remembered. Beyond that, all actors retire.
+const UNSETTLED_MAX: usize = 262_144;
+
+/// The counter of an actor that a batch has reserved. No row covers it.
+const RESERVED: u64 = u64::MAX;
+
+/// The actors under which this process mints dots for logged batches.
+#[derive(Debug)]
+pub(super) struct BatchDots {
+    /// The store id in the actors.
+    store: OnceLock<StoreId>,
+    state: Mutex<State>,
+    settled_max: usize,
+}
+
 #[derive(Debug, Default)]
-pub(super) struct BatchDots(Mutex<BatchDotsState>);
+struct State {
+    /// The last number that was used as an actor epoch, a counter or a time of settling.
+    sequence: u64,
+    /// The last dots that are remembered, by actor epoch.
+    last: BTreeMap<u64, LastDot>,
+    /// The actor epochs and counters of settled dots with their times of settling, oldest first.
+    settled: VecDeque<(u64, u64, u64)>,
+    /// The latest time of settling of a dot that has been forgotten.
+    forgotten_at: u64,
+    /// Actors up to this epoch are reused only while their last dot is remembered.
+    retired_up_to: u64,
+    /// The highest epoch of an actor with a dot that fewer replicas than a quorum acknowledged.
+    weak_up_to: u64,
+    /// The newest metadata epoch seen.
+    metadata: u64,
+}
 
-#[derive(Debug, Default)]
-struct BatchDotsState {
-    /// The store id in the actors of this process. `None` before the first batch.
-    store: Option<StoreId>,
+#[derive(Debug, Clone, Copy)]
+struct LastDot {
+    counter: u64,
+    /// Whether replicas have acknowledged it.
+    is_settled: bool,
+}
+
+/// The moment at which a read of all replicas began.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ReadStart(u64);
+
+/// An actor that one batch has reserved for one row. It is the [`ActorRule`] of that row.
+#[derive(Debug)]
+pub(super) struct Lane<'a> {
+    dots: &'a BatchDots,
+    actor: Actor,
+}
+
+/// The actors that one batch has reserved. If this is dropped, the batch's outcome is unknown, and
+/// each actor is reused only once its dot shows up in a read.
+#[derive(Debug)]
+pub(super) struct Reservations<'a> {
+    dots: &'a BatchDots,
+    held: Mutex<Vec<Reservation>>,
+}
+
+#[derive(Debug)]
+struct Reservation {
     epoch: u64,
-    /// The last dots, by hash of the row key. Rows whose hashes collide still share no actor,
-    /// because each row covers only its own dots.
-    last: BTreeMap<u64, SmallVec<[Dot; 2]>>,
+    before: Option<LastDot>,
+    /// The batch's last counter, or [`RESERVED`] before it has minted a dot.
+    counter: u64,
+    metadata: u64,
+}
+
+impl Default for BatchDots {
+    fn default() -> Self {
+        Self::remembering(BATCH_DOTS_MAX)
+    }
 }
 
 impl BatchDots {
-    /// Returns the minting rule for one row. `name` creates this process's store id on first use.
-    pub(super) fn of(&self, key: &RowKey, name: impl FnOnce() -> StoreId) -> RowDots<'_> {
-        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let store = *given.store.get_or_insert_with(name);
-        let mut hasher = DefaultHasher::new();
-        key.as_bytes().hash(&mut hasher);
-        RowDots { dots: self, store, row: hasher.finish() }
+    /// Creates the actors of a process, which remembers this many dots of finished batches.
+    pub(super) fn remembering(settled_max: usize) -> Self {
+        Self { store: OnceLock::new(), state: Mutex::default(), settled_max }
     }
 
-    fn next(&self, store: StoreId, row: u64, seen: &VersionVector) -> Result<Dot, CounterOverflow> {
-        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if given.last.len() >= ROWS_MAX && !given.last.contains_key(&row) {
-            given.last.clear();
+    /// Starts a batch.
+    pub(super) fn begin(&self) -> Reservations<'_> {
+        Reservations { dots: self, held: Mutex::default() }
+    }
+
+    /// Returns the moment to pass to [`Reservations::reuse`] with the result of a read of all
+    /// replicas that begins now.
+    pub(super) fn read_start(&self) -> ReadStart {
+        ReadStart(self.state().sequence)
+    }
+
+    /// Notes the current metadata. A write that missed a quorum can stay behind on a former replica
+    /// after a move, where a read of all replicas does not find it. The actors of such writes
+    /// therefore retire whenever replica sets may have changed.
+    pub(super) fn note_metadata(&self, epoch: u64, is_moving: bool) {
+        let mut state = self.state();
+        if epoch > state.metadata || is_moving {
+            state.metadata = state.metadata.max(epoch);
+            state.retired_up_to = state.retired_up_to.max(state.weak_up_to);
         }
-        given.epoch += 1;
-        let fresh = Actor { store, epoch: given.epoch };
-        let last = given.last.entry(row).or_default();
-        if let Some(dot) = last.iter_mut().find(|dot| seen.covers(**dot)) {
-            *dot = Dot::after(dot.actor, dot.counter.get())?;
-            return Ok(*dot);
+    }
+
+    /// Whether a read of all replicas may find an actor to reuse, when `seen` has none. That is not
+    /// worthwhile if only a few actors exist and other batches are using them.
+    pub(super) fn may_find_actor(&self, seen: &VersionVector) -> bool {
+        let state = self.state();
+        let (mut busy, mut idle) = (0, 0);
+        for dot in self.own(seen) {
+            match state.last.get(&dot.actor.epoch) {
+                Some(LastDot { is_settled: false, .. }) => busy += 1,
+                None if dot.actor.epoch <= state.retired_up_to => {}
+                Some(_) | None => idle += 1,
+            }
         }
-        if last.len() == ACTORS_MAX {
-            last.remove(0);
-        }
-        last.push(Dot::first_of(fresh));
-        Ok(Dot::first_of(fresh))
+        idle > 0 || busy >= ACTORS_MAX
+    }
+
+    fn own<'a>(&'a self, seen: &'a VersionVector) -> impl Iterator<Item = Dot> + 'a {
+        self.store.get().into_iter().flat_map(|store| seen.dots_of(*store))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The [`ActorRule`] that mints the batch dots of one row.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct RowDots<'a> {
-    dots: &'a BatchDots,
-    /// The store id of the actors.
-    pub(super) store: StoreId,
-    row: u64,
+impl State {
+    fn next(&mut self) -> u64 {
+        self.sequence += 1;
+        self.sequence
+    }
+
+    /// Records an acknowledged dot, and forgets the oldest such dots.
+    fn settle(&mut self, epoch: u64, counter: u64, settled_max: usize) {
+        self.last.insert(epoch, LastDot { counter, is_settled: true });
+        let now = self.next();
+        self.settled.push_back((epoch, counter, now));
+        while self.settled.len() > settled_max
+            && let Some((epoch, counter, at)) = self.settled.pop_front()
+        {
+            if self.is_last(epoch, counter) {
+                self.last.remove(&epoch);
+                self.forgotten_at = at;
+            }
+        }
+    }
+
+    fn is_last(&self, epoch: u64, counter: u64) -> bool {
+        self.last.get(&epoch).is_some_and(|last| last.counter == counter)
+    }
 }
 
-impl ActorRule for RowDots<'_> {
-    fn mint(&self, seen: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
-        let nothing = VersionVector::default();
-        self.dots.next(self.store, self.row, seen.local.unwrap_or(&nothing))
+impl<'a> Reservations<'a> {
+    /// Reserves an actor whose last dot `seen` is known to cover. `of_all` is set if `seen` was
+    /// read from all replicas.
+    pub(super) fn reuse(
+        &self,
+        seen: &VersionVector,
+        of_all: Option<ReadStart>,
+    ) -> Option<Lane<'a>> {
+        let mut state = self.dots.state();
+        let is_complete = of_all.is_some_and(|ReadStart(start)| state.forgotten_at <= start);
+        let is_covered = |dot: &Dot| match state.last.get(&dot.actor.epoch) {
+            Some(last) => last.counter == dot.counter.get(),
+            None => is_complete && dot.actor.epoch > state.retired_up_to,
+        };
+        let actor = self.dots.own(seen).find(is_covered)?.actor;
+        Some(self.reserve(&mut state, actor))
+    }
+
+    /// Reserves a new actor. `name` creates this process's store id on first use.
+    pub(super) fn fresh(&self, name: impl FnOnce() -> StoreId) -> Lane<'a> {
+        let store = *self.dots.store.get_or_init(name);
+        let mut state = self.dots.state();
+        if state.last.len() >= self.dots.settled_max + UNSETTLED_MAX {
+            state.last.clear();
+            state.retired_up_to = state.sequence;
+        }
+        let epoch = state.next();
+        self.reserve(&mut state, Actor { store, epoch })
+    }
+
+    /// Records the last dot that the batch has minted in a lane, if any.
+    pub(super) fn minted(&self, lane: &Lane<'_>, last: Option<Dot>) {
+        let (mut state, mut held) = (self.dots.state(), self.held());
+        let Some(at) = held.iter().rposition(|it| it.epoch == lane.actor.epoch) else { return };
+        let Some(dot) = last else { return self.dots.undo(&mut state, &held.swap_remove(at)) };
+        let counter = dot.counter.get();
+        held[at].counter = counter;
+        state.last.insert(dot.actor.epoch, LastDot { counter, is_settled: false });
+    }
+
+    /// Ends a batch that replicas have acknowledged, on every row by a quorum if `has_quorums`.
+    pub(super) fn settle(self, has_quorums: bool) {
+        let mut state = self.dots.state();
+        for Reservation { epoch, counter, metadata, .. } in self.held().drain(..) {
+            if !has_quorums {
+                state.weak_up_to = state.weak_up_to.max(epoch);
+                if metadata != state.metadata {
+                    state.retired_up_to = state.retired_up_to.max(epoch);
+                }
+            }
+            if state.is_last(epoch, counter) {
+                state.settle(epoch, counter, self.dots.settled_max);
+            }
+        }
+    }
+
+    /// Ends a batch that no node has logged, so that its dots will never appear.
+    pub(super) fn cancel(self) {
+        let mut state = self.dots.state();
+        for reservation in self.held().drain(..) {
+            self.dots.undo(&mut state, &reservation);
+        }
+    }
+
+    fn reserve(&self, state: &mut State, actor: Actor) -> Lane<'a> {
+        let (epoch, counter, metadata) = (actor.epoch, RESERVED, state.metadata);
+        let before = state.last.insert(epoch, LastDot { counter, is_settled: false });
+        self.held().push(Reservation { epoch, before, counter, metadata });
+        Lane { dots: self.dots, actor }
+    }
+
+    fn held(&self) -> MutexGuard<'_, Vec<Reservation>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl BatchDots {
+    /// Restores what was known about an actor before it was reserved.
+    fn undo(&self, state: &mut State, reservation: &Reservation) {
+        let epoch = reservation.epoch;
+        match reservation.before {
+            Some(last) if last.is_settled => state.settle(epoch, last.counter, self.settled_max),
+            Some(last) => _ = state.last.insert(epoch, last),
+            None => _ = state.last.remove(&epoch),
+        }
+    }
+}
+
+impl Lane<'_> {
+    /// The store id in the actor.
+    pub(super) fn store(&self) -> StoreId {
+        self.actor.store
+    }
+}
+
+impl ActorRule for Lane<'_> {
+    fn mint(&self, _: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+        let (actor, counter) = (self.actor, NonZeroU64::new(self.dots.state().next()));
+        counter.map(|counter| Dot { actor, counter }).ok_or(CounterOverflow { actor })
     }
 
     fn needs_fresh_epoch(&self, _: MintContext<'_>) -> bool {
@@ -96,7 +288,7 @@ impl ActorRule for RowDots<'_> {
     }
 }
 
-/// A placeholder [`EpochSource`]. [`RowDots`] numbers its actor epochs itself.
+/// A placeholder [`EpochSource`]. A [`Lane`] already has its actor.
 #[derive(Debug)]
 pub(super) struct NoEpochs;
 
@@ -107,60 +299,4 @@ impl EpochSource for NoEpochs {
 }
 
 #[cfg(test)]
-mod tests {
-    use ring::Token;
-    use schema::TableEpoch;
-
-    use super::*;
-
-    fn next(dots: &BatchDots, row: &[u8], seen: &[Dot]) -> Dot {
-        let key = RowKey::new(TableEpoch { table: 1, epoch: 1 }, Token::new(0), b"k", row);
-        let (rule, seen) = (dots.of(&key, || StoreId(7)), VersionVector::from_iter(seen.to_vec()));
-        let nothing = VersionVector::default();
-        let seen = MintContext { store: rule.store, local: Some(&seen), incoming: &nothing };
-        rule.mint(seen, &mut NoEpochs).unwrap()
-    }
-
-    fn dot(epoch: u64, counter: u64) -> Dot {
-        Dot::after(Actor { store: StoreId(7), epoch }, counter - 1).unwrap()
-    }
-
-    #[test]
-    fn sequential_batches_share_an_actor_and_concurrent_ones_do_not() {
-        let dots = BatchDots::default();
-        let first = next(&dots, b"a", &[]);
-        assert_eq!(first, dot(1, 1));
-        let meanwhile = next(&dots, b"a", &[]);
-        assert_eq!(meanwhile, dot(2, 1));
-        assert_eq!(next(&dots, b"a", &[first]), dot(1, 2));
-        assert_eq!(next(&dots, b"a", &[first, meanwhile]), dot(2, 2), "actor 1 has an unseen dot");
-        assert_eq!(
-            next(&dots, b"a", &[first, meanwhile]),
-            dot(5, 1),
-            "both actors have unseen dots"
-        );
-    }
-
-    #[test]
-    fn no_dot_is_minted_twice() {
-        let dots = BatchDots::default();
-        let mut given = std::collections::BTreeSet::new();
-        for round in 0..1_000_u64 {
-            // A reader sees either no earlier dot or all of them.
-            let seen: Vec<Dot> = given.iter().copied().filter(|_| round % 3 > 0).collect();
-            assert!(given.insert(next(&dots, b"a", &seen)));
-        }
-    }
-
-    #[test]
-    fn rows_share_no_actor() {
-        let dots = BatchDots::default();
-        let first = next(&dots, b"a", &[]);
-        assert_ne!(next(&dots, b"b", &[]).actor, first.actor);
-        assert_ne!(
-            next(&dots, b"b", &[first]).actor,
-            first.actor,
-            "the dot belongs to another row"
-        );
-    }
-}
+mod tests;

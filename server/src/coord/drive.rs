@@ -13,6 +13,7 @@
 //! | `tracing`, `counters` | trace events and metrics |
 
 mod background;
+mod batch_turns;
 mod client;
 mod counters;
 mod deadlines;
@@ -21,6 +22,7 @@ mod forward;
 mod future_set;
 mod in_flight;
 mod local_read;
+mod log_copies;
 mod logged;
 mod plan_cache;
 mod range;
@@ -46,6 +48,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 pub use self::background::BACKGROUND_MAX;
+use self::batch_turns::BatchTurns;
 pub use self::client::page_answer;
 pub use self::counters::CoordCounters;
 use self::deadlines::Deadlines;
@@ -73,6 +76,7 @@ pub struct Coordinator {
     parts: Arc<CoordinatorParts>,
     deadlines: Arc<Deadlines>,
     batch_dots: Arc<BatchDots>,
+    batch_turns: Arc<BatchTurns>,
     runtime: Handle,
     /// The trace of the current request; see [`Coordinator::tracing`].
     trace: Trace,
@@ -125,9 +129,16 @@ impl Coordinator {
             parts: Arc::new(parts),
             deadlines: Arc::default(),
             batch_dots: Arc::default(),
+            batch_turns: Arc::default(),
             runtime: Handle::current(),
             trace: Trace::default(),
         }
+    }
+
+    /// Sets how many dots of finished batches are remembered.
+    #[must_use]
+    pub fn remembering_batch_dots(self, count: usize) -> Self {
+        Self { batch_dots: Arc::new(BatchDots::remembering(count)), ..self }
     }
 
     /// Spawns work that continues after the client is answered, or whose caller must not block.

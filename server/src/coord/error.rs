@@ -199,10 +199,27 @@ pub enum BatchError {
         /// The limit, in bytes.
         max: usize,
     },
-    /// No node confirmed in time that it has stored the log. Nothing was written, and the batch is
-    /// withdrawn.
-    #[error("no node has stored the batch log in time: nothing was written")]
+    /// No other node is live to store the batch log. Nothing was written.
+    #[error(
+        "the batch log needs two live nodes, and only one is: nothing was written; retry later, or \
+         use an UNLOGGED batch"
+    )]
+    NoLogHolder,
+    /// Too many other batches are writing the same rows. Nothing was written.
+    #[error("overloaded: too many logged batches are waiting for the same row")]
+    Contended,
+    /// No node has the log. Nothing was written.
+    #[error("too few nodes could store the batch log: nothing was written")]
     NotLogged {
+        /// The number of nodes that should have stored the log.
+        needed: usize,
+    },
+    /// Too few nodes confirmed the log in time, but one may have it and replay it.
+    #[error(
+        "too few nodes confirmed the batch log in time: the batch may still be applied, entirely \
+         or not at all"
+    )]
+    InDoubt {
         /// The number of nodes that should have stored the log.
         needed: usize,
     },
@@ -298,4 +315,13 @@ pub enum ReadError {
     /// must be planned again.
     #[error("the table has changed since the statement was planned")]
     Outdated,
+    /// A replica cannot send a row, because it exceeds the internode message limit.
+    #[error(
+        "a row of about {bytes} bytes is too large to send between nodes: delete the row or some \
+         of its collection elements, or raise internode.frame_bytes_max on all nodes"
+    )]
+    TooLarge {
+        /// The size of the response that contains the row.
+        bytes: u32,
+    },
 }

@@ -1,13 +1,14 @@
-//! Chooses the nodes that store a batch log: two other nodes, so that the log survives a crash of
-//! the coordinator.
+//! Chooses the nodes that store a batch log: preferably two other nodes, so that the batch is
+//! replayed soon after a crash of the coordinator.
 //!
 //! As in Cassandra, nodes of the coordinator's data center come first. If possible, their racks
 //! differ from the coordinator's and from each other. The replicas of the batch's rows play no
 //! role.
 
 use ring::HostId;
+use schema::Member;
 
-/// The number of nodes that store a batch log, if that many other nodes are live.
+/// The number of nodes that store a batch log, if the cluster has that many.
 pub(super) const HOLDERS: usize = 2;
 
 /// The location of a node.
@@ -17,6 +18,13 @@ pub(super) struct Location<'a> {
     pub(super) datacenter: &'a str,
     /// Its rack.
     pub(super) rack: &'a str,
+}
+
+impl<'a> Location<'a> {
+    /// The location of a member.
+    pub(super) fn of(member: &'a Member) -> Self {
+        Self { datacenter: &member.datacenter, rack: &member.rack }
+    }
 }
 
 /// Sorts the other nodes by their suitability as log holders. The sort is stable.

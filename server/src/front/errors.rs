@@ -67,7 +67,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
 /// Returns the reply to a failed logged batch at the requested `level`.
 ///
 /// To drivers, the write type `BATCH_LOG` means that nothing was written. `BATCH` means that the
-/// batch will be applied.
+/// batch will be applied. `SIMPLE` means what it does for any atomic write: the outcome is unknown.
 pub(super) fn of_batch(error: &BatchError, level: Consistency) -> ErrorReply {
     let text = error.to_string();
     let kind = match *error {
@@ -79,12 +79,16 @@ pub(super) fn of_batch(error: &BatchError, level: Consistency) -> ErrorReply {
             }
             return reply;
         }
-        BatchError::Unsupported(_) => ErrorKind::Overloaded,
+        BatchError::Unsupported(_) | BatchError::Contended => ErrorKind::Overloaded,
+        BatchError::NoLogHolder => {
+            ErrorKind::Unavailable { consistency: Consistency::Two, required: 2, alive: 1 }
+        }
         BatchError::TooLong { .. } => ErrorKind::Invalid,
-        BatchError::NotLogged { needed } => {
+        BatchError::NotLogged { needed } | BatchError::InDoubt { needed } => {
             let consistency = if needed > 1 { Consistency::Two } else { Consistency::One };
             let required = u32::try_from(needed).unwrap_or(u32::MAX);
-            let write_type = WriteType::BatchLog;
+            let is_certain = matches!(error, BatchError::NotLogged { .. });
+            let write_type = if is_certain { WriteType::BatchLog } else { WriteType::Simple };
             ErrorKind::WriteTimeout { consistency, received: 0, required, write_type }
         }
         BatchError::Unfinished { level: consistency, received, required, .. } => {
@@ -132,6 +136,7 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
             ErrorKind::ReadFailure { consistency, received, required, failures, reasons, has_data }
         }
         ReadError::Outdated => ErrorKind::Overloaded,
+        ReadError::TooLarge { .. } => ErrorKind::Invalid,
     };
     ErrorReply::new(kind, error.to_string())
 }

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::clock::{Clock, Random, SystemClock};
+use crate::coord::BATCH_DOTS_MAX;
 use crate::network::{Network, TcpNetwork};
 use crate::store::commit::{CommitFailure, CommitLoop};
 use crate::store::engine::EngineError;
@@ -67,6 +68,12 @@ pub enum Threads {
 }
 
 impl Threads {
+    /// How many dots of finished logged batches the coordinator remembers. In the simulation it
+    /// forgets them at once, so that runs exercise the search for their actors.
+    pub(super) fn batch_dots(&self) -> usize {
+        if matches!(self, Self::Own { .. }) { BATCH_DOTS_MAX } else { 0 }
+    }
+
     /// The fixed number of rows per commit of bulk work, in the simulation only. A simulated host
     /// has so few rows that only tiny pieces let a fault occur between two of them.
     pub(super) fn piece_rows(&self) -> Option<usize> {

@@ -75,7 +75,8 @@ impl Handler for PeerHandler {
         }
         match received.request {
             PeerRequest::ReadRow { as_stand_in, digest } => {
-                let (answer, body) = response(self.read_row(received.body, as_stand_in, digest));
+                let (answer, body) =
+                    response(self.read_row(from.host, received.body, as_stand_in, digest));
                 HandlerStart::Done(answer, body)
             }
             PeerRequest::Apply { made_us, missed, as_stand_in } => {
@@ -172,7 +173,7 @@ impl PeerHandler {
                 self.write(received.body, level, as_stand_in, wait, received.trace).await
             }
             PeerRequest::ReadRow { as_stand_in, digest } => {
-                self.read_row(received.body, as_stand_in, digest)
+                self.read_row(from.host, received.body, as_stand_in, digest)
             }
             PeerRequest::Apply { made_us, missed, as_stand_in } => {
                 let (sender, receiver) = oneshot::channel();
@@ -181,7 +182,7 @@ impl PeerHandler {
                 Ok((receiver.await.map_err(|_| Refusal::StoreFailed)?, Body::new()))
             }
             PeerRequest::RepairRows { made_us } => self.repair_rows(received.body, made_us).await,
-            PeerRequest::ReadRange { .. } => self.read_range(&received),
+            PeerRequest::ReadRange { .. } => self.read_range(from.host, &received),
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
             PeerRequest::Exchange { table, table_epoch, is_fenced, made_us } => {
@@ -200,6 +201,10 @@ impl PeerHandler {
                 self.holding(table_epoch, partition, received.body).await
             }
             PeerRequest::Purge { made_us } => self.purge(received.body, made_us).await,
+            PeerRequest::DropExpired { expired_us } => {
+                self.drop_expired(received.body, expired_us).await
+            }
+            PeerRequest::PurgeCells { made_us } => self.purge_cells(received.body, made_us).await,
             PeerRequest::Recall => {
                 let recalls = self.anti_entropy.recall(from.host, received.body).await?;
                 Ok((PeerAnswer::Recall, Body::from_iter([Bytes::from(recalls)])))
@@ -264,6 +269,8 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::HasHints { .. }
         | PeerRequest::Holding { .. }
         | PeerRequest::Purge { .. }
+        | PeerRequest::DropExpired { .. }
+        | PeerRequest::PurgeCells { .. }
         | PeerRequest::Recall
         | PeerRequest::Copy
         | PeerRequest::BackupStep

@@ -128,7 +128,7 @@ impl Parts {
             random: random.clone(),
             options: exchanges(&config),
         }));
-        let coordinator = Arc::new(Coordinator::new(CoordinatorParts {
+        let coordinator = Coordinator::new(CoordinatorParts {
             cluster: Arc::clone(&cluster),
             pool: Arc::clone(&pool),
             replica: Arc::clone(&replica),
@@ -142,7 +142,8 @@ impl Parts {
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
             faults,
-        }));
+        });
+        let coordinator = Arc::new(coordinator.remembering_batch_dots(threads.batch_dots()));
         let (proposals, queued) = Proposals::new(
             Arc::clone(&cluster),
             Arc::clone(&metadata_cache),

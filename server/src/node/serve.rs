@@ -26,6 +26,7 @@ use crate::store::rocks::RocksOptions;
 use crate::store::{self, OpenStore};
 use crate::upkeep;
 use crate::upkeep::dropped_rows::DroppedRows;
+use crate::upkeep::expiry::ExpiryWorker;
 use crate::upkeep::gossip::{self, GossipOptions, Heartbeat, INBOX_MAX, PeerAhead};
 use crate::upkeep::moves::Clients;
 
@@ -268,6 +269,7 @@ impl Parts {
         jobs.start("logged batches", async move { coordinator.replay_batches(age_max).await });
         let purge = self.purge();
         jobs.start_on(&bulk, "purge", async move { purge.run().await });
+        jobs.start_on(&bulk, "expiry", ExpiryWorker::new(self.purge()).run());
         let moves = self.moves(front);
         jobs.start_on(&bulk, "moves", async move { moves.run().await });
         let anti_entropy = Arc::clone(&self.anti_entropy);
@@ -277,6 +279,8 @@ impl Parts {
         jobs.start("metadata", following);
         if let Threads::Own { .. } = self.threads {
             jobs.start("disk room", upkeep::disk_room::keep(Arc::clone(&self.engine)));
+            let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
+            jobs.start("compaction", upkeep::compaction::run(replica, clock));
         }
         if let Threads::None { orders, .. } = &self.threads {
             let (proposals, clock) = (Arc::clone(&self.proposals), Arc::clone(&self.clock));

@@ -209,6 +209,17 @@ pub enum PeerRequest {
     },
     /// Executes one step of a backup. Body: the step.
     BackupStep,
+    /// Drops expired values. Body: the rows' keys, as a [`RowList`] with empty values.
+    DropExpired {
+        /// The values that have expired at this time are dropped. It is in microseconds, and is
+        /// refused if the receiver's wall clock has not reached it.
+        expired_us: i64,
+    },
+    /// Purges null cells from live rows. Body: a [`RowList`] of keys and rows with those cells.
+    PurgeCells {
+        /// When all replicas confirmed the cells, by the sender's wall clock, in microseconds.
+        made_us: i64,
+    },
 }
 
 /// The response to a [`PeerRequest`].
@@ -314,6 +325,12 @@ pub enum Refusal {
     /// The store may lack acknowledged writes, and is recovering them from its peers.
     #[error("still recovering rows from the other replicas")]
     Fenced,
+    /// The response to a read would exceed the internode message limit.
+    #[error("the response of {bytes} bytes is too large to send")]
+    TooLarge {
+        /// The size of the response.
+        bytes: u64,
+    },
 }
 
 /// The head of a frame.

@@ -93,6 +93,11 @@ impl Pool {
         self.options.frame_bytes_max.saturating_sub(ROW_MARGIN)
     }
 
+    /// Whether a message with this body fits in a frame.
+    pub fn can_send(&self, body: &Body) -> bool {
+        super::codec::fits(body, self.options.frame_bytes_max)
+    }
+
     /// The counters of failed requests and connections.
     pub fn counters(&self) -> &Arc<PeerCounters> {
         &self.counters

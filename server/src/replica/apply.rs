@@ -229,6 +229,7 @@ impl Replica {
         if self.faults.on(Fault::RangeTakesStatic) {
             rows.extend(static_row_tombstones(&rows));
         }
+        self.recent_purges.strip(&mut rows);
         let rows = rows.into_iter().map(|(key, value)| IncomingRow::read(key, value));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
         let (missed, counters) = (missed.into(), Arc::clone(&self.counters));

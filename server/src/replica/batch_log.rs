@@ -11,7 +11,7 @@
 //! rounds of the replay loop.
 //!
 //! Invariant: a withdrawn batch is not accepted afterwards. The request to store it may arrive
-//! after the request to withdraw it.
+//! after the request to withdraw it. A batch cannot be withdrawn once its replay may have begun.
 //!
 //! Invariant: the index contains every batch on disk. Otherwise purging would not wait for the
 //! batch, and the next start would replay rows that have been deleted since.
@@ -87,6 +87,8 @@ struct PendingBatch {
     since: u64,
     due: u64,
     pause: u64,
+    /// Whether a replay may have written a part of the batch.
+    is_begun: bool,
     /// Has a strong reference while the batch's commit may be in progress.
     committing: Weak<()>,
 }
@@ -112,11 +114,13 @@ impl BatchIndex {
         let on_its_way = Arc::new(());
         let committing = Arc::downgrade(&on_its_way);
         let (since, due) = (self.round, self.round + REPLAY_ROUNDS * (turn + 1));
-        let waiting = PendingBatch { bytes, since, due, pause: REPLAY_ROUNDS, committing };
-        self.bytes += bytes;
-        if let Some(before) = self.waiting.insert(id, waiting) {
-            self.bytes -= before.bytes;
-        }
+        // A batch that is stored again keeps its age and its place in the schedule.
+        let waiting = self.waiting.entry(id).or_insert_with(|| {
+            self.bytes += bytes;
+            let (pause, committing) = (REPLAY_ROUNDS, Weak::new());
+            PendingBatch { bytes, since, due, pause, is_begun: false, committing }
+        });
+        waiting.committing = committing;
         on_its_way
     }
 
@@ -169,7 +173,8 @@ struct DeleteBatch {
 }
 
 impl Mutation for DeleteBatch {
-    type Answer = ();
+    /// Whether the batch was deleted.
+    type Answer = bool;
 
     fn size(&self) -> usize {
         PREFIX.len() + 16
@@ -179,10 +184,13 @@ impl Mutation for DeleteBatch {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, view: &mut View<'_>) -> bool {
         let Self { id, is_withdrawn, state } = self;
         let mut kept = state.kept();
         if is_withdrawn {
+            if kept.waiting.get(&id).is_some_and(|waiting| waiting.is_begun) {
+                return false;
+            }
             kept.withdrawn.insert(id);
             if kept.withdrawn.len() > WITHDRAWN_MAX {
                 kept.withdrawn.pop_first();
@@ -190,6 +198,7 @@ impl Mutation for DeleteBatch {
         }
         drop(kept);
         view.delete(Family::Local, key(id));
+        true
     }
 }
 
@@ -206,7 +215,9 @@ impl BatchLog {
             }
             ControlFlow::Continue(())
         });
-        kept.waiting.values_mut().for_each(|waiting| waiting.since = 0);
+        for waiting in kept.waiting.values_mut() {
+            (waiting.since, waiting.is_begun) = (0, true);
+        }
         if let Err(error) = read {
             tracing::warn!(%error, "could not read the batch log: deleted rows are not purged");
             kept.is_unread = true;
@@ -221,7 +232,10 @@ impl BatchLog {
     /// The batch was not stored. After a store failure, it may have been.
     pub async fn keep(&self, me: HostId, id: BatchId, batch: Bytes) -> Result<(), WriteFailure> {
         let read = LoggedBatch::decode(&batch).map_err(|_| WriteFailure::Damaged)?;
-        if self.state.kept().bytes + batch.len() > BYTES_MAX {
+        let is_full = |kept: MutexGuard<'_, BatchIndex>| {
+            kept.bytes + batch.len() > BYTES_MAX && !kept.waiting.contains_key(&id)
+        };
+        if is_full(self.state.kept()) {
             return Err(WriteFailure::Overloaded);
         }
         let (turn, state) = (turn_of(me, &read), Arc::clone(&self.state));
@@ -237,19 +251,30 @@ impl BatchLog {
     }
 
     /// Deletes a batch, either because all its CQL partitions were written or, with `is_withdrawn`,
-    /// because it was cancelled before any was.
+    /// because it was cancelled before any was. Returns `false` if a replay prevents the
+    /// withdrawal.
     ///
     /// # Errors
     /// The batch may still be stored.
-    pub async fn forget(&self, id: BatchId, is_withdrawn: bool) -> Result<(), WriteFailure> {
+    pub async fn forget(&self, id: BatchId, is_withdrawn: bool) -> Result<bool, WriteFailure> {
         if !is_withdrawn {
             self.retain_finished(id);
         }
         let forget = DeleteBatch { id, is_withdrawn, state: Arc::clone(&self.state) };
-        self.commits.commit(forget).await?;
+        let is_deleted = self.commits.commit(forget).await?;
         // The read updates the index. If the batch was stored again meanwhile, it stays, and is
         // replayed and deleted later.
-        self.read(id).map(drop).map_err(|_| WriteFailure::Store)
+        self.read(id).map(|_| is_deleted).map_err(|_| WriteFailure::Store)
+    }
+
+    /// Prevents the withdrawal of a batch. Returns `false` if it has been withdrawn already.
+    pub fn begin_replay(&self, id: BatchId) -> bool {
+        let mut kept = self.state.kept();
+        let may_begin = !kept.withdrawn.contains(&id);
+        if let Some(waiting) = kept.waiting.get_mut(&id) {
+            waiting.is_begun = may_begin;
+        }
+        may_begin
     }
 
     /// Returns a batch and the id of the store that accepted it, or `None` if the batch is missing

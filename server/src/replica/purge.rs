@@ -9,30 +9,25 @@
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::ops::{ControlFlow, RangeInclusive};
-use std::sync::Arc;
-use std::time::Duration;
 use std::vec::IntoIter;
 
 use bytes::Bytes;
 use repair::cells::{self, Kind, Ranges, kind_of};
+use repair::expiry::worth_dropping_at;
 use repair::hint::Hint;
 use repair::merkle::Digest;
-use repair::tombstone::{PurgeConfirmation, Verdict, is_removed};
+use repair::tombstone::{CellConfirmation, PurgeConfirmation, Verdict, is_removed, null_cells};
 use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 
-use super::bulk::REMOVE_COST;
-use super::{FetchFailure, Replica, ReplicaCounters};
+use super::rewrite::Shrunk;
+use super::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// The number of rows read between two yields, and the maximum number of confirmations or
 /// unthrottled deletions in one commit.
 pub(super) const PIECE: usize = 1_000;
-
-/// The pause between two commits of deletions, which leaves the commit loop to clients. It lasts
-/// until the next timer tick, about a millisecond.
-const REST: Duration = Duration::from_micros(1);
 
 /// The maximum number of tombstones of a ring partition that one round processes, not counting
 /// those that wait for their second confirmation. Cleanup hands over this many rows at a time too,
@@ -52,6 +47,10 @@ pub struct PurgeCandidates {
     pub ripe: Vec<(Bytes, Digest)>,
     /// Rows under a range tombstone that do not carry its deletion yet, with its timestamp.
     pub covered: Vec<(Bytes, i64)>,
+    /// Keys of live rows, each with its null cells, which have no confirmation yet.
+    pub new_cells: Vec<(Bytes, Bytes)>,
+    /// Like `new_cells`, but with the cells of a first confirmation that is old enough.
+    pub ripe_cells: Vec<(Bytes, Bytes)>,
     /// Keys whose confirmation is obsolete, because the row is gone or has changed.
     pub stale: Vec<Bytes>,
     /// The number of tombstones whose confirmation is not old enough yet.
@@ -103,13 +102,16 @@ struct Walk {
     /// The total size of the keys in `removed`.
     bytes: usize,
     head: Option<Head>,
+    /// Whether some row has values that are worth dropping when they expire.
+    has_expiring: bool,
     now: i64,
     age: i64,
 }
 
 impl Walk {
     fn new(now: i64, age: i64) -> Self {
-        Self { removed: PurgeCandidates::default(), bytes: 0, head: None, now, age }
+        let removed = PurgeCandidates::default();
+        Self { removed, bytes: 0, head: None, has_expiring: false, now, age }
     }
 
     /// Processes the next piece of `range` and returns the rest.
@@ -118,15 +120,23 @@ impl Walk {
         engine: &dyn Engine,
         range: &KeyRange,
     ) -> Result<Option<KeyRange>, EngineError> {
-        let noted = engine.rows(Family::Marks, range, Order::Forward, PIECE)?;
-        // If more confirmations may follow, the rows after the last one wait for the next piece.
-        let rest = noted.last().filter(|_| noted.len() == PIECE).map(|(last, _)| range.after(last));
+        let (mut noted, mut bytes, mut rest) = (Vec::new(), 0, None);
+        engine.scan(Family::Marks, range, Order::Forward, &mut |key, note| {
+            noted.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(note)));
+            bytes += note.len();
+            if noted.len() < PIECE && bytes < TOGETHER_BYTES_MAX {
+                return ControlFlow::Continue(());
+            }
+            // More confirmations may follow, so the rows after this one wait for the next piece.
+            rest = Some(range.after(key));
+            ControlFlow::Break(())
+        })?;
         let here = rest.as_ref().map_or_else(|| range.clone(), |rest| range.before(rest.start()));
         let mut noted = noted.into_iter().peekable();
         let (mut last, mut seen) = (None, 0);
-        engine.scan(Family::Rows, &here, Order::Forward, &mut |key, value| {
-            let known = self.known(key, &mut noted);
-            self.take(key, value, known);
+        engine.scan_once(Family::Rows, &here, Order::Forward, &mut |key, value| {
+            let note = self.note_of(key, &mut noted);
+            self.take(key, value, note.as_ref());
             seen += 1;
             if seen < PIECE && !self.is_full() {
                 return ControlFlow::Continue(());
@@ -142,39 +152,59 @@ impl Walk {
     }
 
     /// Returns the confirmation for `key`. Confirmations before it belong to rows that are gone.
-    fn known(&mut self, key: &[u8], noted: &mut StoredConfirmations) -> Option<PurgeConfirmation> {
+    fn note_of(&mut self, key: &[u8], noted: &mut StoredConfirmations) -> Option<Bytes> {
         while let Some((gone, _)) = noted.next_if(|(noted, _)| noted.as_ref() < key) {
             self.forget(gone);
         }
-        let (key, note) = noted.next_if(|(noted, _)| noted.as_ref() == key)?;
-        let known = PurgeConfirmation::decode(&note).ok();
-        if known.is_none() {
-            self.forget(key);
-        }
-        known
+        noted.next_if(|(noted, _)| noted.as_ref() == key).map(|(_, note)| note)
     }
 
-    fn take(&mut self, key: &[u8], value: &[u8], known: Option<PurgeConfirmation>) {
+    fn take(&mut self, key: &[u8], value: &[u8], note: Option<&Bytes>) {
         if self.head.as_ref().is_some_and(|head| head.ends_before(key)) {
             self.end_head();
         }
         let value = Bytes::copy_from_slice(value);
-        if let Some(head) = Head::read(key, &value, known) {
+        self.has_expiring = self.has_expiring || worth_dropping_at(&value).is_some();
+        let known = note.and_then(|note| PurgeConfirmation::decode(note).ok());
+        let is_used = if let Some(head) = Head::read(key, &value, known) {
             self.head = Some(head);
-            return;
-        }
-        let lacking = self.head.as_mut().and_then(|head| head.lacking(key, &value));
-        if lacking.is_none() && is_removed(&value, self.now) {
-            self.judge(key, Digest::of_row(key, &value), known);
-            return;
-        }
-        if let Some(deletion) = lacking {
+            known.is_some()
+        } else if let Some(deletion) = self.head.as_mut().and_then(|it| it.lacking(key, &value)) {
             self.bytes += key.len();
             self.removed.covered.push((Bytes::copy_from_slice(key), deletion));
-        }
-        if known.is_some() {
+            false
+        } else if is_removed(&value, self.now) {
+            self.judge(key, Digest::of_row(key, &value), known);
+            known.is_some()
+        } else {
+            let known = note.and_then(CellConfirmation::decode);
+            let is_used = known.is_some();
+            self.judge_cells(key, &value, known);
+            is_used
+        };
+        if note.is_some() && !is_used {
             self.forget(Bytes::copy_from_slice(key));
         }
+    }
+
+    /// Classifies the null cells of a live row. Cells that become null while a confirmation is
+    /// waiting belong to the next one.
+    fn judge_cells(&mut self, key: &[u8], value: &Bytes, known: Option<CellConfirmation>) {
+        let (list, cells) = match known {
+            Some(known) if known.is_ripe(self.now, self.age) => {
+                (&mut self.removed.ripe_cells, known.cells)
+            }
+            Some(_) => {
+                self.removed.waiting += 1;
+                return;
+            }
+            None => match null_cells(value) {
+                Some(cells) => (&mut self.removed.new_cells, cells),
+                None => return,
+            },
+        };
+        self.bytes += key.len() + cells.len();
+        list.push((Bytes::copy_from_slice(key), cells));
     }
 
     /// Classifies the range tombstones of a CQL partition after all its rows have been scanned.
@@ -212,20 +242,22 @@ impl Walk {
     }
 
     fn is_full(&self) -> bool {
-        let PurgeCandidates { new, ripe, covered, stale, .. } = &self.removed;
-        let count = new.len() + ripe.len() + covered.len() + stale.len();
+        let PurgeCandidates { new, ripe, covered, new_cells, ripe_cells, stale, .. } =
+            &self.removed;
+        let cells = new_cells.len() + ripe_cells.len();
+        let count = new.len() + ripe.len() + covered.len() + cells + stale.len();
         count >= TOGETHER_MAX || self.bytes >= TOGETHER_BYTES_MAX
     }
 }
 
 /// A mutation that stores confirmations. `None` deletes the key's confirmation.
-struct StoreConfirmations(Vec<(Bytes, Option<PurgeConfirmation>)>);
+struct StoreConfirmations(Vec<(Bytes, Option<Bytes>)>);
 
 impl Mutation for StoreConfirmations {
     type Answer = ();
 
     fn size(&self) -> usize {
-        self.0.iter().map(|(key, _)| key.len() + 32).sum()
+        self.0.iter().map(|(key, note)| key.len() + note.as_ref().map_or(0, Bytes::len)).sum()
     }
 
     fn may_use_reserve(&self) -> bool {
@@ -235,47 +267,10 @@ impl Mutation for StoreConfirmations {
     fn run(self, view: &mut View<'_>) {
         for (key, confirmed) in self.0 {
             match confirmed {
-                Some(confirmed) => view.put(Family::Marks, key, confirmed.encode()),
+                Some(confirmed) => view.put(Family::Marks, key, confirmed),
                 None => view.delete(Family::Marks, key),
             }
         }
-    }
-}
-
-/// A mutation that deletes each row if it still has the given digest.
-struct Purge {
-    rows: Vec<(Bytes, Digest)>,
-    /// Whether this is a cleanup of unowned rows rather than a purge of tombstones.
-    are_given: bool,
-    counters: Arc<ReplicaCounters>,
-}
-
-impl Mutation for Purge {
-    /// The number of deleted rows.
-    type Answer = Result<usize, FetchFailure>;
-
-    fn size(&self) -> usize {
-        self.rows.iter().map(|(key, _)| key.len() + 32).sum()
-    }
-
-    fn may_use_reserve(&self) -> bool {
-        true
-    }
-
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let Self { rows, are_given, counters } = self;
-        let mut purged = 0;
-        for (key, digest) in rows {
-            let stored = view.get(Family::Rows, &key);
-            let stored = stored.map_err(|error| counters.damaged(&key, &error))?;
-            if stored.is_some_and(|value| Digest::of_row(&key, &value) == digest) {
-                view.delete(Family::Rows, key);
-                purged += 1;
-            }
-        }
-        let counter = if are_given { &counters.cleaned_up_rows } else { &counters.purged_rows };
-        ReplicaCounters::count(counter, purged);
-        Ok(purged)
     }
 }
 
@@ -297,6 +292,9 @@ impl Replica {
         let mut rest = Some(table_epoch.range_of_tokens(tokens));
         while let Some(range) = rest {
             rest = walk.piece(self.engine().as_ref(), &range)?;
+            if walk.has_expiring {
+                self.expiring.add(table_epoch);
+            }
             // The last CQL partition was not scanned to its end, so its range tombstones must wait.
             if rest.is_some() && walk.is_full() {
                 return Ok(walk.removed);
@@ -395,13 +393,13 @@ impl Replica {
         Ok(!self.engine().rows(Family::Rows, &range, Order::Forward, 1)?.is_empty())
     }
 
-    /// Stores purge confirmations. `None` deletes the key's confirmation.
+    /// Stores encoded purge confirmations. `None` deletes the key's confirmation.
     ///
     /// # Errors
     /// The store rejected the changes, or may have lost them. Some may have been stored anyway.
     pub async fn note_confirmed(
         &self,
-        notes: Vec<(Bytes, Option<PurgeConfirmation>)>,
+        notes: Vec<(Bytes, Option<Bytes>)>,
     ) -> Result<(), CommitError> {
         for piece in notes.chunks(PIECE) {
             self.commits.commit(StoreConfirmations(piece.to_vec())).await?;
@@ -412,7 +410,7 @@ impl Replica {
     /// Deletes the rows that still have the confirmed digest, and returns how many were deleted.
     ///
     /// # Errors
-    /// The store failed, or a row cannot be read. Some rows may have been deleted anyway.
+    /// The store failed. Some rows may have been deleted anyway.
     pub async fn purge(&self, rows: Vec<(Bytes, Digest)>) -> Result<usize, CommitError> {
         self.drop_unchanged(&rows, false, true).await
     }
@@ -423,16 +421,12 @@ impl Replica {
         are_given: bool,
         serves_clients: bool,
     ) -> Result<usize, CommitError> {
-        let mut gone = 0;
-        let piece_rows = if serves_clients { self.piece_rows(REMOVE_COST) } else { PIECE };
-        for (number, piece) in rows.chunks(piece_rows).enumerate() {
-            if serves_clients && number > 0 {
-                tokio::time::sleep(REST).await;
-            }
-            let counters = Arc::clone(&self.counters);
-            let purge = Purge { rows: piece.to_vec(), are_given, counters };
-            gone += self.commits.commit(purge).await?.unwrap_or(0);
-        }
+        let if_unchanged = |key: &[u8], value: &Bytes, digest: &Digest| {
+            (Digest::of_row(key, value) == *digest).then_some(Shrunk { value: None, count: 1 })
+        };
+        let gone = self.rewrite(rows, if_unchanged, serves_clients).await?;
+        let ReplicaCounters { cleaned_up_rows, purged_rows, .. } = self.counters.as_ref();
+        ReplicaCounters::count(if are_given { cleaned_up_rows } else { purged_rows }, gone);
         Ok(gone)
     }
 }
@@ -446,7 +440,7 @@ async fn visit(
     let mut rest = Some(range.clone());
     while let Some(range) = rest {
         let (mut last, mut seen) = (None, 0);
-        engine.scan(Family::Rows, &range, Order::Forward, &mut |key, value| {
+        engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
             visit(key, value);
             seen += 1;
             if seen < PIECE {

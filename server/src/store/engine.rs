@@ -280,6 +280,10 @@ pub trait Engine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Compacts the rows of a range, which frees the space of overwritten and deleted values and
+    /// removes their keys from scans. This is slow.
+    fn compact(&self, _range: &KeyRange) {}
+
     /// Writes a point-in-time copy of all committed data into a new directory on the store's file
     /// system; see [`super::rocks::CheckpointReader`]. Commits continue meanwhile.
     ///

@@ -381,6 +381,10 @@ impl Engine for RocksEngine {
         self.reclaim()
     }
 
+    fn compact(&self, range: &KeyRange) {
+        self.compact_rows(range);
+    }
+
     fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {
         self.link_into(folder)
     }

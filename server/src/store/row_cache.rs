@@ -318,6 +318,10 @@ impl Engine for RowCache {
         self.engine.make_room()
     }
 
+    fn compact(&self, range: &KeyRange) {
+        self.engine.compact(range);
+    }
+
     fn sync(&self) -> Result<(), EngineError> {
         self.engine.sync()
     }

@@ -11,10 +11,14 @@
 //! member must respond: a member that is down blocks purging, because it may hold data that a
 //! tombstone still has to cover. Rows under a range tombstone first get their own deletion, by an
 //! ordinary write to all replicas, so that they stay deleted when the range tombstone is purged.
+//! The null cells of live rows take the same steps (`cells`).
+//!
 //! See [`repair::tombstone`] for the rule and `replica::purge` for the storage.
 //!
 //! Source: ScyllaDB's purge after repair and Riak's compare-and-delete. This module adds the second
 //! confirmation and accounts for hints and unresponsive members.
+
+mod cells;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +27,14 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::join_all;
-use repair::cells;
+use repair::cells::Row;
 use repair::merkle::{DIGEST_LEN, Digest};
 use repair::tombstone::PurgeConfirmation;
 use ring::{HostId, PartitionId};
 use schema::{Snapshot, Table, TableEpoch};
 
 use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::faults::{Fault, Faults};
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, RowList, Target};
 use crate::replica::{PurgeCandidates, Replica};
@@ -42,6 +46,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// The maximum number of rows changed in one request. Client writes queue behind them.
 const TOGETHER: usize = 1_000;
+
+/// The size at which a request is split, unless it has only one row.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
 
 /// The task that purges tombstones.
 pub struct PurgeWorker {
@@ -85,7 +92,8 @@ struct PurgeTask<'a> {
 }
 
 /// Why a ring partition is postponed to the next round.
-enum Blocked {
+#[derive(Debug)]
+pub(super) enum Blocked {
     /// This host did not respond, keeps hints or unowned rows, or rejected a request.
     By(HostId),
     /// The local replica cannot be read or written.
@@ -119,11 +127,19 @@ impl PurgeWorker {
         }
     }
 
-    /// Returns a tenth of the age, at most an hour, with jitter so that nodes do not run in
-    /// lockstep.
+    /// The mean time between rounds: a tenth of the age, and at most an hour.
+    pub(super) fn interval(&self) -> Duration {
+        (self.age / 10).clamp(Duration::from_millis(100), Duration::from_hours(1))
+    }
+
+    /// Returns the interval with jitter, so that nodes do not run in lockstep.
     fn pause(&self) -> Duration {
-        let pause = (self.age / 10).clamp(Duration::from_millis(100), Duration::from_hours(1));
-        pause / 2 + self.random.up_to(pause)
+        self.interval() / 2 + self.random.up_to(self.interval())
+    }
+
+    /// Whether these nodes can drop expired values and purge cells.
+    pub(super) fn all_support(&self, hosts: &[HostId]) -> bool {
+        hosts.iter().all(|host| self.cluster.supports(*host, Feature::DeadCells) == Some(true))
     }
 
     async fn round(&self, snapshot: &Arc<Snapshot>) {
@@ -188,11 +204,12 @@ impl PurgeWorker {
         let age = i64::try_from(self.age.as_micros()).unwrap_or(i64::MAX);
         let removed =
             self.replica.removed(duty.table_epoch, &tokens, self.clock.wall_us(), age).await?;
-        let PurgeCandidates { new, ripe, covered, stale, waiting } = removed;
+        let PurgeCandidates { new, ripe, covered, new_cells, ripe_cells, stale, waiting } = removed;
         if self.faults.on(Fault::PurgeEarly) {
             return self.purge(duty, new).await.map(|()| 0);
         }
         self.forget(stale).await?;
+        let waiting = waiting + self.purge_cells(duty, new_cells, ripe_cells).await?;
         if new.is_empty() && ripe.is_empty() && covered.is_empty() {
             return Ok(waiting);
         }
@@ -212,8 +229,8 @@ impl PurgeWorker {
     /// Records that all replicas now hold these rows, and returns their number.
     async fn note(&self, rows: impl Iterator<Item = (Bytes, Digest)>) -> Result<usize, Blocked> {
         let since = self.clock.wall_us();
-        let notes: Vec<_> =
-            rows.map(|(key, digest)| (key, Some(PurgeConfirmation { digest, since }))).collect();
+        let note = |digest| Some(PurgeConfirmation { digest, since }.encode().into());
+        let notes: Vec<_> = rows.map(|(key, digest)| (key, note(digest))).collect();
         let count = notes.len();
         self.replica.note_confirmed(notes).await?;
         Ok(count)
@@ -239,7 +256,7 @@ impl PurgeWorker {
         let members = members.filter(|host| !owners_only || duty.others.contains(host));
         let asked = members.filter(|host| *host != me).map(async |host| {
             let request = PeerRequest::HasHints { table, table_epoch, partition };
-            match self.ask(duty, host, request, Bytes::new()).await {
+            match self.ask(duty.snapshot, host, request, Bytes::new()).await {
                 Some(PeerReply { answer: PeerAnswer::Hints(false), .. }) => Ok(()),
                 _ => Err(Blocked::By(host)),
             }
@@ -261,7 +278,7 @@ impl PurgeWorker {
         let body = digests_body(&held);
         let asked = duty.others.iter().map(async |host| {
             let request = PeerRequest::Holding { table, table_epoch, partition };
-            match self.ask(duty, *host, request, body.clone()).await {
+            match self.ask(duty.snapshot, *host, request, body.clone()).await {
                 Some(PeerReply { answer: PeerAnswer::Holding, body, .. }) => {
                     read_digests(body).ok_or(Blocked::By(*host))
                 }
@@ -277,38 +294,34 @@ impl PurgeWorker {
 
     /// Writes the deletion of the covering range tombstone into each row, on all replicas.
     async fn fold(&self, duty: &PurgeTask<'_>, covered: &[(Bytes, i64)]) -> Result<(), Blocked> {
-        for piece in covered.chunks(TOGETHER) {
-            self.fold_piece(duty, piece).await?;
-        }
-        Ok(())
-    }
-
-    async fn fold_piece(
-        &self,
-        duty: &PurgeTask<'_>,
-        covered: &[(Bytes, i64)],
-    ) -> Result<(), Blocked> {
         let operand = |(key, deletion): &(Bytes, i64)| {
-            let mut row = cells::Row::default();
+            let mut row = Row::default();
             row.delete(*deletion);
             (key.clone(), Bytes::from(row.encode()))
         };
-        let rows: Vec<_> = covered.iter().map(operand).collect();
-        let mut list = RowList::default();
-        for (key, row) in &rows {
-            list.push(key, row);
+        self.write_to_all(duty, covered.iter().map(operand).collect()).await
+    }
+
+    /// Merges tombstones into the rows of all replicas.
+    async fn write_to_all(
+        &self,
+        duty: &PurgeTask<'_>,
+        rows: Vec<(Bytes, Bytes)>,
+    ) -> Result<(), Blocked> {
+        for body in row_lists(rows) {
+            let made_us = self.clock.wall_us();
+            let applied = self.replica.apply(RowList::read(body.clone()).unwrap_or_default(), &[]);
+            applied.await.map_err(|failure| Blocked::Here(format!("{failure:?}")))?;
+            let sends = duty.others.iter().map(async |host| {
+                let request =
+                    PeerRequest::Apply { made_us, missed: Vec::new(), as_stand_in: false };
+                let reply = self.ask(duty.snapshot, *host, request, body.clone()).await;
+                let is_applied = reply.is_some_and(|reply| reply.answer == PeerAnswer::Applied);
+                is_applied.then_some(()).ok_or(Blocked::By(*host))
+            });
+            join_all(sends).await.into_iter().collect::<Result<(), _>>()?;
         }
-        let body = list.into_body();
-        let made_us = self.clock.wall_us();
-        let applied = self.replica.apply(rows, &[]).await;
-        applied.map_err(|failure| Blocked::Here(format!("{failure:?}")))?;
-        let sends = duty.others.iter().map(async |host| {
-            let request = PeerRequest::Apply { made_us, missed: Vec::new(), as_stand_in: false };
-            let reply = self.ask(duty, *host, request, body.clone()).await;
-            let is_applied = reply.is_some_and(|reply| reply.answer == PeerAnswer::Applied);
-            is_applied.then_some(()).ok_or(Blocked::By(*host))
-        });
-        join_all(sends).await.into_iter().collect()
+        Ok(())
     }
 
     /// Purges rows on all replicas. If a replica misses the request, anti-entropy restores its
@@ -322,7 +335,7 @@ impl PurgeWorker {
             }
             let body = list.into_body();
             let sends = duty.others.iter().map(async |host| {
-                self.ask(duty, *host, PeerRequest::Purge { made_us }, body.clone()).await
+                self.ask(duty.snapshot, *host, PeerRequest::Purge { made_us }, body.clone()).await
             });
             join_all(sends).await;
             self.replica.purge(piece.to_vec()).await?;
@@ -330,22 +343,44 @@ impl PurgeWorker {
         Ok(())
     }
 
-    async fn ask(
+    /// Sends a request to a live member. Returns `None` if no response arrives.
+    pub(super) async fn ask(
         &self,
-        duty: &PurgeTask<'_>,
+        snapshot: &Snapshot,
         host: HostId,
         request: PeerRequest,
         body: Bytes,
     ) -> Option<PeerReply> {
-        let member = duty.snapshot.member(host)?;
+        let member = snapshot.member(host)?;
         if !self.cluster.alive().contains(&host) {
             return None;
         }
         let target = Target { address: member.internode, host: Some(host) };
-        let (epoch, deadline) = (duty.snapshot.epoch(), self.clock.now() + ANSWER_MAX);
+        let (epoch, deadline) = (snapshot.epoch(), self.clock.now() + ANSWER_MAX);
         let body = Body::from_iter([body]);
         self.pool.call(target, Class::Upkeep, epoch, request, body, deadline).await.ok()
     }
+}
+
+/// Encodes rows as the bodies of as many requests as their number and size need.
+pub(super) fn row_lists(rows: impl IntoIterator<Item = (Bytes, Bytes)>) -> Vec<Bytes> {
+    let (mut bodies, mut list, mut count) = (Vec::new(), RowList::default(), 0);
+    for (key, row) in rows {
+        if count == TOGETHER || count > 0 && list.len() + row.len() > REQUEST_BYTES_MAX {
+            bodies.push(std::mem::take(&mut list).into_body());
+            count = 0;
+        }
+        list.push(&key, &row);
+        count += 1;
+    }
+    bodies.extend((count > 0).then(|| list.into_body()));
+    bodies
+}
+
+/// Decodes the keys and null cells of a [`PeerRequest::PurgeCells`].
+pub fn read_cells(body: Bytes) -> Option<Vec<(Bytes, Row)>> {
+    let rows = RowList::read(body)?.into_iter();
+    rows.map(|(key, cells)| Some((key, Row::decode(&cells).ok()?))).collect()
 }
 
 /// Encodes digests for the wire by concatenating them.

@@ -99,15 +99,17 @@ fn moving(metadata: &Snapshot) -> Option<String> {
 
 /// Returns the name and the replica set of the row at `key`, or `None` for any other key.
 fn placed(metadata: &Snapshot, hosts: &[Rc<Host>], key: &Bytes) -> Option<(String, Vec<usize>)> {
-    let (table, number) = row_of(metadata, key)?;
-    let partition = metadata.ring.partition_of(RowKey::read(key.clone()).ok()?.token());
+    let key = RowKey::read(key.clone()).ok()?;
+    let table = metadata.table_by_id(TableId(key.table_epoch().table))?;
+    let number = i32::from_be_bytes(key.partition_key().try_into().ok()?);
+    let partition = metadata.ring.partition_of(key.token());
     let replicas = metadata.keyspaces.get(KEYSPACE)?.placement.replicas(partition);
     let node = |host: &HostId| {
         let at = metadata.member(*host)?.internode.ip();
         (0..NODES).position(|node| address(node) == at).filter(|node| *node < hosts.len())
     };
     let replicas = replicas.iter().map(node).collect::<Option<_>>()?;
-    Some((format!("{} {number}", table.name()), replicas))
+    Some((format!("{} {number}", table.name), replicas))
 }
 
 /// Reports rows whose version vectors have grown beyond their bound.

@@ -57,6 +57,13 @@ pub(crate) fn address(node: u8) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, node + 1).into()
 }
 
+/// How a scenario removes a node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Removal {
+    Decommission,
+    LostDisk,
+}
+
 /// The state of a node that outlives its process.
 pub(crate) struct Host {
     node: u8,
@@ -72,8 +79,8 @@ pub(crate) struct Host {
     orders: watch::Sender<Option<MetadataChange>>,
     /// The node's configured weight in the ring.
     weight: Cell<u16>,
-    /// Whether a decommission was requested but not yet proposed.
-    is_to_leave: Cell<bool>,
+    /// The removal that a scenario has requested, until the simulated operator begins it.
+    removal: Cell<Option<Removal>>,
     /// Whether the node has exited on its own since its last start.
     has_ended: Cell<bool>,
     /// Number of disk replacements.
@@ -96,7 +103,7 @@ impl Host {
             stop: watch::Sender::new(false),
             orders: watch::Sender::new(None),
             weight: Cell::new(WEIGHT),
-            is_to_leave: Cell::new(false),
+            removal: Cell::new(None),
             has_ended: Cell::new(false),
             new_disks: Cell::new(0),
         })
@@ -136,14 +143,14 @@ impl Host {
         self.stop.send_replace(true);
     }
 
-    /// Requests that the node be decommissioned and replaced by a new one.
-    pub(crate) fn leave(&self) {
-        self.is_to_leave.set(true);
+    /// Requests that the node be removed and replaced by a new one.
+    pub(crate) fn request_removal(&self, removal: Removal) {
+        self.removal.set(Some(removal));
     }
 
-    /// Returns and clears the decommission request.
-    pub(crate) fn take_leave(&self) -> bool {
-        self.is_to_leave.take()
+    /// Returns and clears the requested removal.
+    pub(crate) fn take_removal(&self) -> Option<Removal> {
+        self.removal.take()
     }
 
     /// Whether the node has exited on its own since its last start.

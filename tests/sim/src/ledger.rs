@@ -44,6 +44,8 @@ pub(crate) struct Ledger {
     pub(crate) definitions: RefCell<BTreeMap<String, WriteOutcome>>,
     /// Outcomes of logged batches, by name.
     pub(crate) batches: RefCell<BTreeMap<String, WriteOutcome>>,
+    /// Whether each map element with a known outcome must be present, by name.
+    pub(crate) elements: RefCell<BTreeMap<String, bool>>,
     /// Rows of which a replica has lost its copy.
     damaged: RefCell<BTreeSet<RowId>>,
     /// The damaged rows whose replica is unaware of the loss. A quorum may then miss an
@@ -65,6 +67,7 @@ impl Ledger {
             echoes: RefCell::default(),
             definitions: RefCell::default(),
             batches: RefCell::default(),
+            elements: RefCell::default(),
             damaged: RefCell::default(),
             weakened: RefCell::default(),
             record,

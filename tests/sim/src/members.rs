@@ -11,7 +11,7 @@ use server::store::memory::MemoryDisk;
 use turmoil::Sim;
 
 use crate::copies;
-use crate::host::{NODES, address};
+use crate::host::{NODES, Removal, address};
 use crate::plan::{MoveCause, Plan};
 use crate::tables::KEYSPACE;
 use crate::trouble::{Disruption, World};
@@ -179,10 +179,18 @@ impl Members {
     /// Retries the pending removal.
     pub(crate) fn pass_time(&mut self, world: &World, sim: &mut Sim<'_>) {
         let now = sim.elapsed();
-        if let Some(node) = (0..NODES).find(|node| world.host(*node).take_leave())
+        let requested = |node| Some((node, world.host(node).take_removal()?));
+        if let Some((node, removal)) = (0..NODES).find_map(requested)
             && let Some(metadata) = copies::metadata(&world.hosts)
         {
-            self.leave(&metadata, node, now);
+            match removal {
+                Removal::Decommission => _ = self.leave(&metadata, node, now),
+                Removal::LostDisk => {
+                    if let Some(down) = self.lose_disk(world, &metadata, sim, node) {
+                        world.heal(sim, down);
+                    }
+                }
+            }
         }
         let Some(going) = self.going.as_mut().filter(|going| going.next_at <= now) else { return };
         going.next_at = now + ASK_EVERY;

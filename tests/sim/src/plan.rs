@@ -18,6 +18,10 @@
 //!                  writes and others have outdated replica sets. Of four such seeds, two change
 //!                  weights, one changes the replication factor, and one makes all these changes.
 //! seed mod 32 = 17        Logged batches also write some of the rows.
+//! seed mod 16 = 4         Clients also add, delete and expire the elements of maps.
+//! seed mod 64 = 36        The scenario in which a replica misses the removal of map elements.
+//! seed mod 128 = 91       The scenario in which a batch builds on a stale replica's row.
+//! seed mod 128 = 35       The scenario in which a node with a batch log loses its disk.
 //! seed mod 16 = 9         One of the scenarios, in rotation, with no random faults.
 //! seed mod 128 = 97, 99   The scenario in which read repair fails, for partition and row reads.
 //! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
@@ -77,6 +81,9 @@ impl Plan {
         match seed % 8 {
             _ if matches!(seed % 128, 97 | 99) => Self::Scenario(Scenario::SpareRepair),
             _ if seed % 128 == 98 => Self::Scenario(Scenario::DroppedAndBack),
+            _ if seed % 128 == 35 => Self::Scenario(Scenario::LostLog),
+            _ if seed % 128 == 91 => Self::Scenario(Scenario::StaleActor),
+            _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
             0 => Self::Definitions,
             2 => Self::StandIns,
             3 => Self::LastCopies,
@@ -92,6 +99,12 @@ impl Plan {
     /// Whether clients also write batches, as they do in some of the seeds of [`Self::Rows`].
     pub(crate) fn writes_batches(self, seed: u64) -> bool {
         self == Self::Rows && seed % 32 == 17
+            || matches!(self, Self::Scenario(Scenario::LostLog | Scenario::StaleActor))
+    }
+
+    /// Whether clients also change map elements, as they do in half of the seeds that purge.
+    pub(crate) fn writes_elements(self, seed: u64) -> bool {
+        self == Self::Purges && seed % 16 == 4 || self == Self::Scenario(Scenario::DeadCells)
     }
 
     /// Whether the run has only a scenario's faults and no random ones.
@@ -105,7 +118,9 @@ impl Plan {
             Self::Definitions
             | Self::LastCopies
             | Self::StandIns
-            | Self::Scenario(Scenario::SpareRepair) => 0,
+            | Self::Scenario(Scenario::SpareRepair | Scenario::DeadCells | Scenario::StaleActor) => {
+                0
+            }
             Self::Moves => 60,
             Self::Rows => 4 * u32::from((seed / 16) % 2 == 1),
             Self::Scenario(_) => 1,
@@ -138,7 +153,7 @@ impl Plan {
     pub(crate) fn purge_age(self) -> Option<Duration> {
         match self {
             Self::Purges => Some(Duration::from_secs(10)),
-            Self::Scenario(Scenario::Purged) => Some(PURGE_AGE),
+            Self::Scenario(Scenario::Purged | Scenario::DeadCells) => Some(PURGE_AGE),
             _ => None,
         }
     }

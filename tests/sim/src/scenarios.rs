@@ -5,15 +5,18 @@
 //! the timing and the clients' work before and after. Every scenario passes unless its bug is
 //! planted.
 
+mod dead_cells;
 mod dropped_and_back;
 mod fewer_and_more;
 mod fewer_copies;
 mod late_answer;
 mod left_first;
+mod lost_log;
 mod purged;
 mod roles;
 mod shown_once;
 mod spare_repair;
+mod stale_actor;
 mod two_sides;
 
 use std::cell::RefCell;
@@ -73,6 +76,12 @@ pub(crate) enum Scenario {
     SpareRepair,
     /// A node drops a whole ring partition and becomes its replica again a moment later.
     DroppedAndBack,
+    /// A coordinator of logged batches reaches only one other node, and one of them loses its disk.
+    LostLog,
+    /// Map elements are deleted or expire while a replica that has them is unreachable.
+    DeadCells,
+    /// A coordinator of logged batches reads a replica that has missed its last batch.
+    StaleActor,
 }
 
 impl Scenario {
@@ -119,6 +128,9 @@ impl Testbed {
             Scenario::LeftFirst => left_first::run(self, clients).await,
             Scenario::SpareRepair => spare_repair::run(self, clients).await,
             Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,
+            Scenario::LostLog => lost_log::run(self, clients).await,
+            Scenario::DeadCells => dead_cells::run(self, clients).await,
+            Scenario::StaleActor => stale_actor::run(self, clients).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
         let all: Vec<u8> = (0..NODES).collect();

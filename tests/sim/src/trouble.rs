@@ -226,8 +226,11 @@ impl World {
         let Some(metadata) = copies::metadata(&self.hosts) else { return false };
         let node = usize::from(node);
         copies::changed(&self.hosts[node], earlier).iter().all(|key| {
-            copies::row_of(&metadata, key).is_some_and(|row| !self.ledger.is_damaged(row))
-                && copies::is_held_elsewhere(&metadata, &self.hosts, node, key)
+            // The other tables are written only at QUORUM, so they must survive the loss of a disk.
+            copies::row_of(&metadata, key).is_none_or(|row| {
+                !self.ledger.is_damaged(row)
+                    && copies::is_held_elsewhere(&metadata, &self.hosts, node, key)
+            })
         })
     }
 

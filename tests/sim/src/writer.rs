@@ -2,6 +2,7 @@
 
 mod batches;
 mod beside;
+mod elements;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -61,6 +62,8 @@ pub(crate) struct Writer {
     /// The only coordinator that this client uses, if it is pinned.
     only: Option<u8>,
     written: u32,
+    /// The map elements that this client has added and not removed.
+    elements: Vec<elements::Element>,
     seed: u64,
     plan: Plan,
     form: Form,
@@ -89,6 +92,7 @@ impl Writer {
             connected: None,
             only: None,
             written: 0,
+            elements: Vec::new(),
             seed,
             plan: Plan::of(seed),
             form: Form::of(seed),
@@ -112,6 +116,9 @@ impl Writer {
                 self.insist(&statement, Consistency::Quorum).await?;
             }
         }
+        if self.plan.writes_elements(self.seed) {
+            self.insist(&elements::definition(), Consistency::Quorum).await?;
+        }
         self.await_tables().await?;
         let ledger = Rc::clone(&self.ledger);
         ledger.stage.set(Stage::Working);
@@ -126,11 +133,14 @@ impl Writer {
         ledger.reach(Stage::Checking).await;
         const { assert!(Table::ALL.len() < WRITERS as usize) };
         let mut clients = clients.into_iter();
-        let last = clients.next_back().filter(|it| it.plan.writes_batches(it.seed));
+        let mut last = clients.next_back().context("there are no clients")?;
         let checks = clients.zip(Table::ALL);
         try_join_all(checks.map(|(client, table)| client.check_settled(table))).await?;
-        if let Some(mut last) = last {
+        if plan.writes_batches(last.seed) {
             last.check_batches().await?;
+        }
+        if plan.writes_elements(last.seed) {
+            last.check_elements().await?;
         }
         Ok(())
     }
@@ -217,8 +227,16 @@ impl Writer {
         if self.plan == Plan::Definitions && self.random.below(DEFINING_EVERY) == 0 {
             return self.define().await;
         }
-        if self.plan.writes_batches(self.seed) && self.random.below(batches::BATCH_EVERY) == 0 {
+        let is_random = !self.plan.is_scenario();
+        if is_random
+            && self.plan.writes_batches(self.seed)
+            && self.random.below(batches::BATCH_EVERY) == 0
+        {
             return self.batch().await;
+        }
+        if self.plan.writes_elements(self.seed) && self.random.below(elements::ELEMENT_EVERY) == 0 {
+            self.change_element().await;
+            return Ok(());
         }
         let draw = self.plan.act(&self.random);
         let table = match draw {
@@ -412,13 +430,18 @@ impl Writer {
 
     /// Executes a write and returns its outcome as the client sees it.
     async fn write(&mut self, row: RowId, statement: &str) -> WriteOutcome {
+        let reply = self.send_write(row, statement).await;
+        reply.as_ref().map_or(WriteOutcome::Open, refusals::fate)
+    }
+
+    /// Executes a write at a level of the row's table. Returns `None` if no reply arrives.
+    async fn send_write(&mut self, row: RowId, statement: &str) -> Option<Reply> {
         let level = row.0.write_level(&self.random);
-        let Ok(reply) = self.ask(statement, level).await else { return WriteOutcome::Open };
+        let reply = self.ask(statement, level).await.ok()?;
         self.look_at_refusal(row, RequestKind::Write, level, &reply);
-        let fate = refusals::fate(&reply);
-        let acknowledged = u32::from(fate == WriteOutcome::Acknowledged);
+        let acknowledged = u32::from(refusals::fate(&reply) == WriteOutcome::Acknowledged);
         self.ledger.acknowledged.set(self.ledger.acknowledged.get() + acknowledged);
-        fate
+        Some(reply)
     }
 
     async fn read(&mut self, row: RowId, columns: &str) -> Result<Rows> {

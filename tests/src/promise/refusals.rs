@@ -6,7 +6,9 @@
 //! ```
 //!
 //! After an unavailable or overloaded error, nothing was written. After a timeout, the write may
-//! have been applied. The counts must be consistent: the required count matches the consistency
+//! have been applied, unless the message denies that.
+//!
+//! The counts must be consistent: the required count matches the consistency
 //! level, and fewer replicas were live or responded. All replicas are in one data center.
 
 use types::Consistency;
@@ -20,6 +22,9 @@ const BOOTSTRAPPING: i32 = 0x1002;
 const WRITE_TIMEOUT: i32 = 0x1100;
 const READ_TIMEOUT: i32 = 0x1200;
 const INVALID: i32 = 0x2200;
+
+/// The promise in the error of a logged batch that no node has logged.
+const NOTHING_WRITTEN: &str = "nothing was written";
 
 /// The kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +40,7 @@ pub fn fate(reply: &Reply) -> WriteOutcome {
     match reply {
         Reply::Refused(refusal) => match refusal.code {
             UNAVAILABLE | OVERLOADED | BOOTSTRAPPING | INVALID => WriteOutcome::Refused,
+            _ if refusal.message.contains(NOTHING_WRITTEN) => WriteOutcome::Refused,
             _ => WriteOutcome::Open,
         },
         _ => WriteOutcome::Acknowledged,
@@ -55,7 +61,9 @@ pub fn objection(
     };
     let is_allowed = match (asked, refusal.code) {
         // A logged batch that was not logged: the counts refer to the batch log nodes or to a read.
-        (RequestKind::Write, WRITE_TIMEOUT) if refusal.message.contains("nothing was written") => {
+        (RequestKind::Write, WRITE_TIMEOUT | UNAVAILABLE)
+            if [NOTHING_WRITTEN, "batch log"].iter().any(|it| refusal.message.contains(it)) =>
+        {
             true
         }
         (_, OVERLOADED | BOOTSTRAPPING) => true,
@@ -137,6 +145,8 @@ mod tests {
             assert_eq!(of(code), WriteOutcome::Refused);
         }
         assert_eq!((of(WRITE_TIMEOUT), of(0x0000)), (WriteOutcome::Open, WriteOutcome::Open));
+        let denied = refusal(WRITE_TIMEOUT, "no log: nothing was written", None);
+        assert_eq!(fate(&Reply::Refused(denied)), WriteOutcome::Refused);
         assert_eq!(fate(&Reply::Void), WriteOutcome::Acknowledged);
     }
 }

@@ -1,10 +1,11 @@
-//! Multi-partition logged batches complete soon after their coordinator is killed.
+//! Logged batches complete after their coordinator is killed, and keep contexts small.
 
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use starling_tests::cql::blob_literal;
 use starling_tests::{Client, Cluster, admin, log, wait};
 
 const DEFINITIONS: &[&str] = &[
@@ -92,5 +93,38 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
         .map(|node| admin::counter(node.address(), "starling_logged_batches_replayed_total"));
     let replayed: u64 = replayed.sum::<Result<_>>()?;
     ensure!(replayed > 0, "of {} batches none was replayed", acknowledged.len());
+    cluster.finish()
+}
+
+/// Replaces the siblings of one row in logged batches, and returns the size of its last context.
+fn rewrite_hot_row(mut client: Client) -> Result<usize> {
+    let mut bytes = 0;
+    for _ in 0..20 {
+        let rows = client.rows("SELECT context() AS seen FROM app.siblings WHERE p = 0")?;
+        let context = rows.bytes(0, "seen")?;
+        bytes = context.len();
+        client.run(&format!(
+            "BEGIN BATCH INSERT INTO app.siblings (p) VALUES (0) USING CONTEXT {}; \
+             INSERT INTO app.cells (p) VALUES (1); APPLY BATCH",
+            blob_literal(context)
+        ))?;
+    }
+    Ok(bytes)
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "clients write the same row at once")]
+fn concurrent_batches_on_one_row_keep_its_context_small() -> Result<()> {
+    let cluster = Cluster::builder("logged-hot").nodes(3).start()?;
+    cluster.define(DEFINITIONS)?;
+    let node = &cluster.nodes()[0];
+    node.client()?.run("INSERT INTO app.siblings (p) VALUES (0)")?;
+    let clients = (0..32).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
+    let writers = clients.into_iter().map(|client| thread::spawn(|| rewrite_hot_row(client)));
+    for writer in writers.collect::<Vec<_>>() {
+        let bytes = writer.join().expect("a client does not panic")?;
+        // That is room for 32 actors. One actor per batch would take twenty times as much.
+        ensure!(bytes < 700, "a context of {bytes} bytes");
+    }
     cluster.finish()
 }

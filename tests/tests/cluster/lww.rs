@@ -6,6 +6,7 @@ mod batches;
 mod blind;
 mod collections;
 mod deletes;
+mod large_rows;
 mod stamps;
 mod ttl;
 

@@ -330,6 +330,7 @@ fn of_failure_reply(reply: &PeerReply, epoch: u64) -> TargetResponse {
         Refusal::UnknownTable { .. }
         | Refusal::Stale { .. }
         | Refusal::StoreFailed
+        | Refusal::TooLarge { .. }
         | Refusal::Fenced => {
             return TargetResponse::Lost;
         }

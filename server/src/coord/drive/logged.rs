@@ -1,39 +1,30 @@
 //! Logged batches: a write to several CQL partitions completes even if its coordinator crashes.
 //!
 //! ```text
-//! plan all ─> stamp ahead ─> log on two other nodes ─> write all partitions ─> delete the log
-//!   └ too few live replicas:   └ not logged:             └ one fails, or the coordinator crashes:
-//!     nothing was written        nothing was written       the log holders replay the batch
+//! plan all ─> stamp ahead ─> log on two nodes ─> write all partitions ─> delete the log
+//!   └ too few live replicas:   └ not confirmed:     └ one fails, or the coordinator crashes:
+//!     nothing was written        all or nothing       the log holders replay the batch
 //! ```
 //!
 //! The design follows Cassandra's batch log. The log contains rows, not statements. Timestamps,
-//! ids, expiry times and dots are fixed once (`stamp_ahead`), so a replay is idempotent. Once a
-//! node has stored the log, the batch will be applied, and a timeout tells the client so.
+//! ids, expiry times and dots are fixed once (`stamp_ahead`), so a replay is idempotent.
 //!
-//! Invariants: no partition is written before the log is on disk. The log is deleted only when
-//! every partition has met the level; replicas that missed a write get hints.
+//! Invariants: no partition is written before the log is on two nodes (`log_copies`). The log is
+//! deleted only when every partition has met the level; replicas that missed a write get hints.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::{self, FuturesUnordered};
+use futures::stream;
 use repair::logged::{BatchId, LoggedBatch, LoggedWrite};
-use ring::HostId;
 use schema::{EpochState, PartitionWrite, RowChange, RowKey, Snapshot, Table, TableId};
-use tokio::time::Instant;
 use types::Consistency;
 
 use super::Coordinator;
-use crate::cluster::Feature;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::{BatchError, WriteError};
-use crate::coord::log_holders::{HOLDERS, Location, in_order};
 use crate::coord::write::WriteResult;
 use crate::faults::Fault;
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
-use crate::replica::WriteFailure;
 
 /// How many CQL partitions of one batch are written at once.
 const WRITES_AT_ONCE: usize = 32;
@@ -41,24 +32,12 @@ const WRITES_AT_ONCE: usize = 32;
 /// The maximum number of attempts for a CQL partition whose tables keep being truncated.
 const ATTEMPTS_MAX: usize = 3;
 
-/// How often a withdrawal is sent to a log holder, and at which interval. All attempts must end
-/// before the holder starts to replay the batch.
-const WITHDRAWALS_MAX: usize = 8;
-const WITHDRAWAL_PAUSE: Duration = Duration::from_millis(500);
-
-/// The result of asking a node to store a batch log.
-enum LogWriteOutcome {
-    Yes,
-    No,
-    /// The node may have the log on disk.
-    Unknown,
-}
-
 impl Coordinator {
     /// Executes a logged batch. Once logged, it is applied in full even if this node crashes.
     ///
     /// # Errors
-    /// [`BatchError`] says whether nothing was written or the whole batch will be.
+    /// [`BatchError`] says whether nothing was written, the whole batch will be, or that is
+    /// unknown.
     pub async fn write_logged(
         &self,
         writes: Vec<PartitionWrite>,
@@ -72,172 +51,33 @@ impl Coordinator {
         });
         let needs = needs.collect::<Result<Vec<_>, _>>()?;
         let holders = self.log_holders()?;
-        let (writes, written) = Box::pin(self.stamp_ahead(writes, deadline)).await?;
-        let wanted = holders.iter().copied().take(HOLDERS).collect();
-        let batch = LoggedBatch { holders: wanted, writes };
-        let keepers = self.log_batch(id, &batch, &holders).await?;
+        let _turn = self.batch_turns.wait(&writes, deadline).await?;
+        let dots = self.batch_dots.begin();
+        let logged = async {
+            let (writes, written) = Box::pin(self.stamp_ahead(writes, &dots, deadline)).await?;
+            let batch = LoggedBatch { holders: holders.first(), writes };
+            let keepers = self.log_batch(id, &batch, &holders).await?;
+            Ok::<_, BatchError>((batch.writes, written, keepers))
+        };
+        let (writes, written, keepers) = match logged.await {
+            Ok(logged) => logged,
+            Err(error @ BatchError::InDoubt { .. }) => return Err(error),
+            Err(error) => {
+                dots.cancel();
+                return Err(error);
+            }
+        };
         if self.faults.on(Fault::ForgetLogEarly) {
             self.forget_logged(id, &keepers).await;
         }
-        let ack_count = self.write_all_logged(batch.writes, &needs).await?;
+        let has_quorums = writes.iter().all(|write| is_quorum(write.level));
+        let ack_count = self.write_all_logged(writes, &needs).await?;
+        if ack_count.stand_ins == 0 {
+            dots.settle(has_quorums);
+        }
         let coordinator = self.clone();
         self.spawn(async move { coordinator.forget_logged(id, &keepers).await });
         Ok(WriteResult { written, ack_count })
-    }
-
-    /// Returns the nodes that may store the log, best first. If no other node is live, that is this
-    /// node alone.
-    fn log_holders(&self) -> Result<Vec<HostId>, BatchError> {
-        let (snapshot, alive, me) = (self.metadata(), self.cluster.alive(), self.cluster.me());
-        let members = snapshot.value.members.iter().filter(|it| it.host != me);
-        let others: Vec<_> = members.filter(|it| alive.contains(&it.host)).collect();
-        let (mut able, old): (Vec<_>, Vec<_>) = others
-            .into_iter()
-            .partition(|it| self.cluster.supports(it.host, Feature::BatchLog) == Some(true));
-        let Some(own) = snapshot.member(me).filter(|_| !able.is_empty()) else {
-            self.cluster.require(Feature::BatchLog, old)?;
-            return Ok(vec![me]);
-        };
-        let turn = self.random.below(able.len());
-        able.rotate_left(turn);
-        let able: Vec<_> = able
-            .into_iter()
-            .map(|it| (it.host, Location { datacenter: &it.datacenter, rack: &it.rack }))
-            .collect();
-        Ok(in_order(Location { datacenter: &own.datacenter, rack: &own.rack }, &able))
-    }
-
-    /// Stores the log on up to [`HOLDERS`] nodes, and returns the nodes that may have it now. A
-    /// node that fails is replaced by the next candidate. In the end, one stored copy is enough.
-    async fn log_batch(
-        &self,
-        id: BatchId,
-        batch: &LoggedBatch,
-        holders: &[HostId],
-    ) -> Result<Vec<HostId>, BatchError> {
-        let body = Bytes::from(batch.encode());
-        let (bytes, max) = (body.len(), self.pool.row_bytes_max());
-        if bytes > max {
-            return Err(BatchError::TooLong { bytes, max });
-        }
-        let needed = HOLDERS.min(holders.len());
-        // Each node gets half of the timeout, which leaves time to try another one.
-        let (begun, patience) = (self.clock.now(), self.timeouts.write / 2);
-        let (soon, deadline) = (begun + patience, begun + self.timeouts.write);
-        let ask = |host: HostId| {
-            let (body, until) = (body.clone(), deadline.min(self.clock.now() + patience));
-            async move { (host, self.store_log_on(host, id, body, until).await) }
-        };
-        let mut others = holders.iter().copied();
-        let mut keepers: Vec<HostId> = others.by_ref().take(needed).collect();
-        let mut asked: FuturesUnordered<_> = keepers.iter().copied().map(&ask).collect();
-        let mut count = 0;
-        while count < needed
-            && let Some((host, kept)) = asked.next().await
-        {
-            match kept {
-                LogWriteOutcome::Yes => count += 1,
-                LogWriteOutcome::Unknown => {}
-                LogWriteOutcome::No => keepers.retain(|it| *it != host),
-            }
-            let until = if count == 0 { deadline } else { soon };
-            if count + asked.len() < needed
-                && self.clock.now() < until
-                && let Some(next) = others.next()
-            {
-                keepers.push(next);
-                asked.push(ask(next));
-            }
-        }
-        drop(asked);
-        self.note(|| format!("{count} of {needed} nodes have logged the batch"));
-        if count == 0 {
-            self.withdraw(id, keepers);
-            return Err(BatchError::NotLogged { needed });
-        }
-        Ok(keepers)
-    }
-
-    async fn store_log_on(
-        &self,
-        host: HostId,
-        id: BatchId,
-        batch: Bytes,
-        until: Instant,
-    ) -> LogWriteOutcome {
-        if host == self.cluster.me() {
-            return match self.replica.batch_log().keep(host, id, batch).await {
-                Ok(()) => LogWriteOutcome::Yes,
-                Err(WriteFailure::Store | WriteFailure::NoSpaceAfterSending) => {
-                    LogWriteOutcome::Unknown
-                }
-                Err(_) => LogWriteOutcome::No,
-            };
-        }
-        let request = PeerRequest::KeepBatch { id: id.0 };
-        match self.ask_holder(host, request, batch, until).await {
-            Some(Ok(PeerAnswer::Applied)) => LogWriteOutcome::Yes,
-            Some(Err(CallError::Lost)) => LogWriteOutcome::Unknown,
-            Some(Ok(_) | Err(CallError::NotSent { .. })) | None => LogWriteOutcome::No,
-        }
-    }
-
-    async fn ask_holder(
-        &self,
-        host: HostId,
-        request: PeerRequest,
-        body: Bytes,
-        until: Instant,
-    ) -> Option<Result<PeerAnswer, CallError>> {
-        let snapshot = self.metadata();
-        let target = Target { address: snapshot.member(host)?.internode, host: Some(host) };
-        let (epoch, body) = (snapshot.epoch(), Body::from_iter([body]));
-        let reply = self.pool.call(target, Class::Rows, epoch, request, body, until).await;
-        Some(reply.map(|reply| reply.answer))
-    }
-
-    /// Withdraws a batch from the nodes that may have logged it, because the client was told that
-    /// nothing was written.
-    fn withdraw(&self, id: BatchId, unsure: Vec<HostId>) {
-        let coordinator = self.clone();
-        self.spawn(async move {
-            let told = unsure.into_iter().map(|host| coordinator.withdraw_from(id, host));
-            futures::future::join_all(told).await;
-        });
-    }
-
-    async fn withdraw_from(&self, id: BatchId, host: HostId) {
-        for _ in 0..WITHDRAWALS_MAX {
-            let until = self.clock.now() + WITHDRAWAL_PAUSE;
-            if self.delete_log_on(id, host, true, until).await {
-                return;
-            }
-            tokio::time::sleep_until(until).await;
-        }
-        tracing::info!(%host, "could not withdraw a failed batch: the node may replay it");
-    }
-
-    /// Deletes the log of a finished batch from `keepers`. A log that survives is replayed, which
-    /// is harmless.
-    pub(super) async fn forget_logged(&self, id: BatchId, keepers: &[HostId]) {
-        let until = self.clock.now() + self.timeouts.write;
-        let told = keepers.iter().map(|host| self.delete_log_on(id, *host, false, until));
-        futures::future::join_all(told).await;
-    }
-
-    async fn delete_log_on(
-        &self,
-        id: BatchId,
-        host: HostId,
-        is_withdrawn: bool,
-        until: Instant,
-    ) -> bool {
-        if host == self.cluster.me() {
-            return self.replica.batch_log().forget(id, is_withdrawn).await.is_ok();
-        }
-        let request = PeerRequest::ForgetBatch { id: id.0, is_withdrawn };
-        let told = self.ask_holder(host, request, Bytes::new(), until).await;
-        matches!(told, None | Some(Ok(PeerAnswer::Applied)))
     }
 
     /// Writes every CQL partition. A failure does not stop the others, because the batch is logged
@@ -306,6 +146,11 @@ impl Coordinator {
         }
         Err(WriteError::Outdated)
     }
+}
+
+/// Whether a write at this level reaches a majority of all its replicas.
+fn is_quorum(level: Consistency) -> bool {
+    matches!(level, Consistency::Quorum | Consistency::EachQuorum | Consistency::All)
 }
 
 /// Builds a write of the rows whose table epochs are still current. Returns `None` if there are

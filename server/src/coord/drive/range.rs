@@ -76,7 +76,7 @@ impl Coordinator {
                 self.scan(read, deadline, &mut newer).await
             };
             if outcome.is_ok() || !self.catch_up(newer, deadline).await {
-                return outcome;
+                return outcome.map_err(|error| newer.explain(error));
             }
         }
     }
@@ -230,7 +230,10 @@ impl Coordinator {
                     newer.note(told);
                     return Err(gather.timeout());
                 }
-                Ok(Some((from, Err(_)))) => gather.on_failed(from),
+                Ok(Some((from, Err(told)))) => {
+                    newer.note(told);
+                    gather.on_failed(from)
+                }
                 Err(_) => match speculation.on_slow() {
                     Some(true) => {
                         let more = gather.on_slow();

@@ -32,8 +32,7 @@ type FirstRound = (RowCopy, Arc<DigestRequest>);
 enum ReplicaResponse {
     Row(Option<RowCopy>),
     Digest(ReadDigest),
-    /// The request failed. The cause matters only if it is a newer metadata epoch; otherwise the
-    /// read tries another node.
+    /// The request failed. Unless it reports a newer metadata epoch, the read tries another node.
     Failed(NewerEpoch),
     Repaired(Result<(), NewerEpoch>),
 }
@@ -90,7 +89,7 @@ impl Coordinator {
             let attempt = self.read_row_at(&plan, read, deadline, first_round.take(), &mut newer);
             let outcome = attempt.await;
             if outcome.is_ok() || !self.catch_up(newer, deadline).await {
-                return outcome;
+                return outcome.map_err(|error| newer.explain(error));
             }
             plan = self.plan_read(read)?;
         }
@@ -191,7 +190,10 @@ impl Coordinator {
                     newer.note(reported);
                     return Err(ReadError::timeout(plan.tally()));
                 }
-                Ok(Some((from, ReplicaResponse::Failed(_)))) => op.on_failed(from),
+                Ok(Some((from, ReplicaResponse::Failed(reported)))) => {
+                    newer.note(reported);
+                    op.on_failed(from)
+                }
                 Ok(Some((to, ReplicaResponse::Repaired(outcome)))) => {
                     op.on_repaired(to, outcome.is_ok())
                 }

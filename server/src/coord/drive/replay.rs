@@ -6,6 +6,8 @@
 //!                   if a partition fails: retry, at most 16 s apart, until all are written
 //! ```
 //!
+//! A replay first makes sure that a second node has the log (`log_copies`).
+//!
 //! Batches are replayed one at a time, and each is followed by a pause as long as its replay took.
 //! Writing the rows again is idempotent, so it does not matter how far the coordinator got.
 //!
@@ -52,7 +54,10 @@ impl Coordinator {
     /// Replays one batch. Returns whether it has left the log.
     pub(super) async fn replay(&self, id: BatchId, age_max: Duration) -> bool {
         let log = self.replica.batch_log();
-        let (store, batch) = match log.read(id) {
+        if !log.begin_replay(id) {
+            return log.forget(id, true).await.is_ok();
+        }
+        let (store, body) = match log.read(id) {
             Ok(Some(kept)) => kept,
             Ok(None) => return true,
             Err(error) => {
@@ -60,7 +65,7 @@ impl Coordinator {
                 return false;
             }
         };
-        let batch = match LoggedBatch::decode(&batch) {
+        let batch = match LoggedBatch::decode(&body) {
             Ok(batch) => batch,
             Err(error) => {
                 tracing::warn!(%error, "could not read a logged batch, will retry");
@@ -75,13 +80,18 @@ impl Coordinator {
             );
             return log.forget(id, false).await.is_ok();
         }
+        let Some(mut others) = self.share_log(id, body, &batch.holders).await else {
+            return false;
+        };
         if !self.write_again(&batch, id).await {
             return false;
         }
         CoordCounters::count(&self.counters.batches_replayed);
         let (me, alive) = (self.cluster.me(), self.cluster.alive());
         let is_told = |host: &HostId| *host != me && alive.contains(host);
-        let others: Vec<_> = batch.holders.iter().copied().filter(is_told).collect();
+        others.extend(batch.holders.iter().copied().filter(is_told));
+        others.sort_unstable();
+        others.dedup();
         let forgotten = log.forget(id, false).await.is_ok();
         self.forget_logged(id, &others).await;
         forgotten

@@ -9,6 +9,7 @@
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -22,10 +23,10 @@ use super::local_read::DigestCandidates;
 use super::plan_cache::PlanKey;
 use crate::coord::ack_tracker::WriteTargets;
 use crate::coord::availability::{ClusterView, allows_stand_ins};
-use crate::coord::error::PlacementError;
+use crate::coord::error::{PlacementError, ReadError};
 use crate::coord::gather::Hosts;
 use crate::faults::Fault;
-use crate::peer::{PeerAnswer, PeerReply};
+use crate::peer::{PeerAnswer, PeerReply, Refusal};
 use crate::replica::Missed;
 
 /// The maximum number of possible former stand-ins that a read asks for the versions in a context.
@@ -81,18 +82,31 @@ impl Span {
     }
 }
 
-/// The newest metadata epoch that an operation's responses have reported, if any, and the address
-/// from which to fetch it.
+/// The newest metadata epoch that an operation's responses have reported, if any. It also keeps the
+/// one refusal whose cause the client must hear.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct NewerEpoch(Option<(u64, SocketAddr)>);
+pub(super) struct NewerEpoch {
+    /// The epoch, and the address from which to fetch it.
+    newer: Option<(u64, SocketAddr)>,
+    /// The size of a response that was too large to send.
+    too_large: Option<NonZeroU32>,
+}
 
 impl NewerEpoch {
+    fn at(newer: Option<(u64, SocketAddr)>) -> Self {
+        Self { newer, too_large: None }
+    }
+
     /// Returns the metadata epoch in a refusal, if it is newer than `epoch`.
     pub(super) fn of(reply: &PeerReply, epoch: u64) -> Self {
         match &reply.answer {
+            PeerAnswer::Refused(Refusal::TooLarge { bytes }) => {
+                let too_large = NonZeroU32::new(u32::try_from(*bytes).unwrap_or(u32::MAX));
+                Self { newer: None, too_large }
+            }
             PeerAnswer::Refused(refusal) => {
                 let newer = refusal.epoch().filter(|told| *told > epoch);
-                Self(newer.map(|told| (told, reply.from.internode)))
+                Self::at(newer.map(|told| (told, reply.from.internode)))
             }
             _ => Self::default(),
         }
@@ -100,12 +114,21 @@ impl NewerEpoch {
 
     /// Whether a newer epoch was reported.
     pub(super) fn is_some(self) -> bool {
-        self.0.is_some()
+        self.newer.is_some()
     }
 
     /// Keeps the newer of `self` and `other`.
     pub(super) fn note(&mut self, other: Self) {
-        self.0 = self.0.max(other.0);
+        self.newer = self.newer.max(other.newer);
+        self.too_large = self.too_large.max(other.too_large);
+    }
+
+    /// Replaces the timeout of a read by its cause, if a replica has reported one.
+    pub(super) fn explain(self, error: ReadError) -> ReadError {
+        match (self.too_large, error) {
+            (Some(bytes), ReadError::Timeout { .. }) => ReadError::TooLarge { bytes: bytes.get() },
+            (_, error) => error,
+        }
     }
 }
 
@@ -305,7 +328,7 @@ impl Coordinator {
         let now = self.metadata();
         let is_known = now.epoch() >= reply.epoch;
         let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
-        let newer = NewerEpoch(Some((now.epoch(), reply.from.internode)));
+        let newer = NewerEpoch::at(Some((now.epoch(), reply.from.internode)));
         is_known.then(|| if partitions.all(is_placed) { Ok(()) } else { Err(newer) })
     }
 
@@ -321,7 +344,7 @@ impl Coordinator {
         }
         self.metadata_cache.catch_up(reply.from.internode, reply.epoch, deadline).await;
         self.check_epoch(plan_epoch, reply)
-            .unwrap_or(Err(NewerEpoch(Some((reply.epoch, reply.from.internode)))))
+            .unwrap_or(Err(NewerEpoch::at(Some((reply.epoch, reply.from.internode)))))
     }
 
     /// Like [`Self::check_epoch`], for a response of the local replica. This node may have learned
@@ -335,13 +358,13 @@ impl Coordinator {
             return Ok(());
         }
         let me = now.member(self.cluster.me()).map(|member| member.internode);
-        Err(NewerEpoch(me.map(|address| (now.epoch(), address))))
+        Err(NewerEpoch::at(me.map(|address| (now.epoch(), address))))
     }
 
     /// Fetches the metadata that a response has reported. Returns `true` if this node has it now,
     /// so that the operation can be planned again.
     pub(super) async fn catch_up(&self, newer: NewerEpoch, deadline: Instant) -> bool {
-        let Some((epoch, from)) = newer.0 else { return false };
+        let Some((epoch, from)) = newer.newer else { return false };
         self.clock.now() < deadline && self.metadata_cache.catch_up(from, epoch, deadline).await
     }
 }

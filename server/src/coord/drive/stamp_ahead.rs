@@ -20,12 +20,16 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::Coordinator;
-use crate::coord::batch_dots::NoEpochs;
+use crate::coord::batch_dots::{Lane, NoEpochs, Reservations};
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
 use crate::coord::write::WrittenRow;
+use crate::faults::Fault;
 
 /// How many rows of one batch are read at once.
 const READS_AT_ONCE: usize = 32;
+
+/// How often a row is read from all replicas to find an actor that can be reused.
+const SEARCHES_MAX: usize = 3;
 
 /// A batch's changes to one row of a siblings table, in statement order.
 struct BatchRowChanges {
@@ -50,6 +54,7 @@ impl Coordinator {
     pub(super) async fn stamp_ahead(
         &self,
         writes: Vec<PartitionWrite>,
+        dots: &Reservations<'_>,
         deadline: Instant,
     ) -> Result<(Vec<LoggedWrite>, Vec<WrittenRow>), BatchError> {
         let mut changed: BTreeMap<Bytes, BatchRowChanges> = BTreeMap::new();
@@ -73,7 +78,7 @@ impl Coordinator {
         }
         let rewritten = RewrittenBytes::default();
         let stamped =
-            changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, deadline));
+            changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, dots, deadline));
         let stamped: Vec<_> = stamped.collect();
         let mut stamped = stream::iter(stamped).buffer_unordered(READS_AT_ONCE);
         let (mut rows, mut written) = (BTreeMap::new(), Vec::new());
@@ -98,19 +103,19 @@ impl Coordinator {
         &self,
         changed: BatchRowChanges,
         rewritten: &RewrittenBytes,
+        dots: &Reservations<'_>,
         deadline: Instant,
     ) -> Result<StampedBatchRow, BatchError> {
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
-        let before = self.read_ahead(&changed, deadline).await.map_err(refused)?;
-        let name = || self.replica.store_identity().store.of_batches(self.random.next_u64());
-        let rule = self.batch_dots.of(&changed.key, name);
+        let mut before = self.read_ahead(&changed, deadline).await.map_err(refused)?;
+        let lane = self.reserve_actor(&changed, &mut before, dots, deadline).await;
         let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
         for (write, reads_first) in &changed.writes {
             let mut write = write.clone();
             if *reads_first {
                 write.context = before.vector().clone();
             }
-            let mut minter = Minter { store: rule.store, epochs: NoEpochs, rule };
+            let mut minter = Minter { store: lane.store(), epochs: NoEpochs, rule: &lane };
             let stamped = stamp_after(Some(&row), &write, &own, &mut minter)
                 .and_then(|stamped| rewritten.count(&write, &stamped).map(|()| stamped))
                 .map_err(|error| refused(of_stamp(&error, changed.level)))?;
@@ -118,9 +123,46 @@ impl Coordinator {
             row = stamped.row.clone();
             written.push(WrittenRow::from(stamped));
         }
+        dots.minted(&lane, own.last().copied());
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
         Ok(StampedBatchRow { key, row, written })
+    }
+
+    /// Reserves the actor under which the batch writes a row. To avoid a new actor, it may read the
+    /// row from all replicas and merge the result into `row`.
+    async fn reserve_actor<'a>(
+        &self,
+        changed: &BatchRowChanges,
+        row: &mut Siblings,
+        dots: &Reservations<'a>,
+        deadline: Instant,
+    ) -> Lane<'a> {
+        let start = || self.batch_dots.read_start();
+        // A slow replica must leave time for the other rows, and then costs only a new actor.
+        let now = self.clock.now();
+        let until = now + deadline.saturating_duration_since(now) / 2;
+        let mut of_all = self.faults.on(Fault::ReuseBatchActor).then(start);
+        for search in 0..=SEARCHES_MAX {
+            let snapshot = self.metadata();
+            self.batch_dots.note_metadata(snapshot.epoch(), !snapshot.value.is_settled());
+            if let Some(lane) = dots.reuse(row.vector(), of_all) {
+                return lane;
+            }
+            if search == SEARCHES_MAX || !self.batch_dots.may_find_actor(row.vector()) {
+                break;
+            }
+            of_all = Some(start());
+            let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
+            let read = RowRead { table, key, level: Consistency::All, at_least: None };
+            match self.read_row_by(&read, until).await {
+                Ok(found) if found.ack_count.stand_ins == 0 => {
+                    row.merge(&found.row.into_siblings().unwrap_or_default());
+                }
+                _ => break,
+            }
+        }
+        dots.fresh(|| self.replica.store_identity().store.of_batches(self.random.next_u64()))
     }
 
     /// Reads the row to which the changes apply.
@@ -166,6 +208,7 @@ fn of_read(error: &ReadError) -> WriteError {
             WriteError::Timeout { level, received: received.min(required - 1), required }
         }
         ReadError::Outdated => WriteError::Outdated,
+        ReadError::TooLarge { bytes } => RowError::TooLong { bytes: bytes as usize }.into(),
     }
 }
 

@@ -10,7 +10,7 @@ use schema::{KeyRange, Order, ReadDigest, RowKey, Table, TableEpoch};
 use types::Consistency;
 
 use super::{Outcome, PeerHandler, refusal};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::coord::page_answer;
 use crate::node::table_epoch::current_table;
 use crate::peer::{Body, PeerAnswer, PeerRequest, ReceivedRequest, Refusal, RowList};
@@ -41,7 +41,13 @@ impl PeerHandler {
         });
     }
 
-    pub(super) fn read_row(&self, key: Bytes, as_stand_in: bool, digest: bool) -> Outcome {
+    pub(super) fn read_row(
+        &self,
+        from: HostId,
+        key: Bytes,
+        as_stand_in: bool,
+        digest: bool,
+    ) -> Outcome {
         if self.anti_entropy.fence().is_up() {
             return Err(Refusal::Fenced);
         }
@@ -53,7 +59,19 @@ impl PeerHandler {
         }
         let row = self.replica.fetch(table.conflict, &key);
         let row = row.map_err(|_| Refusal::StoreFailed)?;
-        Ok((PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect()))
+        let body = row.iter().map(|row| Bytes::from(row.encode())).collect();
+        self.if_sendable(from, (PeerAnswer::Row, body))
+    }
+
+    /// Refuses a read whose response is too large to send. An earlier release does not know that
+    /// refusal, so its request times out instead.
+    fn if_sendable(&self, to: HostId, (answer, body): (PeerAnswer, Body)) -> Outcome {
+        let bytes: usize = body.iter().map(Bytes::len).sum();
+        if !self.pool.can_send(&body) && self.cluster.supports(to, Feature::DeadCells) == Some(true)
+        {
+            return Err(Refusal::TooLarge { bytes: bytes as u64 });
+        }
+        Ok((answer, body))
     }
 
     /// Coordinates a write that another node has forwarded.
@@ -110,7 +128,7 @@ impl PeerHandler {
     }
 
     /// Reads a page of a range of keys, or its digest.
-    pub(super) fn read_range(&self, received: &ReceivedRequest) -> Outcome {
+    pub(super) fn read_range(&self, from: HostId, received: &ReceivedRequest) -> Outcome {
         let PeerRequest::ReadRange {
             table,
             table_epoch,
@@ -141,7 +159,7 @@ impl PeerHandler {
         }
         let order = if is_reverse { Order::Reverse } else { Order::Forward };
         let page = self.replica.fetch_range(table.conflict, &range, order, rows_max);
-        Ok(page_answer(&page.map_err(|_| Refusal::StoreFailed)?, digest))
+        self.if_sendable(from, page_answer(&page.map_err(|_| Refusal::StoreFailed)?, digest))
     }
 
     /// Decodes a row key and returns it with its table. The key's table epoch must be current, and

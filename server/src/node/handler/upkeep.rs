@@ -11,7 +11,7 @@ use schema::TableEpoch;
 use super::rows::{still_current, table_epochs};
 use super::{Outcome, PeerHandler, refusal};
 use crate::peer::{Body, PeerAnswer, Refusal, RowList};
-use crate::upkeep::purge::{digests_body, read_digests};
+use crate::upkeep::purge::{digests_body, read_cells, read_digests};
 
 impl PeerHandler {
     /// Stores hints for rows that this node already has.
@@ -75,6 +75,27 @@ impl PeerHandler {
         };
         let rows = rows.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
         self.replica.purge(rows).await.map_err(|_| Refusal::StoreFailed)?;
+        Ok((PeerAnswer::Applied, Body::new()))
+    }
+
+    /// Drops the values that have expired at a time which this node's clock has reached too.
+    pub(super) async fn drop_expired(&self, body: Bytes, expired_us: i64) -> Outcome {
+        if expired_us > self.clock.wall_us() {
+            return Err(Refusal::NotReady);
+        }
+        let rows = RowList::read(body).ok_or(Refusal::Damaged)?.into_iter();
+        let keys = rows.map(|(key, _)| self.row(key.clone(), false).map(|_| key));
+        let dropped = self.replica.drop_expired(keys.collect::<Result<_, _>>()?, expired_us);
+        dropped.await.map_err(|_| Refusal::StoreFailed)?;
+        Ok((PeerAnswer::Applied, Body::new()))
+    }
+
+    /// Purges null cells that all replicas have confirmed.
+    pub(super) async fn purge_cells(&self, body: Bytes, made_us: i64) -> Outcome {
+        self.refuse_old(made_us)?;
+        let rows = read_cells(body).ok_or(Refusal::Damaged)?;
+        rows.iter().try_for_each(|(key, _)| self.row(key.clone(), false).map(drop))?;
+        self.replica.purge_cells(rows).await.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Applied, Body::new()))
     }
 

@@ -75,6 +75,8 @@ fn requests_keep_their_bytes() {
         (R::KeepBatch { id: ID }, "ID"),
         (R::ForgetBatch { id: ID, is_withdrawn: true }, "ID 01"),
         (R::BackupStep, ""),
+        (R::DropExpired { expired_us: 4 }, "08"),
+        (R::PurgeCells { made_us }, "08"),
     ]);
 }
 
@@ -113,6 +115,7 @@ fn responses_keep_their_bytes() {
         (Refusal::TableEnded { epoch: 5 }, "05"),
         (Refusal::NoStandIn, ""),
         (Refusal::Fenced, ""),
+        (Refusal::TooLarge { bytes: 5 }, "05"),
     ]);
 }
 

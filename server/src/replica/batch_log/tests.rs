@@ -89,7 +89,7 @@ async fn a_withdrawn_batch_is_rejected_when_it_arrives_late() {
 async fn a_batch_stored_right_after_its_deletion_stays_in_the_index() {
     let log = log(&MemoryDisk::new());
     let (forget, keep) = (log.forget(id(1), false), log.keep(host(1), id(1), batch(&[1])));
-    assert_eq!(futures::future::join(forget, keep).await, (Ok(()), Ok(())));
+    assert_eq!(futures::future::join(forget, keep).await, (Ok(true), Ok(())));
     assert!(log.read(id(1)).unwrap().is_some());
     assert_eq!(due(&log).first(), Some(&(5, id(1))));
 }
@@ -159,6 +159,33 @@ async fn after_a_cut_no_batch_is_acknowledged_until_the_pause_ends() {
         keep.await.unwrap();
         assert_eq!((now() - begun).as_secs(), seconds, "{ending}");
     }
+}
+
+#[tokio::test]
+async fn a_batch_cannot_be_withdrawn_once_its_replay_may_have_begun() {
+    let disk = MemoryDisk::new();
+    let first = log(&disk);
+    for number in 1..=3 {
+        first.keep(host(1), id(number), batch(&[1])).await.unwrap();
+    }
+    assert!(first.begin_replay(id(1)));
+    assert_eq!(first.forget(id(1), true).await, Ok(false));
+    assert_eq!(first.forget(id(2), true).await, Ok(true));
+    assert!(!first.begin_replay(id(2)));
+    disk.crash(0);
+    let restarted = log(&disk);
+    assert_eq!(restarted.forget(id(3), true).await, Ok(false));
+    assert_eq!(restarted.waiting().all, 2);
+}
+
+#[tokio::test]
+async fn a_batch_that_is_stored_again_stays_late() {
+    let log = log(&MemoryDisk::new());
+    log.keep(host(1), id(1), batch(&[1])).await.unwrap();
+    log.next_round();
+    log.next_round();
+    log.keep(host(1), id(1), batch(&[1])).await.unwrap();
+    assert_eq!(log.waiting(), BatchesWaiting { all: 1, late: 1 });
 }
 
 #[test]

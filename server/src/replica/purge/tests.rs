@@ -1,6 +1,7 @@
 //! Tests of how tombstones are classified, and of when range tombstones are confirmed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use repair::cells::{Expiry, Row, WriteStamp};
 use ring::StoreId;
@@ -77,7 +78,7 @@ impl Replica {
     /// Stores confirmations that all replicas hold these rows.
     async fn confirm(&self, rows: &[(Bytes, Digest)], since: i64) {
         let note = |(key, digest): &(Bytes, Digest)| {
-            (key.clone(), Some(PurgeConfirmation { digest: *digest, since }))
+            (key.clone(), Some(PurgeConfirmation { digest: *digest, since }.encode().into()))
         };
         self.note_confirmed(rows.iter().map(note).collect()).await.unwrap();
     }

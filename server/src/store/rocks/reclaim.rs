@@ -1,4 +1,4 @@
-//! Reclaims space on a nearly full disk by manual compaction.
+//! Reclaims space by manual compaction: of a given range, or wherever a nearly full disk needs it.
 //!
 //! Overwritten and deleted rows use space until a compaction drops them. RocksDB starts a
 //! compaction when enough new `SSTables` exist, but none are created while writes are refused for
@@ -8,11 +8,11 @@
 //! Invariant: a compaction needs space for all its output before it deletes its input, and ordinary
 //! writes cannot use that space ([`RocksEngine::compaction_bytes`]).
 //!
-//! Used by `upkeep/disk_room` and `upkeep/dropped_rows`.
+//! Used by `upkeep/compaction`, `upkeep/disk_room` and `upkeep/dropped_rows`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use rocksdb::{CompactOptions, LiveFile, properties};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, properties};
 use schema::KeyRange;
 
 use super::open::{level_bytes, rows_in_memory};
@@ -81,6 +81,16 @@ impl RocksEngine {
         let free = free_bytes(&self.path)?;
         tracing::info!(before, free, "disk nearly full: compacted overwritten rows");
         Ok(())
+    }
+
+    /// See [`Engine::compact`].
+    pub(super) fn compact_rows(&self, range: &KeyRange) {
+        let mut how = CompactOptions::default();
+        how.set_exclusive_manual_compaction(false);
+        // A file that is merely moved to the lowest level would keep its deletion markers.
+        how.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        let rows = self.family(Family::Rows);
+        self.db.compact_range_cf_opt(rows, Some(range.start()), range.end(), &how);
     }
 
     /// Deletes the `SSTables` that are entirely inside a deleted range.

@@ -14,6 +14,7 @@ use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::upkeep::expiry::ExpiryWorker;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
@@ -92,6 +93,93 @@ async fn a_range_tombstone_is_purged_after_its_deletion_is_folded_into_the_rows(
         );
     }
     assert_eq!(worker.counters.blocked.load(Ordering::Relaxed), 0);
+}
+
+/// Returns a row with one map element.
+fn element(path: u32, expiry: Expiry, value: Option<Vec<u8>>) -> Row {
+    let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: path.into(), operation: 1 });
+    row.set_element(1, path.to_be_bytes().to_vec().into(), stamp, expiry, value.map(Bytes::from));
+    row
+}
+
+impl PurgeWorker {
+    async fn write(&self, row: &Row) {
+        self.replica.apply(vec![(key(b"map", b""), row.encode().into())], &[]).await.unwrap();
+    }
+
+    fn stored(&self) -> Row {
+        let stored = self.replica.engine().get(Family::Rows, &key(b"map", b""));
+        Row::decode(&stored.unwrap().unwrap()).unwrap()
+    }
+
+    /// Returns a second worker of the same node.
+    fn twin(&self) -> Self {
+        Self {
+            cluster: Arc::clone(&self.cluster),
+            pool: Arc::clone(&self.pool),
+            replica: Arc::clone(&self.replica),
+            clock: Arc::clone(&self.clock),
+            random: self.random.clone(),
+            counters: Arc::default(),
+            ..*self
+        }
+    }
+}
+
+#[tokio::test]
+async fn expired_elements_lose_their_values_and_are_purged_from_a_row_that_keeps_changing() {
+    let worker = worker();
+    let snapshot = worker.cluster.snapshot().unwrap();
+    let mut live = element(0, Expiry::At(i64::MAX), Some(vec![7; 100]));
+    worker.write(&live).await;
+    for path in 1..=100 {
+        worker.write(&element(path, Expiry::At(5), Some(vec![7; 10_000]))).await;
+    }
+    // The table has no default TTL, so the purge scan must discover it first.
+    worker.round(&snapshot).await;
+    ExpiryWorker::new(worker.twin()).round(&snapshot).await;
+    assert!(worker.stored().encode().len() < 3_000);
+    for (path, purged) in [(101, 0), (102, 100)] {
+        let added = element(path, Expiry::Never, Some(vec![1]));
+        worker.write(&added).await;
+        live.merge(&added);
+        worker.round(&snapshot).await;
+        assert_eq!(worker.replica.counters().purged_cells.load(Ordering::Relaxed), purged);
+    }
+    assert_eq!(worker.stored(), live);
+    let marks = worker.replica.engine().rows(Family::Marks, &KeyRange::all(), Order::Forward, 9);
+    assert_eq!(marks, Ok(Vec::new()));
+}
+
+#[tokio::test]
+async fn a_read_repair_right_after_a_purge_does_not_restore_the_cells() {
+    let worker = worker();
+    let (live, removed) =
+        (element(0, Expiry::Never, Some(vec![7])), element(1, Expiry::Never, None));
+    let mut both = live.clone();
+    both.merge(&removed);
+    worker.write(&both).await;
+    worker.replica.purge_cells(vec![(key(b"map", b""), removed)]).await.unwrap();
+    for expected in [&live, &live, &both] {
+        worker.write(&both).await;
+        assert_eq!(worker.stored(), *expected);
+        worker.replica.age_recent_purges();
+    }
+}
+
+#[tokio::test]
+async fn a_value_is_not_dropped_unless_another_node_confirms_the_time() {
+    let worker = worker();
+    let mut value = worker.cluster.snapshot().unwrap().value.clone();
+    value.members.push(member(2));
+    let snapshot = Snapshot::new(value).unwrap();
+    let expired = element(1, Expiry::At(5), Some(vec![7; 100]));
+    worker.write(&expired).await;
+    worker.replica.removed(TABLE_EPOCH, &(Token::MIN..=Token::MAX), 0, 1).await.unwrap();
+    ExpiryWorker::new(worker.twin()).round(&snapshot).await;
+    assert_eq!(worker.stored(), expired);
+    ExpiryWorker::new(worker.twin()).round(&worker.cluster.snapshot().unwrap()).await;
+    assert_eq!(worker.stored(), element(1, Expiry::Never, None));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use schema::Leaving;
 
 use super::roles::{agree, lists};
 use super::{Testbed, node_of, placement, write};
-use crate::host::NODES;
+use crate::host::{NODES, Removal};
 use crate::tables::Table;
 use crate::writer::Writer;
 
@@ -59,7 +59,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     }
     testbed.part(&[leaves], &living);
     write(clients, &rows).await;
-    testbed.host(leaves).leave();
+    testbed.host(leaves).request_removal(Removal::Decommission);
     let leaving = host(leaves)?;
     testbed.until(|now| now.value.leaving.contains_key(&leaving)).await?;
     testbed.until_known(&[leaves]).await;

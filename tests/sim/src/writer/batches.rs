@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use tests::cql::blob_literal;
-use tests::promise::WriteOutcome;
+use tests::promise::{WriteOutcome, refusals};
 use tests::{Consistency, Reply};
 
 use super::{AHEAD_MAX, Writer, elapsed, insert};
+use crate::ledger::RowId;
 use crate::tables::{KEYSPACE, Table};
 
 /// The two tables of paired rows, with their conflict modes.
@@ -45,25 +46,63 @@ impl Writer {
         };
         let time = i64::try_from((elapsed() + self.random.up_to(AHEAD_MAX)).as_micros())?;
         let name = self.name();
-        let key = i64::from(self.me) * 10_000 + i64::from(self.written);
         let mut statements = vec![insert(shared, &name, &using)];
         let is_latest = self.ledger.latest(latest, |row| row.begin(time, Some(name.clone())));
         if is_latest {
             statements.push(insert(latest, &name, &format!(" USING TIMESTAMP {time}")));
         }
-        // The same key in two tables would count as one partition.
-        statements.extend(HALVES.iter().zip([key, -key]).map(|((table, _), key)| {
-            format!("INSERT INTO {KEYSPACE}.{table} (k, v) VALUES ({key}, '{name}')")
-        }));
+        statements.extend(self.halves(&name));
         let batch = format!("BEGIN BATCH {}; APPLY BATCH", statements.join("; "));
         self.ledger.sibling(shared, |row| row.begin(&name, covers, false));
-        let fate = self.write(shared, &batch).await;
+        let reply = self.send_write(shared, &batch).await;
+        let fate = reply.as_ref().map_or(WriteOutcome::Open, refusals::fate);
         self.ledger.sibling(shared, |row| row.end(&name, fate));
         if is_latest {
             self.ledger.latest(latest, |row| row.end(time, fate));
         }
-        self.ledger.batches.borrow_mut().insert(name, fate);
+        self.note_batch(name, reply.as_ref());
         Ok(())
+    }
+
+    /// Writes a batch of the paired rows and of a new sibling in `row`.
+    pub(crate) async fn batch_on(&mut self, row: RowId) {
+        let name = self.name();
+        let halves = self.halves(&name).join("; ");
+        let batch = format!("BEGIN BATCH {}; {halves}; APPLY BATCH", insert(row, &name, ""));
+        self.ledger.sibling(row, |row| row.begin(&name, BTreeSet::new(), false));
+        let reply = self.send_write(row, &batch).await;
+        let fate = reply.as_ref().map_or(WriteOutcome::Open, refusals::fate);
+        self.ledger.sibling(row, |row| row.end(&name, fate));
+        self.note_batch(name, reply.as_ref());
+    }
+
+    /// Writes a batch of only the paired rows.
+    pub(crate) async fn write_pair(&mut self) {
+        let name = self.name();
+        let batch = format!("BEGIN BATCH {}; APPLY BATCH", self.halves(&name).join("; "));
+        let reply = self.send_write((Table::Flock, 0), &batch).await;
+        self.note_batch(name, reply.as_ref());
+    }
+
+    /// Returns the statements that write the paired rows of the client's latest name.
+    fn halves(&self, name: &str) -> Vec<String> {
+        let key = i64::from(self.me) * 10_000 + i64::from(self.written);
+        // The same key in two tables would count as one partition.
+        let halves = HALVES.iter().zip([key, -key]).map(|((table, _), key)| {
+            format!("INSERT INTO {KEYSPACE}.{table} (k, v) VALUES ({key}, '{name}')")
+        });
+        halves.collect()
+    }
+
+    /// Records a batch's outcome. A promise to finish the batch counts as an acknowledgement.
+    fn note_batch(&self, name: String, reply: Option<&Reply>) {
+        let fate = match reply {
+            Some(Reply::Refused(it)) if it.message.contains("will be finished") => {
+                WriteOutcome::Acknowledged
+            }
+            reply => reply.map_or(WriteOutcome::Open, refusals::fate),
+        };
+        self.ledger.batches.borrow_mut().insert(name, fate);
     }
 
     /// Checks that each batch wrote both halves or neither, consistently with its outcome.

@@ -25,7 +25,8 @@ impl Restarted {
 
     async fn stamped(&self) -> LoggedBatch {
         let deadline = self.coordinator.clock.now() + WAIT;
-        let stamped = self.coordinator.stamp_ahead(vec![self.write()], deadline).await;
+        let dots = self.coordinator.batch_dots.begin();
+        let stamped = self.coordinator.stamp_ahead(vec![self.write()], &dots, deadline).await;
         LoggedBatch { holders: Vec::new(), writes: stamped.unwrap().0 }
     }
 }
@@ -62,7 +63,9 @@ async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resol
         write.context = row.vector().clone();
     }
     let deadline = restarted.coordinator.clock.now() + WAIT;
-    let stamped = restarted.coordinator.stamp_ahead(vec![resolved], deadline).await.unwrap().0;
+    let dots = restarted.coordinator.batch_dots.begin();
+    let stamped = restarted.coordinator.stamp_ahead(vec![resolved], &dots, deadline);
+    let stamped = stamped.await.unwrap().0;
     restarted.coordinator.write_rows_logged(&stamped[0]).await.unwrap();
     let row = restarted.row();
     assert_eq!((row.versions().len(), row.vector().len()), (1, 2), "an actor is reused");
@@ -74,6 +77,12 @@ async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
     let (coordinator, me) = (&restarted.coordinator, restarted.coordinator.cluster.me());
     let (id, log) = (BatchId::new(5, 7), coordinator.replica.batch_log());
     log.keep(me, id, restarted.stamped().await.encode().into()).await.unwrap();
+    restarted.with_keepers();
+    let alive = coordinator.cluster.alive();
+    coordinator.cluster.set_alive(BTreeSet::new());
+    assert!(!coordinator.replay(id, WAIT).await, "no second node can store the log");
+    assert_eq!(restarted.fetch(&[]), None);
+    coordinator.cluster.set_alive(BTreeSet::clone(&alive));
     assert!(coordinator.replay(id, WAIT).await);
     assert!(log.is_empty());
     assert_eq!(restarted.row().versions().len(), 1);
@@ -91,16 +100,41 @@ async fn a_batch_that_cannot_be_logged_writes_nothing() {
     }
     assert_eq!(write().await, Err(BatchError::NotLogged { needed: 2 }));
     assert_eq!((restarted.fetch(&[]), restarted.sent_to_peers()), (None, 0));
+    assert!(restarted.coordinator.replica.batch_log().is_empty(), "the local copy is withdrawn");
 }
 
 #[tokio::test]
-async fn a_logged_batch_is_written_and_a_lone_coordinator_logs_it_locally() {
+async fn a_log_that_a_peer_may_have_stored_leaves_the_outcome_unknown() {
+    let restarted = Restarted::with_peers([true, true], 1).await;
+    restarted.with_keepers();
+    for peer in &restarted.peers {
+        peer.refusal.set(Refusal::StoreFailed).unwrap();
+    }
+    let written = restarted.coordinator.write_logged(vec![restarted.write()]).await;
+    assert_eq!(written, Err(BatchError::InDoubt { needed: 2 }));
+    assert_eq!((restarted.fetch(&[]), restarted.sent_to_peers()), (None, 0));
+}
+
+#[tokio::test]
+async fn the_coordinator_stores_the_second_copy_if_only_one_peer_can() {
+    let restarted = Restarted::with_peers([true, true], 1).await;
+    restarted.with_keepers();
+    restarted.peers[0].refusal.set(Refusal::NoSpace).unwrap();
+    let coordinator = &restarted.coordinator;
+    let (batch, holders) = (restarted.stamped().await, coordinator.log_holders().unwrap());
+    let keepers = coordinator.log_batch(BatchId::new(5, 7), &batch, &holders).await.unwrap();
+    assert_eq!(BTreeSet::from_iter(keepers), BTreeSet::from([coordinator.cluster.me(), host(3)]));
+    assert_eq!(coordinator.replica.batch_log().waiting().all, 1);
+}
+
+#[tokio::test]
+async fn a_logged_batch_is_written_unless_its_coordinator_is_the_only_live_node() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.with_keepers();
     let written = restarted.coordinator.write_logged(vec![restarted.write()]).await.unwrap();
     assert_eq!(written.written.len(), 1);
     assert_eq!(restarted.row().versions().len(), 1);
     restarted.coordinator.cluster.set_alive(BTreeSet::new());
-    restarted.coordinator.write_logged(vec![restarted.write()]).await.unwrap();
-    assert_eq!(restarted.row().versions().len(), 2);
+    let alone = restarted.coordinator.write_logged(vec![restarted.write()]).await;
+    assert_eq!((alone, restarted.row().versions().len()), (Err(BatchError::NoLogHolder), 1));
 }

@@ -1,0 +1,107 @@
+//! Tests of when the actors of logged batches are reused.
+
+use super::*;
+
+/// Starts a batch on a row with these dots, and returns it with the dot that it has minted.
+fn batch<'a>(dots: &'a BatchDots, seen: &[Dot], of_all: bool) -> (Reservations<'a>, Dot) {
+    batch_after(dots, seen, of_all.then(|| dots.read_start()))
+}
+
+fn batch_after<'a>(
+    dots: &'a BatchDots,
+    seen: &[Dot],
+    of_all: Option<ReadStart>,
+) -> (Reservations<'a>, Dot) {
+    let (batch, seen) = (dots.begin(), VersionVector::from_iter(seen.to_vec()));
+    let lane = batch.reuse(&seen, of_all).unwrap_or_else(|| batch.fresh(|| StoreId(7)));
+    let context = MintContext { store: lane.store(), local: Some(&seen), incoming: &seen };
+    let dot = lane.mint(context, &mut NoEpochs).unwrap();
+    batch.minted(&lane, Some(dot));
+    (batch, dot)
+}
+
+/// Runs a batch that a quorum acknowledges, and returns its dot.
+fn finished(dots: &BatchDots, seen: &[Dot], of_all: bool) -> Dot {
+    let (batch, dot) = batch(dots, seen, of_all);
+    batch.settle(true);
+    dot
+}
+
+#[test]
+fn an_actor_is_reused_only_by_a_batch_that_has_read_its_last_dot() {
+    let dots = BatchDots::default();
+    let first = finished(&dots, &[], false);
+    let (_in_flight, second) = batch(&dots, &[first], false);
+    assert!(second.actor == first.actor && second.counter > first.counter);
+    assert_ne!(finished(&dots, &[first], true).actor, first.actor);
+    assert_eq!(finished(&dots, &[second], false).actor, first.actor);
+}
+
+#[test]
+fn rows_keep_their_actors_when_there_are_more_rows_than_remembered_dots() {
+    let dots = BatchDots::remembering(10);
+    let mut rows: Vec<_> = (0..100).map(|_| finished(&dots, &[], false)).collect();
+    for _ in 0..10 {
+        for row in &mut rows {
+            assert!(dots.may_find_actor(&VersionVector::from_iter([*row])));
+            let next = finished(&dots, &[*row], true);
+            assert_eq!(next.actor, row.actor);
+            *row = next;
+        }
+    }
+    assert_eq!(dots.state().last.len(), 10);
+}
+
+#[test]
+fn a_forgotten_actor_needs_a_read_of_all_replicas_that_began_after_its_last_write() {
+    let dots = BatchDots::remembering(0);
+    let first = finished(&dots, &[], false);
+    assert_ne!(finished(&dots, &[first], false).actor, first.actor);
+    let early = dots.read_start();
+    assert_eq!(finished(&dots, &[first], true).actor, first.actor);
+    assert_ne!(batch_after(&dots, &[first], Some(early)).1.actor, first.actor);
+}
+
+#[test]
+fn a_dot_with_an_unknown_outcome_is_never_forgotten() {
+    let dots = BatchDots::remembering(0);
+    let first = finished(&dots, &[], false);
+    let (_, in_doubt) = batch(&dots, &[first], true);
+    assert_ne!(finished(&dots, &[first], true).actor, first.actor);
+    assert_eq!(finished(&dots, &[in_doubt], false).actor, first.actor);
+}
+
+#[test]
+fn a_cancelled_batch_frees_its_actor() {
+    for remembered in [0, 10] {
+        let dots = BatchDots::remembering(remembered);
+        let first = finished(&dots, &[], false);
+        let (batch, cancelled) = batch(&dots, &[first], true);
+        batch.cancel();
+        let next = finished(&dots, &[first], true);
+        assert!(next.actor == first.actor && next.counter > cancelled.counter);
+    }
+}
+
+#[test]
+fn actors_whose_writes_missed_a_quorum_retire_when_the_metadata_changes() {
+    for has_quorums in [true, false] {
+        let dots = BatchDots::remembering(0);
+        let (batch, first) = batch(&dots, &[], false);
+        batch.settle(has_quorums);
+        dots.note_metadata(1, false);
+        assert_eq!(finished(&dots, &[first], true).actor == first.actor, has_quorums);
+    }
+}
+
+#[test]
+fn too_many_unknown_outcomes_retire_all_actors() {
+    let dots = BatchDots::remembering(0);
+    let first = finished(&dots, &[], false);
+    drop(batch(&dots, &[first], true));
+    for _ in 0..UNSETTLED_MAX {
+        dots.begin().fresh(|| StoreId(7));
+    }
+    assert_eq!(dots.state().last.len(), 1);
+    assert_ne!(finished(&dots, &[first], true).actor, first.actor);
+}

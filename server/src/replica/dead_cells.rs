@@ -1,0 +1,100 @@
+//! Purges confirmed null cells from live LWW rows.
+//!
+//! The replicas of a row do not purge at the same instant. A read in between would find a mismatch,
+//! and its read repair would restore the cells. A row that is read constantly would then never
+//! shrink. For a few seconds after a purge, a replica therefore removes the same cells from the
+//! rows that it receives. That is as safe as the purge itself.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use repair::cells::Row;
+
+use super::rewrite::Shrunk;
+use super::{Replica, ReplicaCounters};
+use crate::store::commit::CommitError;
+
+/// The approximate size at which a generation of recent purges ends early.
+const GENERATION_BYTES_MAX: usize = 4 << 20;
+
+/// The cells that were purged in the current and in the previous generation.
+#[derive(Default)]
+pub(super) struct RecentPurges {
+    /// Saves writes the lock while there are none.
+    has_some: AtomicBool,
+    generations: Mutex<[Generation; 2]>,
+}
+
+#[derive(Default)]
+struct Generation {
+    rows: BTreeMap<Bytes, Vec<Arc<Row>>>,
+    bytes: usize,
+}
+
+impl RecentPurges {
+    /// Removes recently purged cells from incoming rows, and drops rows that have nothing else.
+    pub(super) fn strip(&self, rows: &mut Vec<(Bytes, Bytes)>) {
+        if !self.has_some.load(Ordering::Acquire) {
+            return;
+        }
+        rows.retain_mut(|(key, value)| {
+            let purged = self.of(key);
+            let row = (!purged.is_empty()).then(|| Row::decode(value).ok());
+            let Some(mut row) = row.flatten() else { return true };
+            if purged.iter().map(|cells| row.purge_cells(cells)).sum::<usize>() > 0 {
+                *value = row.encode().into();
+            }
+            !row.is_unwritten()
+        });
+    }
+
+    fn of(&self, key: &[u8]) -> Vec<Arc<Row>> {
+        self.generations().iter().filter_map(|it| it.rows.get(key)).flatten().cloned().collect()
+    }
+
+    fn add(&self, key: &[u8], cells: Arc<Row>) {
+        let mut generations = self.generations();
+        if generations[0].bytes >= GENERATION_BYTES_MAX {
+            generations[1] = std::mem::take(&mut generations[0]);
+        }
+        generations[0].bytes += key.len() + cells.bytes();
+        generations[0].rows.entry(Bytes::copy_from_slice(key)).or_default().push(cells);
+        self.has_some.store(true, Ordering::Release);
+    }
+
+    fn generations(&self) -> MutexGuard<'_, [Generation; 2]> {
+        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Replica {
+    /// Removes from each row the null cells that all replicas have confirmed twice. Cells that have
+    /// been written since then stay.
+    ///
+    /// # Errors
+    /// The store failed. Some cells may have been purged anyway.
+    pub async fn purge_cells(&self, rows: Vec<(Bytes, Row)>) -> Result<(), CommitError> {
+        let rows: Vec<_> = rows.into_iter().map(|(key, cells)| (key, Arc::new(cells))).collect();
+        for (key, cells) in &rows {
+            self.recent_purges.add(key, Arc::clone(cells));
+        }
+        let without = |_: &[u8], value: &Bytes, cells: &Arc<Row>| {
+            let mut row = Row::decode(value).ok()?;
+            let count = row.purge_cells(cells);
+            (count > 0)
+                .then(|| Shrunk { value: (!row.is_unwritten()).then(|| row.encode()), count })
+        };
+        let purged = self.rewrite(&rows, without, true).await?;
+        ReplicaCounters::count(&self.counters.purged_cells, purged);
+        Ok(())
+    }
+
+    /// Starts a new generation of recent purges, and forgets the one before the last.
+    pub fn age_recent_purges(&self) {
+        let mut generations = self.recent_purges.generations();
+        generations[1] = std::mem::take(&mut generations[0]);
+        self.recent_purges.has_some.store(!generations[1].rows.is_empty(), Ordering::Release);
+    }
+}

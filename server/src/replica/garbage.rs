@@ -1,0 +1,100 @@
+//! Tracks where purges and expiry have removed data, so that `upkeep/compaction` can reclaim it.
+//!
+//! A *region* is a 256th of a table's token range. The record is kept only in memory. Garbage that
+//! it misses is reclaimed by RocksDB's own compactions, or together with later garbage.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use schema::KeyRange;
+use tokio::sync::Notify;
+
+/// The keys of a region share their table id, their table epoch and the first byte of their token.
+const PREFIX_LEN: usize = 9;
+
+/// The maximum number of regions. Beyond it, the region with the lowest key is forgotten. That one
+/// belongs to the oldest table, which may have been dropped.
+const REGIONS_MAX: usize = 16_384;
+
+/// The regions that have garbage.
+#[derive(Default)]
+pub struct Garbage {
+    regions: Mutex<BTreeMap<[u8; PREFIX_LEN], GarbageRegion>>,
+    added: Notify,
+}
+
+/// The garbage in one region.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GarbageRegion {
+    first: Bytes,
+    last: Bytes,
+    /// The size of the values that were removed. Older values of their keys are not included.
+    pub bytes: u64,
+    /// The number of deleted keys. A scan must step over each of them.
+    pub deleted_keys: u64,
+    /// The estimated gain of a compaction in bytes. New garbage resets it to `None`.
+    pub gain: Option<u64>,
+}
+
+impl GarbageRegion {
+    /// The range from its first to its last removed key.
+    pub fn range(&self) -> KeyRange {
+        self.up_to(self)
+    }
+
+    /// The range from its first removed key to the last one of a later region.
+    pub fn up_to(&self, later: &Self) -> KeyRange {
+        KeyRange::between(self.first.clone(), [&later.last[..], &[0]].concat())
+    }
+
+    fn absorb(&mut self, other: Self) {
+        if other.first < self.first {
+            self.first = other.first;
+        }
+        if other.last > self.last {
+            self.last = other.last;
+        }
+        self.bytes += other.bytes;
+        self.deleted_keys += other.deleted_keys;
+        self.gain = None;
+    }
+}
+
+impl Garbage {
+    /// Records that the row at `key` has lost this many bytes.
+    pub fn add(&self, key: &[u8], bytes: usize, is_deleted: bool) {
+        // The key may be a slice of a large message, which the region must not keep alive.
+        let (first, deleted_keys) = (Bytes::copy_from_slice(key), is_deleted.into());
+        let (last, bytes) = (first.clone(), bytes as u64);
+        self.put_back(GarbageRegion { first, last, bytes, deleted_keys, gain: None });
+        self.added.notify_one();
+    }
+
+    /// Waits until garbage has been added since the last call.
+    pub async fn added(&self) {
+        self.added.notified().await;
+    }
+
+    /// Removes all regions, and returns them in key order.
+    pub fn take(&self) -> Vec<GarbageRegion> {
+        std::mem::take(&mut *self.regions()).into_values().collect()
+    }
+
+    /// Returns a region that was taken but not compacted.
+    pub fn put_back(&self, region: GarbageRegion) {
+        let Some(prefix) = region.first.first_chunk().copied() else { return };
+        let mut regions = self.regions();
+        if let Some(known) = regions.get_mut(&prefix) {
+            return known.absorb(region);
+        }
+        if regions.len() >= REGIONS_MAX {
+            regions.pop_first();
+        }
+        regions.insert(prefix, region);
+    }
+
+    fn regions(&self) -> MutexGuard<'_, BTreeMap<[u8; PREFIX_LEN], GarbageRegion>> {
+        self.regions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,181 @@
+//! Compacts the key ranges in which purges and expiry have left much garbage.
+//!
+//! RocksDB schedules compactions by the volume of new data. A purge writes almost nothing, so the
+//! removed values would keep their disk space, and scans would keep stepping over the deleted keys.
+//!
+//! ```text
+//! regions with garbage ──> is a third of the region garbage? ──> join neighbours ──> compact
+//!                          no: wait for more                     too small: wait for more
+//! ```
+//!
+//! The job uses at most a tenth of a core.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use schema::Order;
+
+use super::duty_cycle::DutyCycle;
+use crate::clock::Clock;
+use crate::replica::{GarbageRegion, Replica};
+use crate::store::engine::{Engine, Family};
+
+/// The wait for further garbage before regions are examined.
+const GATHER: Duration = Duration::from_millis(100);
+
+/// A region is worth compacting if one part in this many is garbage.
+const GARBAGE_PART: u64 = 3;
+
+/// A deleted key counts as this many bytes of garbage, for its cost in scans.
+const KEY_BYTES: u64 = 256;
+
+/// A region with this many deleted keys is compacted whatever its size. They may all precede the
+/// head of one queue, which then takes several milliseconds to read.
+const DELETED_KEYS_MAX: u64 = 32_768;
+
+/// A compaction rewrites whole files, so it must gain a part of the store, within these bounds.
+const GAIN_PART: u64 = 64;
+const GAIN_MIN: u64 = 1 << 20;
+const GAIN_ENOUGH: u64 = 64 << 20;
+
+/// Regions are joined up to this size, which bounds the duration and the space of a compaction.
+const JOINED_BYTES_MAX: u64 = 256 << 20;
+
+/// Runs until the task is dropped.
+pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>) {
+    let (garbage, mut cycle) = (replica.garbage(), DutyCycle::one_in(10));
+    loop {
+        garbage.added().await;
+        tokio::time::sleep(GATHER).await;
+        let mut regions = garbage.take();
+        while !regions.is_empty() {
+            let (engine, begun) = (Arc::clone(replica.engine()), clock.now());
+            let step = tokio::task::spawn_blocking(move || {
+                let waiting = compact_first(engine.as_ref(), &mut regions);
+                (regions, waiting)
+            });
+            let Ok((rest, waiting)) = step.await else { return };
+            regions = rest;
+            for region in waiting {
+                garbage.put_back(region);
+            }
+            cycle.rest(begun, clock.now()).await;
+        }
+    }
+}
+
+/// Removes regions from the start of `regions`, and compacts at most one range of them. Returns
+/// those that must wait for more garbage.
+fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<GarbageRegion> {
+    let (mut joined, mut waiting) = (Vec::<GarbageRegion>::new(), Vec::new());
+    let (mut gain, mut bytes, mut scanned) = (0, 0, 0);
+    let mut rest = std::mem::take(regions).into_iter();
+    while scanned < JOINED_BYTES_MAX
+        && let Some(mut region) = rest.next()
+    {
+        let own = region.gain.unwrap_or_else(|| {
+            scanned += engine.bytes_of(Family::Rows, &region.range());
+            gain_of(engine, &region)
+        });
+        region.gain = Some(own);
+        if own == 0 {
+            waiting.push(region);
+            continue;
+        }
+        let with = engine.bytes_of(Family::Rows, &joined.first().unwrap_or(&region).up_to(&region));
+        let is_dense = with <= JOINED_BYTES_MAX && with <= (gain + own) * GARBAGE_PART + GAIN_MIN;
+        if !joined.is_empty() && !is_dense {
+            regions.push(region);
+            break;
+        }
+        (gain, bytes) = (gain + own, with);
+        joined.push(region);
+    }
+    regions.extend(rest);
+    let (Some(first), Some(last)) = (joined.first(), joined.last()) else { return waiting };
+    let space = engine.space().unwrap_or_default();
+    let is_worthwhile = gain >= (space.used_bytes / GAIN_PART).clamp(GAIN_MIN, GAIN_ENOUGH)
+        || joined.iter().any(|region| region.deleted_keys >= DELETED_KEYS_MAX);
+    // On a nearly full disk, `disk_room` compacts in smaller steps.
+    if is_worthwhile && engine.room().is_ok() && space.free_bytes / 2 > bytes {
+        engine.compact(&first.up_to(last));
+        tracing::debug!(gain, bytes, "compacted a range with purged or expired rows");
+    } else {
+        waiting.extend(joined);
+    }
+    waiting
+}
+
+/// Estimates the bytes that compacting a region frees. Returns 0 if that is too small a part of it.
+fn gain_of(engine: &dyn Engine, region: &GarbageRegion) -> u64 {
+    let (range, known) = (region.range(), region.bytes + region.deleted_keys * KEY_BYTES);
+    let stored = engine.bytes_of(Family::Rows, &range);
+    // A purged tombstone can hide a large value that no compaction has removed yet. Only the size
+    // of the remaining rows reveals that.
+    let mut live = 0;
+    let scan = engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
+        live += (key.len() + value.len()) as u64;
+        if live < stored { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    let gain = known.max(scan.map_or(0, |()| stored.saturating_sub(live)));
+    if gain * GARBAGE_PART >= stored || region.deleted_keys >= DELETED_KEYS_MAX { gain } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ring::Token;
+    use schema::{KeyRange, RowKey, TableEpoch};
+
+    use super::*;
+    use crate::clock::Random;
+    use crate::replica::Garbage;
+    use crate::store::engine::{Batch, Durability};
+    use crate::store::rocks::{RocksEngine, RocksOptions};
+
+    const ROWS: u32 = 2_000;
+
+    fn key(number: u32) -> Bytes {
+        let (table_epoch, partition) = (TableEpoch { table: 1, epoch: 0 }, number.to_be_bytes());
+        RowKey::new(table_epoch, Token::of_key(&partition), &partition, b"").into()
+    }
+
+    /// Stores 8 MiB of rows, purges every `step`-th of them as a tombstone of a few bytes, and runs
+    /// the job. Returns the size of the rows on disk in MiB, and the number of waiting regions.
+    fn after_purging_every(step: usize) -> (u64, usize) {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(directory.path(), RocksOptions::default()).unwrap();
+        let (random, garbage) = (Random::seeded(1), Garbage::default());
+        let (mut written, mut purged) = (Batch::default(), Batch::default());
+        for number in 0..ROWS {
+            let value: Vec<u8> = (0..550).flat_map(|_| random.next_u64().to_le_bytes()).collect();
+            written.put(Family::Rows, key(number), value);
+        }
+        for number in (0..ROWS).step_by(step) {
+            purged.delete(Family::Rows, key(number));
+            garbage.add(&key(number), 20, true);
+        }
+        engine.commit(&written, Durability::Unsynced).unwrap();
+        engine.flush().unwrap();
+        engine.commit(&purged, Durability::Unsynced).unwrap();
+        let (mut regions, mut waiting) = (garbage.take(), 0);
+        while !regions.is_empty() {
+            waiting += compact_first(&engine, &mut regions).len();
+        }
+        let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).unwrap();
+        assert_eq!(rows.len(), ROWS as usize - (ROWS as usize).div_ceil(step));
+        (engine.bytes_of(Family::Rows, &KeyRange::all()) >> 20, waiting)
+    }
+
+    #[test]
+    fn purged_rows_give_their_space_back() {
+        assert_eq!(after_purging_every(1), (0, 0));
+    }
+
+    #[test]
+    fn a_few_purged_rows_do_not_rewrite_the_table() {
+        let (mib, waiting) = after_purging_every(50);
+        assert!(mib == 8 && waiting > 30, "{mib} MiB, {waiting} regions");
+    }
+}

@@ -1,0 +1,54 @@
+//! Limits a background job to a share of one core, while allowing short bursts.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+/// A job that has been idle may work this long without a pause.
+const BURST: Duration = Duration::from_secs(3);
+
+/// The pacing of one job.
+pub(super) struct DutyCycle {
+    /// The job may work for one part in this many of the time.
+    parts: u32,
+    /// When the job will have rested enough for all its work so far.
+    rested_at: Option<Instant>,
+}
+
+impl DutyCycle {
+    /// Lets a job work for one part in `parts` of the time.
+    pub(super) fn one_in(parts: u32) -> Self {
+        Self { parts, rested_at: None }
+    }
+
+    /// Accounts for work from `begun` to `now`, and sleeps if the job has exceeded its share.
+    pub(super) async fn rest(&mut self, begun: Instant, now: Instant) {
+        let worked = now.saturating_duration_since(begun);
+        let rested_at = self.rested_at.map_or(begun, |at| at.max(begun)) + worked * self.parts;
+        self.rested_at = Some(rested_at);
+        if rested_at > now + BURST * self.parts {
+            sleep_until(rested_at - BURST * self.parts).await;
+        } else {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    #[expect(clippy::disallowed_methods, reason = "the test's clock is paused")]
+    async fn after_a_burst_a_job_works_only_its_share_of_the_time() {
+        let (mut cycle, start) = (DutyCycle::one_in(10), Instant::now());
+        let mut ends = Vec::new();
+        for _ in 0..6 {
+            let begun = Instant::now();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            cycle.rest(begun, Instant::now()).await;
+            ends.push(start.elapsed().as_secs());
+        }
+        assert_eq!(ends, [1, 2, 3, 10, 20, 30]);
+    }
+}

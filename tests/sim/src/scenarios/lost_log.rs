@@ -1,0 +1,30 @@
+//! A coordinator of logged batches reaches only one other node, and one of the two loses its disk.
+//!
+//! ```text
+//! 1. C and H are cut off from the other nodes, but still regard them as live.
+//! 2. Clients send logged batches to C. Their logs can reach only C and H.
+//! 3. C or H loses its disk before any replay, and the network heals.
+//!    Each batch must end up whole or absent, and as its error has promised.
+//! ```
+//!
+//! Random faults rarely lose a disk in the few seconds for which it has the only copy of a log.
+
+use futures::future::join_all;
+
+use super::{STEP_MAX, Testbed};
+use crate::host::{NODES, Removal};
+use crate::writer::Writer;
+
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+    let mut rest: Vec<u8> = (0..NODES).collect();
+    let pair = [(); 2].map(|()| rest.swap_remove(testbed.random.below(rest.len())));
+    for client in &mut *clients {
+        client.speak_to(pair[0]);
+    }
+    testbed.part(&pair, &rest);
+    join_all(clients.iter_mut().map(Writer::write_pair)).await;
+    let lost = testbed.host(pair[usize::from(testbed.random.below(4) > 0)]);
+    let disks = lost.new_disks();
+    lost.request_removal(Removal::LostDisk);
+    testbed.until_at_most(STEP_MAX, || lost.new_disks() > disks).await
+}
