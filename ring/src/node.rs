@@ -37,7 +37,7 @@ impl FromStr for HostId {
 pub struct StoreId(pub u128);
 
 impl StoreId {
-    /// Returns the id under which one run of a node's process mints dots for logged batches: the
+    /// Returns the id under which a node mints dots for logged batches until it crashes: the
     /// high half of the store id, followed by 64 random bits.
     #[must_use]
     pub fn of_batches(self, drawn: u64) -> Self {

@@ -18,6 +18,7 @@
 //! [`Apply`], like any replicated write.
 
 mod apply;
+mod batch_actors;
 mod batch_log;
 mod bulk;
 mod cleanup;

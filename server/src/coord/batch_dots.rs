@@ -3,7 +3,8 @@
 //! A replay must not stamp. Its dot would look like that of a new write, and a version that was
 //! replaced in the meantime would reappear. The coordinator therefore mints the dots before it logs
 //! the batch, and the log contains the stamped rows. The dots belong to dedicated actors, whose
-//! counters no replica advances. Each actor belongs to one process and one row.
+//! counters no replica advances. Each actor belongs to one node and one row, and is
+//! used until that node crashes (`saved`).
 //!
 //! Invariant: a dot implies all earlier dots of its actor, so an actor is reused only if the row
 //! that was read covers the actor's last dot. There are two ways to know that:
@@ -15,9 +16,10 @@
 //!
 //! Invariant: no dot is minted twice. All actor epochs and counters come from one sequence.
 
+mod saved;
+
 use std::collections::{BTreeMap, VecDeque};
-use std::num::NonZeroU64;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use repair::version::{
     Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, VersionVector,
@@ -39,14 +41,14 @@ const RESERVED: u64 = u64::MAX;
 /// The actors under which this process mints dots for logged batches.
 #[derive(Debug)]
 pub(super) struct BatchDots {
-    /// The store id in the actors.
-    store: OnceLock<StoreId>,
     state: Mutex<State>,
     settled_max: usize,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    /// The store id in the actors. While it is `None`, every batch gets an actor for a single use.
+    store: Option<StoreId>,
     /// The last number that was used as an actor epoch, a counter or a time of settling.
     sequence: u64,
     /// The last dots that are remembered, by actor epoch.
@@ -63,7 +65,7 @@ struct State {
     metadata: u64,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LastDot {
     counter: u64,
     /// Whether replicas have acknowledged it.
@@ -107,7 +109,7 @@ impl Default for BatchDots {
 impl BatchDots {
     /// Creates the actors of a process, which remembers this many dots of finished batches.
     pub(super) fn remembering(settled_max: usize) -> Self {
-        Self { store: OnceLock::new(), state: Mutex::default(), settled_max }
+        Self { state: Mutex::default(), settled_max }
     }
 
     /// Starts a batch.
@@ -137,7 +139,7 @@ impl BatchDots {
     pub(super) fn may_find_actor(&self, seen: &VersionVector) -> bool {
         let state = self.state();
         let (mut busy, mut idle) = (0, 0);
-        for dot in self.own(seen) {
+        for dot in state.own(seen) {
             match state.last.get(&dot.actor.epoch) {
                 Some(LastDot { is_settled: false, .. }) => busy += 1,
                 None if dot.actor.epoch <= state.retired_up_to => {}
@@ -147,16 +149,16 @@ impl BatchDots {
         idle > 0 || busy >= ACTORS_MAX
     }
 
-    fn own<'a>(&'a self, seen: &'a VersionVector) -> impl Iterator<Item = Dot> + 'a {
-        self.store.get().into_iter().flat_map(|store| seen.dots_of(*store))
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl State {
+    fn own<'a>(&self, seen: &'a VersionVector) -> impl Iterator<Item = Dot> + use<'a> {
+        self.store.into_iter().flat_map(|store| seen.dots_of(store))
+    }
+
     fn next(&mut self) -> u64 {
         self.sequence += 1;
         self.sequence
@@ -196,14 +198,16 @@ impl<'a> Reservations<'a> {
             Some(last) => last.counter == dot.counter.get(),
             None => is_complete && dot.actor.epoch > state.retired_up_to,
         };
-        let actor = self.dots.own(seen).find(is_covered)?.actor;
+        let actor = state.own(seen).find(is_covered)?.actor;
         Some(self.reserve(&mut state, actor))
     }
 
-    /// Reserves a new actor. `name` creates this process's store id on first use.
+    /// Reserves a new actor. `name` creates the store id of an actor for a single use.
     pub(super) fn fresh(&self, name: impl FnOnce() -> StoreId) -> Lane<'a> {
-        let store = *self.dots.store.get_or_init(name);
         let mut state = self.dots.state();
+        let Some(store) = state.store else {
+            return Lane { dots: self.dots, actor: Actor { store: name(), epoch: 0 } };
+        };
         if state.last.len() >= self.dots.settled_max + UNSETTLED_MAX {
             state.last.clear();
             state.retired_up_to = state.sequence;
@@ -278,9 +282,12 @@ impl Lane<'_> {
 }
 
 impl ActorRule for Lane<'_> {
-    fn mint(&self, _: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
-        let (actor, counter) = (self.actor, NonZeroU64::new(self.dots.state().next()));
-        counter.map(|counter| Dot { actor, counter }).ok_or(CounterOverflow { actor })
+    fn mint(&self, seen: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
+        let mut state = self.dots.state();
+        // A context is ahead of the sequence only if the whole cluster was rolled back.
+        let dot = Dot::after(self.actor, state.sequence.max(seen.incoming.counter(self.actor)))?;
+        state.sequence = dot.counter.get();
+        Ok(dot)
     }
 
     fn needs_fresh_epoch(&self, _: MintContext<'_>) -> bool {

@@ -44,7 +44,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use ring::HostId;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 pub use self::background::BACKGROUND_MAX;
@@ -75,11 +75,19 @@ use crate::trace::{Component, Trace};
 pub struct Coordinator {
     parts: Arc<CoordinatorParts>,
     deadlines: Arc<Deadlines>,
-    batch_dots: Arc<BatchDots>,
-    batch_turns: Arc<BatchTurns>,
+    batches: Arc<BatchActors>,
     runtime: Handle,
     /// The trace of the current request; see [`Coordinator::tracing`].
     trace: Trace,
+}
+
+/// What logged batches need to mint their dots.
+#[derive(Debug, Default)]
+struct BatchActors {
+    dots: BatchDots,
+    /// Set when `dots` has taken over the actors of the last run.
+    is_open: OnceCell<()>,
+    turns: BatchTurns,
 }
 
 impl Deref for Coordinator {
@@ -128,8 +136,7 @@ impl Coordinator {
         Self {
             parts: Arc::new(parts),
             deadlines: Arc::default(),
-            batch_dots: Arc::default(),
-            batch_turns: Arc::default(),
+            batches: Arc::default(),
             runtime: Handle::current(),
             trace: Trace::default(),
         }
@@ -138,7 +145,8 @@ impl Coordinator {
     /// Sets how many dots of finished batches are remembered.
     #[must_use]
     pub fn remembering_batch_dots(self, count: usize) -> Self {
-        Self { batch_dots: Arc::new(BatchDots::remembering(count)), ..self }
+        let batches = BatchActors { dots: BatchDots::remembering(count), ..BatchActors::default() };
+        Self { batches: Arc::new(batches), ..self }
     }
 
     /// Spawns work that continues after the client is answered, or whose caller must not block.

@@ -150,6 +150,7 @@ async fn serve(
     parts.pool.flush(deadline.min(parts.clock.now() + FLUSH_MAX)).await;
     jobs.stop().await;
     let stop_store = async {
+        parts.coordinator.save_batch_actors().await;
         parts.commits.stop().await;
         committing.ended().await;
     };

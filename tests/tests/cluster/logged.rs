@@ -115,16 +115,23 @@ fn rewrite_hot_row(mut client: Client) -> Result<usize> {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "clients write the same row at once")]
 fn concurrent_batches_on_one_row_keep_its_context_small() -> Result<()> {
-    let cluster = Cluster::builder("logged-hot").nodes(3).start()?;
+    let mut cluster = Cluster::builder("logged-hot").nodes(3).listed(log::PEER_LOSS).start()?;
     cluster.define(DEFINITIONS)?;
     let node = &cluster.nodes()[0];
     node.client()?.run("INSERT INTO app.siblings (p) VALUES (0)")?;
     let clients = (0..32).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
     let writers = clients.into_iter().map(|client| thread::spawn(|| rewrite_hot_row(client)));
     for writer in writers.collect::<Vec<_>>() {
-        let bytes = writer.join().expect("a client does not panic")?;
-        // That is room for 32 actors. One actor per batch would take twenty times as much.
-        ensure!(bytes < 700, "a context of {bytes} bytes");
+        writer.join().expect("a client does not panic")?;
     }
+    let before = rewrite_hot_row(node.client()?)?;
+    // That is room for 32 actors. One actor per batch would take twenty times as much.
+    ensure!(before < 700, "a context of {before} bytes");
+    cluster.node(0).stop()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    let after = rewrite_hot_row(cluster.node(0).client()?)?;
+    // A counter may have grown by a byte.
+    ensure!(after <= before + 2, "a restart grew the context from {before} to {after} bytes");
     cluster.finish()
 }

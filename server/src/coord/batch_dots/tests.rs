@@ -2,6 +2,14 @@
 
 use super::*;
 
+const NODE: StoreId = StoreId(1);
+
+fn opened(remembered: usize) -> BatchDots {
+    let dots = BatchDots::remembering(remembered);
+    dots.open(None, NODE, StoreId(7));
+    dots
+}
+
 /// Starts a batch on a row with these dots, and returns it with the dot that it has minted.
 fn batch<'a>(dots: &'a BatchDots, seen: &[Dot], of_all: bool) -> (Reservations<'a>, Dot) {
     batch_after(dots, seen, of_all.then(|| dots.read_start()))
@@ -13,7 +21,7 @@ fn batch_after<'a>(
     of_all: Option<ReadStart>,
 ) -> (Reservations<'a>, Dot) {
     let (batch, seen) = (dots.begin(), VersionVector::from_iter(seen.to_vec()));
-    let lane = batch.reuse(&seen, of_all).unwrap_or_else(|| batch.fresh(|| StoreId(7)));
+    let lane = batch.reuse(&seen, of_all).unwrap_or_else(|| batch.fresh(|| StoreId(9)));
     let context = MintContext { store: lane.store(), local: Some(&seen), incoming: &seen };
     let dot = lane.mint(context, &mut NoEpochs).unwrap();
     batch.minted(&lane, Some(dot));
@@ -29,7 +37,7 @@ fn finished(dots: &BatchDots, seen: &[Dot], of_all: bool) -> Dot {
 
 #[test]
 fn an_actor_is_reused_only_by_a_batch_that_has_read_its_last_dot() {
-    let dots = BatchDots::default();
+    let dots = opened(BATCH_DOTS_MAX);
     let first = finished(&dots, &[], false);
     let (_in_flight, second) = batch(&dots, &[first], false);
     assert!(second.actor == first.actor && second.counter > first.counter);
@@ -39,7 +47,7 @@ fn an_actor_is_reused_only_by_a_batch_that_has_read_its_last_dot() {
 
 #[test]
 fn rows_keep_their_actors_when_there_are_more_rows_than_remembered_dots() {
-    let dots = BatchDots::remembering(10);
+    let dots = opened(10);
     let mut rows: Vec<_> = (0..100).map(|_| finished(&dots, &[], false)).collect();
     for _ in 0..10 {
         for row in &mut rows {
@@ -54,7 +62,7 @@ fn rows_keep_their_actors_when_there_are_more_rows_than_remembered_dots() {
 
 #[test]
 fn a_forgotten_actor_needs_a_read_of_all_replicas_that_began_after_its_last_write() {
-    let dots = BatchDots::remembering(0);
+    let dots = opened(0);
     let first = finished(&dots, &[], false);
     assert_ne!(finished(&dots, &[first], false).actor, first.actor);
     let early = dots.read_start();
@@ -64,7 +72,7 @@ fn a_forgotten_actor_needs_a_read_of_all_replicas_that_began_after_its_last_writ
 
 #[test]
 fn a_dot_with_an_unknown_outcome_is_never_forgotten() {
-    let dots = BatchDots::remembering(0);
+    let dots = opened(0);
     let first = finished(&dots, &[], false);
     let (_, in_doubt) = batch(&dots, &[first], true);
     assert_ne!(finished(&dots, &[first], true).actor, first.actor);
@@ -74,7 +82,7 @@ fn a_dot_with_an_unknown_outcome_is_never_forgotten() {
 #[test]
 fn a_cancelled_batch_frees_its_actor() {
     for remembered in [0, 10] {
-        let dots = BatchDots::remembering(remembered);
+        let dots = opened(remembered);
         let first = finished(&dots, &[], false);
         let (batch, cancelled) = batch(&dots, &[first], true);
         batch.cancel();
@@ -86,7 +94,7 @@ fn a_cancelled_batch_frees_its_actor() {
 #[test]
 fn actors_whose_writes_missed_a_quorum_retire_when_the_metadata_changes() {
     for has_quorums in [true, false] {
-        let dots = BatchDots::remembering(0);
+        let dots = opened(0);
         let (batch, first) = batch(&dots, &[], false);
         batch.settle(has_quorums);
         dots.note_metadata(1, false);
@@ -96,12 +104,28 @@ fn actors_whose_writes_missed_a_quorum_retire_when_the_metadata_changes() {
 
 #[test]
 fn too_many_unknown_outcomes_retire_all_actors() {
-    let dots = BatchDots::remembering(0);
+    let dots = opened(0);
     let first = finished(&dots, &[], false);
     drop(batch(&dots, &[first], true));
     for _ in 0..UNSETTLED_MAX {
-        dots.begin().fresh(|| StoreId(7));
+        dots.begin().fresh(|| StoreId(9));
     }
     assert_eq!(dots.state().last.len(), 1);
     assert_ne!(finished(&dots, &[first], true).actor, first.actor);
+}
+
+#[test]
+fn a_clean_restart_keeps_the_actors_and_the_dots_with_unknown_outcomes() {
+    let dots = opened(10);
+    let (done, before_doubt) = (finished(&dots, &[], false), finished(&dots, &[], false));
+    drop(batch(&dots, &[before_doubt], false));
+    let saved = dots.close(NODE).unwrap();
+    assert_eq!(saved, [1, 1, 7, 7, 0, 0, 0, 1, 4, 7], "the format is stable");
+    assert_eq!(finished(&dots, &[done], true).actor.store, StoreId(9), "saved actors are not used");
+    for (node_store, is_kept) in [(NODE, true), (StoreId(2), false)] {
+        let restarted = BatchDots::default();
+        restarted.open(Some(&saved), node_store, StoreId(8));
+        assert_eq!(finished(&restarted, &[done], true).actor == done.actor, is_kept);
+        assert_ne!(finished(&restarted, &[before_doubt], true).actor, before_doubt.actor);
+    }
 }

@@ -51,8 +51,8 @@ impl Coordinator {
         });
         let needs = needs.collect::<Result<Vec<_>, _>>()?;
         let holders = self.log_holders()?;
-        let _turn = self.batch_turns.wait(&writes, deadline).await?;
-        let dots = self.batch_dots.begin();
+        let _turn = self.batches.turns.wait(&writes, deadline).await?;
+        let dots = self.batches.dots.begin();
         let logged = async {
             let (writes, written) = Box::pin(self.stamp_ahead(writes, &dots, deadline)).await?;
             let batch = LoggedBatch { holders: holders.first(), writes };

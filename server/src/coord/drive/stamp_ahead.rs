@@ -15,8 +15,9 @@ use repair::logged::LoggedWrite;
 use repair::version::{
     Change, Dot, Minter, RewrittenBytes, Siblings, StampError, VersionVector, Write, stamp_after,
 };
+use ring::StoreId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use super::Coordinator;
@@ -138,18 +139,19 @@ impl Coordinator {
         dots: &Reservations<'a>,
         deadline: Instant,
     ) -> Lane<'a> {
-        let start = || self.batch_dots.read_start();
+        self.open_batch_actors(deadline).await;
+        let start = || self.batches.dots.read_start();
         // A slow replica must leave time for the other rows, and then costs only a new actor.
         let now = self.clock.now();
         let until = now + deadline.saturating_duration_since(now) / 2;
         let mut of_all = self.faults.on(Fault::ReuseBatchActor).then(start);
         for search in 0..=SEARCHES_MAX {
             let snapshot = self.metadata();
-            self.batch_dots.note_metadata(snapshot.epoch(), !snapshot.value.is_settled());
+            self.batches.dots.note_metadata(snapshot.epoch(), !snapshot.value.is_settled());
             if let Some(lane) = dots.reuse(row.vector(), of_all) {
                 return lane;
             }
-            if search == SEARCHES_MAX || !self.batch_dots.may_find_actor(row.vector()) {
+            if search == SEARCHES_MAX || !self.batches.dots.may_find_actor(row.vector()) {
                 break;
             }
             of_all = Some(start());
@@ -162,7 +164,35 @@ impl Coordinator {
                 _ => break,
             }
         }
-        dots.fresh(|| self.replica.store_identity().store.of_batches(self.random.next_u64()))
+        dots.fresh(|| self.new_batch_store())
+    }
+
+    fn new_batch_store(&self) -> StoreId {
+        self.replica.store_identity().store.of_batches(self.random.next_u64())
+    }
+
+    /// Takes over the actors that the last run has saved, unless that has happened already. If it
+    /// fails, the batch gets actors for a single use.
+    async fn open_batch_actors(&self, deadline: Instant) {
+        let open = self.batches.is_open.get_or_try_init(async || {
+            // Until a peer confirms the store, it may be an old copy with an outdated record.
+            let identity = Some(self.replica.store_identity()).filter(|it| it.is_confirmed);
+            let store = identity.ok_or(())?.store;
+            let saved = self.replica.swap_batch_actors(None).await.map_err(drop)?;
+            self.batches.dots.open(saved.as_deref(), store, self.new_batch_store());
+            Ok::<(), ()>(())
+        });
+        let _ = timeout_at(deadline, open).await;
+    }
+
+    /// Saves the actors of logged batches for the next run. Call this when the node stops.
+    pub async fn save_batch_actors(&self) {
+        let Some(saved) = self.batches.dots.close(self.replica.store_identity().store) else {
+            return;
+        };
+        if let Err(error) = self.replica.swap_batch_actors(Some(saved)).await {
+            tracing::debug!(%error, "could not save the actors of logged batches");
+        }
     }
 
     /// Reads the row to which the changes apply.

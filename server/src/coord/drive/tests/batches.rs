@@ -25,7 +25,7 @@ impl Restarted {
 
     async fn stamped(&self) -> LoggedBatch {
         let deadline = self.coordinator.clock.now() + WAIT;
-        let dots = self.coordinator.batch_dots.begin();
+        let dots = self.coordinator.batches.dots.begin();
         let stamped = self.coordinator.stamp_ahead(vec![self.write()], &dots, deadline).await;
         LoggedBatch { holders: Vec::new(), writes: stamped.unwrap().0 }
     }
@@ -63,7 +63,7 @@ async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resol
         write.context = row.vector().clone();
     }
     let deadline = restarted.coordinator.clock.now() + WAIT;
-    let dots = restarted.coordinator.batch_dots.begin();
+    let dots = restarted.coordinator.batches.dots.begin();
     let stamped = restarted.coordinator.stamp_ahead(vec![resolved], &dots, deadline);
     let stamped = stamped.await.unwrap().0;
     restarted.coordinator.write_rows_logged(&stamped[0]).await.unwrap();
