@@ -268,7 +268,7 @@ pub struct TimeoutConfig {
     /// The timeout for a write.
     #[serde(with = "units::duration")]
     pub write: Duration,
-    /// The timeout for a schema or membership change.
+    /// The timeout for a schema or membership change. A schema of more than 1 MiB extends it.
     #[serde(with = "units::duration")]
     pub metadata: Duration,
     /// The timeout for connecting to another node.

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! acceptor         a vote is a commit loop mutation: the response is sent after its fsync
+//! delta            messages are compressed against a value that both nodes have
 //! metadata_cache   chosen values are written to disk, then installed; missed ones are fetched
 //! propose          one proposal at a time; most are forwarded to the lowest live acceptor
 //! ```
@@ -11,9 +12,11 @@
 //! before this node uses it. Row reads and writes never wait for this module.
 
 mod acceptor;
+mod delta;
 mod metadata_cache;
 mod propose;
 
 pub use acceptor::{Vote, VoteError};
+pub use delta::{DeltaBase, Deltas};
 pub use metadata_cache::{EpochRecord, LoadError, MetadataCache};
 pub use propose::{ProposalQueue, Proposals, ProposeFailure, Proposed};

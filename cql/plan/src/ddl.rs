@@ -35,7 +35,7 @@ impl PrepareContext<'_> {
     /// Returns the UDTs that a definition in this keyspace may use.
     fn kinds<'k>(&'k self, keyspace: &'k str) -> TypeResolver<'k> {
         let types = self.snapshot.keyspaces.get(keyspace).map(|entry| &entry.keyspace.types);
-        TypeResolver { keyspace, types }
+        TypeResolver::new(keyspace, types)
     }
 }
 

@@ -3,6 +3,7 @@
 mod error;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ring::register::{Acceptors, ChangeId, Changes, ReplaceError};
 use ring::{HostId, StoreId, Strategy};
@@ -13,8 +14,9 @@ use uuid::Uuid;
 pub use self::error::ChangeError;
 use super::alter::{Alteration, truncate};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
+use super::size::{SchemaLimits, SizeError};
 use super::tables::{
-    Column, ColumnId, Conflict, FIRST_COLUMN, Keyspace, Schema, Table, TableId, TableSpec,
+    Column, ColumnId, Conflict, FIRST_COLUMN, Keyspace, Table, TableId, TableSpec,
 };
 use super::user_types::{self, TypeAlteration};
 use super::value::{ClusterMetadata, Member, Secrets};
@@ -231,7 +233,7 @@ impl InitialMetadata {
             places: vec![PartitionState::default(); self.partitions as usize],
             weights: BTreeMap::new(),
             leaving: BTreeMap::new(),
-            schema: Schema::default(),
+            schema: Arc::default(),
             secrets: self.secrets.clone(),
             changes: Changes::default(),
         }
@@ -242,20 +244,68 @@ impl MetadataChange {
     /// Returns the metadata after this change, with the next epoch and with `id` recorded.
     ///
     /// # Errors
-    /// [`ChangeDeclined`] if the change is invalid or has no effect.
+    /// [`ChangeDeclined`] if the change is invalid, has no effect or exceeds
+    /// [`SchemaLimits::STATEMENT`].
     pub fn apply(
         &self,
         current: &ClusterMetadata,
         id: ChangeId,
     ) -> Result<ClusterMetadata, ChangeDeclined> {
+        self.apply_within(current, id, SchemaLimits::STATEMENT)
+    }
+
+    /// Like [`Self::apply`], with other limits on the size of the schema.
+    pub fn apply_within(
+        &self,
+        current: &ClusterMetadata,
+        id: ChangeId,
+        limits: SchemaLimits,
+    ) -> Result<ClusterMetadata, ChangeDeclined> {
         let mut next = current.clone();
         self.change(&mut next)?;
+        if self.may_grow_schema() {
+            limits.check(&current.schema, &next.schema).map_err(ChangeError::from)?;
+        }
         if next == *current {
             return Err(ChangeDeclined::Nothing);
         }
         next.epoch += 1;
         next.changes.remember(id, next.epoch);
         Ok(next)
+    }
+
+    /// Checks only that the change stays within [`SchemaLimits::STATEMENT`].
+    pub fn check_size(&self, current: &ClusterMetadata) -> Result<(), SizeError> {
+        match self.may_grow_schema().then(|| self.apply(current, ChangeId::default())) {
+            Some(Err(ChangeDeclined::Refused(ChangeError::TooLarge(error)))) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// The match has no wildcard, so that a new change cannot skip the limits by accident.
+    fn may_grow_schema(&self) -> bool {
+        match self {
+            Self::CreateKeyspace { .. }
+            | Self::CreateTable { .. }
+            | Self::AlterTable { .. }
+            | Self::RestoreTable { .. }
+            | Self::CreateType { .. }
+            | Self::AlterType { .. } => true,
+            Self::Join(_)
+            | Self::AlterKeyspace { .. }
+            | Self::DropKeyspace { .. }
+            | Self::DropTable { .. }
+            | Self::ReplaceAcceptor { .. }
+            | Self::Truncate { .. }
+            | Self::SetWeight { .. }
+            | Self::SetLeaving { .. }
+            | Self::Ready { .. }
+            | Self::Complete { .. }
+            | Self::Withdraw { .. }
+            | Self::Left { .. }
+            | Self::DropType { .. }
+            | Self::LeaveWithoutRebalance { .. } => false,
+        }
     }
 
     fn change(&self, next: &mut ClusterMetadata) -> Result<(), ChangeError> {
@@ -278,7 +328,7 @@ impl MetadataChange {
                 }
             }
             Self::DropKeyspace { name, if_exists } => {
-                let dropped = next.schema.keyspaces.remove(name);
+                let dropped = next.schema_mut().keyspaces.remove(name);
                 if dropped.is_none() && !if_exists {
                     return Err(ChangeError::NoKeyspace { keyspace: name.clone() });
                 }
@@ -298,7 +348,7 @@ impl MetadataChange {
                     Err(ChangeError::NoTable { .. }) if *if_exists => Ok(()),
                     table => alteration.alter(table?),
                 }?;
-                let keyspace = next.schema.keyspaces.get_mut(keyspace);
+                let keyspace = next.schema_mut().keyspaces.get_mut(keyspace);
                 keyspace.map_or(Ok(()), |keyspace| user_types::resolve_table(keyspace, name))
             }
             Self::Truncate { keyspace, name } => truncate(table_mut(next, keyspace, name)?),
@@ -350,7 +400,7 @@ fn create_keyspace(
         return if if_not_exists { Ok(()) } else { Err(exists) };
     }
     has_datacenters(next, &keyspace.name, &keyspace.strategy)?;
-    next.schema.keyspaces.insert(keyspace.name.clone(), keyspace.clone());
+    next.schema_mut().keyspaces.insert(keyspace.name.clone(), keyspace.clone());
     Ok(())
 }
 
@@ -372,7 +422,7 @@ fn keyspace_mut<'a>(
     name: &str,
 ) -> Result<&'a mut Keyspace, ChangeError> {
     let missing = || ChangeError::NoKeyspace { keyspace: name.to_owned() };
-    next.schema.keyspaces.get_mut(name).ok_or_else(missing)
+    next.schema_mut().keyspaces.get_mut(name).ok_or_else(missing)
 }
 
 fn create_table(
@@ -394,7 +444,7 @@ fn create_table(
     let table = Table { sloppy_quorum, ..table(spec, id, conflict) };
     keyspace.tables.insert(spec.name.clone(), table);
     user_types::resolve_table(keyspace, &spec.name)?;
-    next.schema.next_table += 1;
+    next.schema_mut().next_table += 1;
     Ok(())
 }
 
@@ -430,7 +480,7 @@ fn drop_table(
     if_exists: bool,
 ) -> Result<(), ChangeError> {
     let missing = ChangeError::NoTable { keyspace: keyspace.to_owned(), table: name.to_owned() };
-    let dropped = match next.schema.keyspaces.get_mut(keyspace) {
+    let dropped = match next.schema_mut().keyspaces.get_mut(keyspace) {
         Some(keyspace) => keyspace.tables.remove(name),
         None => None,
     };
@@ -443,7 +493,7 @@ fn table_mut<'a>(
     name: &str,
 ) -> Result<&'a mut Table, ChangeError> {
     let missing = || ChangeError::NoTable { keyspace: keyspace.to_owned(), table: name.to_owned() };
-    let keyspace = next.schema.keyspaces.get_mut(keyspace).ok_or_else(missing)?;
+    let keyspace = next.schema_mut().keyspaces.get_mut(keyspace).ok_or_else(missing)?;
     keyspace.tables.get_mut(name).ok_or_else(missing)
 }
 

@@ -123,7 +123,7 @@ pub(super) fn replicate(
     name: &str,
     strategy: Strategy,
 ) -> Result<(), ChangeError> {
-    let Some(keyspace) = next.schema.keyspaces.get_mut(name) else { return Ok(()) };
+    let Some(keyspace) = next.schema_mut().keyspaces.get_mut(name) else { return Ok(()) };
     let before = std::mem::replace(&mut keyspace.strategy, strategy);
     for layout in &mut next.layouts {
         layout.strategies.entry(name.to_owned()).or_insert_with(|| before.clone());

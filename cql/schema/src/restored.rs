@@ -100,7 +100,7 @@ impl Table {
 pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), ChangeError> {
     let name = || (stored.keyspace.clone(), stored.name.clone());
     let id = TableId(next.schema.next_table);
-    let Some(keyspace) = next.schema.keyspaces.get_mut(&stored.keyspace) else {
+    let Some(keyspace) = next.schema_mut().keyspaces.get_mut(&stored.keyspace) else {
         return Err(ChangeError::NoKeyspace { keyspace: stored.keyspace.clone() });
     };
     if let Some(there) = keyspace.tables.get(&stored.name) {
@@ -114,7 +114,7 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
     }
     keyspace.tables.insert(stored.name.clone(), Table { id, epoch: 0, ..stored.clone() });
     user_types::resolve_table(keyspace, &stored.name)?;
-    next.schema.next_table += 1;
+    next.schema_mut().next_table += 1;
     Ok(())
 }
 

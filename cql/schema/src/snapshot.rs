@@ -174,7 +174,7 @@ fn entry(keyspace: &Keyspace, placement: Arc<Placement>) -> KeyspaceEntry {
 /// Hashes the schema as drivers see it. Table epochs are excluded, because TRUNCATE is not a schema
 /// change.
 fn schema_version(value: &ClusterMetadata) -> Uuid {
-    let mut schema = value.schema.clone();
+    let mut schema = value.schema.as_ref().clone();
     for keyspace in schema.keyspaces.values_mut() {
         keyspace.tables.values_mut().for_each(|table| table.epoch = 0);
     }

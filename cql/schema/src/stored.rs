@@ -16,6 +16,7 @@
 //! version 3 can therefore run alongside newer ones until a newer feature is used.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::register::{Acceptors, Changes};
@@ -55,19 +56,20 @@ pub enum DecodeError {
 impl ClusterMetadata {
     /// Encodes the metadata as a version byte followed by postcard.
     pub fn encode(&self) -> Bytes {
-        let third = self.only_owners().zip(SchemaV3::of(&self.schema));
+        let third =
+            self.only_owners().and_then(|owners| Some((owners, SchemaV3::of(&self.schema)?)));
         let bytes = if let Some((owners, schema)) = third {
-            postcard::to_extend(&self.stored(schema, owners), vec![ONE_LAYOUT])
+            postcard::to_stdvec(&(ONE_LAYOUT, self.stored(schema, owners)))
         } else {
-            let stored = self.stored(self.schema.clone(), Plans::of(self));
-            postcard::to_extend(&stored, vec![FORMAT])
+            let stored = self.stored(self.schema.as_ref(), Plans::of(self));
+            postcard::to_stdvec(&(FORMAT, stored))
         };
         bytes.expect("serializing to a Vec cannot fail").into()
     }
 
     /// Returns whether releases that predate layouts can decode this metadata.
     pub fn is_readable_by_all(&self) -> bool {
-        self.only_owners().is_some() && SchemaV3::of(&self.schema).is_some()
+        self.only_owners().is_some() && SchemaV3::can_represent(&self.schema)
     }
 
     /// Returns the owner of each ring partition, if that list fully describes ownership.
@@ -130,7 +132,7 @@ impl Serialize for ClusterMetadata {
 
 impl<'de> Deserialize<'de> for ClusterMetadata {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let bytes = Vec::<u8>::deserialize(deserializer)?;
+        let bytes = Bytes::deserialize(deserializer)?;
         Self::decode(&bytes).map_err(serde::de::Error::custom)
     }
 }
@@ -223,7 +225,7 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
             places,
             weights,
             leaving,
-            schema: stored.schema.into(),
+            schema: Arc::new(stored.schema.into()),
             secrets: stored.secrets,
             changes: stored.changes,
         }

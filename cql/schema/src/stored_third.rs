@@ -42,33 +42,33 @@ struct TableV3 {
 impl SchemaV3 {
     /// Converts a schema to format 3. Returns `None` if it uses features that the format lacks.
     pub(super) fn of(schema: &Schema) -> Option<Self> {
-        let keyspaces = schema.keyspaces.iter();
-        let keyspaces = keyspaces.map(|(name, keyspace)| Some((name.clone(), third(keyspace)?)));
-        Some(Self { keyspaces: keyspaces.collect::<Option<_>>()?, next_table: schema.next_table })
+        Self::can_represent(schema).then(|| {
+            let keyspaces = schema.keyspaces.iter();
+            let keyspaces = keyspaces.map(|(name, keyspace)| (name.clone(), third(keyspace)));
+            Self { keyspaces: keyspaces.collect(), next_table: schema.next_table }
+        })
+    }
+
+    /// Returns whether a schema uses only features of format 3.
+    pub(super) fn can_represent(schema: &Schema) -> bool {
+        let is_plain = |table: &Table| {
+            table.default_ttl == 0
+                && table.options.is_empty()
+                && table.columns.iter().all(|it| it.kind != ColumnKind::Static && is_known(&it.ty))
+        };
+        schema.keyspaces.values().all(|it| it.types.is_empty() && it.tables.values().all(is_plain))
     }
 }
 
-fn third(keyspace: &Keyspace) -> Option<KeyspaceV3> {
-    let Keyspace { name, strategy, durable_writes, conflict, sloppy_quorum, tables, types } =
+fn third(keyspace: &Keyspace) -> KeyspaceV3 {
+    let Keyspace { name, strategy, durable_writes, conflict, sloppy_quorum, tables, types: _ } =
         keyspace.clone();
-    let tables = tables.into_iter().map(|(name, table)| Some((name, third_table(table)?)));
-    let tables = tables.collect::<Option<_>>()?;
-    let is_known = types.is_empty();
-    is_known.then_some(KeyspaceV3 {
-        name,
-        strategy,
-        durable_writes,
-        conflict,
-        sloppy_quorum,
-        tables,
-    })
+    let tables = tables.into_iter().map(|(name, table)| (name, third_table(table))).collect();
+    KeyspaceV3 { name, strategy, durable_writes, conflict, sloppy_quorum, tables }
 }
 
-fn third_table(table: Table) -> Option<TableV3> {
-    let is_known = table.default_ttl == 0
-        && table.options.is_empty()
-        && table.columns.iter().all(|it| it.kind != ColumnKind::Static && is_known(&it.ty));
-    is_known.then_some(TableV3 {
+fn third_table(table: Table) -> TableV3 {
+    TableV3 {
         id: table.id,
         epoch: table.epoch,
         keyspace: table.keyspace,
@@ -79,7 +79,7 @@ fn third_table(table: Table) -> Option<TableV3> {
         columns: table.columns,
         comment: table.comment,
         next_column: table.next_column,
-    })
+    }
 }
 
 fn is_known(kind: &CqlType) -> bool {

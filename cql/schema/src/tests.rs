@@ -203,14 +203,14 @@ fn a_comment_is_altered_where_the_statement_names_one() {
 fn columns_are_bounded_at_one_time_and_over_all_time() {
     let mut value = with_table();
     let table = |value: &mut ClusterMetadata| {
-        let keyspace = value.schema.keyspaces.get_mut("app").unwrap();
+        let keyspace = value.schema_mut().keyspaces.get_mut("app").unwrap();
         keyspace.tables.remove("t").unwrap()
     };
     let mut wide = table(&mut value);
     wide.next_column = COLUMN_IDS_MAX - 1;
     let put = |table: Table| {
         let mut value = with_table();
-        value.schema.keyspaces.get_mut("app").unwrap().tables.insert("t".to_owned(), table);
+        value.schema_mut().keyspaces.get_mut("app").unwrap().tables.insert("t".to_owned(), table);
         value
     };
     let last = altered(&put(wide), add(&["a"], false)).unwrap();
@@ -338,7 +338,7 @@ fn format_2_is_still_readable_and_disables_sloppy_quorums() {
 
 /// Converts the metadata to what the first release created: column ids start at 0.
 fn of_first_release(mut value: ClusterMetadata) -> ClusterMetadata {
-    let keyspaces = value.schema.keyspaces.values_mut();
+    let keyspaces = value.schema_mut().keyspaces.values_mut();
     for table in keyspaces.flat_map(|keyspace| keyspace.tables.values_mut()) {
         table.columns.iter_mut().for_each(|column| column.id.0 -= 1);
         table.next_column -= 1;
@@ -350,7 +350,7 @@ fn of_first_release(mut value: ClusterMetadata) -> ClusterMetadata {
 /// Converts the metadata to what releases without sloppy quorums created.
 fn strict(value: ClusterMetadata) -> ClusterMetadata {
     let mut value = of_first_release(value);
-    for keyspace in value.schema.keyspaces.values_mut() {
+    for keyspace in value.schema_mut().keyspaces.values_mut() {
         keyspace.tables.values_mut().for_each(|table| table.sloppy_quorum = false);
     }
     value

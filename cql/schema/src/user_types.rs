@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use types::{CqlType, UserType};
 
 use super::change::ChangeError;
+use super::size::{Expansion, SizeError};
 use super::tables::{Column, ColumnKind, Keyspace};
 
 /// The maximum number of user-defined types in a keyspace.
@@ -52,7 +53,10 @@ pub(super) fn create(
         return Err(ChangeError::TooManyTypes { max: TYPES_MAX });
     }
     let mut user = user.clone();
-    user.kinds.iter_mut().try_for_each(|kind| resolve(&keyspace.name, &keyspace.types, kind))?;
+    let mut expansion = Expansion::default();
+    for kind in &mut user.kinds {
+        resolve(&keyspace.name, &keyspace.types, kind, &mut expansion)?;
+    }
     keyspace.types.insert(user.name.clone(), user);
     Ok(())
 }
@@ -62,7 +66,8 @@ pub(super) fn create(
 pub(super) fn resolve_table(keyspace: &mut Keyspace, table: &str) -> Result<(), ChangeError> {
     let Keyspace { name, types, tables, .. } = keyspace;
     let mut columns = tables.get_mut(table).into_iter().flat_map(|table| &mut table.columns);
-    columns.try_for_each(|column| resolve(name, types, &mut column.ty))
+    let mut expansion = Expansion::default();
+    columns.try_for_each(|column| resolve(name, types, &mut column.ty, &mut expansion))
 }
 
 /// Replaces each user-defined type in `kind` with the keyspace's type of the same name, which must
@@ -71,13 +76,15 @@ fn resolve(
     keyspace: &str,
     types: &BTreeMap<String, UserType>,
     kind: &mut CqlType,
+    expansion: &mut Expansion,
 ) -> Result<(), ChangeError> {
     let CqlType::User(given) = kind else {
-        return kind.parts_mut().into_iter().try_for_each(|of| resolve(keyspace, types, of));
+        let mut parts = kind.parts_mut().into_iter();
+        return parts.try_for_each(|of| resolve(keyspace, types, of, expansion));
     };
     let kind = format!("{keyspace}.{}", given.name);
     match types.get(&given.name) {
-        Some(own) if own.takes_values_of(given) => own.clone_into(given),
+        Some(own) if own.takes_values_of(given) => expansion.update(given, own)?,
         Some(_) => return Err(ChangeError::OtherFields { kind }),
         None => return Err(ChangeError::NoType { kind }),
     }
@@ -109,7 +116,7 @@ pub(super) fn alter(
             }
             user.names.push(name.clone());
             let mut kind = kind.clone();
-            resolve(&keyspace.name, &keyspace.types, &mut kind)?;
+            resolve(&keyspace.name, &keyspace.types, &mut kind, &mut Expansion::default())?;
             if kind.has(&user) {
                 return Err(ChangeError::OtherFields { kind: full_name(&user) });
             }
@@ -119,8 +126,7 @@ pub(super) fn alter(
             fields.iter().try_for_each(|(from, to)| rename(&mut user, from, to, *if_exists))?;
         }
     }
-    replace_everywhere(keyspace, &user);
-    Ok(())
+    Ok(replace_everywhere(keyspace, &user)?)
 }
 
 fn rename(user: &mut UserType, from: &str, to: &str, if_exists: bool) -> Result<(), ChangeError> {
@@ -170,19 +176,25 @@ fn keyed_by(keyspace: &Keyspace, user: &UserType) -> Option<String> {
 }
 
 /// Replaces the old definition of `user` in the keyspace, in other types and in all columns.
-fn replace_everywhere(keyspace: &mut Keyspace, user: &UserType) {
+fn replace_everywhere(keyspace: &mut Keyspace, user: &UserType) -> Result<(), SizeError> {
     keyspace.types.insert(user.name.clone(), user.clone());
     let of_types = keyspace.types.values_mut().flat_map(|other| &mut other.kinds);
     let columns = keyspace.tables.values_mut().flat_map(|table| &mut table.columns);
-    of_types.chain(columns.map(|column| &mut column.ty)).for_each(|kind| replace(kind, user));
+    let mut kinds = of_types.chain(columns.map(|column| &mut column.ty));
+    let mut expansion = Expansion::default();
+    kinds.try_for_each(|kind| replace(kind, user, &mut expansion))
 }
 
-fn replace(kind: &mut CqlType, user: &UserType) {
+fn replace(
+    kind: &mut CqlType,
+    user: &UserType,
+    expansion: &mut Expansion,
+) -> Result<(), SizeError> {
     match kind {
         CqlType::User(other) if (&other.keyspace, &other.name) == (&user.keyspace, &user.name) => {
-            user.clone_into(other);
+            expansion.update(other, user)
         }
-        kind => kind.parts_mut().into_iter().for_each(|kind| replace(kind, user)),
+        kind => kind.parts_mut().into_iter().try_for_each(|kind| replace(kind, user, expansion)),
     }
 }
 

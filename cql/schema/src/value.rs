@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use ring::register::{Acceptors, ChangeId, Changes, RegisterValue};
 use ring::{HostId, Node, StoreId};
@@ -82,8 +83,8 @@ pub struct ClusterMetadata {
     pub weights: BTreeMap<HostId, u16>,
     /// Members that are being decommissioned or are lost.
     pub leaving: BTreeMap<HostId, Leaving>,
-    /// Keyspaces and tables.
-    pub schema: Schema,
+    /// Keyspaces and tables. Clones of the metadata share them.
+    pub schema: Arc<Schema>,
     /// The keys that authenticate causal contexts and paging states.
     pub secrets: Secrets,
     /// The ids of the most recent changes.
@@ -107,6 +108,11 @@ impl RegisterValue for ClusterMetadata {
 }
 
 impl ClusterMetadata {
+    /// Returns the schema for modification. It is copied first if another value shares it.
+    pub fn schema_mut(&mut self) -> &mut Schema {
+        Arc::make_mut(&mut self.schema)
+    }
+
     /// The member with this host id.
     pub fn member(&self, host: HostId) -> Option<&Member> {
         self.members.iter().find(|member| member.host == host)

@@ -91,6 +91,8 @@ fn cluster(registry: &mut Registry, state: &AdminState) {
     counter(registry, "peer_connections_corrupt", corrupt, &peers.corrupt);
     let silent = "Internode connections closed because they timed out";
     counter(registry, "peer_connections_silent", silent, &peers.silent);
+    let metadata = "Bytes of the votes and metadata fetches that this node requested from peers";
+    counter(registry, "peer_metadata_bytes", metadata, &peers.metadata_bytes);
     let latencies = &state.latencies;
     let spares = "Speculative retries: reads sent to an additional replica";
     counter(registry, "speculative_reads", spares, &latencies.spares);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use schema::{Copies, Leaving, Snapshot};
+use schema::{Copies, Leaving, SchemaLimits, Snapshot};
 use serde::Serialize;
 
 use super::guard::AllowedHosts;
@@ -217,7 +217,8 @@ impl AdminState {
         let outage = outage(ClusterView { snapshot, alive: &alive, me });
         let settings = MembershipWarnings::of(&self.cluster, &snapshot.value).on_settings();
         let remarks = self.remarks(snapshot).into_iter().chain(settings);
-        outage.into_iter().chain(remarks).chain(self.late_batches()).collect()
+        let metadata = self.proposals.stall().into_iter().chain(oversized_schema(snapshot));
+        outage.into_iter().chain(remarks).chain(metadata).chain(self.late_batches()).collect()
     }
 
     /// Reports logged batches that are overdue because replicas have not acknowledged them.
@@ -279,6 +280,17 @@ impl AdminState {
             })
             .collect()
     }
+}
+
+/// Reports a schema that an earlier release or a restore has brought over the limit.
+fn oversized_schema(snapshot: &Snapshot) -> Option<String> {
+    let (bytes, max) = (snapshot.value.schema.size(), SchemaLimits::STATEMENT.schema_bytes);
+    (bytes > max).then(|| {
+        format!(
+            "the schema takes {bytes} bytes and cannot grow, because its limit is {max}: drop \
+             unused tables, types or comments"
+        )
+    })
 }
 
 /// Describes the progress of each member that is receiving ring partitions or leaving.

@@ -265,7 +265,7 @@ impl Restore {
 
     async fn propose(&self, change: MetadataChange, what: String) -> Result<(), RestoreError> {
         let deadline = self.parts.clock.now() + CHANGE_MAX;
-        let proposed = self.parts.proposals.propose(change, deadline).await;
+        let proposed = self.parts.proposals.propose_restored(change, deadline).await;
         proposed.map(drop).map_err(|why| RestoreError::NotMade { what, why })
     }
 

@@ -26,6 +26,8 @@ pub enum Feature {
     BackupSteps,
     /// Dropping expired values, purging cells, and the refusal of a row that is too large to send.
     DeadCells,
+    /// Votes and metadata fetches that are compressed against an earlier value.
+    MetadataDelta,
 }
 
 /// The features of one node.
@@ -45,8 +47,8 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 4] =
-        [Self::MetadataV4, Self::BatchLog, Self::BackupSteps, Self::DeadCells];
+    pub const ALL: [Self; 5] =
+        [Self::MetadataV4, Self::BatchLog, Self::BackupSteps, Self::DeadCells, Self::MetadataDelta];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
     /// never change.
@@ -56,6 +58,7 @@ impl Feature {
             Self::BatchLog => ("batches", "kept"),
             Self::BackupSteps => ("backup", "steps"),
             Self::DeadCells => ("cells", "purged"),
+            Self::MetadataDelta => ("delta", "zstd"),
         }
     }
 
@@ -66,6 +69,7 @@ impl Feature {
             Self::BatchLog => "a LOGGED batch of several partitions",
             Self::BackupSteps => "a backup with whole logged batches",
             Self::DeadCells => "purging cells",
+            Self::MetadataDelta => "sending only the changed part of the metadata",
         }
     }
 }

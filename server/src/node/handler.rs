@@ -5,6 +5,7 @@
 //! serves a row only as its replica or as a stand-in.
 
 mod batches;
+mod metadata;
 mod rows;
 mod upkeep;
 
@@ -106,7 +107,7 @@ impl Handler for PeerHandler {
             format!("Asked by {}: {}", from.internode, work(&received))
         });
         // Pings wait for the catch-up too: the node that changed the metadata relies on that.
-        if received.request != PeerRequest::Register {
+        if !matches!(received.request, PeerRequest::Register | PeerRequest::RegisterDelta { .. }) {
             self.catch_up(&from, &received).await;
         }
         let (answer, body) = response(if self.may_serve(&from, &received) {
@@ -152,11 +153,10 @@ impl PeerHandler {
         let wait = Duration::from_millis(received.wait_ms.into());
         match received.request {
             PeerRequest::Ping | PeerRequest::Gossip => Ok((PeerAnswer::Pong, Body::new())),
-            PeerRequest::Metadata => {
-                let value = self.cluster.snapshot().map(|snapshot| snapshot.value.encode());
-                Ok((PeerAnswer::Metadata, value.into_iter().collect()))
-            }
-            PeerRequest::Register => self.vote(received.body).await,
+            PeerRequest::Metadata => self.metadata(None),
+            PeerRequest::MetadataDelta { base } => self.metadata(Some(base)),
+            PeerRequest::Register => self.vote(received.body, None).await,
+            PeerRequest::RegisterDelta { base } => self.vote(received.body, Some(base)).await,
             PeerRequest::Propose => {
                 let outcome = self.proposals.propose_forwarded(&received.body, wait).await;
                 Ok((PeerAnswer::Proposed, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
@@ -243,12 +243,6 @@ impl PeerHandler {
         let answers = asked.is_ok_and(|reply| reply.answer == PeerAnswer::Pong);
         Ok((if answers { PeerAnswer::Pong } else { PeerAnswer::Silent }, Body::new()))
     }
-
-    async fn vote(&self, request: Bytes) -> Outcome {
-        let answer = self.proposals.vote(request).await.ok_or(Refusal::StoreFailed)?;
-        let answer = postcard::to_stdvec(&answer).expect("encoding to memory does not fail");
-        Ok((PeerAnswer::Register, Body::from_iter([Bytes::from(answer)])))
-    }
 }
 
 fn response(outcome: Outcome) -> (PeerAnswer, Body) {
@@ -278,7 +272,9 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::ForgetBatch { .. } => true,
         PeerRequest::Ping
         | PeerRequest::Metadata
+        | PeerRequest::MetadataDelta { .. }
         | PeerRequest::Register
+        | PeerRequest::RegisterDelta { .. }
         | PeerRequest::Propose
         | PeerRequest::HighestEpoch { .. }
         | PeerRequest::Gossip

@@ -40,9 +40,6 @@ const FLUSH_MAX: Duration = Duration::from_secs(2);
 /// supervisors allow.
 const STORE_STOP_MAX: Duration = Duration::from_secs(3);
 
-/// How long a fetch of newer metadata may take.
-const CATCH_UP_MAX: Duration = Duration::from_secs(2);
-
 /// The timeout for a metadata change that an operator requests.
 const ORDER_MAX: Duration = Duration::from_secs(10);
 
@@ -275,9 +272,7 @@ impl Parts {
         jobs.start_on(&bulk, "moves", async move { moves.run().await });
         let anti_entropy = Arc::clone(&self.anti_entropy);
         jobs.start_on(&bulk, "anti-entropy", async move { anti_entropy.run().await });
-        let following =
-            follow(Arc::clone(&self.metadata_cache), Arc::clone(&self.clock), told_ahead);
-        jobs.start("metadata", following);
+        jobs.start("metadata", follow(Arc::clone(&self.metadata_cache), told_ahead));
         if let Threads::Own { .. } = self.threads {
             jobs.start("disk room", upkeep::disk_room::keep(Arc::clone(&self.engine)));
             let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
@@ -363,15 +358,11 @@ async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: O
 }
 
 /// Fetches newer metadata whenever a heartbeat announces it.
-async fn follow(
-    metadata_cache: Arc<MetadataCache>,
-    clock: Arc<dyn Clock>,
-    mut told: watch::Receiver<Option<PeerAhead>>,
-) {
+async fn follow(metadata_cache: Arc<MetadataCache>, mut told: watch::Receiver<Option<PeerAhead>>) {
     while told.changed().await.is_ok() {
         let ahead = *told.borrow_and_update();
         if let Some(PeerAhead { address, version }) = ahead {
-            metadata_cache.catch_up_with(address, version, clock.now() + CATCH_UP_MAX).await;
+            metadata_cache.catch_up_with(address, version).await;
         }
     }
 }

@@ -20,6 +20,8 @@ pub struct PeerCounters {
     pub corrupt: AtomicU64,
     /// Connections of any class that were closed because the peer stopped responding.
     pub silent: AtomicU64,
+    /// The bytes of this node's votes and metadata fetches, in requests and their responses.
+    pub metadata_bytes: AtomicU64,
 }
 
 impl PeerCounters {

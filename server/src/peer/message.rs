@@ -220,6 +220,17 @@ pub enum PeerRequest {
         /// When all replicas confirmed the cells, by the sender's wall clock, in microseconds.
         made_us: i64,
     },
+    /// Like [`PeerRequest::Metadata`], but the response may be [`PeerAnswer::Delta`].
+    MetadataDelta {
+        /// The digest of the sender's metadata. A receiver without that value refuses the request.
+        base: [u8; 16],
+    },
+    /// Like [`PeerRequest::Register`], but the response may be [`PeerAnswer::Delta`]. Body: the
+    /// message, compressed against the base.
+    RegisterDelta {
+        /// The digest of the sender's metadata. A receiver without that value refuses the request.
+        base: [u8; 16],
+    },
 }
 
 /// The response to a [`PeerRequest`].
@@ -275,6 +286,8 @@ pub enum PeerAnswer {
     Trace,
     /// Body: the outcome of the backup copy or step.
     Copied,
+    /// Body: the body of the usual response, compressed against the base that the request named.
+    Delta,
 }
 
 /// Why a node rejected a request. Nothing was done.

@@ -1,7 +1,8 @@
 //! The CASPaxos acceptor: this store's vote on metadata changes.
 //!
 //! Requests run inside the commit loop and see all of its earlier writes. Votes are therefore
-//! serialized without a lock, and a response is sent only after its fsync.
+//! serialized without a lock, and a response is sent only after its fsync. Values stay encoded, so
+//! that a large schema does not delay the row writes in the same loop.
 //!
 //! ```text
 //! register: "acceptor" -> version (u8), AcceptorState as postcard
@@ -11,8 +12,10 @@
 
 use bytes::Bytes;
 use ring::StoreId;
-use ring::register::{Acceptor, AcceptorState, Call, RegisterAnswer, RegisterRequest, SeedList};
-use schema::{ClusterMetadata, MetadataV1};
+use ring::register::{
+    Acceptor, AcceptorState, Call, RegisterAnswer, RegisterRequest, RegisterValue, SeedList,
+};
+use schema::{ClusterMetadata, EncodedMetadata, MetadataV1};
 
 use super::metadata_cache::CHOSEN;
 use crate::store::commit::{Mutation, View};
@@ -47,7 +50,7 @@ pub enum VoteError {
 }
 
 impl Mutation for Vote {
-    type Answer = Result<RegisterAnswer<ClusterMetadata>, VoteError>;
+    type Answer = Result<RegisterAnswer<EncodedMetadata>, VoteError>;
 
     fn size(&self) -> usize {
         self.request.len()
@@ -58,17 +61,17 @@ impl Mutation for Vote {
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let request: RegisterRequest<ClusterMetadata> =
+        let request: RegisterRequest<EncodedMetadata> =
             postcard::from_bytes(&self.request).map_err(|_| VoteError::Malformed)?;
         let unreadable = |_| VoteError::Unreadable;
         let state = view.get(Family::Register, ACCEPTOR).map_err(unreadable)?;
         let state = state.map_or(Some(AcceptorState::default()), |bytes| decode(&bytes));
         let known = view.get(Family::Register, CHOSEN).map_err(unreadable)?;
-        let known = known.map(|bytes| ClusterMetadata::decode(&bytes)).transpose();
+        let known = known.map(EncodedMetadata::new).transpose();
         let known = known.map_err(|_| VoteError::Unreadable)?;
         let state = state.ok_or(VoteError::Unreadable)?;
         // With several acceptors, the rest of any majority can also confirm this store.
-        let has_others = known.as_ref().is_some_and(|it| it.acceptors.now().as_slice().len() > 1);
+        let has_others = known.as_ref().is_some_and(|it| it.acceptors().now().as_slice().len() > 1);
         if has_others && !view.is_confirmed() && rests_on_promises(&request, &state) {
             return Err(VoteError::Unconfirmed);
         }
@@ -92,17 +95,17 @@ fn rests_on_promises<V>(request: &RegisterRequest<V>, state: &AcceptorState<V>) 
     }
 }
 
-fn encode(state: &AcceptorState<ClusterMetadata>) -> Bytes {
-    postcard::to_extend(state, vec![FORMAT]).expect("serializing to memory cannot fail").into()
+fn encode(state: &AcceptorState<EncodedMetadata>) -> Bytes {
+    postcard::to_stdvec(&(FORMAT, state)).expect("serializing to memory cannot fail").into()
 }
 
-fn decode(bytes: &[u8]) -> Option<AcceptorState<ClusterMetadata>> {
+fn decode(bytes: &[u8]) -> Option<AcceptorState<EncodedMetadata>> {
     let (&format, state) = bytes.split_first()?;
     match format {
         FORMAT => postcard::from_bytes(state).ok(),
         1 => {
             let state: AcceptorState<MetadataV1> = postcard::from_bytes(state).ok()?;
-            Some(state.map(ClusterMetadata::from))
+            Some(state.map(|value| EncodedMetadata::from(&ClusterMetadata::from(value))))
         }
         _ => None,
     }

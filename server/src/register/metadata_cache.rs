@@ -11,18 +11,20 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ring::RingError;
 use ring::register::{RegisterValue, Version};
-use schema::{ClusterMetadata, DecodeError, KeyRange, Order, Snapshot};
+use schema::{ClusterMetadata, DecodeError, EncodedMetadata, KeyRange, Order, Snapshot};
 use tokio::time::{Instant, timeout_at};
 
+use super::delta::{Deltas, MetadataRequest};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
+use crate::peer::{Pool, Target};
 use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
@@ -36,6 +38,9 @@ const EPOCHS_KEPT: u64 = 10_000;
 
 /// The timeout of one metadata fetch.
 const FETCH_WAIT: Duration = Duration::from_secs(2);
+
+/// How often the timeout of a background fetch doubles. The size of the value is not known before.
+const FETCH_DOUBLINGS_MAX: u32 = 5;
 
 /// Why the cached value cannot be loaded.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -65,8 +70,10 @@ pub struct EpochRecord {
 pub struct MetadataCache {
     cluster: Arc<Cluster>,
     commits: CommitHandle,
-    pool: Arc<Pool>,
+    deltas: Deltas,
     clock: Arc<dyn Clock>,
+    /// The number of background fetches in a row that have timed out.
+    fetch_timeouts: AtomicU32,
     /// One lock per peer, so that concurrent callers share the result of a single fetch.
     fetching: Mutex<BTreeMap<SocketAddr, Turn>>,
 }
@@ -81,7 +88,14 @@ impl MetadataCache {
         pool: Arc<Pool>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        Self { cluster, commits, pool, clock, fetching: Mutex::default() }
+        let deltas = Deltas::new(Arc::clone(&cluster), pool);
+        let (fetch_timeouts, fetching) = Default::default();
+        Self { cluster, commits, deltas, clock, fetch_timeouts, fetching }
+    }
+
+    /// Returns the recent values against which messages are compressed.
+    pub fn deltas(&self) -> &Deltas {
+        &self.deltas
     }
 
     /// Installs the value on disk, if there is one.
@@ -108,7 +122,9 @@ impl MetadataCache {
                 return Ok(());
             }
         };
-        self.commits.commit(Learn { value }).await?;
+        let value = EncodedMetadata::from(&value);
+        self.commits.commit(Learn { value: value.clone() }).await?;
+        self.deltas.note_chosen(&value);
         if self.cluster.install(snapshot) {
             tracing::info!(epoch = self.cluster.epoch(), "installed new cluster metadata");
         }
@@ -121,19 +137,31 @@ impl MetadataCache {
     pub async fn catch_up(&self, from: SocketAddr, epoch: u64, deadline: Instant) -> bool {
         let is_known = || self.cluster.epoch() >= epoch;
         // Boxed, because every request's future embeds this one and almost none needs it.
-        is_known() || Box::pin(self.fetch(from, deadline, is_known)).await
+        is_known() || Box::pin(self.fetch(from, deadline, FETCH_WAIT, is_known)).await
     }
 
     /// Like [`Self::catch_up`], but compares versions. This also covers a forced reform that
     /// started a new generation at a lower epoch than this node's.
-    pub async fn catch_up_with(&self, from: SocketAddr, version: Version, deadline: Instant) {
-        self.fetch(from, deadline, || self.cluster.version() >= Some(version)).await;
+    ///
+    /// No request waits for this fetch. Its timeout doubles after each timeout, so that a large
+    /// value arrives even over a slow link.
+    pub async fn catch_up_with(&self, from: SocketAddr, version: Version) {
+        let doublings = self.fetch_timeouts.load(Ordering::Relaxed).min(FETCH_DOUBLINGS_MAX);
+        let wait = FETCH_WAIT * (1 << doublings);
+        let deadline = self.clock.now() + wait;
+        let is_known = || self.cluster.version() >= Some(version);
+        if self.fetch(from, deadline, wait, is_known).await {
+            self.fetch_timeouts.store(0, Ordering::Relaxed);
+        } else if self.clock.now() >= deadline {
+            self.fetch_timeouts.store(doublings + 1, Ordering::Relaxed);
+        }
     }
 
     async fn fetch(
         &self,
         from: SocketAddr,
         deadline: Instant,
+        wait: Duration,
         is_known: impl Fn() -> bool,
     ) -> bool {
         if is_known() {
@@ -144,13 +172,10 @@ impl MetadataCache {
         if is_known() {
             return true;
         }
-        let deadline = deadline.min(self.clock.now() + FETCH_WAIT);
+        let deadline = deadline.min(self.clock.now() + wait);
         let to = Target { address: from, host: None };
-        let (epoch, request) = (self.cluster.epoch(), PeerRequest::Metadata);
-        match self.pool.call(to, Class::Control, epoch, request, Body::new(), deadline).await {
-            Ok(reply) if reply.answer == PeerAnswer::Metadata && !reply.body.is_empty() => {
-                self.take(from, &reply.body).await;
-            }
+        match self.deltas.call(to, MetadataRequest::Fetch, Bytes::new(), deadline).await {
+            Ok(Some(body)) if !body.is_empty() => self.take(from, &body).await,
             Ok(_) => {}
             Err(error) => tracing::debug!(%from, %error, "could not fetch cluster metadata"),
         }
@@ -199,15 +224,14 @@ impl MetadataCache {
 
 /// Writes a chosen value if it is newer than the one on disk.
 struct Learn {
-    value: ClusterMetadata,
+    value: EncodedMetadata,
 }
 
 impl Mutation for Learn {
     type Answer = ();
 
     fn size(&self) -> usize {
-        let owners = self.value.layouts.iter().flat_map(|layout| &layout.owners);
-        64 + owners.map(|owners| owners.hosts.len()).sum::<usize>() * 16
+        self.value.bytes().len()
     }
 
     fn may_use_reserve(&self) -> bool {
@@ -216,14 +240,14 @@ impl Mutation for Learn {
 
     fn run(self, view: &mut View<'_>) {
         let known = view.get(Family::Register, CHOSEN).ok().flatten();
-        let known = known.and_then(|bytes| ClusterMetadata::decode(&bytes).ok());
+        let known = known.and_then(|bytes| EncodedMetadata::new(bytes).ok());
         if known.is_some_and(|known| known.version() >= self.value.version()) {
             return;
         }
-        let bytes = self.value.encode();
+        let bytes = self.value.bytes().clone();
         let digest: [u8; 32] = blake3::hash(&bytes).into();
-        view.put(Family::Register, epoch_key(self.value.epoch), Bytes::copy_from_slice(&digest));
-        if let Some(forgotten) = self.value.epoch.checked_sub(EPOCHS_KEPT) {
+        view.put(Family::Register, epoch_key(self.value.epoch()), Bytes::copy_from_slice(&digest));
+        if let Some(forgotten) = self.value.epoch().checked_sub(EPOCHS_KEPT) {
             view.delete(Family::Register, epoch_key(forgotten));
         }
         view.put(Family::Register, CHOSEN, bytes);

@@ -7,11 +7,14 @@
 //! recent changes.
 
 mod spread;
+mod stall;
+mod timeouts;
+mod votes;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,22 +22,23 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ring::StoreId;
 use ring::register::{
-    Acceptors, ChangeId, ProposalParams, ProposeError, Proposer, RegisterAnswer, RegisterRequest,
-    RegisterValue, RetrySchedule, SeedList, Step, Stores,
+    Acceptors, ChangeId, ProposalParams, ProposeError, Proposer, RegisterAnswer, RegisterValue,
+    RetrySchedule, SeedList, Step, Stores,
 };
 use schema::{
     ChangeDeclined, ChangeError, ClusterMetadata, InitialMetadata, Member, MetadataChange,
+    SchemaLimits,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::acceptor::{Vote, VoteError};
+use self::timeouts::RoundTimer;
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Feature};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
-use crate::store::commit::{CommitError, CommitHandle};
+use crate::store::commit::CommitHandle;
 
 /// The maximum number of queued changes on one node.
 const QUEUE_MAX: usize = 256;
@@ -126,6 +130,7 @@ enum Event {
 
 struct Waiting {
     named: IdentifiedChange,
+    limits: SchemaLimits,
     deadline: Instant,
     answer: oneshot::Sender<Result<Proposed, ProposeFailure>>,
 }
@@ -143,6 +148,10 @@ pub struct Proposals {
     /// Fault injection: vote under this store id instead of the store's own.
     voter: Option<StoreId>,
     counter: AtomicU64,
+    /// The largest schema that an acceptor has reported since this node's last chosen proposal.
+    accepted_bytes: AtomicUsize,
+    /// Why the last proposal of this node failed, until the acceptors agree again.
+    stall: Mutex<Option<String>>,
     queue: mpsc::Sender<Waiting>,
 }
 
@@ -173,6 +182,8 @@ impl Proposals {
             seeds,
             voter,
             counter,
+            accepted_bytes: AtomicUsize::new(0),
+            stall: Mutex::default(),
             queue,
         };
         (this, ProposalQueue(waiting))
@@ -190,7 +201,8 @@ impl Proposals {
         &self.seeds
     }
 
-    /// Proposes a metadata change and waits until it is chosen and installed on this node.
+    /// Proposes a metadata change and waits until it is chosen and installed on this node. A large
+    /// schema extends the deadline.
     ///
     /// # Errors
     /// See [`ProposeFailure`].
@@ -199,8 +211,15 @@ impl Proposals {
         change: MetadataChange,
         deadline: Instant,
     ) -> Result<Proposed, ProposeFailure> {
+        if let Some(snapshot) = self.cluster.snapshot() {
+            // The proposer checks again, but it may run a release without limits.
+            change.check_size(&snapshot.value).map_err(ChangeError::from)?;
+        }
         let named = IdentifiedChange { id: ChangeId(self.random.next_u128()), change };
-        match self.forward(&named, deadline).await {
+        let extension = self.proposal_extension();
+        let forward_deadline = deadline.min(self.clock.now() + FORWARD_WAIT) + extension;
+        let deadline = deadline + extension * 2;
+        match self.forward(&named, forward_deadline).await {
             Forwarded::Done(outcome) => {
                 if matches!(outcome, Ok(Proposed::Chosen { .. })) {
                     // The peers already have the value. This records that fact on this node too.
@@ -209,28 +228,48 @@ impl Proposals {
                 outcome
             }
             Forwarded::Open { may_have_applied } => {
-                let outcome = self.propose_here(named, deadline).await;
+                let outcome = self.propose_here(named, SchemaLimits::STATEMENT, deadline).await;
                 outcome.map_err(|failure| failure.after_another_try(may_have_applied))
             }
         }
     }
 
+    /// Like [`Self::propose`], for a definition from a backup. The limits are wider, and only this
+    /// node knows that, so the change is not forwarded.
+    ///
+    /// # Errors
+    /// See [`ProposeFailure`].
+    pub async fn propose_restored(
+        &self,
+        change: MetadataChange,
+        deadline: Instant,
+    ) -> Result<Proposed, ProposeFailure> {
+        let named = IdentifiedChange { id: ChangeId(self.random.next_u128()), change };
+        self.propose_here(named, SchemaLimits::RESTORE, deadline + self.proposal_extension()).await
+    }
+
     /// Proposes a change that another node forwarded. Returns the body of [`PeerAnswer::Proposed`].
     pub async fn propose_forwarded(&self, body: &[u8], wait: Duration) -> Option<Bytes> {
         let named: IdentifiedChange = postcard::from_bytes(body).ok()?;
-        let outcome = self.propose_here(named, self.clock.now() + wait).await;
+        let deadline = self.clock.now() + wait;
+        let outcome = match self.propose_here(named, SchemaLimits::STATEMENT, deadline).await {
+            Err(ProposeFailure::Refused(error)) => Err(error.for_any_release().into()),
+            outcome => outcome,
+        };
         Some(postcard::to_stdvec(&outcome).expect("serializing to memory cannot fail").into())
     }
 
     /// Runs the queued proposals one at a time until the queue is closed.
     pub async fn work(&self, mut queue: ProposalQueue) {
-        while let Some(Waiting { named, deadline, answer }) = queue.0.recv().await {
+        while let Some(Waiting { named, limits, deadline, answer }) = self.next(&mut queue).await {
             if answer.is_closed() {
                 // The caller is no longer waiting, and nothing has been sent yet.
                 continue;
             }
             let outcome = if self.clock.now() < deadline {
-                self.run(named, deadline).await
+                let outcome = self.run(named, limits, deadline).await;
+                self.note_outcome(&outcome);
+                outcome
             } else {
                 let why = "timed out behind earlier schema or membership changes".to_owned();
                 Err(ProposeFailure::NoAgreement { why, may_have_applied: false })
@@ -309,13 +348,23 @@ impl Proposals {
         Ok(outcome)
     }
 
+    /// Waits for the next queued change. Meanwhile, checks whether a stalled register has recovered.
+    async fn next(&self, queue: &mut ProposalQueue) -> Option<Waiting> {
+        tokio::select! {
+            biased;
+            waiting = queue.0.recv() => waiting,
+            () = self.retry_while_stalled() => queue.0.recv().await,
+        }
+    }
+
     async fn propose_here(
         &self,
         named: IdentifiedChange,
+        limits: SchemaLimits,
         deadline: Instant,
     ) -> Result<Proposed, ProposeFailure> {
         let (answer, answered) = oneshot::channel();
-        let waiting = Waiting { named, deadline, answer };
+        let waiting = Waiting { named, limits, deadline, answer };
         self.queue.try_send(waiting).map_err(|_| ProposeFailure::Overloaded)?;
         let outcome = answered.await.unwrap_or(Err(ProposeFailure::Overloaded))?;
         if matches!(outcome, Proposed::Chosen { .. }) {
@@ -330,7 +379,6 @@ impl Proposals {
             return Forwarded::Open { may_have_applied: false };
         };
         let body = postcard::to_stdvec(named).expect("serializing to memory cannot fail");
-        let deadline = deadline.min(self.clock.now() + FORWARD_WAIT);
         let target = Target { address: to.internode, host: Some(to.host) };
         let body = Body::from_iter([Bytes::from(body)]);
         let epoch = self.cluster.epoch();
@@ -360,13 +408,14 @@ impl Proposals {
     async fn run(
         &self,
         named: IdentifiedChange,
+        limits: SchemaLimits,
         deadline: Instant,
     ) -> Result<Proposed, ProposeFailure> {
         let snapshot = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?;
         let IdentifiedChange { id, change } = named;
         let known = snapshot.value.clone();
         let needs_new_nodes = known.is_readable_by_all()
-            && change.apply(&known, id).is_ok_and(|next| !next.is_readable_by_all());
+            && change.apply_within(&known, id, limits).is_ok_and(|next| !next.is_readable_by_all());
         if needs_new_nodes {
             // A node that was just upgraded does not know yet which peers run an older release.
             self.cluster.snapshot_with_liveness(self.clock.as_ref()).await;
@@ -374,7 +423,7 @@ impl Proposals {
         let (proposer, steps) = Proposer::change(known, id, self.terms());
         let make = |current: Option<ClusterMetadata>, _| match current {
             Some(current) => {
-                let next = change.apply(&current, id)?;
+                let next = change.apply_within(&current, id, limits)?;
                 if !next.is_readable_by_all() && current.is_readable_by_all() {
                     self.require_new_format(&next)?;
                 }
@@ -419,22 +468,26 @@ impl Proposals {
         let mut calls = FuturesUnordered::new();
         let mut news = self.cluster.watch_epoch();
         let mut wake = (deadline, None);
+        let mut timer = RoundTimer::default();
         loop {
             let mut next = Vec::new();
             for step in steps {
                 match step {
                     Step::Send { to, request } => {
+                        timer.on_send();
                         calls.push(self.ask(to, addresses.get(&to).copied(), request, deadline));
                     }
                     Step::Change { current, acceptors } => {
                         next.extend(proposer.on_changed(make(current, acceptors)));
                     }
                     Step::Wake { after, ticket } => {
+                        let after = timer.start(after, self.value_bytes());
                         wake = (deadline.min(self.clock.now() + after), Some(ticket));
                     }
                     Step::Learned { value } => self.learn(value).await?,
                     Step::Chosen { value } => {
                         let epoch = value.epoch;
+                        self.accepted_bytes.store(0, Ordering::Relaxed);
                         self.learn(value).await?;
                         return Ok(Proposed::Chosen { epoch });
                     }
@@ -453,13 +506,19 @@ impl Proposals {
                 continue;
             }
             steps = match next_event(&mut calls, &mut news, wake.0).await {
-                Event::Answered(answer) => proposer.on_answer(*answer),
+                Event::Answered(answer) => {
+                    self.note_accepted(&answer);
+                    proposer.on_answer(*answer)
+                }
                 Event::News => match self.cluster.snapshot() {
                     Some(snapshot) => proposer.learn(snapshot.value.clone()),
                     None => Vec::new(),
                 },
                 Event::Silence => match wake.1.take() {
-                    Some(ticket) if self.clock.now() < deadline => proposer.on_wake(ticket),
+                    Some(ticket) if self.clock.now() < deadline => {
+                        timer.on_expiry(calls.len());
+                        proposer.on_wake(ticket)
+                    }
                     _ => proposer.give_up(),
                 },
             };
@@ -471,75 +530,6 @@ impl Proposals {
             why: format!("the store of this node failed: {error}"),
             may_have_applied: true,
         })
-    }
-
-    /// Sends a request to one acceptor. Returns `None` if there is no valid response, which the
-    /// proposer handles by its timeout.
-    async fn ask(
-        &self,
-        to: StoreId,
-        address: Option<SocketAddr>,
-        request: RegisterRequest<ClusterMetadata>,
-        deadline: Instant,
-    ) -> Option<RegisterAnswer<ClusterMetadata>> {
-        let request = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
-        let request = Bytes::from(request);
-        if to == self.commits.store_identity().store {
-            return self.vote(request).await;
-        }
-        for target in self.targets_of(to, address) {
-            let (epoch, body) = (self.cluster.epoch(), Body::from_iter([request.clone()]));
-            let class = Class::Control;
-            let call = self.pool.call(target, class, epoch, PeerRequest::Register, body, deadline);
-            match call.await {
-                Ok(reply) if reply.answer == PeerAnswer::Register => {
-                    return postcard::from_bytes(&reply.body).ok();
-                }
-                // The node may have changed its address, so try the next one.
-                Err(CallError::NotSent { .. }) => {}
-                Ok(_) | Err(CallError::Lost) => return None,
-            }
-        }
-        None
-    }
-
-    /// Returns the addresses at which a store may be reached, most likely first.
-    fn targets_of(&self, store: StoreId, address: Option<SocketAddr>) -> Vec<Target> {
-        if let Some(address) = address {
-            return vec![Target { address, host: None }];
-        }
-        let snapshot = self.cluster.snapshot();
-        let members = snapshot.iter().flat_map(|snapshot| &snapshot.value.members);
-        if let Some(member) = members.into_iter().find(|member| member.store == store) {
-            let (host, addresses) = (Some(member.host), self.cluster.addresses_of(member));
-            return addresses.map(|address| Target { address, host }).collect();
-        }
-        let met = self.cluster.store_address(store).into_iter();
-        met.map(|address| Target { address, host: None }).collect()
-    }
-
-    /// Passes a request to this store's own acceptor.
-    pub async fn vote(&self, request: Bytes) -> Option<RegisterAnswer<ClusterMetadata>> {
-        let vote = Vote { request, seeds: self.seeds.clone(), voter: self.voter };
-        match self.commits.commit(vote).await {
-            Ok(Ok(answer)) => Some(answer),
-            Ok(Err(error @ VoteError::Unconfirmed)) => {
-                tracing::debug!(%error, "cannot vote on cluster metadata yet");
-                None
-            }
-            Ok(Err(error)) => {
-                tracing::error!(%error, "this node cannot vote on cluster metadata");
-                None
-            }
-            Err(error @ CommitError::Stopped) => {
-                tracing::debug!(%error, "no vote on cluster metadata: this node is stopping");
-                None
-            }
-            Err(error) => {
-                tracing::warn!(%error, "a vote on cluster metadata failed");
-                None
-            }
-        }
     }
 }
 

@@ -29,6 +29,7 @@ mod prepared;
 mod protocol;
 mod reads;
 mod scans;
+mod schema_size;
 mod shell;
 mod siblings;
 mod soak;

@@ -19,6 +19,7 @@ use tempfile::TempDir;
 use crate::chaos::settle;
 use crate::growth::application::{Application, DEFINITIONS, Refused};
 use crate::growth::wait_settled;
+use crate::schema_size::{KEYSPACE, commented, problems};
 
 /// The error for a membership change while a node of the first release is live.
 const UPGRADE_FIRST: &str = "needs a newer release on all nodes: upgrade";
@@ -98,6 +99,31 @@ fn either_release_takes_and_reads_the_backup_of_a_mixed_cluster() -> Result<()> 
             ensure!(read.stdout.trim_end().ends_with(" 30"), "{}: {read:?}", program.display());
         }
     }
+    cluster.finish()
+}
+
+#[test]
+fn a_schema_that_the_second_release_let_grow_too_large_can_shrink() -> Result<()> {
+    let (released, _directory) = released(SECOND)?;
+    let builder = Cluster::builder("upgrade-large").program(&released);
+    let mut cluster = builder.listed(log::PEER_LOSS).set("timeouts.metadata=4s").start()?;
+    cluster.define(&[KEYSPACE])?;
+    // The seeds accept this value, whether or not the release then finds it chosen in time.
+    cluster.node(0).client()?.query(&commented("large", 9 << 20))?;
+    cluster.kill_all()?;
+    for node in 0..3 {
+        cluster.node(node).replace_program(place::binary()?);
+    }
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    wait::until_ok("the large value to be chosen", READY_LIMIT, || {
+        let refusal = cluster.node(0).client()?.refusal(&commented("small", 0))?;
+        ensure!(refusal.message.contains("the schema would exceed its limit"), "{refusal:?}");
+        Ok(())
+    })?;
+    ensure!(problems(&cluster)?.contains("cannot grow"), "{}", problems(&cluster)?);
+    cluster.define(&["DROP TABLE app.large", &commented("small", 0)])?;
+    ensure!(!problems(&cluster)?.contains("cannot grow"), "{}", problems(&cluster)?);
     cluster.finish()
 }
 
@@ -192,6 +218,10 @@ fn serve_together(release: &str) -> Result<()> {
         cluster.node(upgraded).start()?;
         cluster.node(upgraded).wait_ready(READY_LIMIT)?;
         write_and_read(&cluster, &mut rows)?;
+        for (number, node) in cluster.nodes().iter().enumerate() {
+            node.client()?.run(&commented(&format!("t{upgraded}_{number}"), 1_000))?;
+        }
+        cluster.wait_schema()?;
     }
     // A schema change needs a quorum of the upgraded nodes.
     cluster.define(&["ALTER TABLE app.kept ADD w int"])?;

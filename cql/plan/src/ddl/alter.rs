@@ -27,7 +27,7 @@ pub(super) fn alter(
     static_columns::check_added(alter, session.snapshot.table(&keyspace, &name))?;
     let before = session.snapshot.table(&keyspace, &name).map(|table| table.options.clone());
     let (before, kinds) = (before.unwrap_or_default(), session.kinds(&keyspace));
-    let alteration = alteration(&alter.alteration, &before, kinds)?;
+    let alteration = alteration(&alter.alteration, &before, &kinds)?;
     let schema = wire::Schema::Table { keyspace: keyspace.clone(), table: name.clone() };
     let change =
         MetadataChange::AlterTable { keyspace, name, alteration, if_exists: alter.if_exists };
@@ -38,7 +38,7 @@ pub(super) fn alter(
 fn alteration(
     asked: &Asked,
     before: &BTreeMap<String, String>,
-    kinds: TypeResolver<'_>,
+    kinds: &TypeResolver<'_>,
 ) -> Result<Alteration, PlanError> {
     Ok(match asked {
         Asked::Add { columns, if_not_exists } => {

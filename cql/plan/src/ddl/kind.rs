@@ -4,8 +4,10 @@
 //! implicitly frozen. Tuples and vectors are always frozen. A UDT is frozen if it is declared so or
 //! is nested in a frozen type.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use schema::{SchemaLimits, user_type_size};
 use sql::TypeName;
 use types::{CqlType, TypeError, UserType};
 
@@ -15,16 +17,24 @@ use crate::error::PlanError;
 /// Cassandra types that are not supported yet.
 const TYPES_TO_COME: &[&str] = &["counter", "empty"];
 
-/// The UDTs that a definition may use.
-#[derive(Debug, Clone, Copy)]
+const EXPANDED_BYTES_MAX: usize = SchemaLimits::STATEMENT.definition_bytes;
+
+/// Resolves the types of one statement.
+#[derive(Debug)]
 pub(super) struct TypeResolver<'a> {
     /// The keyspace of the definition and of these types.
-    pub(super) keyspace: &'a str,
-    /// The types by name, or `None` if the keyspace does not exist.
-    pub(super) types: Option<&'a BTreeMap<String, UserType>>,
+    keyspace: &'a str,
+    /// The UDTs that the definition may use, or `None` if the keyspace does not exist.
+    types: Option<&'a BTreeMap<String, UserType>>,
+    /// The size of all UDT uses so far. Each use copies its type, so the limit applies beforehand.
+    expanded_bytes: Cell<usize>,
 }
 
-impl TypeResolver<'_> {
+impl<'a> TypeResolver<'a> {
+    pub(super) fn new(keyspace: &'a str, types: Option<&'a BTreeMap<String, UserType>>) -> Self {
+        Self { keyspace, types, expanded_bytes: Cell::new(0) }
+    }
+
     /// Resolves a column type and makes every implicit `frozen` explicit.
     pub(super) fn column_type(&self, kind: &TypeName) -> Result<CqlType, PlanError> {
         let resolved = match kind {
@@ -32,7 +42,7 @@ impl TypeResolver<'_> {
             TypeName::Other { text, .. } => resolved(&self.named(text)?, false)?,
         };
         // The added `frozen` levels may exceed the nesting limit.
-        match CqlType::parse_with(&resolved.to_string(), &|_, name| self.find(name)) {
+        match CqlType::parse_with(&resolved.to_string(), &|_, name| self.find(name).cloned()) {
             Ok(_) => Ok(resolved),
             Err(_) => Err(DefinitionError::UnknownType { kind: resolved.to_string() }.into()),
         }
@@ -40,18 +50,23 @@ impl TypeResolver<'_> {
 
     /// Resolves a type that the parser cannot resolve without the schema.
     fn named(&self, text: &str) -> Result<CqlType, PlanError> {
-        let foreign = std::cell::Cell::new(None);
+        let foreign = Cell::new(None);
         let user_type = |keyspace: Option<&str>, name: &str| {
             if let Some(other) = keyspace.filter(|other| *other != self.keyspace) {
                 foreign.set(Some(other.to_owned()));
                 return None;
             }
-            self.find(name)
+            let user = self.find(name)?;
+            self.expanded_bytes.set(self.expanded_bytes.get() + user_type_size(user));
+            (self.expanded_bytes.get() <= EXPANDED_BYTES_MAX).then(|| user.clone())
         };
         let refused = match CqlType::parse_with(text, &user_type) {
             Ok(kind) => return Ok(kind),
             Err(refused) => refused,
         };
+        if self.expanded_bytes.get() > EXPANDED_BYTES_MAX {
+            return Err(DefinitionError::TypesTooLarge { max: EXPANDED_BYTES_MAX }.into());
+        }
         if let Some(of) = foreign.take() {
             let keyspace = self.keyspace.to_owned();
             return Err(DefinitionError::ForeignType { keyspace, of }.into());
@@ -70,8 +85,8 @@ impl TypeResolver<'_> {
         })
     }
 
-    fn find(&self, name: &str) -> Option<UserType> {
-        self.types?.get(name).cloned()
+    fn find(&self, name: &str) -> Option<&'a UserType> {
+        self.types?.get(name)
     }
 }
 
@@ -143,7 +158,7 @@ mod tests {
             kinds: vec![CqlType::Text],
         };
         let types = BTreeMap::from([("address".to_owned(), address)]);
-        let kinds = TypeResolver { keyspace: "app", types: Some(&types) };
+        let kinds = TypeResolver::new("app", Some(&types));
         kinds.column_type(&kind).map(|kind| kind.to_string()).map_err(|error| error.to_string())
     }
 
@@ -204,6 +219,28 @@ mod tests {
             assert_eq!(of(written), Err(refusal.to_owned()), "{written}");
         }
         assert!(of(&deep).unwrap_err().starts_with("Unknown type frozen<tuple<"), "{deep}");
+    }
+
+    #[test]
+    fn all_uses_of_user_types_in_a_statement_share_one_limit() {
+        let large = UserType {
+            keyspace: "app".to_owned(),
+            name: "large".to_owned(),
+            names: vec!["x".repeat(100_000)],
+            kinds: vec![CqlType::Text],
+        };
+        let types = BTreeMap::from([("large".to_owned(), large)]);
+        let kinds = TypeResolver::new("app", Some(&types));
+        let pair =
+            TypeName::Other { text: "tuple<large, large>".to_owned(), at: sql::At::default() };
+        for _ in 0..5 {
+            kinds.column_type(&pair).unwrap();
+        }
+        assert_eq!(
+            kinds.column_type(&pair).unwrap_err().to_string(),
+            "the user-defined types in this definition expand to more than the limit of 1048576 \
+             bytes: use fewer columns, fields or nested types"
+        );
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) fn create(
     }
     let options = Options::read(&create.properties.properties)?;
     options.check_together(&BTreeMap::new())?;
-    let columns = columns(create, &name, session.kinds(&keyspace))?;
+    let columns = columns(create, &name, &session.kinds(&keyspace))?;
     let columns = static_columns::placed(create, columns)?;
     let schema = wire::Schema::Table { keyspace: keyspace.clone(), table: name.clone() };
     let spec = TableSpec {
@@ -64,7 +64,7 @@ pub(super) fn truncate(
 fn columns(
     create: &CreateTable,
     table: &str,
-    kinds: TypeResolver<'_>,
+    kinds: &TypeResolver<'_>,
 ) -> Result<Vec<(String, ColumnKind, CqlType)>, PlanError> {
     let declared = declared(create, table, kinds)?;
     if !create.excess_keys.is_empty() {
@@ -92,7 +92,7 @@ fn columns(
 fn declared(
     create: &CreateTable,
     table: &str,
-    kinds: TypeResolver<'_>,
+    kinds: &TypeResolver<'_>,
 ) -> Result<Vec<(String, CqlType)>, PlanError> {
     at_most_columns_max(create.columns.len())?;
     let mut declared: Vec<(String, CqlType)> = Vec::with_capacity(create.columns.len());
@@ -111,7 +111,7 @@ fn declared(
 /// Validates the name and type of a new column.
 pub(super) fn declared_column(
     column: &ColumnDefinition,
-    kinds: TypeResolver<'_>,
+    kinds: &TypeResolver<'_>,
 ) -> Result<(String, CqlType), PlanError> {
     let name = new_column_name(&column.name)?;
     Ok((name, kinds.column_type(&column.kind)?))

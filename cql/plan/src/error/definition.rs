@@ -318,6 +318,15 @@ pub enum DefinitionError {
         /// The limit.
         max: usize,
     },
+    /// The UDTs that a definition uses are too large after expansion.
+    #[error(
+        "the user-defined types in this definition expand to more than the limit of {max} bytes: \
+         use fewer columns, fields or nested types"
+    )]
+    TypesTooLarge {
+        /// The limit.
+        max: usize,
+    },
     /// An attempt to change the type of a field.
     #[error("Altering field types is no longer supported")]
     FieldRetyped,

@@ -3,6 +3,8 @@
 use ring::{HostId, StoreId};
 use serde::{Deserialize, Serialize};
 
+use crate::size::SizeError;
+
 /// Why a metadata change was rejected. The metadata is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ChangeError {
@@ -271,4 +273,19 @@ pub enum ChangeError {
         /// Names the feature and the nodes to upgrade.
         why: String,
     },
+    /// The schema or one of its definitions would be too large.
+    #[error(transparent)]
+    TooLarge(#[from] SizeError),
+}
+
+impl ChangeError {
+    /// Converts a size error to a variant that every release decodes and displays unchanged. A node
+    /// that cannot decode a refusal proposes the change itself, and earlier releases have no limits.
+    #[must_use]
+    pub fn for_any_release(self) -> Self {
+        match self {
+            Self::TooLarge(error) => Self::Acceptors { why: error.to_string() },
+            other => other,
+        }
+    }
 }

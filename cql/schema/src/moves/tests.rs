@@ -142,7 +142,7 @@ fn a_node_leaves_before_its_down_successor_is_ready_if_the_others_are_a_majority
     assert!(done.member(member(4).host).is_none(), "no layout refers to it");
     // With replication factor 2, the one remaining replica is not a majority.
     let mut two = cluster(4);
-    two.schema.keyspaces.get_mut("app").unwrap().strategy =
+    two.schema_mut().keyspaces.get_mut("app").unwrap().strategy =
         Strategy::Simple { replication_factor: 2 };
     let two = after(two, &[stand(4, Some(Leaving::Decommissioning))]);
     assert_eq!(try_change(&two, &left), two);
@@ -199,7 +199,7 @@ fn a_node_cannot_leave_if_its_replicas_or_vote_cannot_be_replaced() {
     assert!(matches!(too_few, ChangeError::TooFewNodes { copies: 3, nodes: 2, .. }), "{too_few}");
     let one_copy = |value: &ClusterMetadata| {
         let mut value = value.clone();
-        let keyspace = value.schema.keyspaces.get_mut("app").unwrap();
+        let keyspace = value.schema_mut().keyspaces.get_mut("app").unwrap();
         keyspace.strategy = Strategy::Simple { replication_factor: 1 };
         value
     };

@@ -212,18 +212,18 @@ fn changed_options_are_updates_and_truncate_is_not() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
     world.told();
-    let space = |value: &mut ClusterMetadata| value.schema.keyspaces.remove("a").unwrap();
+    let space = |value: &mut ClusterMetadata| value.schema_mut().keyspaces.remove("a").unwrap();
     world.see(|value| {
         let mut changed = space(value);
         changed.tables.get_mut("t").unwrap().epoch += 1;
-        value.schema.keyspaces.insert("a".to_owned(), changed);
+        value.schema_mut().keyspaces.insert("a".to_owned(), changed);
     });
     assert_eq!(world.told(), []);
     world.see(|value| {
         let mut changed = space(value);
         changed.durable_writes = false;
         changed.tables.get_mut("t").unwrap().comment = "altered".to_owned();
-        value.schema.keyspaces.insert("a".to_owned(), changed);
+        value.schema_mut().keyspaces.insert("a".to_owned(), changed);
     });
     assert_eq!(world.told(), [keyspace("a"), table("a", "t")].map(updated));
 }

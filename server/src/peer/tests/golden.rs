@@ -77,6 +77,8 @@ fn requests_keep_their_bytes() {
         (R::BackupStep, ""),
         (R::DropExpired { expired_us: 4 }, "08"),
         (R::PurgeCells { made_us }, "08"),
+        (R::MetadataDelta { base: [7; 16] }, &"07 ".repeat(16)),
+        (R::RegisterDelta { base: [7; 16] }, &"07 ".repeat(16)),
     ]);
 }
 
@@ -102,6 +104,7 @@ fn responses_keep_their_bytes() {
         (A::Exchanged { is_fenced: true }, "01"),
         (A::Trace, ""),
         (A::Copied, ""),
+        (A::Delta, ""),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),

@@ -1,9 +1,7 @@
 //! Tests of the acceptor's invariants and of its stored format.
 
 use ring::StoreId;
-use ring::register::{
-    Accept, Acceptors, Ballot, Generation, Prepare, Refusal, RegisterValue as _, Stores, Verdict,
-};
+use ring::register::{Accept, Acceptors, Ballot, Generation, Prepare, Refusal, Stores, Verdict};
 use schema::testing::{founded, golden};
 
 use super::*;
@@ -43,7 +41,7 @@ fn accept(counter: u64) -> RegisterRequest<ClusterMetadata> {
 fn vote(
     committer: &mut Committer,
     request: &RegisterRequest<ClusterMetadata>,
-) -> Verdict<ClusterMetadata> {
+) -> Verdict<EncodedMetadata> {
     let request = postcard::to_stdvec(request).unwrap().into();
     committer.run(Vote { request, seeds: seeds(), voter: None }).unwrap().unwrap().verdict
 }
@@ -61,7 +59,7 @@ fn promises_and_accepted_values_survive_a_power_cut() {
     disk.crash(0);
     let promised = vote(&mut committer(&disk), &prepare(4));
     let Verdict::Promise { accepted: Some(accepted) } = promised else { panic!("{promised:?}") };
-    assert_eq!(accepted.value.acceptors, Acceptors::formed(Stores::new(STORES).unwrap()));
+    assert_eq!(*accepted.value.acceptors(), Acceptors::formed(Stores::new(STORES).unwrap()));
 }
 
 #[test]
@@ -104,7 +102,7 @@ fn format_1_is_still_readable() {
     let state = decode(&[&[1][..], &promised, &vote, &[0]].concat()).unwrap();
     let accepted = state.accepted.unwrap();
     assert_eq!((state.promised, accepted.ballot), (Some(ballot(4)), ballot(3)));
-    assert_eq!(Ok(accepted.value), ClusterMetadata::decode(&value));
+    assert_eq!(ClusterMetadata::decode(accepted.value.bytes()), ClusterMetadata::decode(&value));
 }
 
 /// Overwrites the acceptor's state with raw bytes.

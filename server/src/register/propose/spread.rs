@@ -26,7 +26,7 @@ impl Proposals {
     pub(super) async fn settle(&self, deadline: Instant) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
-        let deadline = deadline.min(self.clock.now() + SETTLE_MAX);
+        let deadline = deadline.min(self.clock.now() + SETTLE_MAX + self.proposal_extension());
         let others = snapshot.value.members.iter().filter(|member| member.host != me);
         let greetings = others.filter(|member| alive.contains(&member.host)).map(|member| {
             let target = Target { address: member.internode, host: Some(member.host) };
