@@ -177,7 +177,7 @@ impl Ranges {
     /// Encodes the tombstones for storage and for the network. Equal tombstones have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![RANGES];
-        for Step { start, deletion } in &self.steps {
+        for (start, deletion) in self.steps() {
             put_bytes(&mut bytes, start);
             bytes.push(deletion.is_some().into());
             bytes.extend(deletion.iter().flat_map(|deletion| deletion.to_be_bytes()));
@@ -197,15 +197,15 @@ impl Ranges {
             let start = reader.bytes(bytes)?;
             let covers = reader.holds(1)? == 1;
             let deletion = covers.then(|| reader.instant()).transpose()?;
-            if steps.last().is_some_and(|last| last.start >= start) {
+            if steps.last().is_some_and(|last| last.0 >= start) {
                 return Err(DecodeError::OutOfOrder);
             }
-            if steps.last().and_then(|last| last.deletion) == deletion {
+            if steps.last().and_then(|last| last.1) == deletion {
                 return Err(DecodeError::Redundant);
             }
-            steps.push(Step { start, deletion });
+            steps.push((start, deletion));
         }
-        Ok(Self { steps })
+        Ok(Self::from_steps(steps))
     }
 }
 
