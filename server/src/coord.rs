@@ -47,7 +47,7 @@ pub use availability::{ClusterView, Extent};
 pub use batch_dots::BATCH_DOTS_MAX;
 pub use drive::{
     BACKGROUND_MAX, CoordCounters, Coordinator, CoordinatorParts, DigestListener, DigestRequest,
-    LocalRead, ReplicaPlanCache, page_answer,
+    LocalRead, PageForm, ReplicaPlanCache, page_answer,
 };
 pub use error::{BatchError, ReadError, RowError, WriteError};
 pub use gather::Hosts;

@@ -107,6 +107,8 @@ planted_bugs! {
     ReuseBatchActor = "reuse_batch_actor",
     /// A range tombstone also deletes the static row of its CQL partition.
     RangeTakesStatic = "range_takes_static",
+    /// Reads keep seeking past a span of deleted rows after a newer row was written into it.
+    KeepShadowedSpan = "keep_shadowed_span",
     /// A row's context also covers static-row siblings that the client never saw.
     CoverStatic = "cover_static",
     /// A leaving node drops its hints whether or not they were delivered.

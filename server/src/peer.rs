@@ -22,7 +22,8 @@ pub use counters::PeerCounters;
 pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{
-    Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, ReceivedRequest, Refusal, RowList,
+    Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest,
+    Refusal, RowList,
 };
 pub use pool::{Handshake, Pool, PoolOptions, Target};
 

@@ -35,6 +35,7 @@ mod missed_unhinted;
 mod purge;
 mod repair_rows;
 mod rewrite;
+mod seek;
 mod stamp;
 mod stand_in_quota;
 mod suspect_ranges;

@@ -28,6 +28,7 @@ pub mod marks;
 pub mod memory;
 mod merge;
 pub mod peer_epochs;
+pub mod range_index;
 pub mod rocks;
 pub mod row_cache;
 mod salvage;

@@ -60,6 +60,29 @@ impl KeyRange {
         Self { start: self.start.clone(), end: Some(end) }
     }
 
+    /// Returns the part of the range that a scan in `order` reads up to and including `key`.
+    #[must_use]
+    pub fn through(&self, key: &[u8], order: Order) -> Self {
+        match order {
+            Order::Forward => self.before(&[key, &[0]].concat()),
+            Order::Reverse => self.within(&Self::from(Bytes::copy_from_slice(key))),
+        }
+    }
+
+    /// Returns the keys of the range that begin with `prefix`, without that prefix.
+    #[must_use]
+    pub fn strip_prefix(&self, prefix: &Bytes) -> Self {
+        let part = self.within(&Self::prefix(prefix.clone()));
+        if part.is_empty() {
+            return Self::between(Bytes::new(), Bytes::new());
+        }
+        let end = part.end.filter(|end| end.starts_with(prefix));
+        Self {
+            start: part.start.slice(prefix.len()..),
+            end: end.map(|it| it.slice(prefix.len()..)),
+        }
+    }
+
     /// Returns the intersection with `other`.
     #[must_use]
     pub fn within(&self, other: &Self) -> Self {

@@ -28,6 +28,8 @@ pub enum Feature {
     DeadCells,
     /// Votes and metadata fetches that are compressed against an earlier value.
     MetadataDelta,
+    /// Pages that omit the rows which range tombstones shadow.
+    SeekRange,
 }
 
 /// The features of one node.
@@ -47,8 +49,14 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 5] =
-        [Self::MetadataV4, Self::BatchLog, Self::BackupSteps, Self::DeadCells, Self::MetadataDelta];
+    pub const ALL: [Self; 6] = [
+        Self::MetadataV4,
+        Self::BatchLog,
+        Self::BackupSteps,
+        Self::DeadCells,
+        Self::MetadataDelta,
+        Self::SeekRange,
+    ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
     /// never change.
@@ -59,6 +67,7 @@ impl Feature {
             Self::BackupSteps => ("backup", "steps"),
             Self::DeadCells => ("cells", "purged"),
             Self::MetadataDelta => ("delta", "zstd"),
+            Self::SeekRange => ("ranges", "seek"),
         }
     }
 
@@ -70,6 +79,7 @@ impl Feature {
             Self::BackupSteps => "a backup with whole logged batches",
             Self::DeadCells => "purging cells",
             Self::MetadataDelta => "sending only the changed part of the metadata",
+            Self::SeekRange => "seeking past deleted ranges",
         }
     }
 }

@@ -24,6 +24,7 @@ mod in_flight;
 mod local_read;
 mod log_copies;
 mod logged;
+mod page_codec;
 mod plan_cache;
 mod range;
 mod range_repair;
@@ -49,10 +50,10 @@ use tokio::time::{Instant, timeout_at};
 
 pub use self::background::BACKGROUND_MAX;
 use self::batch_turns::BatchTurns;
-pub use self::client::page_answer;
 pub use self::counters::CoordCounters;
 use self::deadlines::Deadlines;
 pub use self::local_read::{DigestListener, DigestRequest, LocalRead};
+pub use self::page_codec::{PageForm, page_answer};
 pub use self::plan_cache::ReplicaPlanCache;
 use self::replica_plan::ReplicaPlan;
 

@@ -11,6 +11,9 @@
 //! Pages of last-write-wins tables carry the range tombstones of every CQL partition that they
 //! touch. These are merged across replicas and applied to the merged rows, so one replica's range
 //! tombstone deletes another replica's row. Read repair sends such rows with the deletion applied.
+//!
+//! A page may omit the rows that its own range tombstones shadow. Read repair therefore also sends
+//! the range tombstones that a replica lacks, or a later read could return an omitted row.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -19,7 +22,7 @@ use std::collections::btree_map::Entry;
 use bytes::Bytes;
 use repair::cells::Ranges;
 use ring::{HOSTS_INLINE, HostId};
-use schema::{Order, ReadDigest, RowCopy};
+use schema::{Conflict, KeyRange, Order, ReadDigest, RowCopy};
 use smallvec::SmallVec;
 
 use super::gather::Hosts;
@@ -38,6 +41,9 @@ pub struct MergedPage {
 #[derive(Debug)]
 pub(super) enum PageResponse {
     Page(ReplicaPage),
+    /// A page without its range tombstones, and the digest of the page with them. It cannot be merged
+    /// with other pages.
+    Abridged(ReplicaPage, ReadDigest),
     Digest(ReadDigest),
 }
 
@@ -47,6 +53,8 @@ pub(super) struct PageResponses {
     /// Each distinct page, with the replicas that have it.
     pages: Vec<(Hosts, ReplicaPage)>,
     digests: SmallVec<[(HostId, ReadDigest); HOSTS_INLINE]>,
+    /// The abridged page, if there is one. Its digest is in `digests`.
+    abridged: Option<ReplicaPage>,
 }
 
 impl PageResponses {
@@ -54,6 +62,10 @@ impl PageResponses {
     pub(super) fn add(&mut self, from: HostId, found: PageResponse) {
         match found {
             PageResponse::Digest(digest) => self.digests.push((from, digest)),
+            PageResponse::Abridged(page, digest) => {
+                self.digests.push((from, digest));
+                self.abridged = Some(page);
+            }
             PageResponse::Page(page) => {
                 match self.pages.iter_mut().find(|(_, known)| *known == page) {
                     Some((hosts, _)) => hosts.push(from),
@@ -64,10 +76,18 @@ impl PageResponses {
     }
 
     /// Matches the digests against the received pages. Discards those that match none, and returns
-    /// their senders.
+    /// their senders. An abridged page is used if all responses agree, and otherwise counts as a
+    /// digest.
     pub(super) fn take_different(&mut self) -> Hosts {
         let mut different = Hosts::new();
         if self.digests.is_empty() {
+            return different;
+        }
+        if let Some(page) = self.abridged.take()
+            && self.pages.is_empty()
+            && self.digests.iter().all(|(_, digest)| *digest == self.digests[0].1)
+        {
+            self.pages.push((self.digests.drain(..).map(|(host, _)| host).collect(), page));
             return different;
         }
         let known: Vec<ReadDigest> = self.pages.iter().map(|(_, page)| page.digest()).collect();
@@ -87,19 +107,16 @@ impl PageResponses {
 }
 
 /// Merges the pages of one round. All of them must be sorted in `order`.
-pub fn merge_pages(pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
+pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     let compare = |one: &Bytes, other: &Bytes| match order {
         Order::Forward => one.cmp(other),
         Order::Reverse => other.cmp(one),
     };
     let ends = pages.iter().filter(|page| page.has_more).filter_map(last_key);
     let known_to = ends.min_by(compare);
-    let mut heads: BTreeMap<Bytes, Ranges> = BTreeMap::new();
+    let heads = merge_heads(pages.iter_mut().flat_map(|page| std::mem::take(&mut page.heads)));
     let mut merged: BTreeMap<Bytes, RowCopy> = BTreeMap::new();
     for page in pages {
-        for (prefix, ranges) in page.heads {
-            heads.entry(prefix).or_default().merge(&ranges);
-        }
         for (key, row) in page.rows {
             if known_to.as_ref().is_none_or(|end| compare(&key, end) != Ordering::Greater) {
                 merge_row(&mut merged, key, row);
@@ -116,11 +133,47 @@ pub fn merge_pages(pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     MergedPage { rows, resume_after: known_to }
 }
 
+/// Merges range tombstones by CQL partition.
+pub(super) fn merge_heads(heads: impl Iterator<Item = (Bytes, Ranges)>) -> BTreeMap<Bytes, Ranges> {
+    let mut merged: BTreeMap<Bytes, Ranges> = BTreeMap::new();
+    for (prefix, ranges) in heads {
+        match merged.entry(prefix) {
+            Entry::Vacant(place) => drop(place.insert(ranges)),
+            Entry::Occupied(mut known) => known.get_mut().merge(&ranges),
+        }
+    }
+    merged
+}
+
+/// Returns the `merged` range tombstones within `spanned` that `page` lacks, in their stored
+/// encoding.
+pub(super) fn missing_heads(
+    page: &ReplicaPage,
+    merged: &BTreeMap<Bytes, Ranges>,
+    spanned: &KeyRange,
+) -> Vec<(Bytes, Bytes)> {
+    let own: BTreeMap<&Bytes, &Ranges> = page.heads.iter().map(|(key, it)| (key, it)).collect();
+    let missing = |(prefix, ranges): (&Bytes, &Ranges)| {
+        let keys = spanned.strip_prefix(prefix);
+        let mut missing = ranges.within(keys.start(), keys.end());
+        if let Some(own) = own.get(prefix) {
+            missing = missing.newer_than(own);
+        }
+        (!missing.is_empty()).then(|| (prefix.clone(), missing.encode().into()))
+    };
+    merged.iter().filter_map(missing).collect()
+}
+
 /// Returns the merged rows that `page` lacks or has in a different state.
 pub(super) fn behind(page: &ReplicaPage, merged: &MergedPage) -> Vec<(Bytes, RowCopy)> {
     let heads: BTreeMap<Bytes, Ranges> = page.heads.iter().cloned().collect();
     let rows: BTreeMap<&Bytes, &RowCopy> = page.rows.iter().map(|(key, row)| (key, row)).collect();
     let is_behind = |(key, row): &&(Bytes, RowCopy)| match rows.get(key) {
+        None if row.as_cells().is_some() => {
+            let mut own = RowCopy::new(Conflict::Lww);
+            cover(key, &mut own, &heads);
+            own != *row
+        }
         None => !row.is_unwritten(),
         Some(RowCopy::Siblings(own)) => row.as_siblings() != Some(own),
         Some(own) => {

@@ -23,7 +23,7 @@ use uuid::Uuid;
 use crate::backup::Backups;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::coord::Coordinator;
+use crate::coord::{Coordinator, PageForm};
 use crate::faults::{Fault, Faults};
 use crate::peer::{
     Answers, Body, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Pool,
@@ -182,7 +182,12 @@ impl PeerHandler {
                 Ok((receiver.await.map_err(|_| Refusal::StoreFailed)?, Body::new()))
             }
             PeerRequest::RepairRows { made_us } => self.repair_rows(received.body, made_us).await,
-            PeerRequest::ReadRange { .. } => self.read_range(from.host, &received),
+            PeerRequest::ReadRange(range) => {
+                self.read_range(from.host, &received, range, PageForm::Stored)
+            }
+            PeerRequest::SeekRange { range, may_abridge } => {
+                self.read_range(from.host, &received, range, PageForm::Unshadowed { may_abridge })
+            }
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
             PeerRequest::Exchange { table, table_epoch, is_fenced, made_us } => {
@@ -256,7 +261,8 @@ fn needs_membership(request: &PeerRequest) -> bool {
         PeerRequest::Write { .. }
         | PeerRequest::Apply { .. }
         | PeerRequest::ReadRow { .. }
-        | PeerRequest::ReadRange { .. }
+        | PeerRequest::ReadRange(_)
+        | PeerRequest::SeekRange { .. }
         | PeerRequest::Hint { .. }
         | PeerRequest::Exchange { .. }
         | PeerRequest::RepairRows { .. }
@@ -293,10 +299,10 @@ fn work(received: &ReceivedRequest) -> String {
         PeerRequest::Apply { .. } => format!("rows to merge, {bytes} bytes"),
         PeerRequest::ReadRow { digest: true, .. } => "a digest of a row".to_owned(),
         PeerRequest::ReadRow { .. } => "a row".to_owned(),
-        PeerRequest::ReadRange { digest: true, rows_max, .. } => {
-            format!("a digest of up to {rows_max} rows of a range")
+        PeerRequest::ReadRange(range) | PeerRequest::SeekRange { range, .. } => {
+            let digest = if range.digest { "a digest of " } else { "" };
+            format!("{digest}up to {} rows of a range", range.rows_max)
         }
-        PeerRequest::ReadRange { rows_max, .. } => format!("up to {rows_max} rows of a range"),
         PeerRequest::Hint { .. } => "hints to keep".to_owned(),
         _ => format!("{bytes} bytes"),
     }
@@ -311,7 +317,9 @@ fn done(answer: &PeerAnswer, body: &Body) -> String {
         PeerAnswer::Row if bytes == 0 => "There is no such row here".to_owned(),
         PeerAnswer::Row => format!("Read the row here: {bytes} bytes"),
         PeerAnswer::Digest(_) => "Read a digest here".to_owned(),
-        PeerAnswer::Rows { .. } => format!("Read rows of a range here: {bytes} bytes"),
+        PeerAnswer::Rows { .. } | PeerAnswer::AbridgedRows { .. } => {
+            format!("Read rows of a range here: {bytes} bytes")
+        }
         PeerAnswer::Refused(refusal) => format!("Refused: {refusal}"),
         _ => format!("Answered with {bytes} bytes"),
     }

@@ -112,26 +112,7 @@ pub enum PeerRequest {
     },
     /// Reads the rows of a key range in order. Body: the inclusive start key, then the exclusive
     /// end key. The end key is empty if only `last` bounds the range.
-    ReadRange {
-        /// The table id.
-        table: u32,
-        /// The table epoch.
-        table_epoch: u32,
-        /// The first token to read.
-        first: i64,
-        /// The last token to read, inclusive.
-        last: i64,
-        /// The length of the start key in the body.
-        start_len: u32,
-        /// The maximum number of rows.
-        rows_max: u32,
-        /// Whether to read from the last row to the first.
-        is_reverse: bool,
-        /// Whether the receiver is read as a stand-in.
-        as_stand_in: bool,
-        /// Whether to return only a digest.
-        digest: bool,
-    },
+    ReadRange(RangeRequest),
     /// An indirect probe: the receiver pings a member on the sender's behalf.
     Probe {
         /// The member that does not respond to the sender.
@@ -231,6 +212,37 @@ pub enum PeerRequest {
         /// The digest of the sender's metadata. A receiver without that value refuses the request.
         base: [u8; 16],
     },
+    /// Like [`PeerRequest::ReadRange`], but the page omits the rows that range tombstones shadow,
+    /// and has only the range tombstones of the keys that it spans.
+    SeekRange {
+        /// The range.
+        range: RangeRequest,
+        /// Whether the response may be [`PeerAnswer::AbridgedRows`].
+        may_abridge: bool,
+    },
+}
+
+/// The parameters of a request for a page of rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RangeRequest {
+    /// The table id.
+    pub table: u32,
+    /// The table epoch.
+    pub table_epoch: u32,
+    /// The first token to read.
+    pub first: i64,
+    /// The last token to read, inclusive.
+    pub last: i64,
+    /// The length of the start key in the body.
+    pub start_len: u32,
+    /// The maximum number of rows.
+    pub rows_max: u32,
+    /// Whether to read from the last row to the first.
+    pub is_reverse: bool,
+    /// Whether the receiver is read as a stand-in.
+    pub as_stand_in: bool,
+    /// Whether to return only a digest.
+    pub digest: bool,
 }
 
 /// The response to a [`PeerRequest`].
@@ -288,6 +300,14 @@ pub enum PeerAnswer {
     Copied,
     /// Body: the body of the usual response, compressed against the base that the request named.
     Delta,
+    /// A page without its range tombstones, which are many. Body: a [`RowList`] of its rows, to
+    /// which the tombstones have been applied.
+    AbridgedRows {
+        /// Whether more rows may follow.
+        more: bool,
+        /// The digest of the page with its range tombstones.
+        digest: [u8; 16],
+    },
 }
 
 /// Why a node rejected a request. Nothing was done.

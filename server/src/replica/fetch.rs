@@ -10,7 +10,7 @@ use super::Replica;
 use crate::store::engine::Family;
 
 /// A page ends with the row that takes it over this size.
-const PAGE_BYTES_MAX: usize = 4 << 20;
+pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// A row is unreadable, or the replica is fenced. This never means that the row does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,8 +21,8 @@ pub struct FetchFailure;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplicaPage {
     /// For last-write-wins tables, the range tombstones of every CQL partition that the page
-    /// touches, even partly. They are keyed by partition prefix, in read order, and are not applied
-    /// to the rows.
+    /// touches, even partly. They are keyed by partition prefix, in read order. They may be cut to
+    /// the keys of the page, and may already be applied to the rows.
     pub heads: Vec<(Bytes, Ranges)>,
     /// Keys and rows.
     pub rows: Vec<(Bytes, RowCopy)>,
@@ -64,8 +64,7 @@ impl Replica {
         if conflict == Conflict::Siblings || key.clustering().is_empty() {
             return Ok(row);
         }
-        let head = self.read(key.partition().as_bytes(), Ranges::decode)?;
-        let Some(deletion) = head.and_then(|head| head.at(key.clustering())) else {
+        let Some(deletion) = self.range_deletion(key)? else {
             return Ok(row);
         };
         let mut row = row.and_then(RowCopy::into_cells).unwrap_or_default();
@@ -122,6 +121,9 @@ impl Replica {
     /// Reads up to `rows_max` rows of `range` in `order`. The page is shorter if the range ends or
     /// the rows are large, but it has at least one row or head unless the range is empty.
     ///
+    /// The page has every stored row and whole range tombstones, as nodes without
+    /// [`Replica::seek_range`] expect.
+    ///
     /// # Errors
     /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
     pub fn fetch_range(
@@ -156,6 +158,22 @@ impl Replica {
             self.add_hidden_head(range, order, &mut page)?;
         }
         Ok(page)
+    }
+
+    /// Returns the timestamp of the range tombstone that covers a row, if any.
+    fn range_deletion(&self, key: &RowKey) -> Result<Option<i64>, FetchFailure> {
+        let (engine, partition) = (self.engine.as_ref(), key.partition());
+        let (index, prefix) = (engine.range_index(), partition.as_bytes());
+        if let Some(found) = index.and_then(|it| it.deletion_at(engine, prefix, key.clustering())) {
+            return Ok(found.timestamp);
+        }
+        let head = self.read(prefix, |value| {
+            if let Some(index) = index.filter(|index| index.wants(value.len())) {
+                index.load(engine, prefix);
+            }
+            Ranges::decode(value)
+        })?;
+        Ok(head.and_then(|head| head.at(key.clustering())))
     }
 
     /// Adds the range tombstones of a CQL partition whose rows the scan touched without passing its

@@ -25,6 +25,7 @@ use tokio::sync::watch;
 
 pub use batch::{Batch, StoreOp};
 
+use super::range_index::RangeIndex;
 use crate::durations::Durations;
 
 /// A column family: a separate, ordered key space in the store.
@@ -192,6 +193,23 @@ pub struct Space {
 /// The callback for each row of a scan. Returns whether to continue.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// [`Family::Rows`] at one point in time, for a read that consists of several scans.
+pub trait RowSnapshot {
+    /// The [`Engine::sequence`] at that time.
+    fn sequence(&self) -> u64;
+
+    /// Like [`Engine::get_stored`].
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+
+    /// Like [`Engine::scan`].
+    fn scan(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError>;
+}
+
 /// Ordered rows with atomic batches. The module documentation lists the invariants.
 pub trait Engine: Send + Sync + 'static {
     /// Returns the value of `key`.
@@ -220,6 +238,15 @@ pub trait Engine: Send + Sync + 'static {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError>;
+
+    /// Takes a snapshot of the rows. The caller must not call the engine until it has dropped the
+    /// snapshot, which may hold a lock.
+    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError>;
+
+    /// The index of range tombstones, if the engine maintains one.
+    fn range_index(&self) -> Option<&RangeIndex> {
+        None
+    }
 
     /// Like [`Engine::scan`], but does not fill the cache, so that bulk reads do not evict the data
     /// that clients use.

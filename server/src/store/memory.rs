@@ -23,8 +23,8 @@ use schema::{KeyRange, Order};
 
 use super::directory::Directory;
 use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery, Space,
-    StoreOp, Visitor,
+    Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
+    RowSnapshot, Space, StoreOp, Visitor,
 };
 use super::merge::MergeCounters;
 use record::{decode, encode};
@@ -272,26 +272,12 @@ impl Engine for MemoryEngine {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        let state = self.for_read()?;
-        if range.is_empty() {
-            return Ok(());
-        }
-        let start = range.start().clone();
-        let rows = &state.visible[family.index()];
-        let within = match range.end() {
-            Some(end) => rows.range(start..end.clone()),
-            None => rows.range(start..),
-        };
-        let mut show = |(key, value): (&Bytes, &Bytes)| {
-            state.reads.count_row(family);
-            visit(key, value).is_break()
-        };
-        // It does not matter here whether the visitor stopped early.
-        match order {
-            Order::Forward => within.into_iter().any(&mut show),
-            Order::Reverse => within.rev().any(&mut show),
-        };
+        State::scan(&*self.for_read()?, family, range, order, visit);
         Ok(())
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
+        Ok(Box::new(self.for_read()?))
     }
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
@@ -351,7 +337,49 @@ impl Engine for MemoryEngine {
     }
 }
 
+impl RowSnapshot for RwLockReadGuard<'_, State> {
+    fn sequence(&self) -> u64 {
+        self.log.sequence
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.reads.count_get(Family::Rows);
+        Ok(self.visible[Family::Rows.index()].get(key).cloned())
+    }
+
+    fn scan(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        State::scan(self, Family::Rows, range, order, visit);
+        Ok(())
+    }
+}
+
 impl State {
+    fn scan(&self, family: Family, range: &KeyRange, order: Order, visit: &mut Visitor<'_>) {
+        if range.is_empty() {
+            return;
+        }
+        let start = range.start().clone();
+        let rows = &self.visible[family.index()];
+        let within = match range.end() {
+            Some(end) => rows.range(start..end.clone()),
+            None => rows.range(start..),
+        };
+        let mut show = |(key, value): (&Bytes, &Bytes)| {
+            self.reads.count_row(family);
+            visit(key, value).is_break()
+        };
+        // It does not matter here whether the visitor stopped early.
+        match order {
+            Order::Forward => within.into_iter().any(&mut show),
+            Order::Reverse => within.rev().any(&mut show),
+        };
+    }
+
     /// Makes the WAL durable by applying all its records to `synced`.
     fn sync(&mut self) -> Result<(), EngineError> {
         if self.faults.syncs_fail {

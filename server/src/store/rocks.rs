@@ -23,6 +23,7 @@ mod open;
 mod reclaim;
 mod reread;
 mod room;
+mod snapshot;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,8 +36,8 @@ use schema::{KeyRange, Order};
 use tokio::sync::watch;
 
 use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery, Space,
-    StoreOp, Visitor,
+    Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
+    RowSnapshot, Space, StoreOp, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
@@ -330,6 +331,10 @@ impl Engine for RocksEngine {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         self.show(family, range, order, ReadOptions::default(), visit)
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
+        Ok(Box::new(snapshot::RocksSnapshot::take(self)))
     }
 
     fn scan_once(

@@ -26,8 +26,10 @@ use schema::{KeyRange, Order};
 use tokio::sync::watch;
 
 use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, Space, StoreOp, Visitor,
+    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, Space,
+    StoreOp, Visitor,
 };
+use super::range_index::RangeIndex;
 use crate::durations::Durations;
 use crate::faults::{Fault, Faults};
 
@@ -52,6 +54,7 @@ pub struct RowCache {
     shard_bytes_max: usize,
     hashes: RandomState,
     hits: AtomicU64,
+    range_index: RangeIndex,
     faults: Faults,
 }
 
@@ -154,7 +157,8 @@ impl Shard {
 }
 
 impl RowCache {
-    /// Wraps `engine` in a cache of at most `bytes_max` bytes.
+    /// Wraps `engine` in a cache of at most `bytes_max` bytes, and a [`RangeIndex`] with the same
+    /// limit.
     pub fn before(engine: Arc<dyn Engine>, bytes_max: usize, faults: Faults) -> Self {
         Self {
             engine,
@@ -162,6 +166,7 @@ impl RowCache {
             shard_bytes_max: bytes_max / SHARDS,
             hashes: RandomState::new(),
             hits: AtomicU64::new(0),
+            range_index: RangeIndex::new(bytes_max, faults),
             faults,
         }
     }
@@ -280,6 +285,14 @@ impl Engine for RowCache {
         self.engine.scan(family, range, order, visit)
     }
 
+    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
+        self.engine.snapshot()
+    }
+
+    fn range_index(&self) -> Option<&RangeIndex> {
+        Some(&self.range_index)
+    }
+
     fn scan_once(
         &self,
         family: Family,
@@ -296,7 +309,7 @@ impl Engine for RowCache {
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
         let hashes = self.mark(batch);
-        let committed = self.engine.commit(batch, durability);
+        let committed = self.range_index.commit(self.engine.as_ref(), batch, durability);
         for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
             for shard in &self.shards {
                 shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);

@@ -241,8 +241,9 @@ impl Host {
         if let Some(age) = plan.purge_age() {
             config.gc.age = age;
         }
-        if self.seed.is_multiple_of(2) {
-            // The row cache would hide a row that vanishes from the disk.
+        if self.seed.is_multiple_of(2) && !Plan::deletes_ranges(self.seed) {
+            // The row cache would hide a row that vanishes from the disk. This also turns off the
+            // range index.
             config.store.cache_bytes = ByteSize::mib(0);
         }
         config.testing.forget_hints = match plan {

@@ -22,6 +22,7 @@
 //! seed mod 64 = 36        The scenario in which a replica misses the removal of map elements.
 //! seed mod 128 = 91       The scenario in which a batch builds on a stale replica's row.
 //! seed mod 128 = 35       The scenario in which a node with a batch log loses its disk.
+//! seed mod 64 = 28, 37, 46, 63   Clients also delete ranges of rows, in kinds 4 to 7.
 //! seed mod 16 = 9         One of the scenarios, in rotation, with no random faults.
 //! seed mod 128 = 97, 99   The scenario in which read repair fails, for partition and row reads.
 //! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
@@ -105,6 +106,11 @@ impl Plan {
     /// Whether clients also change map elements, as they do in half of the seeds that purge.
     pub(crate) fn writes_elements(self, seed: u64) -> bool {
         self == Self::Purges && seed % 16 == 4 || self == Self::Scenario(Scenario::DeadCells)
+    }
+
+    /// Whether clients also delete and read ranges of rows.
+    pub(crate) fn deletes_ranges(seed: u64) -> bool {
+        matches!(seed % 64, 28 | 37 | 46 | 63)
     }
 
     /// Whether the run has only a scenario's faults and no random ones.

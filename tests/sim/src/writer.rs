@@ -3,6 +3,7 @@
 mod batches;
 mod beside;
 mod elements;
+mod ranges;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -67,6 +68,7 @@ pub(crate) struct Writer {
     seed: u64,
     plan: Plan,
     form: Form,
+    range_rows: ranges::RangeRows,
 }
 
 /// The result of reading a row of a siblings table.
@@ -96,6 +98,7 @@ impl Writer {
             seed,
             plan: Plan::of(seed),
             form: Form::of(seed),
+            range_rows: ranges::RangeRows::new(),
         }
     }
 
@@ -107,8 +110,9 @@ impl Writer {
              {{'class': 'SimpleStrategy', 'replication_factor': {}}}",
             self.plan.replicas()
         );
+        let wide = Plan::deletes_ranges(self.seed).then(ranges::definition);
         let tables = Table::ALL.map(|table| self.form.definition(table));
-        for statement in [keyspace].iter().chain(&tables) {
+        for statement in [keyspace].iter().chain(&wide).chain(&tables) {
             self.insist(statement, Consistency::Quorum).await?;
         }
         if self.plan.writes_batches(self.seed) {
@@ -131,6 +135,8 @@ impl Writer {
             clients = try_join_all(clients.into_iter().map(|it| spawn_local(it.work()))).await?;
         }
         ledger.reach(Stage::Checking).await;
+        let with_ranges = clients.iter_mut().filter(|it| !it.range_rows.is_empty());
+        try_join_all(with_ranges.map(Self::check_ranges)).await?;
         const { assert!(Table::ALL.len() < WRITERS as usize) };
         let mut clients = clients.into_iter();
         let mut last = clients.next_back().context("there are no clients")?;
@@ -237,6 +243,9 @@ impl Writer {
         if self.plan.writes_elements(self.seed) && self.random.below(elements::ELEMENT_EVERY) == 0 {
             self.change_element().await;
             return Ok(());
+        }
+        if Plan::deletes_ranges(self.seed) && self.random.below(ranges::RANGES_EVERY) == 0 {
+            return self.change_ranges().await;
         }
         let draw = self.plan.act(&self.random);
         let table = match draw {

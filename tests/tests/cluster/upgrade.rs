@@ -209,6 +209,7 @@ fn serve_together(release: &str) -> Result<()> {
          {'class': 'SimpleStrategy', 'replication_factor': 3}",
         "CREATE TABLE app.kept (k int PRIMARY KEY, v text)",
         "CREATE TABLE app.last (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
+        "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'",
     ])?;
     let mut rows = 0;
     for upgraded in 0..3 {
@@ -236,6 +237,8 @@ fn write_and_read(cluster: &Cluster, rows: &mut usize) -> Result<()> {
         for table in ["kept", "last"] {
             client.run(&format!("INSERT INTO app.{table} (k, v) VALUES ({rows}, 'x')"))?;
         }
+        client.run(&format!("INSERT INTO app.queue (k, c) VALUES (0, {rows})"))?;
+        client.run(&format!("DELETE FROM app.queue WHERE k = 0 AND c < {rows}"))?;
         *rows += 1;
     }
     for node in running() {
@@ -243,6 +246,11 @@ fn write_and_read(cluster: &Cluster, rows: &mut usize) -> Result<()> {
         for table in ["kept", "last"] {
             let found = client.rows(&format!("SELECT k FROM app.{table}"))?.cells.len();
             ensure!(found == *rows, "{found} of {rows} rows in {table} through {}", node.address());
+        }
+        for clause in ["", "WHERE k = 0", "WHERE k = 0 ORDER BY c DESC"] {
+            let found = client.rows(&format!("SELECT c FROM app.queue {clause}"))?.cells;
+            let last = i32::try_from(*rows - 1)?.to_be_bytes().to_vec();
+            ensure!(found == [[Some(last)]], "{found:?} in the queue through {}", node.address());
         }
     }
     Ok(())

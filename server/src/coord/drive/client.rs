@@ -1,23 +1,22 @@
 //! One interface to any replica: direct calls for the local one, internode requests for the others.
 //!
-//! Reads, read repairs and hints use it. The encoding and the decoding of pages are both here, so
-//! that they stay in step; `node` calls the encoder.
+//! Reads, read repairs and hints use it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::cells::Ranges;
 use ring::HostId;
-use schema::{Conflict, Order, ReadDigest, RowCopy, RowKey, TableEpoch};
+use schema::{Conflict, ReadDigest, RowCopy, RowKey};
 use tokio::time::Instant;
 
+use super::Coordinator;
 use super::in_flight::row_list;
-use super::range::{PieceRead, RangeRequestKind, table_epoch};
+use super::page_codec::{PageForm, decode_page, page_request};
+use super::range::{PieceRead, RangeRequestKind};
 use super::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
-use super::{Coordinator, len};
 use crate::coord::page::PageResponse;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
-use crate::replica::{Replica, ReplicaPage};
+use crate::replica::Replica;
 use crate::trace::Component;
 
 /// Keys and rows in their stored encoding.
@@ -151,6 +150,7 @@ impl ReplicaClient<'_> {
         &self,
         piece_read: &PieceRead<'_>,
         wanted: RangeRequestKind,
+        form: PageForm,
     ) -> Result<PageResponse, NewerEpoch> {
         let (conflict, order) = (piece_read.read.table.conflict, piece_read.read.order);
         let snapshot = &self.plan.snapshot;
@@ -158,7 +158,7 @@ impl ReplicaClient<'_> {
         let plan_epoch = PlanEpoch { snapshot, partitions };
         if let Some(replica) = self.here() {
             let range = &piece_read.piece.range;
-            let page = replica.fetch_range(conflict, range, order, piece_read.rows_max);
+            let page = form.read(replica, conflict, range, order, piece_read.rows_max);
             self.coordinator.trace.note(Component::Replica, || match &page {
                 Ok(page) => format!("Read {} rows of a range here", page.rows.len()),
                 Err(failure) => failure.to_string(),
@@ -170,12 +170,20 @@ impl ReplicaClient<'_> {
             self.coordinator.check_local_epoch(plan_epoch)?;
             return found.map_err(|_| NewerEpoch::default());
         }
-        let (request, body) = page_request(piece_read, wanted);
+        let (request, body) = page_request(piece_read, wanted, form);
         match self.ask(request, body).await {
             Ok(reply @ PeerReply { answer: PeerAnswer::Rows { heads, more }, .. }) => {
                 self.check_epoch(plan_epoch, &reply).await?;
                 let page = decode_page(conflict, order, reply.body, heads, more);
                 page.map(PageResponse::Page).ok_or_else(NewerEpoch::default)
+            }
+            Ok(reply @ PeerReply { answer: PeerAnswer::AbridgedRows { more, digest }, .. })
+                if form.may_abridge() =>
+            {
+                self.check_epoch(plan_epoch, &reply).await?;
+                let page = decode_page(conflict, order, reply.body, 0, more);
+                let abridged = |page| PageResponse::Abridged(page, ReadDigest(digest));
+                page.map(abridged).ok_or_else(NewerEpoch::default)
             }
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. })
                 if wanted == RangeRequestKind::Digest =>
@@ -239,59 +247,4 @@ impl ReplicaClient<'_> {
 
 fn apply_request(made_us: i64) -> PeerRequest {
     PeerRequest::Apply { made_us, missed: Vec::new(), as_stand_in: false }
-}
-
-fn page_request(piece_read: &PieceRead<'_>, wanted: RangeRequestKind) -> (PeerRequest, Body) {
-    let PieceRead { read, piece, rows_max } = piece_read;
-    let tokens = &piece.tokens;
-    let TableEpoch { table, epoch } = table_epoch(read);
-    let start = piece.range.start().clone();
-    let request = PeerRequest::ReadRange {
-        table,
-        table_epoch: epoch,
-        first: tokens.start().value(),
-        last: tokens.end().value(),
-        start_len: len(&start),
-        rows_max: *rows_max,
-        is_reverse: read.order == Order::Reverse,
-        as_stand_in: wanted == RangeRequestKind::HeldPage,
-        digest: wanted == RangeRequestKind::Digest,
-    };
-    let end = piece.range.end().cloned().unwrap_or_default();
-    (request, Body::from_iter([start, end]))
-}
-
-/// Encodes a page, or its digest, as a response.
-pub fn page_answer(page: &ReplicaPage, digest: bool) -> (PeerAnswer, Body) {
-    if digest {
-        return (PeerAnswer::Digest(page.digest().0), Body::new());
-    }
-    let mut rows = RowList::default();
-    for (prefix, ranges) in &page.heads {
-        rows.push(prefix, &ranges.encode());
-    }
-    for (key, row) in &page.rows {
-        rows.push(key, &row.encode());
-    }
-    let heads = u32::try_from(page.heads.len()).expect("a page is at most a few megabytes");
-    (PeerAnswer::Rows { heads, more: page.has_more }, Body::from_iter([rows.into_body()]))
-}
-
-fn decode_page(
-    conflict: Conflict,
-    order: Order,
-    body: Bytes,
-    heads: u32,
-    has_more: bool,
-) -> Option<ReplicaPage> {
-    let mut list = RowList::read(body)?.into_iter();
-    let decode_head = |(prefix, ranges)| Some((prefix, Ranges::decode(&ranges).ok()?));
-    let heads = list.by_ref().take(heads as usize).map(decode_head).collect::<Option<Vec<_>>>()?;
-    let decode_row = |(key, row)| Some((key, RowCopy::decode(conflict, &row).ok()?));
-    let rows = list.map(decode_row).collect::<Option<Vec<_>>>()?;
-    // A page that made no progress must be the last one, or the next round would repeat it. Range
-    // tombstones count as progress only in forward order, where they precede their CQL partition's
-    // rows.
-    let has_moved = !rows.is_empty() || (order == Order::Forward && !heads.is_empty());
-    (has_moved || !has_more).then_some(ReplicaPage { heads, rows, has_more })
 }

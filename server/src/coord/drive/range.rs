@@ -9,18 +9,23 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
-use ring::stand_ins;
-use schema::{RangeRead, Snapshot, TableEpoch};
+use ring::{HostId, stand_ins};
+use schema::{Conflict, RangeRead, Snapshot, TableEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::Coordinator;
+use super::page_codec::PageForm;
 use super::range_repair::{MissingRows, RangeRepair};
+use super::read::encoded;
 use super::replica_plan::{NewerEpoch, ReplicaPlan, keyspace_of};
 use super::speculation::Speculation;
+use crate::cluster::Feature;
 use crate::coord::error::{PlacementError, ReadError};
 use crate::coord::gather::{Hosts, ReplicaSelector};
 use crate::coord::latency::Kind;
-use crate::coord::page::{MergedPage, PageResponse, PageResponses, behind, merge_pages};
+use crate::coord::page::{
+    MergedPage, PageResponse, PageResponses, behind, merge_heads, merge_pages, missing_heads,
+};
 use crate::coord::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::replica::ReplicaPage;
 
@@ -57,8 +62,8 @@ impl Coordinator {
 
     /// Reads a key range and merges the replicas' pages row by row.
     ///
-    /// Within one CQL partition this is one round, which returns at least one row unless the range
-    /// is empty. A scan continues until it has the requested number of rows or is
+    /// Within one CQL partition this is one round, which returns at least one row unless it reaches
+    /// the end of the range. A scan continues until it has the requested number of rows or is
     /// [late](Self::is_late).
     ///
     /// # Errors
@@ -172,13 +177,15 @@ impl Coordinator {
         let (retry, nearest) = (piece_read.read.table.speculative_retry, self.nearest(plan));
         let mut speculation = self.speculation(retry, &nearest, Kind::Range, deadline);
         let at_last = speculation.at_last();
-        let helpers = self.helpers(plan, piece_read).into_iter();
+        let helpers = self.helpers(plan, piece_read);
+        let form = self.page_form(piece_read, &nearest, &helpers);
         let ask = async |of| {
-            self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage).await
+            self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage, form).await
         };
         // A stand-in that does not respond needs a timeout of its own.
-        let held = helpers.map(|of| timeout_at(at_last, ask(of)));
-        let asked = self.ask_replicas(plan, nearest, piece_read, &mut speculation, deadline, newer);
+        let held = helpers.into_iter().map(|of| timeout_at(at_last, ask(of)));
+        let asked =
+            self.ask_replicas(plan, nearest, (piece_read, form), &mut speculation, deadline, newer);
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
@@ -197,18 +204,20 @@ impl Coordinator {
         &self,
         plan: &ReplicaPlan,
         nearest: Hosts,
-        piece_read: &PieceRead<'_>,
+        (piece_read, form): (&PieceRead<'_>, PageForm),
         speculation: &mut Speculation,
         deadline: Instant,
         newer: &mut NewerEpoch,
     ) -> Result<(PageResponses, ReplicaSelector), ReadError> {
         let (mut gather, first) = ReplicaSelector::begin(&nearest, plan.tally().clone());
-        let ask = |(of, wanted)| async move {
-            (of, self.client(plan, of, deadline).page(piece_read, wanted).await)
+        let ask = |of, wanted, form| async move {
+            (of, self.client(plan, of, deadline).page(piece_read, wanted, form).await)
         };
+        let fetch = |of| ask(of, RangeRequestKind::Page, form.unabridged());
         let wanted =
             iter::once(RangeRequestKind::Page).chain(iter::repeat(RangeRequestKind::Digest));
-        let mut asked: FuturesUnordered<_> = first.into_iter().zip(wanted).map(ask).collect();
+        let mut asked: FuturesUnordered<_> =
+            first.into_iter().zip(wanted).map(|(of, wanted)| ask(of, wanted, form)).collect();
         let mut answers = PageResponses::default();
         loop {
             if gather.is_met() {
@@ -216,7 +225,7 @@ impl Coordinator {
                 if different.is_empty() {
                     return Ok((answers, gather));
                 }
-                asked.extend(different.into_iter().map(|of| ask((of, RangeRequestKind::Page))));
+                asked.extend(different.into_iter().map(fetch));
             }
             let others = match timeout_at(speculation.until(), asked.next()).await {
                 Ok(Some((from, Ok(found)))) => {
@@ -245,12 +254,12 @@ impl Coordinator {
                 },
                 Ok(None) => return Err(gather.timeout()),
             };
-            asked.extend(others.into_iter().map(|of| ask((of, RangeRequestKind::Page))));
+            asked.extend(others.into_iter().map(fetch));
         }
     }
 
-    /// Merges the replicas' pages and those `held` by stand-ins. Also returns the rows that each
-    /// replica lacks; that list is empty if there was only one distinct page.
+    /// Merges the replicas' pages and those `held` by stand-ins. Also returns the rows and range
+    /// tombstones that each replica lacks; that list is empty if there was only one distinct page.
     fn merge(
         &self,
         piece_read: &PieceRead<'_>,
@@ -264,12 +273,34 @@ impl Coordinator {
             let pages = pages.into_iter().map(|(_, page)| page).collect();
             return (merge_pages(pages, order), Vec::new());
         }
-        let all = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
+        let all: Vec<_> = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
+        let heads = merge_heads(all.iter().flat_map(|page| page.heads.clone()));
         let merged = merge_pages(all, order);
         self.note(|| format!("Merged the answers: {} rows", merged.rows.len()));
-        let lacking = |(hosts, page)| MissingRows { hosts, rows: behind(&page, &merged) };
+        let range = &piece_read.piece.range;
+        let last = merged.resume_after.as_ref();
+        let spanned = last.map_or_else(|| range.clone(), |last| range.through(last, order));
+        let lacking = |(hosts, page)| {
+            let mut rows = missing_heads(&page, &heads, &spanned);
+            rows.extend(encoded(&behind(&page, &merged)));
+            MissingRows { hosts, rows }
+        };
         let lacking = pages.into_iter().map(lacking).collect();
         (merged, lacking)
+    }
+
+    /// Chooses one form for all pages of a round, so that their digests are comparable.
+    fn page_form(&self, piece_read: &PieceRead<'_>, replicas: &Hosts, helpers: &Hosts) -> PageForm {
+        let table = &piece_read.read.table;
+        let can_seek =
+            |host: &HostId| self.cluster.supports(*host, Feature::SeekRange) == Some(true);
+        let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
+        if has_ranges && replicas.iter().chain(helpers).all(can_seek) {
+            // The rows of stand-ins are merged with the replicas' range tombstones.
+            PageForm::Unshadowed { may_abridge: helpers.is_empty() }
+        } else {
+            PageForm::Stored
+        }
     }
 
     /// Returns the current stand-ins for the down replicas of a range, if the table has a sloppy

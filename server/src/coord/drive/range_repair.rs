@@ -3,16 +3,15 @@
 //! It follows the rule for single rows: above level `ONE`, the answer waits until a write quorum
 //! has the merged rows. If a repair fails or is slow, the rows go to a replica that was not read.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ring::HostId;
-use schema::{RangeRead, RowCopy};
+use schema::RangeRead;
 use tokio::time::{Instant, timeout_at};
 
-use super::read::encoded;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::speculation::Speculation;
 use super::{CoordCounters, Coordinator};
@@ -21,10 +20,11 @@ use crate::coord::gather::{Hosts, ReplicaSelector};
 use crate::coord::read::repairs_first;
 use crate::faults::Fault;
 
-/// A group of replicas that have the same page, and the merged rows that this page lacks.
+/// A group of replicas that have the same page, and what this page lacks.
 pub(super) struct MissingRows {
     pub(super) hosts: Hosts,
-    pub(super) rows: Vec<(Bytes, RowCopy)>,
+    /// Rows and range tombstones, in their stored encoding.
+    pub(super) rows: Vec<(Bytes, Bytes)>,
 }
 
 /// The read repairs after one round of a range read.
@@ -102,9 +102,10 @@ impl RangeRepair<'_> {
     /// because all replicas that were read have those, and they form a quorum.
     fn rows_for(&self, host: HostId) -> Vec<(Bytes, Bytes)> {
         if let Some(own) = self.lacking.iter().find(|it| it.hosts.contains(&host)) {
-            return encoded(&own.rows);
+            return own.rows.clone();
         }
-        let all: BTreeMap<_, _> = self.lacking.iter().flat_map(|it| encoded(&it.rows)).collect();
-        all.into_iter().collect()
+        // Replicas can lack different range tombstones under the same key.
+        let all: BTreeSet<_> = self.lacking.iter().flat_map(|it| &it.rows).collect();
+        all.into_iter().cloned().collect()
     }
 }

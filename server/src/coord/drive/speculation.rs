@@ -158,7 +158,7 @@ impl Speculation {
 pub(super) fn kind_of(request: &PeerRequest) -> Option<Kind> {
     match request {
         PeerRequest::ReadRow { .. } => Some(Kind::Row),
-        PeerRequest::ReadRange { .. } => Some(Kind::Range),
+        PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => Some(Kind::Range),
         _ => None,
     }
 }

@@ -26,8 +26,8 @@ use crate::clock::SystemClock;
 use crate::coord::{AckCount, ReadError, WriteError, WriteResult, WrittenRow};
 use crate::network::TcpNetwork;
 use crate::peer::{
-    Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PoolOptions, ReceivedRequest,
-    Refusal, RowList,
+    Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PoolOptions, RangeRequest,
+    ReceivedRequest, Refusal, RowList,
 };
 use crate::replica::{ReplicaPage, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
@@ -111,14 +111,14 @@ impl Handler for Peer {
                 }
                 return Some((PeerAnswer::Row, self.row.get().cloned().into_iter().collect()));
             }
-            PeerRequest::ReadRange { start_len, rows_max, digest, .. } => {
+            PeerRequest::ReadRange(RangeRequest { start_len, rows_max, digest, .. }) => {
                 self.reads.fetch_add(1, Ordering::Relaxed);
                 if let Some(refusal) = self.refusal.get() {
                     return Some((PeerAnswer::Refused(refusal.clone()), Body::new()));
                 }
                 let page = self.page(&received, start_len, rows_max as usize);
                 self.pages.fetch_add(usize::from(!digest), Ordering::Relaxed);
-                return Some(page_answer(&page, digest));
+                return Some(page_answer(&page, digest, PageForm::Stored));
             }
             PeerRequest::Metadata => {
                 return Some((

@@ -137,8 +137,10 @@ fn asked(request: &PeerRequest) -> &'static str {
     match request {
         PeerRequest::ReadRow { digest: true, .. } => "Asking for a digest of the row:",
         PeerRequest::ReadRow { .. } => "Asking for the row:",
-        PeerRequest::ReadRange { digest: true, .. } => "Asking for a digest of a range of rows:",
-        PeerRequest::ReadRange { .. } => "Asking for a range of rows:",
+        PeerRequest::ReadRange(range) | PeerRequest::SeekRange { range, .. } if range.digest => {
+            "Asking for a digest of a range of rows:"
+        }
+        PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => "Asking for a range of rows:",
         PeerRequest::Write { .. } => "Forwarding the write to be stamped:",
         PeerRequest::Apply { as_stand_in: true, .. } => "Sending rows to a stand-in:",
         PeerRequest::Apply { .. } => "Sending rows:",
@@ -156,7 +158,9 @@ fn heard(reply: &Result<PeerReply, CallError>) -> String {
             PeerAnswer::Row if reply.body.is_empty() => "has no such row".to_owned(),
             PeerAnswer::Row => format!("has sent the row ({} bytes)", reply.body.len()),
             PeerAnswer::Digest(_) => "has sent a digest".to_owned(),
-            PeerAnswer::Rows { .. } => format!("has sent rows ({} bytes)", reply.body.len()),
+            PeerAnswer::Rows { .. } | PeerAnswer::AbridgedRows { .. } => {
+                format!("has sent rows ({} bytes)", reply.body.len())
+            }
             PeerAnswer::Refused(refusal) => format!("refuses: {refusal}"),
             _ => "has answered".to_owned(),
         },

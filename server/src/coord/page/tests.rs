@@ -166,3 +166,32 @@ fn pages_that_differ_have_different_digests() {
         assert_eq!(same, Some(place));
     }
 }
+
+#[test]
+fn a_replica_is_sent_the_range_tombstones_that_it_lacks_and_no_row_that_it_shadows() {
+    let pages = [covered(&[("pc", 5)], None), covered(&[], Some(6))];
+    let heads = merge_heads(pages.iter().flat_map(|page| page.heads.clone()));
+    let spanned = KeyRange::between("p", "pc");
+    let mut missing = Ranges::default();
+    missing.cover("b".into(), Some("c".into()), 6);
+    assert_eq!(missing_heads(&pages[0], &heads, &spanned), [("p".into(), missing.encode().into())]);
+    assert_eq!(missing_heads(&pages[1], &heads, &spanned), []);
+    assert_eq!(behind(&pages[1], &merge_pages(pages.to_vec(), Order::Forward)), []);
+}
+
+#[test]
+fn an_abridged_page_is_used_only_if_all_responses_agree() {
+    let (whole, abridged) = (covered(&[("pa", 5)], Some(6)), covered(&[("pa", 5)], None));
+    let both = hosts(&[1, 2]);
+    let with = |other| {
+        let mut responses = PageResponses::default();
+        responses.add(both[0], PageResponse::Abridged(abridged.clone(), whole.digest()));
+        responses.add(both[1], other);
+        (responses.take_different(), responses.into_pages())
+    };
+    let agreed = with(PageResponse::Digest(whole.digest()));
+    assert_eq!(agreed, (Hosts::new(), vec![(both.clone(), abridged.clone())]));
+    assert_eq!(with(PageResponse::Digest(abridged.digest())), (both.clone(), Vec::new()));
+    let other = covered(&[("pb", 5)], None);
+    assert_eq!(with(PageResponse::Page(other.clone())), (hosts(&[1]), vec![(hosts(&[2]), other)]));
+}

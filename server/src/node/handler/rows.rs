@@ -11,9 +11,9 @@ use types::Consistency;
 
 use super::{Outcome, PeerHandler, refusal};
 use crate::cluster::{Cluster, Feature};
-use crate::coord::page_answer;
+use crate::coord::{PageForm, page_answer};
 use crate::node::table_epoch::current_table;
-use crate::peer::{Body, PeerAnswer, PeerRequest, ReceivedRequest, Refusal, RowList};
+use crate::peer::{Body, PeerAnswer, RangeRequest, ReceivedRequest, Refusal, RowList};
 use crate::replica::Missed;
 use crate::trace::Trace;
 
@@ -128,8 +128,14 @@ impl PeerHandler {
     }
 
     /// Reads a page of a range of keys, or its digest.
-    pub(super) fn read_range(&self, from: HostId, received: &ReceivedRequest) -> Outcome {
-        let PeerRequest::ReadRange {
+    pub(super) fn read_range(
+        &self,
+        from: HostId,
+        received: &ReceivedRequest,
+        request: RangeRequest,
+        form: PageForm,
+    ) -> Outcome {
+        let RangeRequest {
             table,
             table_epoch,
             first,
@@ -139,10 +145,7 @@ impl PeerHandler {
             is_reverse,
             as_stand_in,
             digest,
-        } = received.request
-        else {
-            return Err(Refusal::Damaged);
-        };
+        } = request;
         if self.anti_entropy.fence().is_up() {
             return Err(Refusal::Fenced);
         }
@@ -158,8 +161,8 @@ impl PeerHandler {
             return Err(Refusal::Damaged);
         }
         let order = if is_reverse { Order::Reverse } else { Order::Forward };
-        let page = self.replica.fetch_range(table.conflict, &range, order, rows_max);
-        self.if_sendable(from, page_answer(&page.map_err(|_| Refusal::StoreFailed)?, digest))
+        let page = form.read(&self.replica, table.conflict, &range, order, rows_max);
+        self.if_sendable(from, page_answer(&page.map_err(|_| Refusal::StoreFailed)?, digest, form))
     }
 
     /// Decodes a row key and returns it with its table. The key's table epoch must be current, and

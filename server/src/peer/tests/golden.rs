@@ -12,7 +12,7 @@ use types::Consistency;
 use uuid::Uuid;
 
 use crate::coord::{AckCount, RowError, WriteError};
-use crate::peer::message::{Class, Head, Hello, PeerAnswer, PeerRequest, Refusal};
+use crate::peer::message::{Class, Head, Hello, PeerAnswer, PeerRequest, RangeRequest, Refusal};
 
 const ID: Uuid = Uuid::from_bytes([0xaa; 16]);
 
@@ -40,7 +40,7 @@ fn requests_keep_their_bytes() {
     use PeerRequest as R;
     let (table, table_epoch, partition, made_us) = (1, 2, 3, 4);
     let (host, level) = (HostId(ID), Consistency::Quorum);
-    let range = R::ReadRange {
+    let range = RangeRequest {
         table,
         table_epoch,
         first: -1,
@@ -61,7 +61,7 @@ fn requests_keep_their_bytes() {
         (R::Write { level, as_stand_in: true }, "04 01"),
         (R::Apply { made_us, missed: vec![host], as_stand_in: true }, "08 01 ID 01"),
         (R::ReadRow { as_stand_in: false, digest: true }, "00 01"),
-        (range, "01 02 01 06 04 05 01 00 00"),
+        (R::ReadRange(range), "01 02 01 06 04 05 01 00 00"),
         (R::Probe { host }, "ID"),
         (R::Hint { missed: vec![host] }, "01 ID"),
         (R::Exchange { table, table_epoch, is_fenced: true, made_us }, "01 02 01 08"),
@@ -79,6 +79,7 @@ fn requests_keep_their_bytes() {
         (R::PurgeCells { made_us }, "08"),
         (R::MetadataDelta { base: [7; 16] }, &"07 ".repeat(16)),
         (R::RegisterDelta { base: [7; 16] }, &"07 ".repeat(16)),
+        (R::SeekRange { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
     ]);
 }
 
@@ -105,6 +106,7 @@ fn responses_keep_their_bytes() {
         (A::Trace, ""),
         (A::Copied, ""),
         (A::Delta, ""),
+        (A::AbridgedRows { more: true, digest: [1; 16] }, &"01 ".repeat(17)),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),

@@ -1,0 +1,275 @@
+//! Reads a page of a last-write-wins table without the rows that its range tombstones shadow.
+//!
+//! A row is *shadowed* if it holds nothing newer than the range tombstone that covers it. The page
+//! omits such rows, and carries the tombstones of the keys that it spans. Merging it with another
+//! replica's page therefore gives the same live rows as merging all stored rows would.
+//!
+//! Invariant: the page does not depend on the state of the [range index](RangeIndex), so replicas
+//! with equal data send equal digests. The exception is a page that ends at [`SCANNED_MAX`].
+
+mod partition;
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use repair::cells::{DecodeError, Kind, Ranges, Row, kind_of};
+use schema::{Conflict, KeyRange, Order, RowCopy, RowKey};
+
+use super::fetch::PAGE_BYTES_MAX;
+use super::{FetchFailure, Replica, ReplicaPage};
+use crate::store::engine::{Engine, EngineError};
+use crate::store::range_index::{IndexedSnapshot, PartitionView, RangeIndex};
+use partition::PartitionScan;
+
+/// A page ends after it has scanned this many shadowed rows, with the last of them as a tombstone.
+/// This bounds how long one request blocks its thread.
+const SCANNED_MAX: usize = 32_768;
+
+impl Replica {
+    /// Like [`Replica::fetch_range`] for a last-write-wins table with clustering columns, but omits
+    /// shadowed rows and cuts the range tombstones to the keys of the page.
+    ///
+    /// # Errors
+    /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
+    pub fn seek_range(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        rows_max: u32,
+    ) -> Result<ReplicaPage, FetchFailure> {
+        if self.is_fenced() {
+            return Err(FetchFailure);
+        }
+        let Some(request) = PageRequest::new(range, order, rows_max) else {
+            return self.fetch_range(Conflict::Lww, range, order, rows_max);
+        };
+        let page = request.read(self.engine.as_ref());
+        page.map_err(|error| self.counters.damaged(range.start(), &error))
+    }
+}
+
+/// Why a page cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum SeekError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+}
+
+struct PageRequest<'a> {
+    range: &'a KeyRange,
+    order: Order,
+    rows_max: usize,
+    /// The prefix of the CQL partition whose rows the scan reaches before its range tombstones.
+    first_partition: Option<Bytes>,
+}
+
+/// What the scan does next.
+enum Step {
+    Continue,
+    /// Continue after this shadowed span.
+    SeekPast(KeyRange),
+    /// Add the partition with this prefix to the index, and start again.
+    Index(Bytes),
+    End,
+}
+
+/// A page being filled from one snapshot.
+struct PageScan<'a> {
+    request: &'a PageRequest<'a>,
+    snapshot: &'a IndexedSnapshot<'a>,
+    /// The index, if the scan may stop to add a partition to it.
+    index: Option<&'a RangeIndex>,
+    /// The current CQL partition, if it has range tombstones.
+    partition: Option<PartitionScan<'a>>,
+    page: ReplicaPage,
+    bytes: usize,
+    /// The number of shadowed rows scanned.
+    scanned: usize,
+}
+
+impl<'a> PageRequest<'a> {
+    /// Returns `None` for a reverse read of several CQL partitions, which no statement needs.
+    fn new(range: &'a KeyRange, order: Order, rows_max: u32) -> Option<Self> {
+        let partition = RowKey::read(range.start().clone()).ok().map(|key| key.partition());
+        let first_partition = match order {
+            Order::Forward => partition.filter(|it| it.as_bytes() < range.start()),
+            Order::Reverse => {
+                Some(partition.filter(|it| range.within(&it.range_with_static()) == *range)?)
+            }
+        };
+        let first_partition = first_partition.map(|it| it.as_bytes().clone());
+        Some(Self { range, order, rows_max: (rows_max as usize).max(1), first_partition })
+    }
+
+    /// Reads the page. Starts again at most once, after it has added a partition to the index.
+    fn read(&self, engine: &dyn Engine) -> Result<ReplicaPage, SeekError> {
+        let mut index = engine.range_index();
+        loop {
+            let snapshot = RangeIndex::snapshot(engine, self.range)?;
+            let (partition, page, bytes, scanned) = Default::default();
+            let mut scan = PageScan {
+                request: self,
+                snapshot: &snapshot,
+                index,
+                partition,
+                page,
+                bytes,
+                scanned,
+            };
+            let Step::Index(prefix) = scan.run()? else { return Ok(scan.finish()) };
+            drop(scan);
+            drop(snapshot);
+            if let Some(index) = index.take() {
+                index.load(engine, &prefix);
+            }
+        }
+    }
+}
+
+impl<'a> PageScan<'a> {
+    /// Scans until the page is complete or a partition should be indexed.
+    fn run(&mut self) -> Result<Step, SeekError> {
+        let (order, snapshot) = (self.request.order, self.snapshot);
+        let mut rest = self.request.range.clone();
+        let mut step = self.enter_first_partition()?;
+        loop {
+            match step {
+                Step::Continue => {}
+                Step::SeekPast(span) => rest = past(&rest, &span, order),
+                Step::Index(_) | Step::End => return Ok(step),
+            }
+            // The engine merges a value when its iterator reaches the key. The scan therefore stops
+            // short of indexed range tombstones.
+            let indexed = snapshot.partitions.iter().find(|view| rest.contains(&view.prefix));
+            let (stretch, beyond) = match (indexed.map(|view| &view.prefix), order) {
+                (None, _) => (rest.clone(), None),
+                (Some(key), Order::Forward) => (rest.before(key), Some(rest.after(key))),
+                (Some(key), Order::Reverse) => (rest.after(key), Some(rest.before(key))),
+            };
+            step = self.scan(&stretch)?;
+            if matches!(step, Step::Continue) {
+                let Some((view, beyond)) = indexed.zip(beyond) else { return Ok(Step::End) };
+                rest = beyond;
+                if order == Order::Forward {
+                    step = self.enter(PartitionScan::indexed(view, order));
+                }
+            }
+        }
+    }
+
+    /// Visits the stored values of a range. Returns [`Step::Continue`] at its end.
+    fn scan(&mut self, range: &KeyRange) -> Result<Step, SeekError> {
+        let (mut step, snapshot) = (Ok(Step::Continue), self.snapshot);
+        snapshot.rows.scan(range, self.request.order, &mut |key, value| {
+            step = self.visit(key, value);
+            match step {
+                Ok(Step::Continue) => ControlFlow::Continue(()),
+                _ => ControlFlow::Break(()),
+            }
+        })?;
+        Ok(step?)
+    }
+
+    fn visit(&mut self, key: &[u8], value: &[u8]) -> Result<Step, DecodeError> {
+        if kind_of(value) == Some(Kind::Ranges) {
+            // A reverse scan entered its partition at the start.
+            let is_forward = self.request.order == Order::Forward;
+            return if is_forward { self.enter_stored(key, value) } else { Ok(Step::Continue) };
+        }
+        if self.partition.as_ref().is_some_and(|partition| !partition.contains(key)) {
+            self.leave(self.request.range);
+        }
+        let mut row = Row::decode(&Bytes::copy_from_slice(value))?;
+        if let Some(partition) = &mut self.partition
+            && partition.shadows(key, &mut row)
+        {
+            if let Some(span) = partition.pass_shadowed(key) {
+                return Ok(Step::SeekPast(span));
+            }
+            if self.index.is_some() && partition.needs_index() {
+                return Ok(Step::Index(partition.prefix().clone()));
+            }
+            self.scanned += 1;
+            if self.scanned < SCANNED_MAX {
+                return Ok(Step::Continue);
+            }
+        }
+        self.bytes += key.len() + row.bytes();
+        self.page.rows.push((Bytes::copy_from_slice(key), RowCopy::Cells(row)));
+        self.page.has_more = self.page.rows.len() >= self.request.rows_max
+            || self.bytes >= PAGE_BYTES_MAX
+            || self.scanned >= SCANNED_MAX;
+        Ok(if self.page.has_more { Step::End } else { Step::Continue })
+    }
+
+    fn enter_first_partition(&mut self) -> Result<Step, SeekError> {
+        let Some(prefix) = &self.request.first_partition else { return Ok(Step::Continue) };
+        if let Some(view) = self.view_of(prefix) {
+            return Ok(self.enter(PartitionScan::indexed(view, self.request.order)));
+        }
+        match self.snapshot.rows.get(prefix)? {
+            Some(value) => Ok(self.enter_stored(prefix, &value)?),
+            None => Ok(Step::Continue),
+        }
+    }
+
+    /// Enters a partition that is not indexed, given its stored range tombstones.
+    fn enter_stored(&mut self, prefix: &[u8], value: &[u8]) -> Result<Step, DecodeError> {
+        let prefix = Bytes::copy_from_slice(prefix);
+        if self.index.is_some_and(|index| index.wants(value.len())) {
+            return Ok(Step::Index(prefix));
+        }
+        let ranges = Ranges::decode(&Bytes::copy_from_slice(value))?;
+        Ok(self.enter(PartitionScan::unindexed(prefix, ranges, self.request.order)))
+    }
+
+    /// Enters a partition, or ends the page before it if the page is large enough.
+    fn enter(&mut self, partition: PartitionScan<'a>) -> Step {
+        self.leave(self.request.range);
+        if self.bytes < PAGE_BYTES_MAX {
+            self.partition = Some(partition);
+            return Step::Continue;
+        }
+        // If the page has no rows, the next page starts after this key.
+        self.page.heads.push((partition.prefix().clone(), Ranges::default()));
+        self.page.has_more = true;
+        Step::End
+    }
+
+    /// Adds the current partition's range tombstones within `spanned` to the page.
+    fn leave(&mut self, spanned: &KeyRange) {
+        let Some(partition) = self.partition.take() else { return };
+        let (prefix, ranges) = partition.finish(spanned);
+        if !ranges.is_empty() {
+            self.bytes += prefix.len() + ranges.bytes();
+            self.page.heads.push((prefix, ranges));
+        }
+    }
+
+    fn finish(mut self) -> ReplicaPage {
+        let PageRequest { range, order, .. } = *self.request;
+        match self.page.rows.last().filter(|_| self.page.has_more) {
+            Some((last, _)) => self.leave(&range.through(last, order)),
+            None => self.leave(range),
+        }
+        self.page
+    }
+
+    fn view_of(&self, prefix: &Bytes) -> Option<&'a PartitionView<'a>> {
+        self.snapshot.partitions.iter().find(|view| view.prefix == prefix)
+    }
+}
+
+/// Returns the part of `range` that a scan in `order` reads after `span`.
+fn past(range: &KeyRange, span: &KeyRange, order: Order) -> KeyRange {
+    match (order, span.end()) {
+        (Order::Forward, Some(end)) => range.within(&KeyRange::from(end.clone())),
+        (Order::Forward, None) => range.before(&[]),
+        (Order::Reverse, _) => range.before(span.start()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

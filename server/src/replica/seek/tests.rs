@@ -1,0 +1,275 @@
+//! Tests of pages and point reads under range tombstones, against a scan of all stored values.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use repair::cells::{Expiry, WriteStamp};
+use ring::Token;
+use schema::{PartitionPrefix, TableEpoch};
+
+use super::partition::RUN_ROWS_MIN;
+use super::*;
+use crate::faults::Faults;
+use crate::replica::StandInQuota;
+use crate::store::commit::{QueueLimits, queue};
+use crate::store::engine::{Batch, Durability, Family};
+use crate::store::memory::MemoryDisk;
+use crate::store::range_index::SPAN_ROWS_MAX;
+use crate::store::rocks::RocksOptions;
+use crate::store::row_cache::RowCache;
+use crate::store::{OpenStore, open, open_in_memory};
+
+const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };
+const ORDERS: [Order; 2] = [Order::Forward, Order::Reverse];
+
+fn replica_of(mut opened: OpenStore, index_bytes: usize) -> Replica {
+    opened.engine = Arc::new(RowCache::before(opened.engine, index_bytes, Faults::NONE));
+    let engine = Arc::clone(&opened.engine);
+    let (commits, _) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+    Replica::new(engine, commits, StandInQuota::up_to(0))
+}
+
+fn in_memory(index_bytes: usize) -> Replica {
+    replica_of(open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap(), index_bytes)
+}
+
+fn on_disk() -> (Replica, tempfile::TempDir) {
+    let home = tempfile::tempdir().unwrap();
+    (replica_of(open(home.path(), &RocksOptions::default(), &mut || 1).unwrap(), 64 << 20), home)
+}
+
+fn partition(number: i64) -> PartitionPrefix {
+    PartitionPrefix::new(TABLE, Token::new(number), b"p")
+}
+
+fn clustering(row: u32) -> Bytes {
+    row.to_be_bytes().to_vec().into()
+}
+
+fn key(of: i64, row: u32) -> Bytes {
+    partition(of).row(&clustering(row)).into()
+}
+
+fn inserted(timestamp: i64) -> Vec<u8> {
+    let mut row = Row::default();
+    row.mark(WriteStamp { timestamp, operation: 0 }, Expiry::Never);
+    row.encode()
+}
+
+fn insert(batch: &mut Batch, of: i64, rows: std::ops::Range<u32>, timestamp: i64) {
+    rows.for_each(|row| batch.merge(Family::Rows, key(of, row), inserted(timestamp)));
+}
+
+fn delete(batch: &mut Batch, of: i64, rows: std::ops::Range<u32>, timestamp: i64) {
+    let mut ranges = Ranges::default();
+    ranges.cover(clustering(rows.start), Some(clustering(rows.end)), timestamp);
+    batch.merge(Family::Rows, partition(of).as_bytes().clone(), ranges.encode());
+}
+
+fn commit(replica: &Replica, fill: impl FnOnce(&mut Batch)) {
+    let mut batch = Batch::default();
+    fill(&mut batch);
+    replica.engine().commit(&batch, Durability::Unsynced).unwrap();
+}
+
+fn keys(page: &ReplicaPage) -> Vec<Bytes> {
+    page.rows.iter().map(|(key, _)| key.clone()).collect()
+}
+
+/// Returns the first row of partition 0, and how many stored rows were read to find it.
+fn first_row(replica: &Replica, order: Order) -> (Vec<Bytes>, usize) {
+    let before = replica.engine().stats().rows_read;
+    let page = replica.seek_range(&partition(0).range(), order, 1).unwrap();
+    (keys(&page), usize::try_from(replica.engine().stats().rows_read - before).unwrap())
+}
+
+/// The oracle: reads every stored row of the range, and its whole range tombstones.
+fn expected(replica: &Replica, range: &KeyRange, order: Order, rows_max: usize) -> ReplicaPage {
+    let stored = replica.fetch_range(Conflict::Lww, range, order, u32::MAX).unwrap();
+    let mut page = ReplicaPage::default();
+    for (key, row) in stored.rows {
+        let mut row = row.into_cells().unwrap();
+        let head = stored.heads.iter().find(|(prefix, _)| key.starts_with(prefix));
+        let deletion = head.and_then(|(prefix, ranges)| ranges.at(&key[prefix.len()..]));
+        let is_shadowed = deletion.is_some_and(|at| row.apply_range_tombstone(at));
+        if !is_shadowed && page.rows.len() < rows_max {
+            page.rows.push((key, RowCopy::Cells(row)));
+        }
+    }
+    page.has_more = page.rows.len() == rows_max;
+    let last = page.rows.last().filter(|_| page.has_more);
+    let spanned = last.map_or_else(|| range.clone(), |(last, _)| range.through(last, order));
+    for (prefix, ranges) in stored.heads {
+        let keys = spanned.strip_prefix(&prefix);
+        let ranges = ranges.within(keys.start(), keys.end());
+        page.heads.extend((!ranges.is_empty()).then_some((prefix, ranges)));
+    }
+    page
+}
+
+/// Makes one random change to one of three partitions of 400 rows.
+fn change(replica: &Replica, random: &mut StdRng, now: i64) {
+    let (of, first) = (random.random_range(0..3), random.random_range(0..400));
+    let (long, at) = (first / 2..first / 2 + 200, now + random.random_range(-6..3));
+    let prefix = partition(of).as_bytes().clone();
+    let stored = replica.engine().get_stored(Family::Rows, &prefix).unwrap();
+    commit(replica, |batch| match random.random_range(0..24) {
+        0..2 => insert(batch, of, long, at),
+        2..6 => delete(batch, of, long, at),
+        6 => long.step_by(3).for_each(|row| delete(batch, of, row..row + 1, at)),
+        7 => batch.delete(Family::Rows, prefix),
+        8 => {
+            batch.delete(Family::Rows, prefix);
+            delete(batch, of, long, at);
+        }
+        9 => {
+            if let Some(value) = stored {
+                batch.put(Family::Rows, prefix, value);
+            }
+            delete(batch, of, first..first + 2, at);
+        }
+        10 if first < 80 => batch.remove_range(Family::Rows, partition(of).range()),
+        11 => batch.merge(Family::Rows, partition(of).static_row(), inserted(at)),
+        12 => batch.delete(Family::Rows, key(of, first)),
+        13 => batch.put(Family::Rows, key(of, first), inserted(at)),
+        14 => {
+            let mut tombstone = Row::default();
+            tombstone.delete(at);
+            batch.merge(Family::Rows, key(of, first), tombstone.encode());
+        }
+        _ => insert(batch, of, first..first + 1, at),
+    });
+}
+
+#[test]
+fn pages_and_point_reads_equal_those_of_a_full_scan_whatever_the_index_holds() {
+    for (seed, index_bytes) in [(1, 1 << 20), (2, 1 << 20), (3, 40 << 10), (4, 0)] {
+        let (replica, mut random) = (in_memory(index_bytes), StdRng::seed_from_u64(seed));
+        for now in 0..400 {
+            change(&replica, &mut random, now);
+            let (of, row) = (random.random_range(0..3), random.random_range(0..400));
+            let (range, order) = match random.random_range(0..5) {
+                0 => (TABLE.range(), Order::Forward),
+                1 => (TABLE.range().after(&key(of, row)), Order::Forward),
+                2 => (KeyRange::between(key(of, row / 2), key(of, row)), ORDERS[row as usize % 2]),
+                _ => (partition(of).range_with_static(), ORDERS[row as usize % 2]),
+            };
+            let rows_max = [1, 7, 2_000][random.random_range(0..3)];
+            let page = replica.seek_range(&range, order, rows_max).unwrap();
+            assert_eq!(page, expected(&replica, &range, order, rows_max as usize), "{seed} {now}");
+
+            let head = replica.engine().get_stored(Family::Rows, partition(of).as_bytes()).unwrap();
+            let deletion = head.and_then(|it| Ranges::decode(&it).unwrap().at(&clustering(row)));
+            let stored = replica.engine().get_stored(Family::Rows, &key(of, row)).unwrap();
+            let mut stored = stored.map(|value| Row::decode(&value).unwrap());
+            if let Some(at) = deletion {
+                stored.get_or_insert_default().delete(at);
+            }
+            let found = replica.fetch(Conflict::Lww, &partition(of).row(&clustering(row)));
+            assert_eq!(found, Ok(stored.map(RowCopy::Cells)), "{seed} {now}");
+        }
+    }
+}
+
+#[test]
+fn a_deleted_range_is_scanned_once_and_a_later_row_in_it_is_found() {
+    const ROWS: u32 = 10_000;
+    for (order, last) in [(Order::Forward, ROWS + 1), (Order::Reverse, 0)] {
+        let replica = in_memory(1 << 20);
+        commit(&replica, |batch| insert(batch, 0, 0..ROWS + 2, 1));
+        let deleted = if order == Order::Forward { 0..ROWS + 1 } else { 1..ROWS + 2 };
+        commit(&replica, |batch| delete(batch, 0, deleted, 2));
+        assert_eq!(first_row(&replica, order).0, [key(0, last)]);
+        assert_eq!(first_row(&replica, order), (vec![key(0, last)], 2));
+
+        commit(&replica, |batch| insert(batch, 0, 5_000..5_001, 2));
+        assert_eq!(first_row(&replica, order), (vec![key(0, last)], 2), "the write is shadowed");
+
+        commit(&replica, |batch| insert(batch, 0, 5_000..5_001, 3));
+        let (found, read) = first_row(&replica, order);
+        assert_eq!(found, [key(0, 5_000)]);
+        assert!(read <= SPAN_ROWS_MAX + 1, "{read}");
+        assert_eq!(first_row(&replica, order), (vec![key(0, 5_000)], 2));
+    }
+}
+
+#[test]
+fn reading_the_head_of_a_queue_does_not_scan_the_jobs_that_earlier_reads_passed() {
+    let replica = in_memory(1 << 20);
+    for done in (10..3_000).step_by(10) {
+        commit(&replica, |batch| {
+            insert(batch, 0, done - 9..done + 1, done.into());
+            delete(batch, 0, 0..done, done.into());
+        });
+        let (found, read) = first_row(&replica, Order::Forward);
+        assert_eq!(found, [key(0, done)]);
+        assert!(read <= 3 * RUN_ROWS_MIN, "{read} after {done}");
+    }
+}
+
+#[test]
+fn a_page_ends_with_a_tombstone_after_scanning_too_many_shadowed_rows() {
+    let (replica, scanned) = (in_memory(1 << 20), u32::try_from(SCANNED_MAX).unwrap());
+    commit(&replica, |batch| insert(batch, 0, 0..scanned + 10, 1));
+    commit(&replica, |batch| delete(batch, 0, 0..scanned + 9, 2));
+    let page = replica.seek_range(&partition(0).range(), Order::Forward, 9).unwrap();
+    assert_eq!((keys(&page), page.has_more), (vec![key(0, scanned - 1)], true));
+    assert!(!page.rows[0].1.as_cells().unwrap().is_living(0));
+    assert_eq!(first_row(&replica, Order::Forward), (vec![key(0, scanned + 9)], 11));
+}
+
+#[test]
+fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones() {
+    let (replica, _home) = on_disk();
+    commit(&replica, |batch| insert(batch, 0, 1_001..1_002, 1));
+    for row in (0..2_000).step_by(2) {
+        commit(&replica, |batch| delete(batch, 0, row..row + 1, row.into()));
+    }
+    let fetch = |row| replica.fetch(Conflict::Lww, &partition(0).row(&clustering(row))).unwrap();
+    assert!(fetch(1_001).is_some());
+    commit(&replica, |batch| delete(batch, 0, 3_000..3_001, 7));
+    let before = replica.engine().stats().operands_merged;
+    assert_eq!(fetch(3_000).unwrap().as_cells().unwrap().deletion(), Some(7));
+    let mut around = Ranges::default();
+    around.cover(clustering(1_000), Some(clustering(1_001)), 1_000);
+    for order in ORDERS {
+        let slice = KeyRange::between(key(0, 999), key(0, 1_002));
+        let page = replica.seek_range(&slice, order, 9).unwrap();
+        assert_eq!(page.heads, [(partition(0).as_bytes().clone(), around.clone())]);
+        assert_eq!(first_row(&replica, order).0, [key(0, 1_001)]);
+    }
+    let scan = replica.seek_range(&TABLE.range(), Order::Forward, 9).unwrap();
+    assert_eq!(keys(&scan), [key(0, 1_001)]);
+    let merged = replica.engine().stats().operands_merged - before;
+    assert_eq!(merged, 5, "each of the five pages merges the operand of its one row");
+}
+
+#[test]
+fn a_page_sees_a_batch_that_replaces_a_partition_completely_or_not_at_all() {
+    let (replica, _home) = on_disk();
+    let replace = |turn: u32| {
+        commit(&replica, |batch| {
+            delete(batch, 0, 0..1_000, i64::from(turn) * 2);
+            for row in [turn * 7 % 300, 300 + turn * 11 % 300] {
+                insert(batch, 0, row..row + 1, i64::from(turn) * 2 + 1);
+            }
+        });
+    };
+    commit(&replica, |batch| insert(batch, 0, 0..600, 0));
+    replace(0);
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for turn in (1..50_000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                replace(turn);
+                std::thread::yield_now();
+            }
+        });
+        let read = |turn: usize| replica.seek_range(&partition(0).range(), ORDERS[turn % 2], 9);
+        let sizes: Vec<_> = (0..300).map(|turn| read(turn).map(|page| page.rows.len())).collect();
+        is_done.store(true, Ordering::Relaxed);
+        assert!(sizes.iter().all(|size| *size == Ok(2)), "{sizes:?}");
+    });
+}

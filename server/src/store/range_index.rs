@@ -1,0 +1,357 @@
+//! An in-memory index of the CQL partitions whose range tombstones would make reads slow.
+//!
+//! The range tombstones of a CQL partition are one stored value, and the rows that they cover stay
+//! on disk until they are purged. For each indexed partition, the index holds:
+//!
+//! - The decoded tombstones. Commits update them, so a lookup and an update cost O(log n).
+//! - The *shadowed spans*: key ranges in which no stored row has anything newer than its range
+//!   tombstone. A read that scans such a span records it, and later reads seek past it.
+//!
+//! The index is derived data. Nothing in it is stored or sent, and any entry may be evicted.
+//!
+//! Invariant: a reader gets tombstones and spans that are true for its engine snapshot. It
+//! therefore sees each batch completely or not at all, and no span hides a newer row.
+
+mod partition;
+mod spans;
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use repair::cells::Ranges;
+use schema::{KeyRange, Order};
+
+use super::engine::{Batch, Durability, Engine, EngineError, Family, RowSnapshot};
+use crate::faults::Faults;
+use partition::IndexedPartition;
+pub use partition::SharedRanges;
+pub use spans::SPAN_ROWS_MAX;
+
+/// Stored range tombstones of fewer bytes are cheap enough to decode for each read.
+const VALUE_BYTES_MIN: usize = 1 << 10;
+
+/// Decoded range tombstones take at most about this many times their stored size.
+const EXPANSION: usize = 12;
+
+/// One snapshot uses the index for at most this many partitions.
+const VIEWS_MAX: usize = 64;
+
+/// How often a reader tries to get a snapshot that matches the index, before it reads without it.
+const ATTEMPTS_MAX: usize = 4;
+
+/// The index of one engine. All commits to that engine must go through [`RangeIndex::commit`].
+pub struct RangeIndex {
+    state: Mutex<State>,
+    /// Notified when a commit has been applied to `state`.
+    applied: Condvar,
+    /// Held during a commit, so that the engine and the index apply commits in the same order.
+    writer: Mutex<()>,
+    /// Whether any partition is indexed. If none is, reads take no lock.
+    is_used: AtomicBool,
+    bytes_max: usize,
+    faults: Faults,
+}
+
+#[derive(Default)]
+struct State {
+    /// The indexed partitions, by prefix.
+    partitions: BTreeMap<Bytes, IndexedPartition>,
+    /// The total size of `partitions`.
+    bytes: usize,
+    /// The engine's sequence number after the last commit that was applied to the index.
+    applied_sequence: u64,
+    /// The engine's sequence number before the running commit, if there is one.
+    committing_after: Option<u64>,
+    /// Counts lookups. Eviction removes the partitions that were looked up least recently.
+    uses: u64,
+}
+
+/// The result of looking up a row in an indexed partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RangeDeletion {
+    /// The timestamp of the range tombstone that covers the row, if any.
+    pub timestamp: Option<i64>,
+}
+
+/// An engine snapshot, with the indexed partitions that a read of it may use.
+pub struct IndexedSnapshot<'a> {
+    /// The rows.
+    pub rows: Box<dyn RowSnapshot + 'a>,
+    /// The indexed partitions, in key order.
+    pub partitions: Vec<PartitionView<'a>>,
+}
+
+/// An indexed partition at the time of a snapshot.
+pub struct PartitionView<'a> {
+    /// The partition's prefix.
+    pub prefix: Bytes,
+    /// Its range tombstones.
+    pub ranges: SharedRanges,
+    index: &'a RangeIndex,
+    /// The sequence number of the snapshot.
+    sequence: u64,
+    /// The partition's count of writes at that time.
+    writes: u64,
+    /// See [`IndexedPartition::readers`].
+    reader: Arc<()>,
+}
+
+impl RangeIndex {
+    /// Creates an empty index that uses about `bytes_max` bytes at most.
+    pub fn new(bytes_max: usize, faults: Faults) -> Self {
+        let (state, applied, writer, is_used) = Default::default();
+        Self { state, applied, writer, is_used, bytes_max, faults }
+    }
+
+    /// Commits a batch to `engine`, and applies it to the index.
+    ///
+    /// # Errors
+    /// See [`Engine::commit`].
+    pub fn commit(
+        &self,
+        engine: &dyn Engine,
+        batch: &Batch,
+        durability: Durability,
+    ) -> Result<(), EngineError> {
+        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = engine.sequence();
+        self.state().committing_after = Some(before);
+        let committed = engine.commit(batch, durability);
+        let after = engine.sequence();
+        let mut state = self.state();
+        match committed {
+            Ok(()) => self.apply(&mut state, batch),
+            Err(EngineError::NoSpace { .. }) => {}
+            // The batch may or may not have been applied.
+            Err(_) => state.retain(|_, _| false),
+        }
+        (state.applied_sequence, state.committing_after) = (after, None);
+        self.is_used.store(!state.partitions.is_empty(), Ordering::Relaxed);
+        drop(state);
+        self.applied.notify_all();
+        committed
+    }
+
+    /// Whether stored range tombstones of this size should be indexed.
+    pub fn wants(&self, value_len: usize) -> bool {
+        value_len >= VALUE_BYTES_MIN && self.can_hold(value_len)
+    }
+
+    /// Adds a partition to the index. Does nothing if its range tombstones are missing, unreadable
+    /// or too large.
+    pub fn load(&self, engine: &dyn Engine, prefix: &[u8]) {
+        // The entry is created first, so that it collects the commits that run during the read.
+        let entry = IndexedPartition::default();
+        let identity = Arc::clone(&entry.readers);
+        {
+            let mut state = self.state();
+            if state.partitions.contains_key(prefix) {
+                return;
+            }
+            state.bytes += entry.bytes(prefix);
+            state.partitions.insert(Bytes::copy_from_slice(prefix), entry);
+            self.is_used.store(true, Ordering::Relaxed);
+        }
+        let value = engine.get_stored(Family::Rows, prefix).ok().flatten();
+        let value = value.filter(|value| self.can_hold(value.len()));
+        let ranges = value.and_then(|value| Some(Ranges::decode(&value).ok()?.detached()));
+        let sequence = engine.sequence();
+        let mut state = self.state();
+        let used = state.next_use();
+        self.update(&mut state, prefix, |partition| {
+            !Arc::ptr_eq(&partition.readers, &identity)
+                || ranges.map(|ranges| partition.finish_loading(ranges, sequence, used)).is_some()
+        });
+    }
+
+    /// Returns the deletion timestamp for a row, or `None` if its partition is not indexed. The
+    /// result reflects every commit that `engine` had made visible before the call.
+    pub fn deletion_at(
+        &self,
+        engine: &dyn Engine,
+        prefix: &[u8],
+        clustering: &[u8],
+    ) -> Option<RangeDeletion> {
+        if !self.is_used.load(Ordering::Relaxed) || !self.state().partitions.contains_key(prefix) {
+            return None;
+        }
+        let mut state = self.state_at(engine.sequence());
+        let used = state.next_use();
+        let partition = state.partitions.get_mut(prefix).filter(|it| it.loaded_at.is_some())?;
+        partition.used = used;
+        Some(RangeDeletion { timestamp: partition.ranges.at(clustering) })
+    }
+
+    /// Takes a snapshot of `engine`, with the indexed partitions that overlap `range`.
+    ///
+    /// # Errors
+    /// See [`Engine::snapshot`].
+    pub fn snapshot<'a>(
+        engine: &'a dyn Engine,
+        range: &KeyRange,
+    ) -> Result<IndexedSnapshot<'a>, EngineError> {
+        if let Some(index) = engine.range_index().filter(|it| it.is_used.load(Ordering::Relaxed)) {
+            for _ in 0..ATTEMPTS_MAX {
+                let rows = engine.snapshot()?;
+                let sequence = rows.sequence();
+                if let Some(partitions) = index.views(range, sequence) {
+                    return Ok(IndexedSnapshot { rows, partitions });
+                }
+                drop(rows);
+                drop(index.state_at(sequence));
+            }
+        }
+        Ok(IndexedSnapshot { rows: engine.snapshot()?, partitions: Vec::new() })
+    }
+
+    /// Returns the partitions that overlap `range`, or `None` if the index is ahead of or behind
+    /// the snapshot with this sequence number.
+    fn views(&self, range: &KeyRange, sequence: u64) -> Option<Vec<PartitionView<'_>>> {
+        let mut state = self.state();
+        let is_current = sequence >= state.applied_sequence && !state.is_behind(sequence);
+        let first = state.prefix_of(range.start()).unwrap_or_else(|| range.start().clone());
+        let used = state.next_use();
+        let overlapping = state.partitions.range_mut(first..).take(VIEWS_MAX);
+        let overlapping =
+            overlapping.take_while(|(prefix, _)| range.end().is_none_or(|end| *prefix < end));
+        let mut views = Vec::new();
+        for (prefix, partition) in overlapping {
+            let Some(loaded_at) = partition.loaded_at else { continue };
+            if !is_current || sequence < loaded_at {
+                return None;
+            }
+            partition.used = used;
+            views.push(PartitionView {
+                prefix: prefix.clone(),
+                ranges: partition.ranges.clone(),
+                index: self,
+                sequence,
+                writes: partition.writes,
+                reader: Arc::clone(&partition.readers),
+            });
+        }
+        Some(views)
+    }
+
+    fn apply(&self, state: &mut State, batch: &Batch) {
+        if state.partitions.is_empty() {
+            return;
+        }
+        for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
+            state.retain(|prefix, _| !range.contains(prefix));
+        }
+        // A partition's range tombstones sort before its rows, so they are applied first.
+        for (key, change) in batch.changes(Family::Rows) {
+            let Some(prefix) = state.prefix_of(key) else { continue };
+            self.update(state, &prefix, |partition| {
+                if *key == prefix {
+                    return partition.change_ranges(change);
+                }
+                partition.change_row(key, prefix.len(), change, self.faults);
+                true
+            });
+        }
+    }
+
+    /// Changes a partition, and removes it if `change` returns `false`. Keeps the index within its
+    /// size limit.
+    fn update(
+        &self,
+        state: &mut State,
+        prefix: &[u8],
+        change: impl FnOnce(&mut IndexedPartition) -> bool,
+    ) {
+        let Some(partition) = state.partitions.get_mut(prefix) else { return };
+        state.bytes -= partition.bytes(prefix);
+        if change(partition) && partition.bytes(prefix) <= self.kept_bytes() {
+            state.bytes += partition.bytes(prefix);
+        } else {
+            state.partitions.remove(prefix);
+        }
+        if state.bytes > self.bytes_max {
+            state.evict_down_to(self.kept_bytes());
+        }
+    }
+
+    /// The size to which an eviction shrinks the index, and the size limit of one partition.
+    fn kept_bytes(&self) -> usize {
+        self.bytes_max / 4 * 3
+    }
+
+    fn can_hold(&self, value_len: usize) -> bool {
+        value_len <= self.kept_bytes() / EXPANSION
+    }
+
+    /// Locks the state once it includes the commits up to `sequence`. Those are already visible in
+    /// the engine, so this does not wait for their fsync.
+    fn state_at(&self, sequence: u64) -> MutexGuard<'_, State> {
+        let state = self.applied.wait_while(self.state(), |state| state.is_behind(sequence));
+        state.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PartitionView<'_> {
+    /// Returns the shadowed span that contains `key`, or else the next one in `order`.
+    pub fn next_span(&self, key: &[u8], order: Order) -> Option<KeyRange> {
+        self.index.state().partitions.get(&self.prefix)?.spans.next(key, order, self.sequence)
+    }
+
+    /// Records that the snapshot has `rows` rows from `start` (inclusive) to `end` (exclusive), and
+    /// that all of them are shadowed. Does nothing if a row was written there since.
+    pub fn record_span(&self, start: Bytes, end: Bytes, rows: usize) {
+        self.index.update(&mut self.index.state(), &self.prefix, |partition| {
+            let is_same = Arc::ptr_eq(&partition.readers, &self.reader);
+            if is_same && !partition.was_written(&start, &end, self.writes) {
+                partition.spans.insert(start, end, rows, self.sequence);
+            }
+            true
+        });
+    }
+}
+
+impl State {
+    /// Whether the engine at `sequence` includes a commit that the index does not.
+    fn is_behind(&self, sequence: u64) -> bool {
+        self.committing_after.is_some_and(|before| before < sequence)
+    }
+
+    /// Returns the prefix of the indexed partition that contains `key`.
+    fn prefix_of(&self, key: &[u8]) -> Option<Bytes> {
+        let (prefix, _) =
+            self.partitions.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
+        key.starts_with(prefix).then(|| prefix.clone())
+    }
+
+    fn next_use(&mut self) -> u64 {
+        self.uses += 1;
+        self.uses
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&Bytes, &IndexedPartition) -> bool) {
+        self.partitions.retain(|prefix, partition| is_kept(prefix, partition));
+        self.bytes = self.partitions.iter().map(|(prefix, it)| it.bytes(prefix)).sum();
+    }
+
+    /// Keeps the most recently used partitions that fit into `bytes_max`.
+    fn evict_down_to(&mut self, bytes_max: usize) {
+        let sizes = self.partitions.iter().map(|(prefix, it)| (it.used, it.bytes(prefix)));
+        let mut sizes: Vec<_> = sizes.collect();
+        sizes.sort_unstable();
+        let mut bytes = 0;
+        let newest_evicted = sizes.into_iter().rfind(|(_, size)| {
+            bytes += size;
+            bytes > bytes_max
+        });
+        self.retain(|_, partition| newest_evicted.is_none_or(|(used, _)| partition.used > used));
+    }
+}
+
+#[cfg(test)]
+mod tests;

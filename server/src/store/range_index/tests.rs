@@ -1,0 +1,95 @@
+//! Tests of the index's size limit, and of spans that are recorded while commits run.
+
+use repair::cells::{Expiry, Row, WriteStamp};
+
+use super::*;
+use crate::store::memory::MemoryDisk;
+use crate::store::row_cache::RowCache;
+
+fn engine(bytes_max: usize) -> RowCache {
+    RowCache::before(Arc::new(MemoryDisk::new().open()), bytes_max, Faults::NONE)
+}
+
+fn merge(engine: &RowCache, key: impl Into<Bytes>, operand: Vec<u8>) {
+    let mut batch = Batch::default();
+    batch.merge(Family::Rows, key, operand);
+    engine.commit(&batch, Durability::Unsynced).unwrap();
+}
+
+fn deleted(start: &[u8], end: Option<Bytes>, timestamp: i64) -> Vec<u8> {
+    let mut ranges = Ranges::default();
+    ranges.cover(Bytes::copy_from_slice(start), end, timestamp);
+    ranges.encode()
+}
+
+fn inserted(timestamp: i64) -> Vec<u8> {
+    let mut row = Row::default();
+    row.mark(WriteStamp { timestamp, operation: 0 }, Expiry::Never);
+    row.encode()
+}
+
+/// Returns the view of the partition `p`, without holding its snapshot.
+fn view(engine: &RowCache) -> PartitionView<'_> {
+    RangeIndex::snapshot(engine, &KeyRange::prefix("p")).unwrap().partitions.remove(0)
+}
+
+fn with_deleted_partition() -> RowCache {
+    let engine = engine(1 << 20);
+    merge(&engine, "p", deleted(b"", None, 5));
+    engine.range_index().unwrap().load(&engine, b"p");
+    engine
+}
+
+#[test]
+fn a_span_is_not_recorded_if_a_newer_row_was_written_into_it_during_the_scan() {
+    let engine = with_deleted_partition();
+    let scanning = view(&engine);
+    merge(&engine, "pb", inserted(6));
+    merge(&engine, "pe", inserted(5));
+    scanning.record_span("pa".into(), "pc".into(), 1);
+    scanning.record_span("pd".into(), "pf".into(), 1);
+    assert_eq!(view(&engine).next_span(b"p", Order::Forward), Some(KeyRange::between("pd", "pf")));
+}
+
+#[test]
+fn a_span_is_not_recorded_if_the_tombstones_were_purged_during_the_scan() {
+    let engine = with_deleted_partition();
+    let scanning = view(&engine);
+    let mut batch = Batch::default();
+    batch.put(Family::Rows, "p", deleted(b"", None, 4));
+    engine.commit(&batch, Durability::Unsynced).unwrap();
+    engine.range_index().unwrap().load(&engine, b"p");
+    scanning.record_span("pa".into(), "pc".into(), 1);
+    assert_eq!(view(&engine).next_span(b"p", Order::Forward), None);
+}
+
+#[test]
+fn an_older_snapshot_sees_neither_later_tombstones_nor_the_spans_under_them() {
+    let engine = with_deleted_partition();
+    let older = view(&engine);
+    merge(&engine, "p", deleted(b"", None, 9));
+    let newer = view(&engine);
+    newer.record_span("pa".into(), "pc".into(), 1);
+    assert_eq!((older.ranges.at(b"b"), newer.ranges.at(b"b")), (Some(5), Some(9)));
+    assert_eq!(older.next_span(b"pb", Order::Reverse), None);
+    assert_eq!(newer.next_span(b"pb", Order::Reverse), Some(KeyRange::between("pa", "pc")));
+}
+
+#[test]
+fn the_index_stays_within_its_limit_and_keeps_the_partition_in_use() {
+    const BYTES_MAX: usize = 16 << 10;
+    let engine = engine(BYTES_MAX);
+    let index = engine.range_index().unwrap();
+    let is_indexed = |prefix: u8| index.deletion_at(&engine, &[prefix], b"").is_some();
+    for prefix in 0..200 {
+        merge(&engine, vec![prefix], deleted(b"", None, 0));
+        index.load(&engine, &[prefix]);
+        assert!(is_indexed(0) && index.state().bytes <= BYTES_MAX);
+    }
+    assert!(is_indexed(199) && !is_indexed(1));
+    for row in 0..200 {
+        merge(&engine, vec![0], deleted(&[row], Some(vec![row + 1].into()), row.into()));
+        assert!(index.state().bytes <= BYTES_MAX);
+    }
+    assert!(!is_indexed(0), "it has outgrown the index");
+}
