@@ -27,6 +27,7 @@ pub mod joined;
 pub mod marks;
 pub mod memory;
 mod merge;
+pub mod page_cache;
 pub mod peer_epochs;
 pub mod range_index;
 pub mod rocks;

@@ -24,6 +24,7 @@ mod reclaim;
 mod reread;
 mod room;
 mod snapshot;
+mod uncached;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -8,7 +8,7 @@
 //! The scrubber reports corruption like any other reader. The node then restarts, salvages what is
 //! readable and recovers the rest from its peers.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -36,6 +36,8 @@ pub struct Scrub {
     asked: watch::Sender<Option<Instant>>,
     /// When the last finished scrub started.
     done: watch::Sender<Option<Instant>>,
+    /// The result of that scrub.
+    result: Mutex<Result<(), EngineError>>,
 }
 
 impl Scrub {
@@ -47,7 +49,8 @@ impl Scrub {
         has_threads: bool,
     ) -> Arc<Self> {
         let (asked, done) = (watch::Sender::default(), watch::Sender::default());
-        Arc::new(Self { engine, clock, interval, has_threads, asked, done })
+        let result = Mutex::new(Ok(()));
+        Arc::new(Self { engine, clock, interval, has_threads, asked, done, result })
     }
 
     /// Requests a scrub, unless one that started at or after `since` has already finished.
@@ -62,10 +65,14 @@ impl Scrub {
     }
 
     /// Like [`Self::ask`], but waits for the scrub to finish.
-    pub async fn read_since(&self, since: Instant) {
+    ///
+    /// # Errors
+    /// The scrub could not read all table files.
+    pub async fn read_since(&self, since: Instant) -> Result<(), EngineError> {
         self.ask(since);
         // This cannot fail, because `self` owns the sender.
         let _ = self.done.subscribe().wait_for(|done| *done >= Some(since)).await;
+        self.result.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Runs until the task is dropped.
@@ -80,13 +87,15 @@ impl Scrub {
                 () = sleep_until(next) => {}
             }
             let begun = self.clock.now();
-            match self.read(begun).await {
+            let result = self.read(begun).await;
+            match &result {
                 Ok(()) => tracing::debug!("scrub finished: all table files are readable"),
                 Err(error) => tracing::warn!(
                     %error,
                     "scrub stopped: not all table files could be read"
                 ),
             }
+            *self.result.lock().unwrap_or_else(PoisonError::into_inner) = result;
             self.done.send_replace(Some(begun));
             next = self.clock.now() + self.interval;
         }
@@ -116,6 +125,22 @@ mod tests {
     use super::*;
     use crate::clock::SystemClock;
     use crate::store::memory::MemoryDisk;
+    use crate::store::rocks::{RocksEngine, RocksOptions};
+
+    #[tokio::test]
+    async fn a_requested_scrub_reports_that_it_could_not_read_the_files() {
+        let (home, clock) = (tempfile::tempdir().unwrap(), Arc::new(SystemClock));
+        let engine = Arc::new(RocksEngine::open(home.path(), RocksOptions::default()).unwrap());
+        std::fs::remove_file(home.path().join("CURRENT")).unwrap();
+        let scrub = Scrub::new(engine, clock.clone(), Duration::from_hours(24), false);
+        tokio::select! {
+            biased;
+            () = scrub.run() => panic!("the task never returns"),
+            result = scrub.read_since(clock.now()) => {
+                assert!(matches!(result, Err(EngineError::Io { .. })), "{result:?}");
+            }
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_scrub_runs_on_request_and_once_per_interval() {
@@ -124,9 +149,9 @@ mod tests {
         let mut done = scrub.done.subscribe();
         let asking = async {
             let now = clock.now();
-            scrub.read_since(now).await;
+            scrub.read_since(now).await.unwrap();
             assert!(*done.borrow_and_update() >= Some(now));
-            scrub.read_since(now).await;
+            scrub.read_since(now).await.unwrap();
             assert!(!done.has_changed().unwrap(), "a recent scrub satisfies the request");
             done.changed().await.unwrap();
             assert!(clock.now() >= now + Duration::from_hours(24));

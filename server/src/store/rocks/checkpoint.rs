@@ -8,7 +8,6 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::StoreId;
@@ -16,8 +15,7 @@ use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, ReadOptions};
 use schema::KeyRange;
 
-use super::open::{ReplayMode, open_db};
-use super::{RocksEngine, RocksOptions, read_error};
+use super::{RocksEngine, RocksOptions, read_error, uncached};
 use crate::store::engine::{Engine as _, EngineError, Family};
 use crate::store::identity;
 
@@ -26,6 +24,9 @@ const CACHE_BYTES: usize = 8 << 20;
 
 /// The maximum number of open files per checkpoint.
 const OPEN_FILES_MAX: u16 = 64;
+
+/// The size of each disk read.
+const READAHEAD_BYTES: usize = 256 << 10;
 
 /// Keys and rows, and whether more may follow.
 pub type CheckpointPage = (Vec<(Bytes, Bytes)>, bool);
@@ -53,7 +54,7 @@ impl RocksEngine {
     }
 }
 
-/// A read-only checkpoint.
+/// A read-only checkpoint. It reads the device, not the page cache.
 pub struct CheckpointReader {
     db: DB,
 }
@@ -69,8 +70,7 @@ impl CheckpointReader {
             open_files_max: OPEN_FILES_MAX,
             ..RocksOptions::default()
         };
-        let db = open_db(folder, &options, &Arc::default(), ReplayMode::SalvageReadOnly);
-        Ok(Self { db: db.map_err(read_error)? })
+        Ok(Self { db: uncached::open(folder, &options).map_err(read_error)? })
     }
 
     /// Returns the id of the store that was copied, or `None` if it has no valid identity record.
@@ -96,6 +96,7 @@ impl CheckpointReader {
     ) -> Result<CheckpointPage, EngineError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
+        options.set_readahead_size(READAHEAD_BYTES);
         options.set_iterate_lower_bound(range.start().to_vec());
         if let Some(end) = range.end() {
             options.set_iterate_upper_bound(end.to_vec());

@@ -85,7 +85,7 @@ fn make_tables(donor: &Path, options: &RocksOptions) -> Result<Vec<PathBuf>, Eng
     Ok(list(donor)?.into_iter().filter(|path| is_table(path)).collect())
 }
 
-fn is_table(path: &Path) -> bool {
+pub(super) fn is_table(path: &Path) -> bool {
     path.extension().is_some_and(|found| found == "sst")
 }
 

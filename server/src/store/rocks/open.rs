@@ -27,6 +27,8 @@ pub(super) enum ReplayMode {
     UpToDamage,
     /// Like [`ReplayMode::Salvage`], but read-only.
     SalvageReadOnly,
+    /// Like [`ReplayMode::SalvageReadOnly`], but reads `SSTables` with `O_DIRECT`.
+    DirectReadOnly,
     /// Replays every readable record, except in the rest of a damaged block, because the later
     /// writes were acknowledged too. Some rows may then be stale, which a new store id and
     /// anti-entropy correct. Batches stay atomic.
@@ -100,7 +102,8 @@ pub(super) fn open_db(
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
     set_db_options(&mut whole, options);
-    let is_read_only = matches!(reading, ReplayMode::UpToDamage | ReplayMode::SalvageReadOnly);
+    whole.set_use_direct_reads(reading == ReplayMode::DirectReadOnly);
+    let is_read_only = !matches!(reading, ReplayMode::Strict | ReplayMode::Salvage);
     let families = families_to_open(path, is_read_only).into_iter().map(|name| {
         let family = Family::ALL.into_iter().find(|family| family.name() == name);
         // A family of another release is left alone, so it gets the options of a small one.
@@ -141,7 +144,9 @@ fn set_log(whole: &mut Options, options: &RocksOptions, reading: ReplayMode) {
     whole.set_wal_recovery_mode(match reading {
         ReplayMode::Strict => DBRecoveryMode::TolerateCorruptedTailRecords,
         ReplayMode::UpToDamage => DBRecoveryMode::PointInTime,
-        ReplayMode::Salvage | ReplayMode::SalvageReadOnly => DBRecoveryMode::SkipAnyCorruptedRecord,
+        ReplayMode::Salvage | ReplayMode::SalvageReadOnly | ReplayMode::DirectReadOnly => {
+            DBRecoveryMode::SkipAnyCorruptedRecord
+        }
     });
 }
 

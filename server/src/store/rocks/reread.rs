@@ -1,16 +1,13 @@
 //! Scrubbing: reads all `SSTables` from disk, bypassing every cache. Used by `upkeep/scrub`.
 //!
 //! A cached block may be corrupt on disk, which would go unnoticed until the next restart. RocksDB
-//! reads blocks only through its cache, so the scrub opens a second, read-only instance with a
-//! separate cache. That instance sees a fixed set of `SSTables`, which compactions may delete. If
-//! that happens, the scrub reopens the instance and resumes from its last position.
+//! reads blocks only through its cache, so the scrub opens a second, [uncached] instance. That
+//! instance sees a fixed set of `SSTables`, which compactions may delete. If that happens, the
+//! scrub reopens the instance and resumes from its last position.
 
-use std::sync::Arc;
+use rocksdb::{DB, ErrorKind, ReadOptions};
 
-use rocksdb::{DB, ReadOptions};
-
-use super::open::{ReplayMode, open_db};
-use super::{RocksEngine, RocksOptions, headers, read_error};
+use super::{RocksEngine, RocksOptions, headers, read_error, uncached};
 use crate::store::engine::{EngineError, Family};
 
 /// The maximum number of consecutive attempts without progress.
@@ -44,6 +41,9 @@ impl RocksEngine {
             };
             tries = if place == before { tries + 1 } else { 0 };
             if tries == TRIES_MAX {
+                if is_of_damaged_table(&gone) {
+                    return Err(self.noted(read_error(gone)));
+                }
                 let reason = gone.into_string();
                 return Err(EngineError::Io { kind: std::io::ErrorKind::Other, reason });
             }
@@ -53,12 +53,21 @@ impl RocksEngine {
     fn open_beside(&self) -> Result<DB, rocksdb::Error> {
         let options =
             RocksOptions { cache_bytes: 8 << 20, open_files_max: 64, ..self.options.clone() };
-        open_db(&self.path, &options, &Arc::default(), ReplayMode::SalvageReadOnly)
+        uncached::open(&self.path, &options)
     }
 }
 
 fn is_of_gone_table(error: &rocksdb::Error) -> bool {
     error.as_ref().contains("No such file")
+}
+
+/// Whether the database failed to open because of the footer or the index of an `SSTable`. Any
+/// other corruption at that point may be an artifact of reading files that the node is still
+/// writing.
+fn is_of_damaged_table(error: &rocksdb::Error) -> bool {
+    error.kind() == ErrorKind::Corruption
+        && error.as_ref().contains(".sst")
+        && !is_of_gone_table(error)
 }
 
 /// Reads from `place` to the end, and updates `place` along the way.

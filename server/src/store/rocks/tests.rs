@@ -376,6 +376,16 @@ fn many_range_deletions_force_a_flush() {
 
 #[test]
 fn damage_of_a_table_is_found_although_a_cache_has_its_rows() {
+    assert_scrub_finds_damage(|len| len / 2);
+}
+
+#[test]
+fn damage_of_the_footer_of_a_table_is_found_although_the_table_is_open() {
+    assert_scrub_finds_damage(|len| len - 1);
+}
+
+/// Flips a bit of the largest `SSTable`, at the offset that `place` derives from its length.
+fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
     let lab = lab_with_tables();
     join_tables(&lab);
     let rows = lab.rows(Family::Rows);
@@ -383,8 +393,8 @@ fn damage_of_a_table_is_found_although_a_cache_has_its_rows() {
     let tables = files(lab.home.path(), "sst").into_iter();
     let largest = tables.max_by_key(|path| fs::metadata(path).unwrap().len()).unwrap();
     let mut table = fs::read(&largest).unwrap();
-    let middle = table.len() / 2;
-    table[middle] ^= 1;
+    let place = place(table.len());
+    table[place] ^= 1;
     fs::write(&largest, table).unwrap();
     assert_eq!(lab.rows(Family::Rows), rows, "a cache has them");
     let damage = lab.engine().watch_damage();

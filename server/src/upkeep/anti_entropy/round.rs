@@ -197,7 +197,10 @@ impl AntiEntropy {
     }
 
     async fn run_round(&self, request: RoundRequest, started: Instant) {
-        self.scrub.read_since(started).await;
+        if let Err(error) = self.scrub.read_since(started).await {
+            let failure = format!("the files of this node could not be read from disk: {error}");
+            self.rounds.update(|round| round.failures.push(failure));
+        }
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let mut shares = shares(&snapshot, self.cluster.me());
         shares.retain(|share| request.table.as_ref().is_none_or(|table| *table == share.table));
