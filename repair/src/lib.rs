@@ -13,6 +13,7 @@ pub mod hint;
 pub mod logged;
 pub mod merkle;
 pub mod pieces;
+pub mod summary;
 pub mod tombstone;
 pub mod version;
 

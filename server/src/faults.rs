@@ -123,6 +123,8 @@ planted_bugs! {
     SkipSparePage = "skip_spare_page",
     /// Cached digests survive the removal of their ring partition.
     KeepDigestsOfDropped = "keep_digests_of_dropped",
+    /// The digest of a whole table is built from cached roots without checking write marks.
+    KeepTableDigest = "keep_table_digest",
     /// A read that continues after its first round assumes that the digest matched.
     IgnoreDigestMismatch = "ignore_digest_mismatch",
 }

@@ -190,6 +190,12 @@ impl RowKey {
         Some((TableEpoch::of_key(key)?, Slice::of_place(u64::from_be_bytes(*token))))
     }
 
+    /// Returns the token of a stored key, or `None` if the key is too short.
+    pub fn token_of(key: &[u8]) -> Option<Token> {
+        let flipped = u64::from_be_bytes(*key.get(8..)?.first_chunk()?);
+        Some(Token::new((flipped ^ SIGN).cast_signed()))
+    }
+
     /// The epoch of the table that the row belongs to.
     #[inline]
     pub fn table_epoch(&self) -> TableEpoch {

@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -30,9 +30,20 @@ pub(super) fn routes(state: &AdminState) -> Router<AdminState> {
     }
 }
 
-async fn show(State(state): State<AdminState>) -> Response {
+/// The query of `GET /api/repair`.
+#[derive(Debug, Deserialize)]
+struct Shown {
+    /// `false` leaves out the history, which has an entry per table, peer and ring partition.
+    exchanges: Option<bool>,
+}
+
+async fn show(State(state): State<AdminState>, Query(shown): Query<Shown>) -> Response {
     let all = &state.anti_entropy;
-    Json(json!({ "round": all.last_round(), "exchanges": all.exchanges() })).into_response()
+    let mut body = json!({ "round": all.last_round() });
+    if shown.exchanges != Some(false) {
+        body["exchanges"] = json!(all.exchanges_by_partition());
+    }
+    Json(body).into_response()
 }
 
 async fn digests(State(state): State<AdminState>) -> Response {

@@ -30,6 +30,8 @@ pub enum Feature {
     MetadataDelta,
     /// Pages that omit the rows which range tombstones shadow.
     SeekRange,
+    /// Comparing all tables with one request.
+    TableSummary,
 }
 
 /// The features of one node.
@@ -49,13 +51,14 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
         Self::DeadCells,
         Self::MetadataDelta,
         Self::SeekRange,
+        Self::TableSummary,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -68,6 +71,7 @@ impl Feature {
             Self::DeadCells => ("cells", "purged"),
             Self::MetadataDelta => ("delta", "zstd"),
             Self::SeekRange => ("ranges", "seek"),
+            Self::TableSummary => ("summary", "1"),
         }
     }
 
@@ -80,6 +84,7 @@ impl Feature {
             Self::DeadCells => "purging cells",
             Self::MetadataDelta => "sending only the changed part of the metadata",
             Self::SeekRange => "seeking past deleted ranges",
+            Self::TableSummary => "comparing all tables at once",
         }
     }
 }

@@ -198,6 +198,9 @@ impl PeerHandler {
                 let (is_fenced, reply) = answer?;
                 Ok((PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)])))
             }
+            PeerRequest::CompareTables { is_fenced, made_us } => {
+                self.compare_tables(from.host, is_fenced, made_us, &received.body).await
+            }
             PeerRequest::HasHints { table, table_epoch, partition } => {
                 self.has_hints(TableEpoch { table, epoch: table_epoch }, partition)
             }
@@ -265,6 +268,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::SeekRange { .. }
         | PeerRequest::Hint { .. }
         | PeerRequest::Exchange { .. }
+        | PeerRequest::CompareTables { .. }
         | PeerRequest::RepairRows { .. }
         | PeerRequest::HasHints { .. }
         | PeerRequest::Holding { .. }

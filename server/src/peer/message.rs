@@ -220,6 +220,14 @@ pub enum PeerRequest {
         /// Whether the response may be [`PeerAnswer::AbridgedRows`].
         may_abridge: bool,
     },
+    /// Compares the digests of groups of tables, see [`repair::summary`]. Body: the request. The
+    /// response is [`PeerAnswer::Exchanged`].
+    CompareTables {
+        /// Whether the sender is fenced.
+        is_fenced: bool,
+        /// When the request was sent, by the sender's wall clock, in microseconds.
+        made_us: i64,
+    },
 }
 
 /// The parameters of a request for a page of rows.

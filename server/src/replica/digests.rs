@@ -13,6 +13,8 @@
 //! Only one digest scan runs at a time. It reads in short pieces and yields to other threads, so
 //! that foreground work does not wait for it.
 
+mod tables;
+
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -28,6 +30,7 @@ use ring::{HostId, Token};
 use schema::{KeyRange, Order, RowKey, TableEpoch};
 use tokio::time::Instant;
 
+use self::tables::Occupancies;
 use super::bulk::yield_between_rows;
 use crate::clock::Clock;
 use crate::faults::{Fault, Faults};
@@ -84,6 +87,7 @@ pub struct Digests {
     clock: Arc<dyn Clock>,
     options: DigestOptions,
     known: Mutex<BTreeMap<(TableEpoch, u16), CachedPartition>>,
+    occupancies: Occupancies,
     /// Held by the running digest scan.
     lane: tokio::sync::Mutex<()>,
     /// The number of urgent callers that wait for `lane`.
@@ -99,6 +103,8 @@ struct CachedPartition {
     mark: u64,
     /// The age of its oldest digest.
     oldest: Option<Age>,
+    /// When its first digest expires. `None` counts as expired.
+    expires: Option<Instant>,
     /// One entry per bucket, or no entries if the ring partition has no rows.
     buckets: Vec<CachedLeaf>,
     /// The number of unreadable rows.
@@ -118,6 +124,7 @@ impl CachedPartition {
             holding: PartitionTree { tree: Tree::new(&leaves), rows },
             mark,
             oldest,
+            expires: None,
             buckets,
             unreadable,
         }
@@ -126,7 +133,12 @@ impl CachedPartition {
     /// Builds the entry of a ring partition with `len` buckets and no rows.
     fn empty(mark: u64, len: usize, age: Age) -> Self {
         let holding = PartitionTree { tree: Tree::empty(len), rows: 0 };
-        Self { holding, mark, oldest: Some(age), buckets: Vec::new(), unreadable: 0 }
+        Self { holding, mark, oldest: Some(age), expires: None, buckets: Vec::new(), unreadable: 0 }
+    }
+
+    /// Whether all digests can be trusted, given the ring partition's newest write mark.
+    fn is_current(&self, mark: u64, now: Instant) -> bool {
+        self.mark == mark && self.expires.is_some_and(|expires| now < expires)
     }
 }
 
@@ -183,8 +195,8 @@ impl Digests {
         clock: Arc<dyn Clock>,
         options: DigestOptions,
     ) -> Self {
-        let (known, lane, hurried, worked_us) = Default::default();
-        Self { engine, marks, clock, options, known, lane, hurried, worked_us }
+        let (known, occupancies, lane, hurried, worked_us) = Default::default();
+        Self { engine, marks, clock, options, known, occupancies, lane, hurried, worked_us }
     }
 
     /// Returns the Merkle tree and row count of a table epoch in the ring partition with this
@@ -207,7 +219,7 @@ impl Digests {
         let mark = self.marks.newest(table_epoch, tokens);
         let count = slices_of(tokens).len();
         let known = self.known().remove(&(table_epoch, partition));
-        let known = match known.filter(|known| known.holding.tree.buckets() == count) {
+        let mut known = match known.filter(|known| known.holding.tree.buckets() == count) {
             Some(CachedPartition { buckets, .. }) if !buckets.is_empty() => CachedPartition::new(
                 mark,
                 self.renew(table_epoch, tokens, buckets, None, age_max).await,
@@ -226,6 +238,7 @@ impl Digests {
                 }
             },
         };
+        known.expires = self.expiry(tokens, &known);
         let holding = known.holding.clone();
         self.known().insert((table_epoch, partition), known);
         holding
@@ -286,9 +299,7 @@ impl Digests {
 
     /// The number of rows that are known to be unreadable.
     pub fn unreadable(&self) -> u64 {
-        let held = self.known();
-        let buckets = held.values().flat_map(|known| &known.buckets);
-        buckets.map(|(leaf, _)| leaf.unreadable).sum()
+        self.known().values().map(|known| known.unreadable).sum()
     }
 
     /// Whether these ring partitions have no row that is known to be unreadable.
@@ -302,7 +313,13 @@ impl Digests {
 
     /// Drops the digests and write marks of table epochs that have ended.
     pub fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
-        self.known().retain(|(table_epoch, _), _| is_kept(*table_epoch));
+        // The entries of one table epoch are adjacent, so `is_kept` runs once for all of them.
+        let mut last: Option<(TableEpoch, bool)> = None;
+        self.known().retain(|(table_epoch, _), _| {
+            last.take_if(|(last, _)| last != table_epoch);
+            last.get_or_insert_with(|| (*table_epoch, is_kept(*table_epoch))).1
+        });
+        self.occupancies.retain(&is_kept);
         self.marks.retain(is_kept);
     }
 
@@ -374,6 +391,15 @@ impl Digests {
             })
         });
         trusted.collect()
+    }
+
+    /// Returns when the first digest of a ring partition expires.
+    fn expiry(&self, tokens: &RangeInclusive<Token>, known: &CachedPartition) -> Option<Instant> {
+        if known.buckets.is_empty() {
+            return Some(known.oldest?.at + self.options.trusted_for / 4 * 3);
+        }
+        let buckets = slices_of(tokens).zip(&known.buckets);
+        buckets.map(|(slice, (_, age))| age.map(|age| age.at + self.trusted_for(slice))).min()?
     }
 
     /// The lifetime of a slice's digest: a fixed 75 % to 100 % of [`DigestOptions::trusted_for`].
@@ -482,9 +508,8 @@ impl Digests {
         let held = self.known();
         let known = held.get(&(table_epoch, partition))?;
         let age = now.saturating_duration_since(known.oldest?.at);
-        let is_young = age < age_max.min(self.options.trusted_for / 4 * 3);
-        let is_same = known.mark == mark && known.holding.tree.buckets() == slices_of(tokens).len();
-        (is_young && is_same).then(|| known.holding.clone())
+        let is_same = known.holding.tree.buckets() == slices_of(tokens).len();
+        (age < age_max && is_same && known.is_current(mark, now)).then(|| known.holding.clone())
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<(TableEpoch, u16), CachedPartition>> {

@@ -455,8 +455,7 @@ impl Committer {
         let committed = self.engine.commit(batch, durability);
         // Raise the marks after a failed commit too, because the batch may have been applied.
         let sequence = self.engine.sequence();
-        self.marks.raise(batch, sequence);
-        self.marks.raise_slices(self.emptied.drain(..), sequence);
+        self.marks.raise(batch, self.emptied.drain(..), sequence);
         committed?;
         self.peers.committed();
         if self.identity.committed()? {

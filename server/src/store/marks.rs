@@ -32,34 +32,42 @@ use super::engine::{Batch, Family};
 /// The number of slices whose marks are allocated together.
 const BLOCK: usize = 64;
 
-/// Marks by table epoch and block number.
-type Blocks = BTreeMap<(TableEpoch, u16), Box<[u64; BLOCK]>>;
-
 /// The marks of all tables.
 #[derive(Debug, Default)]
 pub struct Marks {
-    blocks: Mutex<Blocks>,
+    tables: Mutex<Tables>,
+}
+
+type Tables = BTreeMap<TableEpoch, TableMarks>;
+
+/// The marks of one table epoch.
+#[derive(Debug, Default)]
+struct TableMarks {
+    /// The highest mark.
+    newest: u64,
+    /// The marks by block number.
+    blocks: BTreeMap<u16, Box<[u64; BLOCK]>>,
 }
 
 impl Marks {
-    /// Raises the marks of all rows that `batch` changes to `sequence`, which is the store's
-    /// sequence number after the commit.
-    pub(super) fn raise(&self, batch: &Batch, sequence: u64) {
-        let changed = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
-        self.raise_slices(changed, sequence);
-    }
-
-    /// Like [`Marks::raise`], but for these slices.
-    pub(super) fn raise_slices(
+    /// Raises the marks of all rows that `batch` changes, and of the slices that it has `emptied`,
+    /// to `sequence`, which is the store's sequence number after the commit. A reader sees all of
+    /// these marks raised or none.
+    pub(super) fn raise(
         &self,
-        mut changed: impl Iterator<Item = (TableEpoch, Slice)>,
+        batch: &Batch,
+        emptied: impl IntoIterator<Item = (TableEpoch, Slice)>,
         sequence: u64,
     ) {
+        let written = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
+        let mut changed = written.chain(emptied);
         let Some(first) = changed.next() else { return };
-        let mut blocks = self.blocks();
+        let mut tables = self.tables();
         for (table_epoch, slice) in std::iter::once(first).chain(changed) {
             let (block, at) = place_of(slice);
-            let block = blocks.entry((table_epoch, block)).or_insert_with(|| Box::new([0; BLOCK]));
+            let table = tables.entry(table_epoch).or_default();
+            table.newest = table.newest.max(sequence);
+            let block = table.blocks.entry(block).or_insert_with(|| Box::new([0; BLOCK]));
             block[at] = block[at].max(sequence);
         }
     }
@@ -68,7 +76,7 @@ impl Marks {
     /// mark is 0 if the slice has not been written since startup.
     pub fn of(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> Vec<u64> {
         let mut marks = vec![0; slices_of(tokens).len()];
-        for (at, part) in mark_ranges(&self.blocks(), table_epoch, tokens) {
+        for (at, part) in mark_ranges(&self.tables(), table_epoch, tokens) {
             marks[at..at + part.len()].copy_from_slice(part);
         }
         marks
@@ -77,41 +85,48 @@ impl Marks {
     /// Returns the highest mark of the slices that overlap `tokens`. It rises whenever one of them
     /// is written.
     pub fn newest(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> u64 {
-        let blocks = self.blocks();
-        let marks = mark_ranges(&blocks, table_epoch, tokens).flat_map(|(_, part)| part);
+        let tables = self.tables();
+        let marks = mark_ranges(&tables, table_epoch, tokens).flat_map(|(_, part)| part);
         marks.copied().max().unwrap_or(0)
+    }
+
+    /// Returns the highest mark of a table epoch. It rises whenever one of its rows is written.
+    pub fn newest_of_table(&self, table_epoch: TableEpoch) -> u64 {
+        self.tables().get(&table_epoch).map_or(0, |table| table.newest)
     }
 
     /// Drops the marks of tables for which `is_kept` returns false.
     pub fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
-        self.blocks().retain(|(table_epoch, _), _| is_kept(*table_epoch));
+        self.tables().retain(|table_epoch, _| is_kept(*table_epoch));
     }
 
     /// Fault injection: clears a mark, which loses track of writes. Tests use this to show that
     /// they detect the bug.
     pub fn clear(&self, table_epoch: TableEpoch, slice: Slice) {
         let (block, at) = place_of(slice);
-        if let Some(block) = self.blocks().get_mut(&(table_epoch, block)) {
+        let mut tables = self.tables();
+        if let Some(block) = tables.get_mut(&table_epoch).and_then(|it| it.blocks.get_mut(&block)) {
             block[at] = 0;
         }
     }
 
-    fn blocks(&self) -> MutexGuard<'_, Blocks> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tables(&self) -> MutexGuard<'_, Tables> {
+        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the runs of marks for the slices that overlap `tokens`, each with the offset of its
 /// first slice. Slices outside these runs have the mark 0.
 fn mark_ranges<'a>(
-    blocks: &'a Blocks,
+    tables: &'a Tables,
     table_epoch: TableEpoch,
     tokens: &RangeInclusive<Token>,
 ) -> impl Iterator<Item = (usize, &'a [u64])> {
     let [start, end] = [*tokens.start(), *tokens.end()].map(Slice::of);
     let [first, last] = [start, end].map(|slice| usize::from(slice.number()));
-    let blocks = blocks.range((table_epoch, place_of(start).0)..=(table_epoch, place_of(end).0));
-    blocks.map(move |((_, number), block)| {
+    let blocks =
+        tables.get(&table_epoch).map(|it| it.blocks.range(place_of(start).0..=place_of(end).0));
+    blocks.into_iter().flatten().map(move |(number, block)| {
         let start = usize::from(*number) * BLOCK;
         let (from, to) = (start.max(first), (start + BLOCK).min(last + 1));
         (from - first, &block[from - start..to - start])

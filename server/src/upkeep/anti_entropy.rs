@@ -6,7 +6,7 @@
 //! repair.
 //!
 //! ```text
-//! every interval   for each table and live peer, repair the ring partitions that both hold;
+//! every interval   compare all tables with each live peer, and repair those that differ;
 //!                  only every ten minutes while ring partitions are moving
 //! urgent           repair the given ring partitions with the given host first
 //! on request       `starling repair`: compare everything, read from disk on both sides
@@ -27,6 +27,7 @@ mod moved;
 mod round;
 mod session;
 mod shared_ranges;
+mod summary;
 mod suspect_ranges;
 mod urgent;
 
@@ -38,7 +39,8 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream;
 use repair::exchange::Mode;
-use schema::{EpochState, TableId};
+use ring::HostId;
+use schema::{EpochState, Snapshot, TableId};
 use tokio::time::Instant;
 
 use self::budget::Budget;
@@ -46,12 +48,13 @@ use self::fenced::RecoveryProgress;
 use self::history::RepairHistory;
 use self::moved::STREAMING_AGE_MAX;
 use self::round::Rounds;
-use self::session::SessionOutcome;
-use self::shared_ranges::{SharedRanges, held, shares};
+use self::session::{SessionFailure, SessionOutcome};
+use self::shared_ranges::{SharedRanges, held, shares, shares_with};
+use self::summary::Scope;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::Faults;
-use crate::peer::Pool;
+use crate::peer::{Pool, Refusal};
 use crate::register::MetadataCache;
 use crate::replica::{Digests, Fence, Replica};
 use crate::upkeep::scrub::Scrub;
@@ -229,12 +232,21 @@ impl AntiEntropy {
         self.digests.unreadable()
     }
 
-    /// Returns the repair status for each table and peer.
+    /// Returns the repair status for each table and peer, without the time of each ring partition.
     pub fn exchanges(&self) -> Vec<PeerRepairStatus> {
+        self.statuses(false)
+    }
+
+    /// Like [`Self::exchanges`], but with the time of each ring partition.
+    pub fn exchanges_by_partition(&self) -> Vec<PeerRepairStatus> {
+        self.statuses(true)
+    }
+
+    fn statuses(&self, by_partition: bool) -> Vec<PeerRepairStatus> {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let (store, shares) =
             (self.replica.store_identity().store, shares(&snapshot, self.cluster.me()));
-        self.history.show(store, &shares, self.clock.wall_us())
+        self.history.show(store, &shares, self.clock.wall_us(), by_partition)
     }
 
     /// Returns the Merkle root of each local ring partition, by table and partition number.
@@ -330,31 +342,63 @@ impl AntiEntropy {
     async fn round(&self) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let (me, alive) = (self.cluster.me(), self.cluster.alive());
-        let shares = shares(&snapshot, me);
         for host in self.replica.missed_unhinted().take(&alive) {
             self.urgent.want(host, snapshot.ring.partitions().iter());
         }
-        let hurried = self.urgent.take(&alive);
-        for share in &shares {
-            let Some(wanted) = hurried.get(&share.peer) else { continue };
-            let numbers = share.partitions.iter().copied();
-            let share = share.of(numbers.filter(|number| wanted.contains(number)).collect());
-            for part in share.parts(PARTITIONS_TOGETHER) {
-                if !self.exchange(&part).await {
-                    self.urgent.put_back(part.peer, &part.partitions);
+        for (peer, wanted) in self.urgent.take(&alive) {
+            let Some(shares) = self.shares_to_repair(&snapshot, peer).await else {
+                self.urgent.put_back(peer, &Vec::from_iter(wanted));
+                continue;
+            };
+            for share in shares {
+                let numbers = share.partitions.iter().copied();
+                let share = share.of(numbers.filter(|number| wanted.contains(number)).collect());
+                for part in share.parts(PARTITIONS_TOGETHER) {
+                    if !self.exchange(&part).await {
+                        self.urgent.put_back(part.peer, &part.partitions);
+                    }
                 }
             }
         }
-        let begins = |share: &&SharedRanges| me < share.peer && alive.contains(&share.peer);
-        let parts: Vec<_> =
-            shares.iter().filter(begins).flat_map(|it| it.parts(PARTITIONS_TOGETHER)).collect();
+        let peers: Vec<_> = alive.iter().copied().filter(|peer| me < *peer).collect();
+        let differing = stream::iter(peers).map(|peer| self.shares_to_repair(&snapshot, peer));
+        let differing: Vec<_> = differing.buffered(self.options.concurrency.max(1)).collect().await;
+        let mut differing: Vec<_> = differing.into_iter().flatten().flatten().collect();
+        // The sessions of one table run side by side, so that they share the scans of its rows.
+        differing.sort_by_key(|share| share.table_epoch);
+        let parts: Vec<_> = differing.iter().flat_map(|it| it.parts(PARTITIONS_TOGETHER)).collect();
         let exchanges = stream::iter(parts).map(async |part| self.exchange(&part).await);
         exchanges
             .buffer_unordered(self.options.concurrency.max(1))
             .for_each(|_| std::future::ready(()))
             .await;
-        self.keep_times(&shares).await;
+        self.keep_times(&shares(&snapshot, me)).await;
         self.counters.rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    }
+
+    /// Compares all tables with `peer` at once, and records the equal ones as repaired. Returns the
+    /// others, or `None` if the peer is fenced and would refuse every session.
+    async fn shares_to_repair(
+        &self,
+        snapshot: &Snapshot,
+        peer: HostId,
+    ) -> Option<Vec<SharedRanges>> {
+        let shares = shares_with(snapshot, self.cluster.me(), peer);
+        let begun_us = self.clock.wall_us();
+        let equal = match self.equal_tables(snapshot, peer, &Scope::Shared, &shares).await {
+            Ok(equal) => equal,
+            Err(failure @ SessionFailure::Refused(Refusal::Fenced)) => {
+                for share in &shares {
+                    self.history.note(share, begun_us, 0, Some(failure.to_string()));
+                }
+                return None;
+            }
+            Err(_) => return Some(shares),
+        };
+        let (equal, differing): (Vec<_>, Vec<_>) =
+            shares.into_iter().partition(|share| equal.contains(&share.table_epoch.table));
+        self.history.note_equal_tables(&equal, begun_us);
+        Some(differing)
     }
 
     /// Persists the last repair times of `shares` if they have advanced far enough.

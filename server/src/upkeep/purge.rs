@@ -31,15 +31,15 @@ use repair::cells::Row;
 use repair::merkle::{DIGEST_LEN, Digest};
 use repair::tombstone::PurgeConfirmation;
 use ring::{HostId, PartitionId};
-use schema::{Snapshot, Table, TableEpoch};
+use schema::{Snapshot, TableEpoch};
 
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Feature};
 use crate::faults::{Fault, Faults};
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, RowList, Target};
-use crate::replica::{PurgeCandidates, Replica};
+use crate::replica::{PurgeCandidates, Replica, occupied_partitions};
 use crate::store::commit::CommitError;
-use crate::store::engine::EngineError;
+use crate::store::engine::{EngineError, Family};
 
 /// The timeout of a request. The peer may have to scan a ring partition.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -144,7 +144,7 @@ impl PurgeWorker {
 
     async fn round(&self, snapshot: &Arc<Snapshot>) {
         let (mut waiting, mut blocked) = (0, 0);
-        for duty in self.duties(snapshot) {
+        for duty in self.duties(snapshot).await {
             match self.execute(&duty).await {
                 Ok(count) => waiting += count,
                 Err(Blocked::By(host)) => {
@@ -168,30 +168,30 @@ impl PurgeWorker {
         self.counters.rounds.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn duties<'a>(&self, snapshot: &'a Snapshot) -> Vec<PurgeTask<'a>> {
-        let me = self.cluster.me();
+    /// Lists this node's ring partitions that have rows or confirmations, for each table.
+    async fn duties<'a>(&self, snapshot: &'a Snapshot) -> Vec<PurgeTask<'a>> {
+        let (me, ring) = (self.cluster.me(), snapshot.ring.partitions());
+        let engine = self.replica.engine().as_ref();
         let mut duties = Vec::new();
         for entry in snapshot.keyspaces.values() {
-            for partition in snapshot.ring.partitions().iter() {
-                let Some((first, others)) = entry.placement.replicas(partition).split_first()
-                else {
-                    continue;
-                };
-                // Concurrent streaming could resurrect the rows purged here.
-                if entry.placement.is_moving(partition) {
-                    continue;
-                }
-                let table_epoch =
-                    |table: &Table| TableEpoch { table: table.id.0, epoch: table.epoch };
-                let duty = |table| PurgeTask {
-                    snapshot,
-                    table_epoch: table_epoch(table),
-                    partition,
-                    others: others.to_vec(),
-                };
-                if *first == me {
-                    duties.extend(entry.tables.values().map(|table| duty(table)));
-                }
+            let placement = &entry.placement;
+            // Concurrent streaming could resurrect the rows purged in a moving ring partition.
+            let is_mine = |partition: &PartitionId| {
+                placement.replicas(*partition).first() == Some(&me)
+                    && !placement.is_moving(*partition)
+            };
+            let mine: Vec<_> = ring.iter().filter(is_mine).collect();
+            for table in entry.tables.values() {
+                let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+                let occupied: BTreeSet<_> = [Family::Rows, Family::Marks]
+                    .into_iter()
+                    .flat_map(|it| occupied_partitions(engine, it, table_epoch, ring, &mine))
+                    .collect();
+                duties.extend(occupied.into_iter().map(|partition| {
+                    let others = placement.replicas(partition)[1..].to_vec();
+                    PurgeTask { snapshot, table_epoch, partition, others }
+                }));
+                tokio::task::yield_now().await;
             }
         }
         duties

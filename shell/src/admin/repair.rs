@@ -124,7 +124,7 @@ fn begin(args: &RepairArgs) -> Result<(u64, String), AdminError> {
 fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
     let mut silent = 0;
     for look in 0_usize.. {
-        let answer = match Answer::get(&args.admin, "/api/repair") {
+        let answer = match Answer::get(&args.admin, "/api/repair?exchanges=false") {
             // A node restarts when it finds disk corruption.
             Err(AdminError::Unreachable { .. }) if silent < SILENT_MAX => {
                 silent += 1;

@@ -24,6 +24,18 @@ impl PeerHandler {
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
+    /// Reports which groups of tables have the same digests on this node as on the sender.
+    pub(super) async fn compare_tables(
+        &self,
+        from: HostId,
+        is_fenced: bool,
+        made_us: i64,
+        body: &[u8],
+    ) -> Outcome {
+        let equal = self.anti_entropy.compare_tables(from, is_fenced, made_us, body).await?;
+        Ok((PeerAnswer::Exchanged { is_fenced: false }, Body::from_iter([Bytes::from(equal)])))
+    }
+
     /// Merges rows that anti-entropy has found to differ.
     pub(super) async fn repair_rows(&self, body: Bytes, made_us: i64) -> Outcome {
         self.refuse_old(made_us)?;

@@ -96,6 +96,16 @@ impl Mutation for Change {
     }
 }
 
+fn digests_of(engine: &Arc<dyn Engine>, committer: &Committer) -> Digests {
+    let options = DigestOptions {
+        trusted_for: Duration::from_hours(1),
+        host: HostId(uuid::Uuid::nil()),
+        row_bytes_max: 1 << 20,
+        faults: Faults::NONE,
+    };
+    Digests::new(Arc::clone(engine), Arc::clone(committer.marks()), Arc::new(SystemClock), options)
+}
+
 proptest! {
     #[test]
     fn digests_match_the_stored_rows(
@@ -104,14 +114,7 @@ proptest! {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
         let engine = Arc::clone(&opened.engine);
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
-        let options = DigestOptions {
-            trusted_for: Duration::from_hours(1),
-            host: HostId(uuid::Uuid::nil()),
-            row_bytes_max: 1 << 20,
-            faults: Faults::NONE,
-        };
-        let (marks, clock) = (Arc::clone(committer.marks()), Arc::new(SystemClock));
-        let digests = Digests::new(Arc::clone(&engine), marks, clock, options);
+        let digests = digests_of(&engine, &committer);
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let (tokens, mut before) = (tokens(), BTreeMap::new());
         for (rows, is_marked) in states {
@@ -131,4 +134,32 @@ proptest! {
             before = rows;
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_digest_follows_writes_at_once_and_losses_when_it_expires() {
+    let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
+    let engine = Arc::clone(&opened.engine);
+    let mut committer = Committer::new(opened, Faults::NONE).unwrap();
+    let digests = digests_of(&engine, &committer);
+    let (ring, token) = (Partitions::new(256).unwrap(), tokens().start().value());
+    let of = async |scan_max: Duration| {
+        let deadline = SystemClock.now() + scan_max;
+        digests.of_table(TABLE_EPOCH, ring, &[7], Duration::MAX, deadline).await
+    };
+    let long = Duration::from_hours(1);
+    let empty = of(long).await.unwrap();
+    committer.run(Change(vec![(token, Some(true))])).unwrap();
+    assert_eq!(of(Duration::ZERO).await, None, "there is no time to scan the new row");
+    let written = of(long).await.unwrap();
+    assert_ne!(written, empty);
+    assert_eq!(digests.known().len(), 1, "empty ring partitions take no memory");
+    committer.run(Change(vec![(token - 1, Some(true))])).unwrap();
+    assert_eq!(of(long).await, Some(written), "that row is in another ring partition");
+    committer.run(Change(vec![(token - 2, Some(true))])).unwrap();
+    assert_eq!(of(long).await, None, "the table is being written constantly");
+    engine.commit(&Change(vec![(token, None)]).batch(), Durability::Synced).unwrap();
+    assert_eq!(of(Duration::ZERO).await, Some(written), "the digest is cached");
+    tokio::time::advance(long).await;
+    assert_eq!(of(long).await, Some(empty));
 }

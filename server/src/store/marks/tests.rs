@@ -251,8 +251,8 @@ fn every_slice_has_its_own_mark() {
         batch
     };
     for (number, sequence) in [(0, 10), (63, 20), (64, 30), (200, 40), (16_383, 50)] {
-        marks.raise(&batch(number), sequence);
-        marks.raise(&batch(number), sequence - 1);
+        marks.raise(&batch(number), [], sequence);
+        marks.raise(&batch(number), [], sequence - 1);
     }
     let of = |table_epoch, from, to| marks.of(table_epoch, &(first(from)..=first(to)));
     let all = of(TABLE_EPOCH, 0, 16_383);
@@ -264,6 +264,7 @@ fn every_slice_has_its_own_mark() {
         assert_eq!(Some(&newest), all[from..=to].iter().max());
     }
     assert_eq!(of(ENDED, 0, 16_383), vec![0; 16_384]);
+    assert_eq!([TABLE_EPOCH, ENDED].map(|it| marks.newest_of_table(it)), [50, 0]);
     marks.retain(|table_epoch| table_epoch != TABLE_EPOCH);
     assert_eq!(of(TABLE_EPOCH, 0, 16_383), vec![0; 16_384]);
 }

@@ -41,13 +41,7 @@ impl AntiEntropy {
         asked: RepairRequestHeader,
         question: &[u8],
     ) -> Result<(bool, Vec<u8>), Refusal> {
-        let age_us = self.clock.wall_us().saturating_sub(asked.made_us);
-        if i128::from(age_us) > self.options.age_max.as_micros().cast_signed() {
-            return Err(Refusal::Stale { age_us });
-        }
-        if self.fence.is_unasked() {
-            return Err(Refusal::NotReady);
-        }
+        self.check_request(asked.made_us)?;
         let is_fenced = self.fence.is_up();
         let question = postcard::from_bytes(question).map_err(|_| Refusal::Damaged)?;
         let is_greeting =
@@ -65,6 +59,16 @@ impl AntiEntropy {
         let reply = postcard::to_stdvec(&reply).expect("serializing to memory cannot fail");
         let are_readable = self.digests.are_readable(asked.table_epoch, &asked_about);
         Ok((is_fenced || !are_readable, reply))
+    }
+
+    /// Refuses a request that is too old, or that arrives before this node knows whether its store
+    /// was rolled back.
+    pub(super) fn check_request(&self, made_us: i64) -> Result<(), Refusal> {
+        let age_us = self.clock.wall_us().saturating_sub(made_us);
+        if i128::from(age_us) > self.options.age_max.as_micros().cast_signed() {
+            return Err(Refusal::Stale { age_us });
+        }
+        if self.fence.is_unasked() { Err(Refusal::NotReady) } else { Ok(()) }
     }
 
     async fn reply(

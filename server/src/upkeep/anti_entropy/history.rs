@@ -1,8 +1,10 @@
 //! The repair history: when each ring partition was last repaired with each peer.
 //!
-//! The full history is kept in memory, at 16 bytes per ring partition, current table and peer. The
-//! disk holds one time per table and peer, by which all their ring partitions had been repaired.
-//! That time may lag behind. After a restart it applies until a newer repair completes.
+//! The full history is kept in memory. A table that was found equal as a whole has one time per
+//! peer. Any other table has one per peer and ring partition.
+//!
+//! The disk holds one time per table and peer, by which all their ring partitions had been
+//! repaired. That time may lag behind. After a restart it applies until a newer repair completes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,10 +27,27 @@ pub(super) struct RepairHistory {
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// When each ring partition was last fully repaired, in wall clock microseconds.
+    /// The ascending ring partitions in which the table was last found equal as a whole, and when.
+    equal: Option<(Vec<u16>, i64)>,
+    /// When single ring partitions were last fully repaired. These times take precedence over
+    /// `equal`. All times are in wall clock microseconds.
     complete_us: BTreeMap<u16, i64>,
     differences: u64,
     failure: Option<String>,
+}
+
+impl Entries {
+    /// Returns when a ring partition was last fully repaired.
+    fn time_of(&self, partition: u16) -> Option<i64> {
+        let equal = self.equal.as_ref().filter(|(all, _)| all.binary_search(&partition).is_ok());
+        self.complete_us.get(&partition).copied().or(equal.map(|(_, at)| *at))
+    }
+
+    /// Returns the time of `partitions` if they were last found equal together.
+    fn common_time(&self, partitions: &[u16]) -> Option<i64> {
+        let (all, at) = self.equal.as_ref()?;
+        (self.complete_us.is_empty() && all == partitions).then_some(*at)
+    }
 }
 
 /// The repair status of one table with one peer.
@@ -91,6 +110,18 @@ impl RepairHistory {
         entries.entry((table_epoch, peer)).or_default().complete_us.insert(partition, now_us);
     }
 
+    /// Records that each table of `shares` was equal on its peer in all the shared ring partitions.
+    /// The times of ring partitions that are no longer shared are dropped.
+    pub(super) fn note_equal_tables(&self, shares: &[SharedRanges], at_us: i64) {
+        let mut entries = self.entries();
+        for share in shares {
+            let entry = entries.entry((share.table_epoch, share.peer)).or_default();
+            entry.equal = Some((share.partitions.clone(), at_us));
+            entry.complete_us.clear();
+            entry.failure = None;
+        }
+    }
+
     /// Returns when `store` last fully repaired a ring partition with a peer, in wall clock
     /// microseconds.
     pub(super) fn complete_us(
@@ -101,8 +132,8 @@ impl RepairHistory {
         partition: u16,
     ) -> Option<i64> {
         let entries = self.entries();
-        let known = entries.get(&(table_epoch, peer)).and_then(|it| it.complete_us.get(&partition));
-        known.copied().or_else(|| self.kept_us(store, table_epoch, peer))
+        let known = entries.get(&(table_epoch, peer)).and_then(|it| it.time_of(partition));
+        known.or_else(|| self.kept_us(store, table_epoch, peer))
     }
 
     fn kept_us(&self, store: StoreId, table_epoch: TableEpoch, peer: HostId) -> Option<i64> {
@@ -115,10 +146,23 @@ impl RepairHistory {
     fn complete_of(&self, store: StoreId, share: &SharedRanges) -> BTreeMap<u16, i64> {
         let kept = self.kept_us(store, share.table_epoch, share.peer);
         let entries = self.entries();
-        let known = entries.get(&(share.table_epoch, share.peer)).map(|entry| &entry.complete_us);
-        let complete_us = |number: &u16| known.and_then(|it| it.get(number)).copied().or(kept);
+        let known = entries.get(&(share.table_epoch, share.peer));
+        let complete_us = |number: &u16| known.and_then(|it| it.time_of(*number)).or(kept);
         let partitions = share.partitions.iter();
         partitions.filter_map(|number| Some((*number, complete_us(number)?))).collect()
+    }
+
+    /// Returns how many ring partitions of `share` have been fully repaired. If all have, also
+    /// returns the time of the least recent repair.
+    fn progress_of(&self, store: StoreId, share: &SharedRanges) -> (usize, Option<i64>) {
+        let key = (share.table_epoch, share.peer);
+        let common = self.entries().get(&key).and_then(|it| it.common_time(&share.partitions));
+        if common.is_some() {
+            return (share.partitions.len(), common);
+        }
+        let complete_us = self.complete_of(store, share);
+        let is_whole = complete_us.len() == share.partitions.len();
+        (complete_us.len(), complete_us.into_values().min().filter(|_| is_whole))
     }
 
     /// Returns the updates to persist for `store`: times that are at least `step_us` newer than
@@ -131,11 +175,7 @@ impl RepairHistory {
     ) -> Vec<(TableEpoch, HostId, Option<i64>)> {
         let mut news = Vec::new();
         for share in shares {
-            let complete_us = self.complete_of(store, share);
-            let is_whole = complete_us.len() == share.partitions.len();
-            let Some(oldest) = complete_us.into_values().min().filter(|_| is_whole) else {
-                continue;
-            };
+            let (_, Some(oldest)) = self.progress_of(store, share) else { continue };
             let kept = self.kept_us(store, share.table_epoch, share.peer);
             if kept.is_none_or(|kept| oldest.saturating_sub(kept) >= step_us) {
                 news.push((share.table_epoch, share.peer, Some(oldest)));
@@ -163,24 +203,26 @@ impl RepairHistory {
         }
     }
 
-    /// Returns the repair status of each of `shares` for `store`.
+    /// Returns the repair status of each of `shares` for `store`. Only with `by_partition` does it
+    /// include the time of each ring partition.
     pub(super) fn show(
         &self,
         store: StoreId,
         shares: &[SharedRanges],
         now_us: i64,
+        by_partition: bool,
     ) -> Vec<PeerRepairStatus> {
         let show = |share: &SharedRanges| {
-            let complete_us = self.complete_of(store, share);
-            let is_whole = complete_us.len() == share.partitions.len();
-            let oldest = complete_us.values().min().filter(|_| is_whole);
+            let (complete, oldest) = self.progress_of(store, share);
+            let complete_us =
+                if by_partition { self.complete_of(store, share) } else { BTreeMap::new() };
             let entries = self.entries();
             let entry = entries.get(&(share.table_epoch, share.peer));
             PeerRepairStatus {
                 table: share.table.clone(),
                 peer: share.peer.to_string(),
                 partitions: share.partitions.len(),
-                complete: complete_us.len(),
+                complete,
                 oldest_s: oldest.map(|at| (now_us - at).max(0).unsigned_abs() / 1_000_000),
                 complete_ms: complete_us
                     .into_iter()
@@ -233,16 +275,31 @@ mod tests {
         let (all, history) = (all(), history());
         history.note(&all.of(vec![1]), 1_000_000, 3, None);
         history.note(&all.of(vec![2]), 2_000_000, 0, Some("silent".to_owned()));
-        let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000)[0];
+        let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000, false)[0];
         assert_eq!((shown.partitions, shown.complete, shown.oldest_s), (2, 1, None));
         assert_eq!((shown.differences, shown.failure.as_deref()), (3, Some("silent")));
         history.note(&all.of(vec![2]), 4_000_000, 0, None);
-        let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000)[0];
+        let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000, false)[0];
         assert_eq!((shown.complete, shown.oldest_s, &shown.failure), (2, Some(8), &None));
         history.note_equal(all.table_epoch, all.peer, 1, 6_000_000);
         assert_eq!(history.complete_us(STORE, all.table_epoch, all.peer, 1), Some(6_000_000));
         history.retain(|_| false);
-        assert_eq!(history.show(STORE, &[all], 9_000_000)[0].complete, 0);
+        assert_eq!(history.show(STORE, &[all], 9_000_000, false)[0].complete, 0);
+    }
+
+    #[test]
+    fn an_equal_table_has_a_time_only_in_the_compared_partitions() {
+        let (all, history) = (all(), history());
+        let times = || [1, 2].map(|it| history.complete_us(STORE, all.table_epoch, all.peer, it));
+        history.note_equal_tables(&[all.of(vec![1])], 5);
+        assert_eq!((times(), history.progress_of(STORE, &all)), ([Some(5), None], (1, None)));
+        history.note(&all.of(vec![2]), 6, 0, None);
+        history.note_equal_tables(std::slice::from_ref(&all), 7);
+        assert_eq!((times(), history.progress_of(STORE, &all)), ([Some(7); 2], (2, Some(7))));
+        history.note(&all.of(vec![2]), 8, 0, None);
+        assert_eq!((times(), history.progress_of(STORE, &all)), ([Some(7), Some(8)], (2, Some(7))));
+        history.forget();
+        assert_eq!(times(), [None; 2]);
     }
 
     #[test]

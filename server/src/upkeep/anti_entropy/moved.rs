@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use repair::exchange::Mode;
 use ring::{HostId, Token};
-use schema::Table;
+use schema::{Snapshot, Table};
 
 use super::AntiEntropy;
 use super::session::SessionOutcome;
-use super::shared_ranges::{SharedRanges, name_of, table_epoch_of};
+use super::shared_ranges::{SharedRanges, keyspace_shares, table_epoch_of};
+use super::summary::Scope;
 use crate::store::commit::CommitError;
 
 /// The maximum number of ring partitions per request. The peer may have to scan all of them first.
@@ -35,9 +36,8 @@ impl AntiEntropy {
     pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> CopyOutcome {
         let mut copied = CopyOutcome { is_complete: true, is_whole: true, bytes: 0 };
         let Some(snapshot) = self.cluster.snapshot() else { return CopyOutcome::default() };
-        let tables = snapshot.keyspaces.get(keyspace).into_iter().flat_map(|it| it.tables.values());
-        for table in tables {
-            let outcome = self.exchange_moved(table, peer, partitions, Mode::Pull).await;
+        for share in self.differing_tables(&snapshot, keyspace, peer, partitions).await {
+            let outcome = self.exchange_moved(&share, Mode::Pull).await;
             copied.bytes += outcome.received;
             copied.is_complete &= outcome.failure.is_none();
             copied.is_whole &= copied.is_complete && !outcome.is_peer_lacking;
@@ -51,7 +51,24 @@ impl AntiEntropy {
     /// Sends a peer the rows that it lacks, for some ring partitions of a table. Returns whether
     /// the peer now has all of them.
     pub async fn give(&self, table: &Table, peer: HostId, partitions: &[u16]) -> bool {
-        self.exchange_moved(table, peer, partitions, Mode::Give).await.failure.is_none()
+        let share = SharedRanges::new(table, peer, partitions);
+        self.exchange_moved(&share, Mode::Give).await.failure.is_none()
+    }
+
+    /// Like [`Self::give`], but for all tables of a keyspace.
+    pub async fn give_keyspace(
+        &self,
+        snapshot: &Snapshot,
+        keyspace: &str,
+        peer: HostId,
+        partitions: &[u16],
+    ) -> bool {
+        for share in self.differing_tables(snapshot, keyspace, peer, partitions).await {
+            if self.exchange_moved(&share, Mode::Give).await.failure.is_some() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Counts the local rows of a table in a ring partition. Returns `None` if some are unreadable.
@@ -67,24 +84,30 @@ impl AntiEntropy {
         self.digests.are_readable(table_epoch, &[partition]).then_some(held.rows)
     }
 
-    async fn exchange_moved(
+    /// Returns the tables of a keyspace that may differ on `peer` in these ring partitions.
+    async fn differing_tables(
         &self,
-        table: &Table,
+        snapshot: &Snapshot,
+        keyspace: &str,
         peer: HostId,
         partitions: &[u16],
-        mode: Mode,
-    ) -> SessionOutcome {
+    ) -> Vec<SharedRanges> {
+        let mut partitions = partitions.to_vec();
+        partitions.sort_unstable();
+        let mut shares = keyspace_shares(snapshot, keyspace, peer, &partitions);
+        let scope = Scope::Keyspace { name: keyspace.to_owned(), partitions };
+        // After a failure, the session of the first table finds out whether the peer can serve.
+        let equal = self.equal_tables(snapshot, peer, &scope, &shares).await.unwrap_or_default();
+        shares.retain(|share| !equal.contains(&share.table_epoch.table));
+        shares
+    }
+
+    async fn exchange_moved(&self, share: &SharedRanges, mode: Mode) -> SessionOutcome {
         let mut all = SessionOutcome::default();
-        let share = SharedRanges {
-            table_epoch: table_epoch_of(table),
-            table: name_of(table),
-            peer,
-            partitions: partitions.to_vec(),
-        };
         for part in share.parts(PARTITIONS_TOGETHER) {
             all.add(self.run_session(&part, mode, STREAMING_AGE_MAX).await);
             if let Some(failure) = &all.failure {
-                let table = &part.table;
+                let (table, peer) = (&part.table, part.peer);
                 tracing::debug!(%table, %peer, %failure, "rows could not be moved, will retry");
                 break;
             }

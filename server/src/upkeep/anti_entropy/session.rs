@@ -196,7 +196,31 @@ impl AntiEntropy {
         session.ask(&nothing).await.ok().map(|(_, is_fenced)| is_fenced)
     }
 
-    fn count(&self, outcome: &SessionOutcome) {
+    /// Sends a request to `peer`. If it is refused because of newer metadata, fetches that
+    /// metadata.
+    pub(super) async fn call(
+        &self,
+        snapshot: &Snapshot,
+        peer: HostId,
+        request: PeerRequest,
+        body: Bytes,
+    ) -> Result<(PeerAnswer, Bytes), SessionFailure> {
+        let member = snapshot.member(peer).ok_or(SessionFailure::Outdated)?;
+        let target = Target { address: member.internode, host: Some(peer) };
+        let deadline = self.clock.now() + self.options.answer_wait;
+        let (epoch, body) = (snapshot.epoch(), Body::from_iter([body]));
+        let reply = self.pool.call(target, Class::Upkeep, epoch, request, body, deadline).await?;
+        let PeerAnswer::Refused(refusal) = reply.answer else {
+            return Ok((reply.answer, reply.body));
+        };
+        if let Some(newer) = refusal.epoch() {
+            self.metadata_cache.catch_up(reply.from.internode, newer, deadline).await;
+        }
+        Err(SessionFailure::Refused(refusal))
+    }
+
+    /// Adds a finished session to the counters.
+    pub(super) fn count(&self, outcome: &SessionOutcome) {
         let counters = &self.counters;
         let by = |counter: &std::sync::atomic::AtomicU64, by| {
             counter.fetch_add(by, Ordering::Relaxed);
@@ -291,20 +315,8 @@ impl RepairSession<'_> {
         request: PeerRequest,
         body: Bytes,
     ) -> Result<(PeerAnswer, Bytes), SessionFailure> {
-        let member = self.snapshot.member(self.peer).ok_or(SessionFailure::Outdated)?;
-        let target = Target { address: member.internode, host: Some(self.peer) };
-        let deadline = self.all.clock.now() + self.all.options.answer_wait;
         self.outcome.sent += body.len() as u64;
-        let (epoch, body) = (self.snapshot.epoch(), Body::from_iter([body]));
-        let call = self.all.pool.call(target, Class::Upkeep, epoch, request, body, deadline);
-        let reply = call.await?;
-        let PeerAnswer::Refused(refusal) = reply.answer else {
-            return Ok((reply.answer, reply.body));
-        };
-        if let Some(newer) = refusal.epoch() {
-            self.all.metadata_cache.catch_up(reply.from.internode, newer, deadline).await;
-        }
-        Err(SessionFailure::Refused(refusal))
+        self.all.call(&self.snapshot, self.peer, request, body).await
     }
 
     /// Merges the peer's rows. Skips those that are unreadable or outside this session's ranges.

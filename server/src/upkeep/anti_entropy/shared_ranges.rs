@@ -19,6 +19,12 @@ pub(super) struct SharedRanges {
 }
 
 impl SharedRanges {
+    /// Returns `partitions` of the current epoch of `table`.
+    pub(super) fn new(table: &Table, peer: HostId, partitions: &[u16]) -> Self {
+        let (table_epoch, partitions) = (table_epoch_of(table), partitions.to_vec());
+        Self { table_epoch, table: name_of(table), peer, partitions }
+    }
+
     /// Splits the ranges into chunks of at most `partitions_max` ring partitions.
     pub(super) fn parts(&self, partitions_max: usize) -> impl Iterator<Item = Self> {
         self.partitions.chunks(partitions_max).map(|part| self.of(part.to_vec()))
@@ -32,25 +38,43 @@ impl SharedRanges {
 
 /// Returns the ranges that `me` shares with other nodes, one entry per table and peer.
 pub(super) fn shares(snapshot: &Snapshot, me: HostId) -> Vec<SharedRanges> {
+    shares_where(snapshot, me, |_| true)
+}
+
+/// Returns the ranges that `me` shares with `peer`, one entry per table.
+pub(super) fn shares_with(snapshot: &Snapshot, me: HostId, peer: HostId) -> Vec<SharedRanges> {
+    shares_where(snapshot, me, |host| host == peer)
+}
+
+/// Returns `partitions` of each table of a keyspace, whichever nodes are their replicas.
+pub(super) fn keyspace_shares(
+    snapshot: &Snapshot,
+    keyspace: &str,
+    peer: HostId,
+    partitions: &[u16],
+) -> Vec<SharedRanges> {
+    let tables = snapshot.keyspaces.get(keyspace).into_iter().flat_map(|it| it.tables.values());
+    tables.map(|table| SharedRanges::new(table, peer, partitions)).collect()
+}
+
+fn shares_where(
+    snapshot: &Snapshot,
+    me: HostId,
+    is_wanted: impl Fn(HostId) -> bool,
+) -> Vec<SharedRanges> {
     let mut shares = Vec::new();
     for entry in snapshot.keyspaces.values() {
         let mut by_peer: BTreeMap<HostId, Vec<u16>> = BTreeMap::new();
         for partition in snapshot.ring.partitions().iter() {
             let replicas = entry.placement.replicas(partition);
             if replicas.contains(&me) {
-                for peer in replicas.iter().filter(|host| **host != me) {
+                for peer in replicas.iter().filter(|host| **host != me && is_wanted(**host)) {
                     by_peer.entry(*peer).or_default().push(partition.number());
                 }
             }
         }
         for table in entry.tables.values() {
-            let of = |(peer, partitions): (&HostId, &Vec<u16>)| SharedRanges {
-                table_epoch: table_epoch_of(table),
-                table: name_of(table),
-                peer: *peer,
-                partitions: partitions.clone(),
-            };
-            shares.extend(by_peer.iter().map(of));
+            shares.extend(by_peer.iter().map(|(peer, it)| SharedRanges::new(table, *peer, it)));
         }
     }
     shares
@@ -117,6 +141,6 @@ pub(super) fn table_epoch_of(table: &Table) -> TableEpoch {
     TableEpoch { table: table.id.0, epoch: table.epoch }
 }
 
-pub(super) fn name_of(table: &Table) -> String {
+fn name_of(table: &Table) -> String {
     format!("{}.{}", table.keyspace, table.name)
 }

@@ -1,6 +1,7 @@
 //! Anti-entropy tests with in-process nodes, in-memory stores and real connections.
 
 mod cleanup;
+mod summary;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -29,6 +30,7 @@ use crate::peer::{
 use crate::replica::{DigestOptions, Missed, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Engine, Family};
+use crate::store::exchanged::exchange_times;
 use crate::store::memory::MemoryDisk;
 use crate::store::{open_in_memory, suspect_ranges};
 
@@ -92,6 +94,11 @@ impl Handler for TestHandler {
                 let asked =
                     RepairRequestHeader { from: from.host, table_epoch, is_fenced, made_us };
                 self.answer(asked, &received.body).await
+            }
+            PeerRequest::CompareTables { is_fenced, made_us } => {
+                let equal = self.all.compare_tables(from.host, is_fenced, made_us, &received.body);
+                let answer = PeerAnswer::Exchanged { is_fenced: false };
+                equal.await.map(|it| (answer, Body::from_iter([Bytes::from(it)])))
             }
             PeerRequest::Recall => {
                 let recalls = self.all.recall(from.host, received.body).await;
@@ -399,7 +406,7 @@ async fn a_session_that_times_out_is_retried_with_fewer_partitions() {
     nodes[1].in_time_max.store(0, Ordering::Relaxed);
     let share = nodes[0].share(&nodes[1]);
     let two = share.of(share.partitions[..2].to_vec());
-    let silent = Some(session::SessionFailure::Silent(crate::peer::CallError::Lost));
+    let silent = Some(SessionFailure::Silent(crate::peer::CallError::Lost));
     assert_eq!(nodes[0].all.run_session(&two, Mode::Repair, Duration::MAX).await.failure, silent);
 }
 
@@ -545,7 +552,7 @@ async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
         "a fenced node rejects reads"
     );
     let refused = old[0].run_session(new, Mode::Repair).await.failure;
-    assert_eq!(refused, Some(session::SessionFailure::Refused(Refusal::Fenced)));
+    assert_eq!(refused, Some(SessionFailure::Refused(Refusal::Fenced)));
     assert_eq!(new.all.ask_round(RoundRequest::default()), Err(RoundRefusal::Fenced));
     let mut fetched = RecoveryProgress::default();
     new.all.cluster.set_alive(BTreeSet::new());

@@ -4,6 +4,7 @@
 //! Invariant: rows are deleted only after all live owners have them, and only if this node still
 //! does not own the ring partition. `replica::cleanup` implements the deletion.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -15,6 +16,8 @@ use tokio::sync::MutexGuard;
 use tokio::time::sleep;
 
 use super::Moves;
+use crate::replica::occupied_partitions;
+use crate::store::engine::Family;
 
 /// The number of ring partitions cleaned up concurrently once no client needs this node's rows.
 /// Until then they are cleaned up one at a time.
@@ -40,11 +43,8 @@ impl Moves {
     /// Cleans up the ring partitions that this node neither owns nor is about to own. Returns
     /// whether all of them were cleaned up.
     pub(super) async fn clean_up(&self, snapshot: &Snapshot) -> bool {
-        let alive = self.cluster.alive();
-        let foreign = self.view(snapshot, &alive).foreign();
-        let given = foreign.map(|(keyspace, partition, owners)| {
-            self.give_partition(snapshot, keyspace, partition, owners)
-        });
+        let unowned = self.unowned(snapshot).await;
+        let given = unowned.into_iter().map(|foreign| self.give_partition(snapshot, foreign));
         let given: Vec<_> = given.collect();
         let at_once = if self.serves_clients(snapshot) { 1 } else { GIVEN_TOGETHER };
         let given = stream::iter(given).buffer_unordered(at_once);
@@ -55,25 +55,38 @@ impl Moves {
         !snapshot.value.is_free(self.cluster.me())
     }
 
-    /// Like [`Self::clean_up`], but for one ring partition of one keyspace.
-    async fn give_partition(
-        &self,
-        snapshot: &Snapshot,
-        keyspace: &str,
-        partition: PartitionId,
-        owners: &[HostId],
-    ) -> bool {
-        let mut is_clean = true;
-        for table in snapshot.keyspaces[keyspace].tables.values() {
-            if let Err(why) =
-                self.give(snapshot, UnownedPartition { table, partition, owners }).await
-            {
-                tracing::debug!(%why, "could not clean up unowned rows, will retry");
-                is_clean = false;
-            }
-            tokio::task::yield_now().await;
+    /// Lists the unowned ring partitions that have rows, for each table.
+    async fn unowned<'a>(&self, snapshot: &'a Snapshot) -> Vec<UnownedPartition<'a>> {
+        let (alive, ring) = (self.cluster.alive(), snapshot.ring.partitions());
+        let mut foreign: BTreeMap<&String, Vec<PartitionId>> = BTreeMap::new();
+        for (keyspace, partition) in self.view(snapshot, &alive).foreign() {
+            foreign.entry(keyspace).or_default().push(partition);
         }
-        is_clean
+        let (engine, mut unowned) = (self.replica.engine().as_ref(), Vec::new());
+        for (keyspace, partitions) in foreign {
+            let entry = &snapshot.keyspaces[keyspace];
+            for table in entry.tables.values() {
+                let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+                let found =
+                    occupied_partitions(engine, Family::Rows, table_epoch, ring, &partitions);
+                for partition in found {
+                    let owners = entry.placement.old(partition);
+                    unowned.push(UnownedPartition { table, partition, owners });
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+        unowned
+    }
+
+    /// Like [`Self::clean_up`], but for one ring partition of one table.
+    async fn give_partition(&self, snapshot: &Snapshot, foreign: UnownedPartition<'_>) -> bool {
+        let given = self.give(snapshot, foreign).await;
+        if let Err(why) = &given {
+            tracing::debug!(%why, "could not clean up unowned rows, will retry");
+        }
+        tokio::task::yield_now().await;
+        given.is_ok()
     }
 
     /// Sends the rows to their current owners and deletes them locally, with one range deletion if

@@ -173,13 +173,12 @@ impl<'a> View<'a> {
         stuck.map(|(partition, place)| (partition.number(), place.since)).collect()
     }
 
-    /// Returns each keyspace's ring partitions that this node neither owns nor is about to own,
-    /// with their owners.
-    pub(super) fn foreign(self) -> impl Iterator<Item = (&'a String, PartitionId, &'a [HostId])> {
+    /// Returns each keyspace's ring partitions that this node neither owns nor is about to own.
+    pub(super) fn foreign(self) -> impl Iterator<Item = (&'a String, PartitionId)> {
         self.placements().flat_map(move |(name, placement)| {
             let partitions = self.snapshot.ring.partitions().iter();
             let foreign = partitions.filter(move |it| self.is_foreign_in(placement, *it));
-            foreign.map(move |partition| (name, partition, placement.old(partition)))
+            foreign.map(move |partition| (name, partition))
         })
     }
 

@@ -133,11 +133,9 @@ impl Moves {
             }
         }
         for ((keyspace, peer), partitions) in given {
-            for table in snapshot.keyspaces[keyspace].tables.values() {
-                if !self.anti_entropy.give(table, peer, &partitions).await {
-                    tracing::debug!(%peer, "cannot leave yet: could not send rows to a peer");
-                    return false;
-                }
+            if !self.anti_entropy.give_keyspace(snapshot, keyspace, peer, &partitions).await {
+                tracing::debug!(%peer, "cannot leave yet: could not send rows to a peer");
+                return false;
             }
         }
         true

@@ -182,6 +182,20 @@ async fn a_value_is_not_dropped_unless_another_node_confirms_the_time() {
     assert_eq!(worker.stored(), element(1, Expiry::Never, None));
 }
 
+#[tokio::test]
+async fn a_round_visits_only_the_ring_partitions_with_rows_or_confirmations() {
+    let worker = worker();
+    let snapshot = worker.cluster.snapshot().unwrap();
+    assert_eq!(worker.duties(&snapshot).await.len(), 0);
+    let mut batch = Batch::default();
+    for (family, token) in [(Family::Rows, Token::MIN), (Family::Marks, Token::MAX)] {
+        batch.put(family, RowKey::new(TABLE_EPOCH, token, b"k", b""), "value");
+    }
+    worker.replica.engine().commit(&batch, Durability::Unsynced).unwrap();
+    let duties = worker.duties(&snapshot).await;
+    assert_eq!(duties.iter().map(|duty| duty.partition.number()).collect::<Vec<_>>(), [0, 7]);
+}
+
 #[test]
 fn digests_round_trip() {
     let digests = BTreeSet::from([Digest::of_row(b"a", b""), Digest::of_row(b"b", b"")]);
