@@ -26,6 +26,7 @@
 //! seed mod 16 = 9         One of the scenarios, in rotation, with no random faults.
 //! seed mod 128 = 97, 99   The scenario in which read repair fails, for partition and row reads.
 //! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
+//! seed mod 128 = 118      The scenario in which a replica misses writes to idle tables.
 //! ```
 //!
 //! Most seeds of kinds 4 to 6, and the seeds with batches, also make occasional membership changes,
@@ -85,6 +86,7 @@ impl Plan {
             _ if seed % 128 == 35 => Self::Scenario(Scenario::LostLog),
             _ if seed % 128 == 91 => Self::Scenario(Scenario::StaleActor),
             _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
+            _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),
             0 => Self::Definitions,
             2 => Self::StandIns,
             3 => Self::LastCopies,
@@ -124,7 +126,7 @@ impl Plan {
             Self::Definitions
             | Self::LastCopies
             | Self::StandIns
-            | Self::Scenario(Scenario::SpareRepair | Scenario::DeadCells | Scenario::StaleActor) => {
+            | Self::Scenario(Scenario::SpareRepair | Scenario::DeadCells | Scenario::StaleActor | Scenario::IdleTables) => {
                 0
             }
             Self::Moves => 60,
@@ -168,7 +170,7 @@ impl Plan {
     /// ring partitions have moved.
     pub(crate) fn repair_interval(self) -> Duration {
         Duration::from_secs(match self {
-            Self::Scenario(_) => 20,
+            Self::Scenario(scenario) if scenario != Scenario::IdleTables => 20,
             Self::Moves => 12,
             _ => 3,
         })
@@ -182,7 +184,10 @@ impl Plan {
     /// Returns how long a cached digest is trusted. It is short in runs that drop rows from disks,
     /// so that the loss is detected soon.
     pub(crate) fn scrub_interval(self) -> Duration {
-        if self == Self::Unhinted { Duration::from_hours(1) } else { Duration::from_secs(5) }
+        match self {
+            Self::Unhinted | Self::Scenario(Scenario::IdleTables) => Duration::from_hours(1),
+            _ => Duration::from_secs(5),
+        }
     }
 
     /// Draws a client's next action. [`Self::StandIns`] skips the strict siblings table, and

@@ -9,6 +9,7 @@ mod dead_cells;
 mod dropped_and_back;
 mod fewer_and_more;
 mod fewer_copies;
+mod idle_tables;
 mod late_answer;
 mod left_first;
 mod lost_log;
@@ -82,6 +83,8 @@ pub(crate) enum Scenario {
     DeadCells,
     /// A coordinator of logged batches reads a replica that has missed its last batch.
     StaleActor,
+    /// A replica misses writes to tables that anti-entropy has found equal.
+    IdleTables,
 }
 
 impl Scenario {
@@ -127,6 +130,7 @@ impl Testbed {
             Scenario::Purged => purged::run(self, clients).await,
             Scenario::LeftFirst => left_first::run(self, clients).await,
             Scenario::SpareRepair => spare_repair::run(self, clients).await,
+            Scenario::IdleTables => idle_tables::run(self, clients).await,
             Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,
             Scenario::LostLog => lost_log::run(self, clients).await,
             Scenario::DeadCells => dead_cells::run(self, clients).await,
