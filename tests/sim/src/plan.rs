@@ -126,9 +126,12 @@ impl Plan {
             Self::Definitions
             | Self::LastCopies
             | Self::StandIns
-            | Self::Scenario(Scenario::SpareRepair | Scenario::DeadCells | Scenario::StaleActor | Scenario::IdleTables) => {
-                0
-            }
+            | Self::Scenario(
+                Scenario::SpareRepair
+                | Scenario::DeadCells
+                | Scenario::StaleActor
+                | Scenario::IdleTables,
+            ) => 0,
             Self::Moves => 60,
             Self::Rows => 4 * u32::from((seed / 16) % 2 == 1),
             Self::Scenario(_) => 1,

@@ -118,7 +118,10 @@ mod tests {
         let copy = home.path().join("copy");
         engine.copy_to(&copy).unwrap();
         let fetched = device_bytes_of(|| {
-            CheckpointReader::open(&copy).unwrap().page(&KeyRange::all(), usize::MAX).unwrap();
+            CheckpointReader::open(&copy)
+                .unwrap()
+                .page(Family::Rows, &KeyRange::all(), usize::MAX)
+                .unwrap();
         });
         assert!(fetched >= BYTES, "{fetched} bytes came from the device");
     }

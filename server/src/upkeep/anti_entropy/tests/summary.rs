@@ -11,13 +11,15 @@ const TABLES: u32 = 300;
 /// Gives `nodes` the tables 0 to `TABLES`, each with the same row, and announces their features.
 async fn with_tables(nodes: Vec<Node>) -> Vec<Node> {
     let mut value = nodes[0].all.cluster.snapshot().unwrap().value.clone();
-    let tables = &mut value.schema.keyspaces.get_mut("app").unwrap().tables;
+    let definitions = Arc::make_mut(&mut value.schema);
+    definitions.next_table = TABLES;
+    let tables = &mut definitions.keyspaces.get_mut("app").unwrap().tables;
     for id in 1..TABLES {
         let table =
             schema::Table { id: TableId(id), name: format!("t{id}"), ..tables["t"].clone() };
         tables.insert(table.name.clone(), table);
     }
-    (value.schema.next_table, value.epoch) = (TABLES, value.epoch + 1);
+    value.epoch += 1;
     for node in &nodes {
         node.all.cluster.install(Snapshot::new(value.clone()).unwrap());
         write(node, 0..TABLES, 0).await;
