@@ -65,6 +65,11 @@ impl Replica {
         self.commits.marks().newest(table_epoch, tokens)
     }
 
+    /// Like [`Self::write_mark`], for the whole table.
+    pub fn table_mark(&self, table_epoch: TableEpoch) -> u64 {
+        self.commits.marks().newest_of_table(table_epoch)
+    }
+
     /// Scans the first piece of `range` for values that have expired at `now`.
     ///
     /// # Errors

@@ -43,8 +43,20 @@ const PRODUCTIVE_PART: usize = 8;
 /// The task that drops expired values.
 pub struct ExpiryWorker {
     purge: PurgeWorker,
-    schedules: BTreeMap<(TableEpoch, PartitionId), Schedule>,
+    tables: BTreeMap<TableEpoch, TableSchedule>,
     cycle: DutyCycle,
+}
+
+/// The schedules of a table's ring partitions, and a summary that lets rounds skip an idle table.
+#[derive(Default)]
+struct TableSchedule {
+    partitions: BTreeMap<PartitionId, Schedule>,
+    /// The table's write mark, if no ring partition has been written since its last scan.
+    clean_mark: Option<u64>,
+    /// The earliest expiry time in any of them.
+    next_us: Option<i64>,
+    /// When the ring partitions are visited anyway, because other nodes may have gone down.
+    visit_at: Option<Instant>,
 }
 
 /// What the last scan of a ring partition found.
@@ -62,7 +74,7 @@ struct Schedule {
 impl ExpiryWorker {
     /// Creates a worker that uses the parts and the settings of `purge`.
     pub fn new(purge: PurgeWorker) -> Self {
-        Self { purge, schedules: BTreeMap::new(), cycle: DutyCycle::one_in(20) }
+        Self { purge, tables: BTreeMap::new(), cycle: DutyCycle::one_in(20) }
     }
 
     /// Runs until the task is dropped.
@@ -84,18 +96,47 @@ impl ExpiryWorker {
 
     pub(super) async fn round(&mut self, snapshot: &Snapshot) {
         let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
-        let mut earlier = std::mem::take(&mut self.schedules);
+        let mut earlier = std::mem::take(&mut self.tables);
         for table in self.purge.replica.expiring_tables(tables.map(Arc::as_ref)) {
             let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
-            for partition in snapshot.ring.partitions().iter() {
-                let Some(others) = self.other_replicas(snapshot, &table.keyspace, partition) else {
-                    continue;
-                };
-                let key = (table_epoch, partition);
-                let schedule = self.scan_if_due(snapshot, key, &others, earlier.remove(&key)).await;
-                self.schedules.extend(schedule.map(|schedule| (key, schedule)));
+            let mut schedule = earlier.remove(&table_epoch).unwrap_or_default();
+            let (clock, mark) = (&self.purge.clock, self.purge.replica.table_mark(table_epoch));
+            let is_idle = schedule.clean_mark == Some(mark)
+                && schedule.next_us.is_none_or(|at| at > clock.wall_us())
+                && schedule.visit_at.is_some_and(|at| at > clock.now());
+            if !is_idle {
+                schedule = self.visit(snapshot, &table.keyspace, table_epoch, schedule).await;
             }
+            self.tables.insert(table_epoch, schedule);
         }
+    }
+
+    /// Scans the ring partitions of a table that are due, and returns its new schedule.
+    async fn visit(
+        &mut self,
+        snapshot: &Snapshot,
+        keyspace: &str,
+        table_epoch: TableEpoch,
+        mut earlier: TableSchedule,
+    ) -> TableSchedule {
+        let mut table = TableSchedule {
+            clean_mark: Some(self.purge.replica.table_mark(table_epoch)),
+            visit_at: Some(self.purge.clock.now() + self.purge.interval()),
+            ..TableSchedule::default()
+        };
+        for partition in snapshot.ring.partitions().iter() {
+            let Some(others) = self.other_replicas(snapshot, keyspace, partition) else { continue };
+            let last = earlier.partitions.remove(&partition);
+            let schedule =
+                self.scan_if_due(snapshot, (table_epoch, partition), &others, last).await;
+            let tokens = snapshot.ring.partitions().tokens_of(partition);
+            if schedule.mark != self.purge.replica.write_mark(table_epoch, &tokens) {
+                table.clean_mark = None;
+            }
+            table.next_us = table.next_us.into_iter().chain(schedule.next_us).min();
+            table.partitions.insert(partition, schedule);
+        }
+        table
     }
 
     /// Returns the other live replicas of a ring partition, if this node is to scan it now.
@@ -123,7 +164,7 @@ impl ExpiryWorker {
         (table_epoch, partition): (TableEpoch, PartitionId),
         others: &[HostId],
         last: Option<Schedule>,
-    ) -> Option<Schedule> {
+    ) -> Schedule {
         let tokens = snapshot.ring.partitions().tokens_of(partition);
         let (scanned_at, mark) =
             (self.purge.clock.now(), self.purge.replica.write_mark(table_epoch, &tokens));
@@ -131,7 +172,7 @@ impl ExpiryWorker {
         if let Some(last) = last {
             let has_work = last.mark != mark || last.next_us.is_some_and(|at| at <= expired_us);
             if !has_work || scanned_at < last.scanned_at + last.pause {
-                return Some(last);
+                return last;
             }
         }
         let range = table_epoch.range_of_tokens(&tokens);
@@ -145,7 +186,7 @@ impl ExpiryWorker {
         let pause = last.map_or(Duration::ZERO, |last| last.pause);
         let pause = if is_productive { pause / 4 } else { pause * 2 };
         let pause = pause.min(self.purge.interval()).max(self.round_pause());
-        Some(Schedule { scanned_at, pause, mark, next_us })
+        Schedule { scanned_at, pause, mark, next_us }
     }
 
     /// Drops the values in a range that have expired at `expired_us`. Returns whether that was

@@ -69,11 +69,12 @@ impl Lab for RocksLab {
 
     fn crash(&mut self, kept_bytes: usize) {
         let after = tempfile::tempdir().unwrap();
-        // No file may be created or deleted during the copy.
+        // No file may be created during the copy. Obsolete files can still be deleted.
         self.engine.as_ref().expect("open").db.cancel_all_background_work(true);
         for entry in fs::read_dir(self.home.path()).unwrap() {
             let entry = entry.unwrap();
-            fs::copy(entry.path(), after.path().join(entry.file_name())).unwrap();
+            let copied = fs::copy(entry.path(), after.path().join(entry.file_name()));
+            assert!(copied.is_ok() || !entry.path().exists(), "{copied:?}");
         }
         let log = fs::OpenOptions::new().write(true).open(newest_log(after.path())).unwrap();
         log.set_len(self.synced_bytes + kept_bytes as u64).unwrap();
