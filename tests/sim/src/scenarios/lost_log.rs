@@ -3,17 +3,22 @@
 //! ```text
 //! 1. C and H are cut off from the other nodes, but still regard them as live.
 //! 2. Clients send logged batches to C. Their logs can reach only C and H.
-//! 3. C or H loses its disk before any replay, and the network heals.
+//! 3. C or H loses its disk before any replay, and the network heals later.
 //!    Each batch must end up whole or absent, and as its error has promised.
 //! ```
 //!
 //! Random faults rarely lose a disk in the few seconds for which it has the only copy of a log.
+
+use std::time::Duration;
 
 use futures::future::join_all;
 
 use super::{STEP_MAX, Testbed};
 use crate::host::{NODES, Removal};
 use crate::writer::Writer;
+
+/// The time after which the writes that wait behind a cut are no longer delivered.
+const UNDELIVERED_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
     let mut rest: Vec<u8> = (0..NODES).collect();
@@ -26,5 +31,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     let lost = testbed.host(pair[usize::from(testbed.random.below(4) > 0)]);
     let disks = lost.new_disks();
     lost.request_removal(Removal::LostDisk);
-    testbed.until_at_most(STEP_MAX, || lost.new_disks() > disks).await
+    testbed.until_at_most(STEP_MAX, || lost.new_disks() > disks).await?;
+    testbed.pause(UNDELIVERED_AFTER).await;
+    Some(())
 }
