@@ -284,8 +284,8 @@ impl Lane<'_> {
 impl ActorRule for Lane<'_> {
     fn mint(&self, seen: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
         let mut state = self.dots.state();
-        // A context is ahead of the sequence only if the whole cluster was rolled back.
-        let dot = Dot::after(self.actor, state.sequence.max(seen.incoming.counter(self.actor)))?;
+        // A row or a context is ahead of the sequence only if the whole cluster was rolled back.
+        let dot = seen.next_dot(self.actor)?.max(Dot::after(self.actor, state.sequence)?);
         state.sequence = dot.counter.get();
         Ok(dot)
     }

@@ -104,14 +104,16 @@ struct Walk {
     head: Option<Head>,
     /// Whether some row has values that are worth dropping when they expire.
     has_expiring: bool,
+    /// Whether null cells are collected.
+    with_cells: bool,
     now: i64,
     age: i64,
 }
 
 impl Walk {
-    fn new(now: i64, age: i64) -> Self {
+    fn new(now: i64, age: i64, with_cells: bool) -> Self {
         let removed = PurgeCandidates::default();
-        Self { removed, bytes: 0, head: None, has_expiring: false, now, age }
+        Self { removed, bytes: 0, head: None, has_expiring: false, with_cells, now, age }
     }
 
     /// Processes the next piece of `range` and returns the rest.
@@ -176,11 +178,13 @@ impl Walk {
         } else if is_removed(&value, self.now) {
             self.judge(key, Digest::of_row(key, &value), known);
             known.is_some()
-        } else {
+        } else if self.with_cells {
             let known = note.and_then(CellConfirmation::decode);
             let is_used = known.is_some();
             self.judge_cells(key, &value, known);
             is_used
+        } else {
+            false
         };
         if note.is_some() && !is_used {
             self.forget(Bytes::copy_from_slice(key));
@@ -277,7 +281,8 @@ impl Mutation for StoreConfirmations {
 impl Replica {
     /// Finds the tombstones in `tokens` of a table epoch that need work at `now`. A confirmation is
     /// old enough after `age`. Both are in microseconds. Returns about `TOGETHER_MAX` entries at
-    /// most; a later call finds the rest once these have been processed.
+    /// most; a later call finds the rest once these have been processed. Null cells are listed
+    /// only `with_cells`, because entries that are never processed would hide all later ones.
     ///
     /// # Errors
     /// The range cannot be read.
@@ -287,8 +292,9 @@ impl Replica {
         tokens: &RangeInclusive<Token>,
         now: i64,
         age: i64,
+        with_cells: bool,
     ) -> Result<PurgeCandidates, EngineError> {
-        let mut walk = Walk::new(now, age);
+        let mut walk = Walk::new(now, age, with_cells);
         let mut rest = Some(table_epoch.range_of_tokens(tokens));
         while let Some(range) = rest {
             rest = walk.piece(self.engine().as_ref(), &range)?;

@@ -9,7 +9,8 @@
 //! the result from anti-entropy. See [`repair::expiry`] for the rule.
 //!
 //! Invariant: one wrong clock destroys no data. A node refuses a time that its own clock has not
-//! reached, and the sender drops nothing until another node has accepted the time.
+//! reached, and the sender drops nothing until another node has accepted the time. A cluster of one
+//! node has no such witness, so the time also follows a jump of the wall clock only slowly.
 //!
 //! A ring partition is scanned again only after a write or an expiry in it. The pause between its
 //! scans grows while they find little, and all scans together use at most a twentieth of a core.
@@ -45,6 +46,23 @@ pub struct ExpiryWorker {
     purge: PurgeWorker,
     tables: BTreeMap<TableEpoch, TableSchedule>,
     cycle: DutyCycle,
+    time: SteadyTime,
+}
+
+/// The wall time, limited to twice the speed of the monotonic clock.
+struct SteadyTime {
+    wall_us: i64,
+    at: Instant,
+}
+
+impl SteadyTime {
+    fn advance(&mut self, wall_us: i64, now: Instant) -> i64 {
+        let elapsed_us = (now.saturating_duration_since(self.at) * 2).as_micros();
+        let limit = self.wall_us.saturating_add(elapsed_us.try_into().unwrap_or(i64::MAX));
+        // A clock that is set back must not hold the time back once it has been corrected.
+        *self = Self { wall_us: wall_us.clamp(self.wall_us, limit), at: now };
+        self.wall_us.min(wall_us)
+    }
 }
 
 /// The schedules of a table's ring partitions, and a summary that lets rounds skip an idle table.
@@ -74,7 +92,8 @@ struct Schedule {
 impl ExpiryWorker {
     /// Creates a worker that uses the parts and the settings of `purge`.
     pub fn new(purge: PurgeWorker) -> Self {
-        Self { purge, tables: BTreeMap::new(), cycle: DutyCycle::one_in(20) }
+        let time = SteadyTime { wall_us: purge.clock.wall_us(), at: purge.clock.now() };
+        Self { purge, tables: BTreeMap::new(), cycle: DutyCycle::one_in(20), time }
     }
 
     /// Runs until the task is dropped.
@@ -82,6 +101,7 @@ impl ExpiryWorker {
         loop {
             tokio::time::sleep(self.round_pause()).await;
             self.purge.replica.age_recent_purges();
+            self.time.advance(self.purge.clock.wall_us(), self.purge.clock.now());
             if let Some(snapshot) = self.purge.cluster.snapshot()
                 && !self.purge.replica.is_fenced()
             {
@@ -168,7 +188,7 @@ impl ExpiryWorker {
         let tokens = snapshot.ring.partitions().tokens_of(partition);
         let (scanned_at, mark) =
             (self.purge.clock.now(), self.purge.replica.write_mark(table_epoch, &tokens));
-        let expired_us = self.purge.clock.wall_us() - GRACE_US;
+        let expired_us = self.time.advance(self.purge.clock.wall_us(), scanned_at) - GRACE_US;
         if let Some(last) = last {
             let has_work = last.mark != mark || last.next_us.is_some_and(|at| at <= expired_us);
             if !has_work || scanned_at < last.scanned_at + last.pause {
@@ -243,5 +263,21 @@ impl ExpiryWorker {
             return Err(Blocked::Here("no other node has confirmed the time".to_owned()));
         }
         Ok(purge.replica.drop_expired(keys, expired_us).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::{Clock, SystemClock};
+
+    #[test]
+    fn a_brief_jump_of_the_wall_clock_moves_the_time_only_by_its_duration() {
+        let start = SystemClock.now();
+        let mut time = SteadyTime { wall_us: 0, at: start };
+        let readings = [(10, 10), (20, i64::MAX), (30, 30), (40, -999), (50, 50)];
+        let times =
+            readings.map(|(at, wall)| time.advance(wall, start + Duration::from_micros(at)));
+        assert_eq!(times, [10, 30, 30, -999, 50]);
     }
 }

@@ -202,8 +202,8 @@ impl PurgeWorker {
     async fn execute(&self, duty: &PurgeTask<'_>) -> Result<usize, Blocked> {
         let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
         let age = i64::try_from(self.age.as_micros()).unwrap_or(i64::MAX);
-        let removed =
-            self.replica.removed(duty.table_epoch, &tokens, self.clock.wall_us(), age).await?;
+        let (now, with_cells) = (self.clock.wall_us(), self.all_support(&duty.others));
+        let removed = self.replica.removed(duty.table_epoch, &tokens, now, age, with_cells).await?;
         let PurgeCandidates { new, ripe, covered, new_cells, ripe_cells, stale, waiting } = removed;
         if self.faults.on(Fault::PurgeEarly) {
             return self.purge(duty, new).await.map(|()| 0);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use starling_tests::cql::blob_literal;
-use starling_tests::{Client, Cluster, admin, log, wait};
+use starling_tests::{Client, Cluster, Consistency, admin, log, wait};
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -25,7 +25,7 @@ const KILLS: i32 = 4;
 const WHOLE: Duration = Duration::from_secs(40);
 
 /// Writes batches until one fails, and returns the numbers of the acknowledged ones.
-fn write(mut client: Client, first: i32) -> Vec<i32> {
+fn write(mut client: Client, first: i32, level: Consistency) -> Vec<i32> {
     let mut acknowledged = Vec::new();
     for batch in first.. {
         let insert = |part: i32| {
@@ -35,7 +35,7 @@ fn write(mut client: Client, first: i32) -> Vec<i32> {
                 .concat()
         };
         let inserts: String = (0..PARTS).map(insert).collect();
-        if client.run(&format!("BEGIN BATCH {inserts} APPLY BATCH")).is_err() {
+        if client.run_at(&format!("BEGIN BATCH {inserts} APPLY BATCH"), level).is_err() {
             break;
         }
         acknowledged.push(batch);
@@ -65,7 +65,9 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
         let first = move |client: i32| (kill * CLIENTS + client) * 1_000;
         let writers: Vec<_> = (0..)
             .zip(clients)
-            .map(|(number, client)| thread::spawn(move || write(client, first(number))))
+            .map(|(number, client)| {
+                thread::spawn(move || write(client, first(number), Consistency::Quorum))
+            })
             .collect();
         thread::sleep(Duration::from_millis(700));
         cluster.node(0).kill()?;
@@ -93,6 +95,39 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
         .map(|node| admin::counter(node.address(), "starling_logged_batches_replayed_total"));
     let replayed: u64 = replayed.sum::<Result<_>>()?;
     ensure!(replayed > 0, "of {} batches none was replayed", acknowledged.len());
+    cluster.finish()
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "clients write while their coordinator is killed")]
+fn a_data_center_without_replicas_replays_batches_of_a_local_level() -> Result<()> {
+    let builder = Cluster::builder("logged-far").nodes(3).listed(log::PEER_LOSS);
+    let mut cluster = builder.set_on(0, "node.datacenter=near").start()?;
+    cluster.define(&["CREATE KEYSPACE app WITH replication = \
+                      {'class': 'NetworkTopologyStrategy', 'near': 1}"])?;
+    cluster.define(&DEFINITIONS[1..])?;
+    let clients = (0..CLIENTS).map(|_| cluster.node(0).client()).collect::<Result<Vec<_>>>()?;
+    let writers = (0..).zip(clients).map(|(number, client)| {
+        thread::spawn(move || write(client, number * 100_000, Consistency::LocalOne))
+    });
+    let writers: Vec<_> = writers.collect();
+    thread::sleep(Duration::from_millis(700));
+    cluster.node(0).kill()?;
+    for writer in writers {
+        writer.join().expect("a client does not panic");
+    }
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    wait::until_ok("all batches to be replayed", WHOLE, || {
+        let mut replayed = 0;
+        for node in cluster.running().map(starling_tests::Node::address) {
+            ensure!(admin::gauge(node, "starling_logged_batches_waiting")? == 0);
+            replayed += admin::counter(node, "starling_logged_batches_replayed_total")?;
+        }
+        ensure!(replayed > 0);
+        Ok(())
+    })?;
+    ensure!(found(&mut cluster.node(0).client()?)?.values().all(|rows| *rows == 2 * PARTS));
     cluster.finish()
 }
 

@@ -129,3 +129,14 @@ fn a_clean_restart_keeps_the_actors_and_the_dots_with_unknown_outcomes() {
         assert_ne!(finished(&restarted, &[before_doubt], true).actor, before_doubt.actor);
     }
 }
+
+#[test]
+fn a_dot_follows_the_row_even_if_the_sequence_was_rolled_back() {
+    let dots = opened(0);
+    let ahead = Dot::after(finished(&dots, &[], false).actor, 999).unwrap();
+    let (batch, row) = (dots.begin(), VersionVector::from_iter([ahead]));
+    let lane = batch.reuse(&row, Some(dots.read_start())).unwrap();
+    let blind = VersionVector::default();
+    let seen = MintContext { store: lane.store(), local: Some(&row), incoming: &blind };
+    assert_eq!(lane.mint(seen, &mut NoEpochs).unwrap().counter.get(), 1_001);
+}

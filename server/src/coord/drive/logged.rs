@@ -43,7 +43,7 @@ impl Coordinator {
         writes: Vec<PartitionWrite>,
     ) -> Result<WriteResult, BatchError> {
         let id = BatchId::new(self.clock.wall_us(), self.random.next_u64());
-        let deadline = self.clock.now() + self.timeouts.write;
+        let deadline = || self.clock.now() + self.timeouts.write;
         let needs = writes.iter().map(|write| {
             let plan = self.replica_plan(write.tables(), write.token, write.level);
             let refused = |error| BatchError::refused(write, WriteError::from(error));
@@ -51,10 +51,10 @@ impl Coordinator {
         });
         let needs = needs.collect::<Result<Vec<_>, _>>()?;
         let holders = self.log_holders()?;
-        let _turn = self.batches.turns.wait(&writes, deadline).await?;
+        let _turn = self.batches.turns.wait(&writes, deadline()).await?;
         let dots = self.batches.dots.begin();
         let logged = async {
-            let (writes, written) = Box::pin(self.stamp_ahead(writes, &dots, deadline)).await?;
+            let (writes, written) = Box::pin(self.stamp_ahead(writes, &dots, deadline())).await?;
             let batch = LoggedBatch { holders: holders.first(), writes };
             let keepers = self.log_batch(id, &batch, &holders).await?;
             Ok::<_, BatchError>((batch.writes, written, keepers))

@@ -20,8 +20,11 @@ use repair::logged::{BatchId, LoggedBatch, LoggedWrite};
 use repair::version::{Actor, Dot, Siblings, Version};
 use ring::HostId;
 use tokio::time::sleep;
+use types::Consistency;
 
 use super::{CoordCounters, Coordinator};
+use crate::coord::ack_count::AckCount;
+use crate::coord::error::WriteError;
 use crate::faults::Fault;
 
 /// The length of a replay round. [`BatchLog`](crate::replica::BatchLog) measures delays in rounds.
@@ -102,9 +105,9 @@ impl Coordinator {
         let mut is_whole = true;
         for write in &batch.writes {
             let written = if self.faults.on(Fault::StampReplay) {
-                self.write_rows_logged(&stamped_again(write, id)).await
+                self.replay_partition(stamped_again(write, id)).await
             } else {
-                self.write_rows_logged(write).await
+                self.replay_partition(write.clone()).await
             };
             if let Err(error) = written {
                 tracing::debug!(%error, "a logged batch is not finished yet, will retry");
@@ -112,6 +115,22 @@ impl Coordinator {
             }
         }
         is_whole
+    }
+
+    /// Writes one CQL partition at a level that this node can meet. It may be in a data center
+    /// without replicas, and the replication factor may have been lowered since the batch began.
+    async fn replay_partition(&self, mut write: LoggedWrite) -> Result<AckCount, WriteError> {
+        write.level = match write.level {
+            Consistency::LocalOne => Consistency::One,
+            Consistency::LocalQuorum => Consistency::Quorum,
+            level => level,
+        };
+        match self.write_rows_logged(&write).await {
+            Err(WriteError::Unavailable {
+                level: Consistency::Two | Consistency::Three, ..
+            }) => self.write_rows_logged(&LoggedWrite { level: Consistency::All, ..write }).await,
+            written => written,
+        }
     }
 }
 

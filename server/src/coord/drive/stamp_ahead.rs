@@ -198,7 +198,8 @@ impl Coordinator {
     /// Reads the row to which the changes apply.
     ///
     /// The row must cover the contexts of the UPDATE statements. A DELETE without a context makes
-    /// the read use the batch's level. Other changes can do without the row if the read fails.
+    /// the read use the batch's level. Other changes can do without the row if no replica is live.
+    /// That costs a new actor, so a timeout under load fails the batch instead.
     async fn read_ahead(
         &self,
         changed: &BatchRowChanges,
@@ -221,7 +222,7 @@ impl Coordinator {
         match self.read_row_by(&read, deadline).await {
             Ok(found) => Ok(found.row.into_siblings().unwrap_or_default()),
             Err(ReadError::Outdated) => Err(WriteError::Outdated),
-            Err(_) if !needs_row => Ok(Siblings::default()),
+            Err(ReadError::Unavailable { .. }) if !needs_row => Ok(Siblings::default()),
             Err(error) => Err(of_read(&error)),
         }
     }

@@ -72,7 +72,7 @@ impl Replica {
     }
 
     async fn removed_at(&self, now: i64) -> PurgeCandidates {
-        self.removed(TABLE_EPOCH, &ALL, now, AGE).await.unwrap()
+        self.removed(TABLE_EPOCH, &ALL, now, AGE, true).await.unwrap()
     }
 
     /// Stores confirmations that all replicas hold these rows.
@@ -197,4 +197,15 @@ async fn a_fenced_node_reports_that_it_may_have_hints() {
     assert!(replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
     fence.lower(replica.store_identity().store).await.unwrap();
     assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
+}
+
+#[tokio::test]
+async fn null_cells_that_cannot_be_purged_yet_do_not_hide_later_tombstones() {
+    let (replica, mut row) = (replica(), Row::decode(&living(1)).unwrap());
+    let stamp = WriteStamp { timestamp: 1, operation: 1 };
+    row.set_element(2, vec![0; TOGETHER_BYTES_MAX].into(), stamp, Expiry::Never, None);
+    replica.put([(numbered(1), row.encode().into()), (numbered(2), deleted(1))]);
+    let removed = replica.removed(TABLE_EPOCH, &ALL, 0, AGE, false).await.unwrap();
+    assert_eq!((removed.new.len(), removed.new_cells.len()), (1, 0));
+    assert_eq!(replica.removed_at(0).await.new_cells.len(), 1);
 }

@@ -25,7 +25,7 @@ impl PurgeWorker {
         new: NullCells,
         ripe: NullCells,
     ) -> Result<usize, Blocked> {
-        if new.is_empty() && ripe.is_empty() || !self.all_support(&duty.others) {
+        if new.is_empty() && ripe.is_empty() {
             return Ok(0);
         }
         if self.faults.on(Fault::PurgeCellsEarly) {

@@ -175,7 +175,7 @@ async fn a_value_is_not_dropped_unless_another_node_confirms_the_time() {
     let snapshot = Snapshot::new(value).unwrap();
     let expired = element(1, Expiry::At(5), Some(vec![7; 100]));
     worker.write(&expired).await;
-    worker.replica.removed(TABLE_EPOCH, &(Token::MIN..=Token::MAX), 0, 1).await.unwrap();
+    worker.replica.removed(TABLE_EPOCH, &(Token::MIN..=Token::MAX), 0, 1, true).await.unwrap();
     ExpiryWorker::new(worker.twin()).round(&snapshot).await;
     assert_eq!(worker.stored(), expired);
     ExpiryWorker::new(worker.twin()).round(&worker.cluster.snapshot().unwrap()).await;
