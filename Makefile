@@ -66,12 +66,12 @@ playground:
 	@echo '==> Starting three nodes and a shell.'
 	$(TARGET)/release/starling playground
 
-# One build for the program and the tests keeps all cores busy. Clippy checks the examples.
+# One build for the program, the tests and the examples that they run keeps all cores busy.
 test: deps
 	cargo fmt --all --check
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
-	cargo build --release --locked --workspace --bins --tests
+	cargo build --release --locked --workspace --bins --tests --examples
 	cargo nextest run --release --locked --workspace --tests --profile ci -E "$$(tests/runnable)"
 	cargo test --release --locked --workspace --doc
 
