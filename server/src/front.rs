@@ -16,6 +16,7 @@ mod collectors;
 mod counters;
 mod dispatch;
 mod errors;
+mod estimates;
 mod events;
 mod execute;
 mod framing;

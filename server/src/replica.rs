@@ -24,6 +24,7 @@ mod bulk;
 mod cleanup;
 mod dead_cells;
 mod digests;
+mod estimates;
 mod expiry;
 mod failure;
 mod faults;

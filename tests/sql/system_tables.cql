@@ -37,7 +37,8 @@ SELECT count(*) FROM system_schema.columns
 --> 2
 SELECT count(*) FROM system_schema.columns GROUP BY kind;
 --! 2200 only supported on the columns of the PRIMARY KEY
-SELECT * FROM system.table_estimates WHERE keyspace_name = 'system_tables';
--->
+SELECT DISTINCT keyspace_name FROM system.table_estimates
+    WHERE keyspace_name = 'system_tables' AND range_type = 'local_primary';
+--> system_tables
 UPDATE system.local SET rack = 'mine' WHERE key = 'local';
 --! 2100 system

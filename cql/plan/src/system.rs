@@ -14,6 +14,7 @@ mod cluster;
 mod computed;
 mod conflicts;
 mod describe;
+mod estimates;
 mod node;
 mod select;
 mod system_schema;
@@ -32,6 +33,7 @@ pub(super) use table::SystemTable;
 pub use activity::{RequestStats, SlowQuery, TableSize};
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
+pub use estimates::SizeEstimate;
 pub use node::NodeQuery;
 pub use table::{NodeTable, Record};
 pub use views::{HintStats, RepairStats};
@@ -39,6 +41,7 @@ pub use views::{HintStats, RepairStats};
 /// Converts the node's runtime state into system table rows.
 pub mod records {
     pub use crate::system::activity::{disk_usage, requests, settings, slow_queries};
+    pub use crate::system::estimates::{size_estimates, table_estimates};
     pub use crate::system::traces::{events, sessions};
     pub use crate::system::views::{hints, nodes, repair, ring};
 }

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use plan::{
-    self, ConflictsOp, HintStats, LocalRows, NodeQuery, NodeTable, Plan, Record, RepairStats,
-    TableSize, TypeNames, records,
+    self, ConflictsOp, HintStats, LocalRows, NodeQuery, NodeTable, Plan, RepairStats, TableSize,
+    TypeNames, records,
 };
 use schema::Order;
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 use types::{Consistency, Value};
-use uuid::Uuid;
 use wire::{ErrorKind, ErrorReply, QueryParams, Values};
 
 use super::Front;
@@ -59,18 +58,18 @@ pub struct View {
 impl Front {
     /// Executes a query of a virtual table.
     pub(super) async fn node_rows(&self, query: NodeQuery) -> Result<Done, ErrorReply> {
-        let records = self.records(query.table(), query.sessions()).await?;
-        Ok(Outcome::Rows(query.answer(records)?).into())
-    }
-
-    /// Returns the records of a virtual table. `named` restricts the trace tables to these ids.
-    async fn records(
-        &self,
-        table: NodeTable,
-        named: Option<Vec<Uuid>>,
-    ) -> Result<Vec<Record>, ErrorReply> {
         let (views, cluster) = (&self.parts.views, &self.parts.cluster);
-        Ok(match table {
+        let (table, named) = (query.table(), query.sessions());
+        let records = match table {
+            NodeTable::SizeEstimates | NodeTable::TableEstimates => {
+                let snapshot = self.snapshot()?;
+                let tables = query.selected_tables(&snapshot);
+                let estimates = self.size_estimates(&snapshot, tables).await?;
+                match table {
+                    NodeTable::SizeEstimates => records::size_estimates(&estimates),
+                    _ => records::table_estimates(&estimates),
+                }
+            }
             NodeTable::TraceSessions => records::sessions(&self.traces(named).await),
             NodeTable::TraceEvents => records::events(&self.traces(named).await),
             NodeTable::Hints => records::hints(&views.hints().await.map_err(ErrorReply::from)?),
@@ -86,7 +85,8 @@ impl Front {
             NodeTable::Settings => records::settings(&self.parts.config.settings()),
             // This table is scanned in rounds; see `conflicts`.
             NodeTable::Conflicts => Vec::new(),
-        })
+        };
+        Ok(Outcome::Rows(query.answer(records)?).into())
     }
 
     /// Scans the local replica for rows with siblings, up to the limit of one page.

@@ -14,6 +14,7 @@ mod copy;
 mod cqlsh;
 mod ddl;
 mod durability;
+mod estimates;
 mod events;
 mod failure;
 mod formation;

@@ -10,7 +10,9 @@ use schema::Member;
 use types::Value;
 use uuid::Uuid;
 
-use super::table::{Record, Rows, SystemTable, View, clustering, none, partition, regular, text};
+use super::table::{
+    NodeTable, Record, Rows, SystemTable, View, clustering, partition, regular, text,
+};
 
 /// The Cassandra release whose system tables these imitate. Drivers use it to choose their schema
 /// parser.
@@ -99,7 +101,7 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("mean_partition_size", "bigint"),
             regular("partitions_count", "bigint"),
         ],
-        rows: Rows::Of(none),
+        rows: Rows::Node(NodeTable::SizeEstimates),
     },
     SystemTable {
         keyspace: "system",
@@ -114,7 +116,7 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("mean_partition_size", "bigint"),
             regular("partitions_count", "bigint"),
         ],
-        rows: Rows::Of(none),
+        rows: Rows::Node(NodeTable::TableEstimates),
     },
 ];
 

@@ -5,6 +5,9 @@
 //! SELECT --bind--> NodeQuery --(front collects records from the node)--> answer --> rows
 //! ```
 
+use std::sync::Arc;
+
+use schema::{Snapshot, Table};
 use uuid::Uuid;
 
 use super::bound::BoundSelect;
@@ -33,6 +36,17 @@ impl NodeQuery {
     pub fn sessions(&self) -> Option<Vec<Uuid>> {
         let named = self.select.allowed("session_id")?.iter();
         Some(named.filter_map(|bytes| Uuid::from_slice(bytes).ok()).collect())
+    }
+
+    /// Returns the user tables about which the query may select rows.
+    pub fn selected_tables(&self, snapshot: &Snapshot) -> Vec<Arc<Table>> {
+        let allows = |column, name: &str| {
+            self.select.allowed(column).is_none_or(|allowed| allowed.contains(name.as_bytes()))
+        };
+        let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
+        let selected = tables
+            .filter(|it| allows("keyspace_name", &it.keyspace) && allows("table_name", &it.name));
+        selected.cloned().collect()
     }
 
     /// Computes the result from the table's [records](super::records).

@@ -78,6 +78,10 @@ pub(super) type Cells = Vec<Option<Vec<u8>>>;
 /// A system table whose rows come from the node's runtime state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeTable {
+    /// `system.size_estimates`.
+    SizeEstimates,
+    /// `system.table_estimates`.
+    TableEstimates,
     /// `system_traces.sessions`.
     TraceSessions,
     /// `system_traces.events`.
