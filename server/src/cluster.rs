@@ -7,6 +7,7 @@
 //! but never changes ownership.
 
 mod features;
+mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 pub use self::features::{Feature, Features, UnsupportedFeature};
+pub use self::refusals::{RefusalKind, Refusals};
 use crate::clock::Clock;
 
 /// The shared view of the cluster.
@@ -47,6 +49,7 @@ pub struct Cluster {
     /// The nodes that were live at some earlier time since this node started.
     heard: Mutex<BTreeSet<HostId>>,
     deaths: AtomicU64,
+    refusals: Refusals,
 }
 
 /// The maximum number of entries in each collection that is keyed by store id or host id.
@@ -83,12 +86,18 @@ impl Cluster {
             silent: Mutex::default(),
             heard: Mutex::default(),
             deaths: AtomicU64::new(0),
+            refusals: Refusals::default(),
         }
     }
 
     /// Returns this node's host id.
     pub fn me(&self) -> HostId {
         self.me
+    }
+
+    /// Returns the record of running nodes that cannot take part in the cluster.
+    pub fn refusals(&self) -> &Refusals {
+        &self.refusals
     }
 
     /// Returns the latest metadata, or `None` before this node has formed or joined a cluster.

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::guard::AllowedHosts;
 use super::outage::outage;
 use crate::backup::{Backups, Restore};
+use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::coord::{ClusterView, CoordCounters, Latencies};
 use crate::faults::Faults;
@@ -31,6 +32,8 @@ use crate::upkeep::purge::PurgeCounters;
 pub struct AdminState {
     /// The latest metadata and the set of live nodes.
     pub cluster: Arc<Cluster>,
+    /// The clock by which refusals expire.
+    pub clock: Arc<dyn Clock>,
     /// This node's membership phase.
     pub phase: Arc<ArcSwap<Phase>>,
     /// The store's identity and the commit loop's counters.
@@ -89,6 +92,8 @@ pub struct Status {
     /// Problems that need an operator, one sentence each. Examples are down nodes and the requests
     /// that fail without them, mismatched settings, and a seed that lost its vote.
     pub problems: Vec<String>,
+    /// The problems about running nodes that cannot take part in this cluster.
+    pub refused: Vec<String>,
     /// The number of logged batches stored here until all their CQL partitions are written.
     pub logged_batches: usize,
     /// The progress of each joining or leaving node, one sentence each.
@@ -163,6 +168,9 @@ impl AdminState {
                 Some(format!("{have} of {need} nodes have registered"))
             }
             Some(_) if waits_for.is_some() => waits_for,
+            Some(_) if self.front.is_dismissed() => {
+                Some("this node is stopping or leaving the cluster".to_owned())
+            }
             Some(_) if self.anti_entropy.fence().is_up() => {
                 Some("recovering rows from the other replicas".to_owned())
             }
@@ -177,6 +185,8 @@ impl AdminState {
         let unready = self.unready_reason();
         let space = self.engine.space().ok();
         let skews = self.skews.all().into_iter();
+        let refused = self.cluster.refusals().recent(self.clock.now());
+        let problems = snapshot.as_ref().map_or(Vec::new(), |s| self.problems(s));
         Status {
             cluster: snapshot.as_ref().map_or(String::new(), |s| s.value.name.clone()),
             cluster_id: snapshot.as_ref().map(|s| s.value.cluster_id.to_string()),
@@ -184,7 +194,8 @@ impl AdminState {
             formed: snapshot.as_ref().is_some_and(|s| s.value.is_formed()),
             ready: unready.is_none(),
             reason: unready.or_else(|| self.remark(snapshot.as_deref())).unwrap_or_default(),
-            problems: snapshot.as_ref().map_or(Vec::new(), |s| self.problems(s)),
+            problems: [problems, refused.clone()].concat(),
+            refused,
             logged_batches: self.replica.batch_log().waiting().all,
             moves: snapshot.as_ref().map_or(Vec::new(), |s| moves(s)),
             disk_used_bytes: space.map(|space| space.used_bytes),

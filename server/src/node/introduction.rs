@@ -8,7 +8,7 @@ use std::time::Duration;
 use ring::HostId;
 
 use crate::clock::Clock;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RefusalKind};
 use crate::peer::{Class, Handshake, Hello, PROTOCOL};
 use crate::store::commit::CommitHandle;
 
@@ -66,11 +66,32 @@ impl Handshake for NodeHandshake {
             }
             return;
         }
+        self.cluster.refusals().clear(peer.internode, RefusalKind::ByThisNode);
+        self.cluster.refusals().clear(peer.internode, RefusalKind::ByPeer);
         self.cluster.note_store_address(peer.store, peer.internode);
         let skew_us = peer.wall_us.saturating_sub(self.clock.wall_us());
         self.skews.note(peer.host, skew_us);
         if u128::from(skew_us.unsigned_abs()) > self.skew_warn.as_micros() {
             tracing::warn!(peer = %peer.host, skew_us, "the clocks of two nodes differ");
+        }
+    }
+
+    fn refused(&self, peer: SocketAddr, why: &str) {
+        self.note_refusal(peer, RefusalKind::ByThisNode, why);
+    }
+
+    fn dialed(&self, peer: SocketAddr, refusal: Option<&str>) {
+        match refusal {
+            Some(why) => self.note_refusal(peer, RefusalKind::ByPeer, why),
+            None => self.cluster.refusals().clear(peer, RefusalKind::ByPeer),
+        }
+    }
+}
+
+impl NodeHandshake {
+    fn note_refusal(&self, peer: SocketAddr, kind: RefusalKind, why: &str) {
+        if let Some(news) = self.cluster.refusals().note(peer, kind, why, self.clock.now()) {
+            tracing::warn!("{news}");
         }
     }
 }

@@ -364,6 +364,7 @@ impl Parts {
 
     pub(super) fn admin(&self, front: &Arc<Front>, backups: Arc<Backups>) -> AdminState {
         AdminState {
+            clock: Arc::clone(&self.clock),
             cluster: Arc::clone(&self.cluster),
             phase: Arc::clone(&self.phase),
             commits: self.commits.clone(),

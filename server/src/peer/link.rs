@@ -455,11 +455,16 @@ impl Dialler {
         let mut frames = frames(reader, self.shared.options.frame_bytes_max);
         match frames.next().await {
             Some(Ok(Frame { head: Head::Hello(theirs), .. })) => {
-                check_welcome(&mine, &theirs)?;
+                let welcome = check_welcome(&mine, &theirs);
+                self.local.dialed(self.address, welcome.as_ref().err().map(String::as_str));
+                welcome?;
                 self.local.met(&theirs);
                 Ok(Connection { frames, writer, heard, peer: Arc::new(theirs) })
             }
-            Some(Ok(Frame { head: Head::Unwelcome(why), .. })) => Err(why.into()),
+            Some(Ok(Frame { head: Head::Unwelcome(why), .. })) => {
+                self.local.dialed(self.address, Some(&why));
+                Err(why.into())
+            }
             Some(Ok(_)) => Err("the peer does not speak Starling's internode protocol".into()),
             Some(Err(CodecError::Io(error))) => Err(broken(error)),
             Some(Err(error)) => {

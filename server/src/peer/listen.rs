@@ -199,7 +199,7 @@ async fn welcome(
     };
     let mine = local.hello(theirs.class);
     if let Err(why) = check_welcome(&mine, &theirs) {
-        tracing::warn!(peer = %theirs.internode, why, "refused a connection from another node");
+        local.refused(theirs.internode, &why);
         write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
         return None;
     }

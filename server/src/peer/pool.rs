@@ -26,6 +26,12 @@ pub trait Handshake: Send + Sync + 'static {
 
     /// Called with the peer's [`Hello`] after an incoming or outgoing handshake.
     fn met(&self, peer: &Hello);
+
+    /// Called after this node has refused the handshake of the node at an address.
+    fn refused(&self, _peer: SocketAddr, _why: &str) {}
+
+    /// Called after an outgoing handshake, with the reason if the peer has refused it.
+    fn dialed(&self, _peer: SocketAddr, _refusal: Option<&str>) {}
 }
 
 /// Limits and dependencies of outgoing connections.
@@ -249,22 +255,22 @@ impl Pool {
     }
 }
 
-/// Checks that two nodes have the same protocol version and belong to the same cluster.
+/// Checks that two nodes have the same protocol version and belong to the same cluster. Both nodes
+/// show the error, so it names them by address.
 pub(super) fn check_welcome(mine: &Hello, theirs: &Hello) -> Result<(), String> {
+    let (me, peer) = (mine.internode, theirs.internode);
     if mine.protocol != theirs.protocol {
         let (theirs, ours) = (theirs.protocol, PROTOCOL);
-        return Err(format!("the peer uses internode protocol {theirs}, this node uses {ours}"));
+        return Err(format!("{peer} uses internode protocol {theirs}, and {me} uses {ours}"));
     }
     if mine.cluster_name != theirs.cluster_name {
         let (theirs, ours) = (&theirs.cluster_name, &mine.cluster_name);
-        return Err(format!(
-            "the peer belongs to cluster {theirs:?}, this node belongs to {ours:?}"
-        ));
+        return Err(format!("{peer} belongs to cluster {theirs:?}, and {me} belongs to {ours:?}"));
     }
     match (mine.cluster_id, theirs.cluster_id) {
-        (Some(mine), Some(theirs)) if mine != theirs => {
-            Err(format!("the peer is in another cluster of the same name: id {theirs}, not {mine}"))
-        }
+        (Some(mine), Some(theirs)) if mine != theirs => Err(format!(
+            "{peer} and {me} are in different clusters of the same name, {theirs} and {mine}"
+        )),
         _ => Ok(()),
     }
 }

@@ -229,7 +229,7 @@ async fn a_request_is_not_sent_to_a_node_with_another_host_id() {
 async fn clusters_do_not_mix() {
     let cases = [
         (local("one", 1, None), local("two", 2, None), "belongs to"),
-        (local("c", 1, Some(1)), local("c", 2, Some(2)), "another cluster"),
+        (local("c", 1, Some(1)), local("c", 2, Some(2)), "different clusters"),
     ];
     for (near, far, phrase) in cases {
         let address = listener(far).await;

@@ -44,7 +44,7 @@ use tokio::time::MissedTickBehavior;
 use transport::{ANY_CONTACT, Internode};
 
 use crate::clock::Clock;
-use crate::cluster::{Cluster, Feature, Features};
+use crate::cluster::{Cluster, Feature, Features, RefusalKind};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Pool, Target};
 use crate::upkeep::liveness::{Liveness, Outcome, Verdict};
 use crate::upkeep::membership::Phase;
@@ -58,6 +58,9 @@ const SCHEMA_KEY: &str = "schema";
 /// The gossip key for whether a node serves clients.
 const CLIENTS_KEY: &str = "clients";
 
+/// The gossip key for the reason why a node cannot register. It is empty if there is none.
+const OBSTACLE_KEY: &str = "obstacle";
+
 /// The gossip key for a node's `tables.default_conflict`.
 const CONFLICT_KEY: &str = "conflict";
 
@@ -66,6 +69,9 @@ const BOUND_KEY: &str = "bound";
 
 /// The value of [`CLIENTS_KEY`] while the node serves clients.
 const SERVED: &str = "served";
+
+/// The maximum length of the value of [`OBSTACLE_KEY`].
+const OBSTACLE_CHARS_MAX: usize = 300;
 
 /// The timeout of a direct probe.
 const PROBE_WAIT: Duration = Duration::from_millis(500);
@@ -231,6 +237,11 @@ async fn tell(handle: &ChitchatHandle, cluster: &Cluster, phase: &Phase) {
                 chitchat.self_node_state().set(key, value);
             }
             chitchat.self_node_state().set(CLIENTS_KEY, clients);
+            if phase.obstacle().is_some() || chitchat.self_node_state().contains_key(OBSTACLE_KEY) {
+                let obstacle = phase.obstacle().unwrap_or_default();
+                let obstacle: String = obstacle.chars().take(OBSTACLE_CHARS_MAX).collect();
+                chitchat.self_node_state().set(OBSTACLE_KEY, obstacle);
+            }
             if let Some(conflict) = &conflict {
                 chitchat.self_node_state().set(CONFLICT_KEY, conflict);
             }
@@ -301,6 +312,8 @@ impl Watcher {
             if let Some(conflict) = state.get(CONFLICT_KEY) {
                 self.cluster.note_default_conflict(host, conflict);
             }
+            let obstacle = state.get(OBSTACLE_KEY).filter(|_| host != self.cluster.me());
+            self.note_obstacle(node.gossip_advertise_addr, obstacle.unwrap_or_default());
             self.cluster.note_features(host, Features::from_gossip(|key| state.get(key)));
             if let Some((store, bound_us)) = state.get(BOUND_KEY).and_then(read_bound) {
                 self.cluster.note_clock_bound(store, bound_us);
@@ -318,6 +331,15 @@ impl Watcher {
         serving.remove(&self.cluster.me());
         self.cluster.set_alive(self.liveness.alive());
         self.cluster.set_serving(serving);
+    }
+
+    fn note_obstacle(&self, address: SocketAddr, obstacle: &str) {
+        let (refusals, kind) = (self.cluster.refusals(), RefusalKind::CannotRegister);
+        if obstacle.is_empty() {
+            refusals.clear(address, kind);
+        } else if let Some(news) = refusals.note(address, kind, obstacle, self.clock.now()) {
+            tracing::info!("{news}");
+        }
     }
 
     fn note_version(&self, address: SocketAddr, version: Version) {

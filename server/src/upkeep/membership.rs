@@ -130,6 +130,10 @@ impl Membership {
         let mut looked_at = None;
         let (mut told, mut was_ready) = (Vec::new(), false);
         let (mut has_joined, mut is_weighed, mut asked_at) = (false, false, None);
+        if self.is_only_member() {
+            // Learn whether the seeds belong to another cluster before serving clients.
+            self.ping_seeds().await;
+        }
         loop {
             let mut phase = self.advance(&mut all_answered_at).await;
             if phase == Phase::Member {
@@ -171,12 +175,14 @@ impl Membership {
 
     /// Returns whether to ping the seeds again. A node that started with metadata pings them at
     /// least once, to learn whether it is a seed. It also pings them while a member is unreachable:
-    /// addresses may have changed, and the seeds' names resolve to the current ones.
+    /// addresses may have changed, and the seeds' names resolve to the current ones. The only
+    /// member of a cluster keeps pinging other seeds, which may turn out to be another cluster's.
     fn should_look(&self, looked_at: Option<Instant>) -> bool {
         let pause = match &**self.phase.load() {
             // Without metadata, every round already starts by pinging the seeds.
             _ if self.cluster.snapshot().is_none() => return false,
             Phase::Listening { .. } => return false,
+            Phase::Member if self.is_only_member() && self.has_other_seeds() => LOOK_PAUSE,
             Phase::Member if looked_at.is_some() && self.silent_members() == 0 => return false,
             Phase::Member => LOOK_PAUSE,
             _ => CALM_PAUSE,
@@ -214,7 +220,40 @@ impl Membership {
             return Phase::Registering { obstacle: Some(obstacle) };
         }
         self.fence.note_asked();
+        if let Some(obstacle) = self.is_only_member().then(|| self.foreign_seed()).flatten() {
+            return Phase::Registering { obstacle: Some(obstacle) };
+        }
         if is_confirmed { self.register().await } else { Phase::Confirming }
+    }
+
+    fn is_only_member(&self) -> bool {
+        let snapshot = self.cluster.snapshot();
+        snapshot.is_some_and(|it| it.value.members.iter().map(|it| it.host).eq([self.cluster.me()]))
+    }
+
+    fn has_other_seeds(&self) -> bool {
+        let seeds = self.cluster.seeds();
+        seeds.len() < self.proposals.seeds().as_slice().len()
+            || seeds.values().any(|seed| seed.host != Some(self.cluster.me()))
+    }
+
+    /// Describes the first seed that has refused this node's handshake, if any.
+    fn refusing_seed(&self) -> Option<String> {
+        self.cluster.seeds().iter().find_map(|(name, seed)| {
+            let reason = self.cluster.refusals().by_peer(seed.address)?;
+            Some(format!("the seed {name} refuses this node: {reason}"))
+        })
+    }
+
+    /// Returns an error message if a seed belongs to another cluster than this node's directory.
+    /// Clients that meant to reach the seed's cluster would otherwise write into this one.
+    fn foreign_seed(&self) -> Option<String> {
+        self.refusing_seed().map(|refusal| {
+            format!(
+                "{refusal}. This data directory holds a cluster of its own. To join the seeds' \
+                 cluster, start with an empty directory; to use this data, start without those seeds"
+            )
+        })
     }
 
     /// Logs the warnings about members that are new since the previous round.
@@ -281,7 +320,10 @@ impl Membership {
         let silent: Vec<String> = silent.map(|(seed, _)| seed.clone()).collect();
         if !silent.is_empty() {
             *all_answered_at = None;
-            return Phase::Seeds { silent };
+            return match self.refusing_seed() {
+                Some(obstacle) => Phase::Registering { obstacle: Some(obstacle) },
+                None => Phase::Seeds { silent },
+            };
         }
         let seeds = found.iter().filter_map(|(_, reply)| Some(&reply.as_ref()?.from));
         let stores: BTreeMap<StoreId, SocketAddr> =

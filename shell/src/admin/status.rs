@@ -20,7 +20,7 @@ pub struct StatusArgs {
     ready: bool,
 }
 
-/// Runs `starling status`. Fails if the node is not serving clients or if any member is down.
+/// Runs `starling status`. Fails if the node is not serving clients, or a node is down or refused.
 pub fn status(args: &StatusArgs) -> Exit {
     if args.ready {
         return ended(Answer::get(&args.admin, "/ready").map(Answer::into_text));
@@ -57,6 +57,9 @@ struct Status {
     /// One sentence per problem. Nodes of the first release omit this field.
     #[serde(default)]
     problems: Vec<String>,
+    /// The problems about running nodes that cannot take part in the cluster.
+    #[serde(default)]
+    refused: Vec<String>,
     /// One sentence per move in progress.
     #[serde(default)]
     moves: Vec<String>,
@@ -87,9 +90,10 @@ struct Member {
 }
 
 impl Status {
-    /// Whether the node is serving clients and all members are up.
+    /// Whether the node is serving clients, all members are up and no node is refused.
     fn is_well(&self) -> bool {
-        self.ready && self.members.iter().all(|member| member.state == "up")
+        let are_up = self.members.iter().all(|member| member.state == "up");
+        self.ready && are_up && self.refused.is_empty()
     }
 
     fn text(&self) -> String {

@@ -90,6 +90,11 @@ impl Node {
         seed.clone_into(&mut self.plan.seeds[index]);
     }
 
+    /// Adds a setting, from this node's next start on.
+    pub fn set(&mut self, setting: &str) {
+        self.plan.settings.push(setting.to_owned());
+    }
+
     /// Replaces this node's binary, from its next start on.
     pub fn replace_program(&mut self, program: PathBuf) {
         self.plan.binary = program;

@@ -2,6 +2,7 @@
 
 mod first;
 mod lost_seed;
+mod refused;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -74,7 +74,7 @@ impl Phase {
     }
 
     /// Returns the problem that an operator must fix before the node can proceed.
-    pub(super) fn obstacle(&self) -> Option<&str> {
+    pub(crate) fn obstacle(&self) -> Option<&str> {
         match self {
             Self::Forming { obstacle } | Self::Registering { obstacle } => obstacle.as_deref(),
             Self::Seeds { .. } | Self::Confirming | Self::Listening { .. } | Self::Member => None,

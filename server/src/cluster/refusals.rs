@@ -1,0 +1,130 @@
+//! Running nodes that cannot take part in the cluster, and the reasons.
+//!
+//! A handshake fails if the nodes belong to different clusters. A node that passes the handshake
+//! may still be unable to register, for example in another rack. It then gossips the obstacle.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The maximum number of addresses. The oldest entry makes room for a new one.
+const ADDRESSES_MAX: usize = 64;
+
+/// The maximum length of a reason, which may come from another machine.
+const REASON_CHARS_MAX: usize = 300;
+
+/// How long a refusal is reported. A node that keeps running tries again sooner.
+const REPORTED_FOR: Duration = Duration::from_secs(30);
+
+/// Who refuses whom.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RefusalKind {
+    /// This node refused the other node's handshake.
+    ByThisNode,
+    /// The other node refused this node's handshake.
+    ByPeer,
+    /// The other node reports that it cannot register with the cluster.
+    CannotRegister,
+}
+
+/// The latest refusal of each kind for each internode address.
+#[derive(Debug, Default)]
+pub struct Refusals(Mutex<Entries>);
+
+type Entries = BTreeMap<(SocketAddr, RefusalKind), (String, Instant)>;
+
+impl Refusals {
+    /// Records a refusal. Returns its description if it is not a repetition.
+    pub fn note(
+        &self,
+        address: SocketAddr,
+        kind: RefusalKind,
+        reason: &str,
+        now: Instant,
+    ) -> Option<String> {
+        let printable = reason.chars().filter(|it| !it.is_control());
+        let reason: String = printable.take(REASON_CHARS_MAX).collect();
+        let mut entries = self.entries();
+        let before = entries.insert((address, kind), (reason.clone(), now));
+        if entries.len() > ADDRESSES_MAX
+            && let Some((&oldest, _)) = entries.iter().min_by_key(|(_, (_, at))| *at)
+        {
+            entries.remove(&oldest);
+        }
+        let is_repeated = before.is_some_and(|(was, at)| was == reason && now < at + REPORTED_FOR);
+        (!is_repeated).then(|| describe(address, kind, &reason))
+    }
+
+    /// Forgets a refusal that no longer applies.
+    pub fn clear(&self, address: SocketAddr, kind: RefusalKind) {
+        self.entries().remove(&(address, kind));
+    }
+
+    /// Returns the reason if the node at `address` refused the last handshake that it answered.
+    pub fn by_peer(&self, address: SocketAddr) -> Option<String> {
+        self.entries().get(&(address, RefusalKind::ByPeer)).map(|(reason, _)| reason.clone())
+    }
+
+    /// Describes the recent refusals, with one sentence per address.
+    pub fn recent(&self, now: Instant) -> Vec<String> {
+        let mut sentences = BTreeMap::new();
+        for (&(address, kind), (reason, at)) in self.entries().iter() {
+            if now < *at + REPORTED_FOR {
+                sentences.entry(address).or_insert_with(|| describe(address, kind, reason));
+            }
+        }
+        sentences.into_values().collect()
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Entries> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn describe(address: SocketAddr, kind: RefusalKind, reason: &str) -> String {
+    match kind {
+        RefusalKind::ByThisNode => format!("refused a connection from {address}: {reason}"),
+        RefusalKind::ByPeer => format!("{address} refused a connection from this node: {reason}"),
+        RefusalKind::CannotRegister => {
+            format!("{address} is running but cannot join the cluster; it reports: {reason}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(port: u16) -> SocketAddr {
+        ([10, 0, 0, 1], port).into()
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
+    fn a_refusal_is_logged_once_and_reported_while_it_repeats() {
+        let (refusals, now) = (Refusals::default(), Instant::now());
+        let note = |now| refusals.note(address(1), RefusalKind::ByPeer, "other\ncluster", now);
+        let sentence = "10.0.0.1:1 refused a connection from this node: othercluster";
+        assert_eq!([note(now), note(now)], [Some(sentence.to_owned()), None]);
+        assert_eq!(refusals.recent(now), [sentence]);
+        assert_eq!(refusals.recent(now + REPORTED_FOR), [""; 0]);
+        assert!(refusals.by_peer(address(1)).is_some());
+        refusals.clear(address(1), RefusalKind::ByPeer);
+        assert_eq!(refusals.by_peer(address(1)), None);
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
+    fn many_long_refusals_take_bounded_memory() {
+        let (refusals, now) = (Refusals::default(), Instant::now());
+        for port in 0..640 {
+            refusals.note(address(port), RefusalKind::ByThisNode, &"x".repeat(3_000), now);
+        }
+        let recent = refusals.recent(now);
+        assert_eq!(recent.len(), ADDRESSES_MAX);
+        assert!(recent.iter().all(|sentence| sentence.len() < REASON_CHARS_MAX + 100));
+    }
+}
