@@ -162,9 +162,14 @@ impl Front {
         }
     }
 
+    /// Whether the node closes its connections, because it stops or leaves the cluster.
+    pub fn is_dismissed(&self) -> bool {
+        self.dismissed.load().is_cancelled()
+    }
+
     /// Accepts connections again, unless the node is draining.
     pub fn admit(&self) {
-        if self.dismissed.load().is_cancelled() {
+        if self.is_dismissed() {
             self.dismissed.store(Arc::new(self.draining.child_token()));
         }
     }

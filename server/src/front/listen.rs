@@ -27,7 +27,7 @@ impl Front {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
-            if self.dismissed.load().is_cancelled() {
+            if self.is_dismissed() {
                 continue;
             }
             let place = Arc::clone(&self.places).try_acquire_owned();

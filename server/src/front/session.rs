@@ -25,7 +25,7 @@ use futures::{FutureExt, StreamExt};
 use plan::TypeNames;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::codec::Decoder;
 use tokio_util::sync::CancellationToken;
 use wire::{
@@ -49,6 +49,11 @@ const STARTUP_MAX: Duration = Duration::from_secs(10);
 
 /// How long a closing connection is drained, so that a TCP reset does not discard the last reply.
 const LINGER: Duration = Duration::from_millis(200);
+
+/// How long after its last reply a client may take to notice that a stopping node has closed the
+/// connection. A request that it sends later causes a reset, and drivers then fail the requests
+/// whose replies they have not processed yet.
+const LINGER_BUSY: Duration = Duration::from_secs(2);
 
 /// A client that reads none of its pending replies for this long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -601,8 +606,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             let mut sink = [0; 1024];
             while self.reader.read(&mut sink).await.is_ok_and(|count| count > 0) {}
         };
+        let mut until = self.front.parts.clock.now() + LINGER;
+        if self.front.is_dismissed() {
+            until = until.max(self.taken_at + LINGER_BUSY);
+        }
         // This ends at the timeout, or when the client closes the connection.
-        let _ = timeout(LINGER, drain).await;
+        let _ = timeout_at(until, drain).await;
     }
 }
 

@@ -143,7 +143,12 @@ pub struct MoveProgress {
 impl Moves {
     /// Runs until the task is dropped.
     pub async fn run(&self) {
-        tokio::join!(self.keep_completing(), self.keep_copying(), self.keep_cleaning());
+        tokio::join!(
+            self.keep_dismissing_clients(),
+            self.keep_completing(),
+            self.keep_copying(),
+            self.keep_cleaning()
+        );
     }
 
     /// Returns the newest metadata if it lists this node with its current store id.

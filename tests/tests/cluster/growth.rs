@@ -6,6 +6,7 @@
 
 pub(crate) mod application;
 mod cost;
+mod departures;
 mod dropping;
 mod kills;
 

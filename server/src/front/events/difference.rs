@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use ring::HostId;
-use schema::{Keyspace, Snapshot, Table};
+use schema::{Keyspace, Leaving, Snapshot, Table};
 use types::UserType;
 use wire::{Event, Schema, SchemaChange, StatusChange, TopologyChange};
 
@@ -17,9 +17,11 @@ use super::View;
 pub(super) fn events(before: &View, after: &View, me: HostId) -> Vec<Event> {
     let mut events = Vec::new();
     let (old, new) = (nodes(&before.snapshot, me), nodes(&after.snapshot, me));
-    if old != new {
-        topology(&old, &new, &mut events);
-    }
+    let (old_open, new_open) = (open_nodes(&before.snapshot, me), open_nodes(&after.snapshot, me));
+    let told = |change| move |node| Event::Topology { change, node };
+    // Clients identify nodes by address, so a node whose address changes is removed and added.
+    events.extend(missing_from(&new_open, &old_open).map(told(TopologyChange::RemovedNode)));
+    events.extend(missing_from(&old, &new).map(told(TopologyChange::NewNode)));
     for (host, node) in &new {
         let was_up = before.up.contains(host) && old.get(host) == Some(node);
         let change = match (was_up, after.up.contains(host)) {
@@ -42,19 +44,21 @@ fn nodes(snapshot: &Snapshot, me: HostId) -> BTreeMap<HostId, SocketAddr> {
     snapshot.value.peers_of(me).map(|peer| (peer.host, peer.cql)).collect()
 }
 
-/// Clients identify nodes by address, so a node whose address changes is removed and added again.
-fn topology(
-    old: &BTreeMap<HostId, SocketAddr>,
-    new: &BTreeMap<HostId, SocketAddr>,
-    events: &mut Vec<Event>,
-) {
-    let lacking = |from: &BTreeMap<HostId, SocketAddr>, nodes: &BTreeMap<HostId, SocketAddr>| {
-        let others = nodes.iter().filter(|(host, node)| from.get(host) != Some(node));
-        others.map(|(_, node)| *node).collect::<Vec<_>>()
-    };
-    let told = |change| move |node| Event::Topology { change, node };
-    events.extend(lacking(new, old).into_iter().map(told(TopologyChange::RemovedNode)));
-    events.extend(lacking(old, new).into_iter().map(told(TopologyChange::NewNode)));
+/// Like [`nodes`], but a decommissioning node counts until it has left. Drivers close their
+/// connections to a removed node at once, so it must first answer the requests that it accepted.
+fn open_nodes(snapshot: &Snapshot, me: HostId) -> BTreeMap<HostId, SocketAddr> {
+    let leaving = snapshot.value.leaving.iter();
+    let leaving = leaving.filter(|(host, how)| **host != me && **how == Leaving::Decommissioning);
+    let leaving = leaving.filter_map(|(host, _)| Some((*host, snapshot.member(*host)?.cql)));
+    nodes(snapshot, me).into_iter().chain(leaving).collect()
+}
+
+/// Returns the addresses of the `nodes` that `from` lacks or has under another address.
+fn missing_from(
+    from: &BTreeMap<HostId, SocketAddr>,
+    nodes: &BTreeMap<HostId, SocketAddr>,
+) -> impl Iterator<Item = SocketAddr> {
+    nodes.iter().filter(|(host, node)| from.get(host) != Some(node)).map(|(_, node)| *node)
 }
 
 fn schema<'a>(

@@ -53,7 +53,33 @@ pub fn to_leave(snapshot: &Snapshot, alive: &BTreeSet<HostId>, host: HostId) -> 
     }
 }
 
+fn is_hidden_from_clients(snapshot: &Snapshot, host: HostId) -> bool {
+    snapshot.value.leaving.get(&host) == Some(&Leaving::Decommissioning)
+        && !snapshot.value.owns_partitions(host)
+}
+
 impl Moves {
+    /// Closes the client connections while this node is leaving and owns no ring partition.
+    ///
+    /// The other nodes then omit it from `system.peers`. A driver that reads that table closes its
+    /// connections at once, and would send the writes that were in flight a second time.
+    pub(super) async fn keep_dismissing_clients(&self) {
+        let (me, mut epochs) = (self.cluster.me(), self.cluster.watch_epoch());
+        let mut was_hidden = false;
+        loop {
+            if let Some(snapshot) = self.cluster.snapshot().filter(|it| it.member(me).is_some()) {
+                let is_hidden = is_hidden_from_clients(&snapshot, me);
+                if is_hidden {
+                    self.clients.dismiss().await;
+                } else if was_hidden && !snapshot.value.is_lost(me) {
+                    self.clients.admit();
+                }
+                was_hidden = is_hidden;
+            }
+            epochs.changed().await.expect("the cluster outlives its jobs");
+        }
+    }
+
     /// Proposes that this node has left, if the other nodes have all its data.
     pub(super) async fn leave(&self, snapshot: &Snapshot) {
         let (me, now) = (self.cluster.me(), self.clock.now());
@@ -79,7 +105,9 @@ impl Moves {
             if self.propose(MetadataChange::Left { host: me }).await && self.is_out().await {
                 return;
             }
-            self.clients.admit();
+            if !self.cluster.snapshot().is_some_and(|now| is_hidden_from_clients(&now, me)) {
+                self.clients.admit();
+            }
         }
         if let Err(error) = self.replica.set_accepting_writes(true).await {
             tracing::warn!(%error, "could not resume accepting writes after failing to leave");
