@@ -349,7 +349,8 @@ impl Default for SiblingConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GuardrailConfig {
-    /// The maximum number of rows that one DELETE of a CQL partition may remove.
+    /// The maximum number of rows of a siblings table that a range DELETE in a BATCH may remove.
+    /// Outside a batch, a larger DELETE runs in steps of this size.
     pub delete_rows_max: u32,
     /// The maximum number of rows in a page, regardless of the client's page size.
     pub page_rows_max: u32,

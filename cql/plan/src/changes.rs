@@ -10,7 +10,8 @@
 //!
 //! Invariant: nothing is written until all reads are complete and all limits are checked. All
 //! changes to one partition key in one keyspace are one commit on each replica, in statement order.
-//! The exception is a large range delete outside a batch, which is split into several commits.
+//! Outside a batch, changes to many rows are split into several commits, and a large range delete
+//! alternates between reading and writing ([`ChangesOp::take_step`]).
 
 mod replaced;
 mod size;
@@ -36,7 +37,7 @@ use super::error::{PlanError, Resource};
 use super::guard::Warnings;
 use super::key::{RowRange, span_bytes};
 use super::page::Round;
-use super::remove::RemoveOp;
+use super::remove::{Removal, RemoveOp};
 
 /// The number of rows per commit when a single statement deletes many rows.
 const REMOVALS_A_COMMIT: usize = 100;
@@ -225,7 +226,7 @@ impl ChangesOp {
         // `RemoveOp` holds each range twice.
         let bytes = row_ranges.iter().map(|it| 2 * (CHANGE_BYTES + span_bytes(&it.range())));
         self.budget.spend(bytes.sum())?;
-        let rows = RemoveOp::new(row_ranges, request);
+        let rows = RemoveOp::new(row_ranges, request, self.is_batch);
         self.items.push(Item::Removal { table: Arc::clone(table), rows });
         Ok(())
     }
@@ -281,8 +282,8 @@ impl ChangesOp {
     /// resumes.
     ///
     /// # Errors
-    /// Returns [`PlanError::TooManyRows`] if the delete exceeds its limit, in which case nothing is
-    /// written. Returns [`PlanError::Damaged`] for a corrupt key.
+    /// Returns [`PlanError::TooManyRows`] if a batch deletes too many rows, in which case nothing
+    /// is written. Returns [`PlanError::Damaged`] for a corrupt key.
     pub fn on_rows(
         &mut self,
         rows: Vec<(Bytes, RowCopy)>,
@@ -292,12 +293,23 @@ impl ChangesOp {
         match self.items.get_mut(self.at) {
             Some(Item::Removal { rows: removal, .. }) => {
                 let rows: Vec<_> = rows.into_iter().filter_map(siblings).collect();
-                let removed = rows.iter().filter(|(_, row)| !row.versions().is_empty());
-                self.budget.spend(removed.map(|(key, _)| CHANGE_BYTES + key.len()).sum())?;
+                // Outside a batch, the size of a step bounds the memory.
+                if self.is_batch {
+                    let removed = rows.iter().filter(|(_, row)| !row.versions().is_empty());
+                    self.budget.spend(removed.map(|(key, _)| CHANGE_BYTES + key.len()).sum())?;
+                }
                 removal.on_rows(rows, resume_after)
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the writes that a large range delete must execute before it reads more rows.
+    pub fn take_step(&mut self) -> Option<Vec<PartitionWrite>> {
+        let Some(Item::Removal { table, rows }) = self.items.get_mut(self.at) else { return None };
+        let mut gathered = PartitionGrouper::default();
+        gathered.add_removals(table, rows.take_step()?);
+        Some(gathered.finish(self.level, false))
     }
 
     /// Returns all changes, grouped by CQL partition. All reads must have completed.
@@ -426,13 +438,13 @@ impl PartitionGrouper {
                 let key = partition.as_bytes().clone();
                 self.operand(&table, &partition, &key).ranges.merge(&removed.ranges());
             }
-            Item::Removal { table, rows, .. } => {
-                for removal in rows.finish() {
-                    let table = Arc::clone(&table);
-                    let (key, write, reads_first) = (removal.key, removal.write, false);
-                    self.add(Item::Versioned { table, key, write, reads_first });
-                }
-            }
+            Item::Removal { table, rows } => self.add_removals(&table, rows.finish()),
+        }
+    }
+
+    fn add_removals(&mut self, table: &Arc<Table>, removals: Vec<Removal>) {
+        for Removal { key, write } in removals {
+            self.add(Item::Versioned { table: Arc::clone(table), key, write, reads_first: false });
         }
     }
 

@@ -587,7 +587,8 @@ pub enum PlanError {
     },
     /// A partition or range DELETE matches too many rows.
     #[error(
-        "the DELETE would remove more than {max} rows: nothing was removed; name a smaller range"
+        "a DELETE in a BATCH would remove more than {max} rows (guardrails.delete_rows_max): \
+         nothing was removed; name a smaller range, or run the DELETE outside the batch"
     )]
     TooManyRows {
         /// The limit per statement.

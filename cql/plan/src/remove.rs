@@ -4,7 +4,8 @@
 //! survives. Rows that earlier statements of the same batch write into the ranges cannot be read
 //! yet, and are deleted as well.
 //!
-//! Invariant: if the number of rows exceeds the limit, no row is deleted.
+//! A statement outside a batch deletes any number of rows, in steps of bounded size. A batch is
+//! atomic, so it deletes no row if their number exceeds the limit.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -22,6 +23,9 @@ use super::page::Round;
 /// The number of rows that one round requests.
 const ROUND_ROWS: u32 = 1_000;
 
+/// A step also ends once its keys have this many bytes.
+const STEP_BYTES_MAX: usize = 4 << 20;
+
 /// The deletion of one row, with the causal context that was read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Removal {
@@ -36,7 +40,11 @@ pub struct Removal {
 pub struct RemoveOp {
     /// The unread part of each range.
     rest: VecDeque<(RangeInclusive<Token>, KeyRange)>,
+    /// The limit of a batch, or the size of a step.
     rows_max: u32,
+    is_batch: bool,
+    /// The size of the keys in `removals`.
+    key_bytes: usize,
     now_us: i64,
     write_time_us: i64,
     limits: SiblingLimits,
@@ -46,11 +54,13 @@ pub struct RemoveOp {
 }
 
 impl RemoveOp {
-    pub(super) fn new(row_ranges: &[RowRange], request: &BindContext<'_>) -> Self {
+    pub(super) fn new(row_ranges: &[RowRange], request: &BindContext<'_>, is_batch: bool) -> Self {
         Self {
             rest: row_ranges.iter().map(|it| (it.tokens(), it.range())).collect(),
             ranges: row_ranges.iter().map(RowRange::range).collect(),
             rows_max: request.limits.delete_rows_max,
+            is_batch,
+            key_bytes: 0,
             now_us: request.now_us,
             write_time_us: request.write_time_us,
             limits: request.limits.siblings,
@@ -68,7 +78,7 @@ impl RemoveOp {
     /// `None` at the end of the range.
     ///
     /// # Errors
-    /// Returns [`PlanError::TooManyRows`], in which case no row is deleted, or
+    /// Returns [`PlanError::TooManyRows`] in a batch, in which case no row is deleted, or
     /// [`PlanError::Damaged`] for a corrupt key.
     pub fn on_rows(
         &mut self,
@@ -78,9 +88,10 @@ impl RemoveOp {
         // A row with only expired versions is deleted too, because a node with a slower clock may
         // still see them as live.
         for (key, row) in rows.into_iter().filter(|(_, row)| !row.versions().is_empty()) {
-            if self.removals.len() >= self.rows_max as usize {
+            if self.is_batch && self.removals.len() >= self.rows_max as usize {
                 return Err(PlanError::TooManyRows { max: self.rows_max });
             }
+            self.key_bytes += key.len();
             // The key is copied, because a slice would keep the whole response in memory.
             let damaged = DamagedKey { len: key.len() };
             let key = RowKey::read(Bytes::copy_from_slice(&key)).map_err(|_| damaged)?;
@@ -92,6 +103,16 @@ impl RemoveOp {
             self.rest.push_front((tokens, rest));
         }
         Ok(())
+    }
+
+    /// Takes the deletions out if they fill a step and more rows remain to be read.
+    pub(super) fn take_step(&mut self) -> Option<Vec<Removal>> {
+        let is_full = self.removals.len() >= self.rows_max.max(1) as usize
+            || self.key_bytes >= STEP_BYTES_MAX;
+        (is_full && !self.is_batch && !self.rest.is_empty()).then(|| {
+            self.key_bytes = 0;
+            std::mem::take(&mut self.removals)
+        })
     }
 
     /// Deletes the rows in `written` that lie in the ranges, and removes them from `written`. It

@@ -64,6 +64,22 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
     ErrorReply::new(kind, format!("{text}{progress}"))
 }
 
+/// Returns the reply to a DELETE that failed after its first steps had deleted `rows` rows. Only a
+/// write timeout tells drivers that a statement may be partly applied.
+pub(super) fn of_unfinished_delete(
+    cause: &ErrorReply,
+    rows: usize,
+    consistency: Consistency,
+) -> ErrorReply {
+    let write_type = WriteType::UnloggedBatch;
+    let text = format!(
+        "the DELETE stopped after removing at least {rows} rows: {}; run it again to continue",
+        cause.message
+    );
+    let kind = ErrorKind::WriteTimeout { consistency, received: 0, required: 1, write_type };
+    ErrorReply::new(kind, text)
+}
+
 /// Returns the reply to a failed logged batch at the requested `level`.
 ///
 /// To drivers, the write type `BATCH_LOG` means that nothing was written. `BATCH` means that the

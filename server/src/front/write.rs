@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -25,6 +26,10 @@ use crate::coord::{AckCount, Coordinator, RowError, WriteError, WriteResult, Wri
 
 /// How many CQL partitions of one request are written at once.
 const WRITES_AT_ONCE: usize = 32;
+
+/// How long a DELETE may run in steps. Otherwise a client that keeps appending rows could prolong
+/// it forever.
+const STEPS_TIME_MAX: Duration = Duration::from_mins(10);
 
 /// How many warnings one reply carries.
 const WARNINGS_MAX: usize = 16;
@@ -75,14 +80,51 @@ impl Front {
         }
     }
 
+    /// Executes a write that must read first.
     pub(super) async fn read_and_write(
         &self,
         first: ChangesRead,
-        mut plan: WritePlan,
+        plan: WritePlan,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
-        read_for(first, &mut plan.changes, coordinator).await?;
-        self.ready_writes(plan).execute(coordinator).await
+        let (level, mut deleted) = (plan.changes.level(), 0);
+        let done = self.write_in_steps(first, plan, &mut deleted, coordinator).await;
+        done.map_err(|error| match deleted {
+            0 => error,
+            rows => errors::of_unfinished_delete(&error, rows, level),
+        })
+    }
+
+    /// Alternates between reads and the steps of a large DELETE, then writes the remaining changes.
+    /// `deleted` counts the rows of the completed steps.
+    async fn write_in_steps(
+        &self,
+        first: ChangesRead,
+        mut plan: WritePlan,
+        deleted: &mut usize,
+        coordinator: &Coordinator,
+    ) -> Result<Done, ErrorReply> {
+        let until = self.parts.clock.now() + STEPS_TIME_MAX;
+        let (mut next, mut ack_count) = (Some(first), AckCount::default());
+        while let Some(read) = next {
+            read_for(read, &mut plan.changes, coordinator).await?;
+            if let Some(writes) = plan.changes.take_step() {
+                let rows = writes.iter().map(|write| write.changes.len()).sum();
+                FrontCounters::add(&self.counters.writes, rows);
+                let step = write_all(writes, &mut RowWarnings::default(), coordinator).await?;
+                ack_count = ack_count.and(step.ack_count);
+                *deleted += rows;
+                if self.is_dismissed() {
+                    return Err(ErrorReply::new(ErrorKind::Overloaded, "the node is stopping"));
+                } else if self.parts.clock.now() >= until {
+                    return Err(ErrorReply::new(ErrorKind::Overloaded, "it took too long"));
+                }
+            }
+            next = plan.changes.next_read();
+        }
+        let mut done = self.ready_writes(plan).execute(coordinator).await?;
+        done.warnings.extend(ack_count.warning().filter(|it| !done.warnings.contains(it)));
+        Ok(done)
     }
 }
 
@@ -152,36 +194,32 @@ pub(super) fn is_logged(done: &Result<Done, ErrorReply>) -> bool {
     }
 }
 
-/// Executes the reads that the statements need before they can write.
+/// Executes a read that the statements need before they can write.
 async fn read_for(
-    first: ChangesRead,
+    read: ChangesRead,
     changes: &mut ChangesOp,
     coordinator: &Coordinator,
 ) -> Result<(), ErrorReply> {
     let level = changes.level();
-    let mut next = Some(first);
-    while let Some(read) = next {
-        match read {
-            ChangesRead::Row { table, key } => {
-                let read = RowRead { table, key, level, at_least: None };
-                let row = coordinator.read_row(read).await;
-                changes.on_row(&row.map_err(|error| errors::of_read(&error))?.row)?;
-            }
-            ChangesRead::Rows { table, round } => {
-                let read = RangeRead {
-                    table,
-                    tokens: round.tokens,
-                    range: round.range,
-                    rows_max: round.rows_max,
-                    order: Order::Forward,
-                    level,
-                };
-                let page = coordinator.read_range(&read, coordinator.read_deadline()).await;
-                let page = page.map_err(|error| errors::of_read(&error))?;
-                changes.on_rows(page.rows, page.resume_after)?;
-            }
+    match read {
+        ChangesRead::Row { table, key } => {
+            let read = RowRead { table, key, level, at_least: None };
+            let row = coordinator.read_row(read).await;
+            changes.on_row(&row.map_err(|error| errors::of_read(&error))?.row)?;
         }
-        next = changes.next_read();
+        ChangesRead::Rows { table, round } => {
+            let read = RangeRead {
+                table,
+                tokens: round.tokens,
+                range: round.range,
+                rows_max: round.rows_max,
+                order: Order::Forward,
+                level,
+            };
+            let page = coordinator.read_range(&read, coordinator.read_deadline()).await;
+            let page = page.map_err(|error| errors::of_read(&error))?;
+            changes.on_rows(page.rows, page.resume_after)?;
+        }
     }
     Ok(())
 }

@@ -262,10 +262,20 @@ fn a_delete_of_a_range_removes_each_row_with_what_was_read_of_it() {
     assert_eq!(removals[1].1.context, VersionVector::from_iter([dot(2)]));
     assert!(removals.iter().all(|(_, write)| write.change == Change::Remove));
 
+    let three = || [3, 2, 1].map(|c| (bytes(&key(c)), living(1))).to_vec();
     let mut op = plan.changes;
     round(&mut op).unwrap();
-    let three = (1..=3).map(|c| (bytes(&key(c)), living(1))).collect();
-    assert_eq!(op.on_rows(three, None), Err(PlanError::TooManyRows { max: 2 }));
+    op.on_rows(three(), Some(bytes(&key(1)))).unwrap();
+    assert_eq!(op.take_step().unwrap()[0].changes.len(), 3, "a full step is written at once");
+    assert!(op.take_step().is_none() && round(&mut op).is_some());
+    op.on_rows(vec![(bytes(&key(0)), living(1))], None).unwrap();
+    assert!(op.take_step().is_none() && round(&mut op).is_none());
+    assert_eq!(op.finish().writes[0].changes.len(), 1);
+
+    let batch = fixture.plan("BEGIN BATCH DELETE FROM lines WHERE p = 1 APPLY BATCH");
+    let Ok(Plan::Write(mut batch)) = batch else { panic!("a write") };
+    round(&mut batch.changes).unwrap();
+    assert_eq!(batch.changes.on_rows(three(), None), Err(PlanError::TooManyRows { max: 2 }));
 }
 
 /// Returns the next range read.

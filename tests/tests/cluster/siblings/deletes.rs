@@ -1,8 +1,9 @@
 //! A DELETE removes exactly the versions that its context covers.
 
 use anyhow::Result;
+use starling_tests::Cluster;
 
-use super::{insert, insert_after, look, set, three_nodes};
+use super::{insert, insert_after, look, set, three_nodes, three_nodes_with};
 
 #[test]
 fn a_delete_with_a_context_removes_what_the_context_covers() -> Result<()> {
@@ -78,5 +79,29 @@ fn a_delete_of_a_partition_removes_its_rows_and_no_others() -> Result<()> {
     client.run("DELETE FROM app.lines WHERE p = 1")?;
     assert_eq!(other.rows("SELECT c FROM app.lines WHERE p = 1")?.count(), 0);
     assert_eq!(other.rows("SELECT c FROM app.lines WHERE p = 2")?.count(), 20);
+    cluster.finish()
+}
+
+#[test]
+fn a_delete_of_a_large_partition_runs_in_steps_unless_it_is_in_a_batch() -> Result<()> {
+    let builder = Cluster::builder("steps").set("guardrails.delete_rows_max=30");
+    let (cluster, [mut client, mut other, _]) = three_nodes_with(builder)?;
+    cluster.define(&["CREATE TABLE app.lines (p int, c int, s int STATIC, PRIMARY KEY (p, c))"])?;
+    for p in [1, 2] {
+        let insert = |c| format!("INSERT INTO app.lines (p, c) VALUES ({p}, {c});");
+        let inserts = (0..300).map(insert).collect::<Vec<_>>().concat();
+        client.run(&format!("BEGIN BATCH {inserts} APPLY BATCH"))?;
+    }
+    client.run("UPDATE app.lines SET s = 1 WHERE p = 1")?;
+    let mut count =
+        |p| anyhow::Ok(other.rows(&format!("SELECT c FROM app.lines WHERE p = {p}"))?.count());
+
+    let refusal = client.refusal("BEGIN BATCH DELETE FROM app.lines WHERE p = 1 APPLY BATCH")?;
+    assert!(refusal.message.contains("guardrails.delete_rows_max"), "{refusal:?}");
+    assert_eq!(count(1)?, 300);
+    client.run("DELETE FROM app.lines WHERE p = 1")?;
+    assert_eq!((count(1)?, count(2)?), (0, 300));
+    client.run("DELETE FROM app.lines WHERE p = 2 AND c >= 5")?;
+    assert_eq!(count(2)?, 5);
     cluster.finish()
 }
