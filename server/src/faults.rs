@@ -127,6 +127,8 @@ planted_bugs! {
     KeepTableDigest = "keep_table_digest",
     /// A read that continues after its first round assumes that the digest matched.
     IgnoreDigestMismatch = "ignore_digest_mismatch",
+    /// A forwarded INSERT stores null for its unset values.
+    EraseUnset = "erase_unset",
 }
 
 /// The set of faults that a node has.

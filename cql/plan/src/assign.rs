@@ -86,6 +86,11 @@ pub(super) struct ColumnEdits<'p> {
 }
 
 impl ColumnAssignment {
+    /// The id of the column.
+    pub(super) fn column_id(&self) -> u32 {
+        self.column.id.0
+    }
+
     /// Whether the column is static.
     pub(super) fn is_static(&self) -> bool {
         self.column.kind == ColumnKind::Static

@@ -1,11 +1,14 @@
 //! Plans an INSERT, which writes a new version or cells from the columns that it names.
 //!
-//! In a siblings table, omitted and null columns are null in the new version. An unset value counts
-//! as omitted, because an INSERT has no base version to copy from. In an LWW table, null is written
+//! In a siblings table, omitted and null columns are null in the new version. A column with an
+//! unset value is copied from the base version, as in an UPDATE. In an LWW table, null is written
 //! as a cell tombstone, and a row marker keeps the row live even if it has no columns.
 
-use repair::version::{Change, Columns, VersionColumn};
-use schema::{Column, Table};
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use repair::version::{Change, ColumnChange, Columns, Expiry, VersionColumn};
+use schema::{Column, ColumnKind, Table};
 use sql::{Insert, Missing};
 
 use super::assign::{ColumnAssignment, Edit};
@@ -92,8 +95,12 @@ impl InsertPlan {
         }
         let expiry = self.target.using.expiry(values, request.now_us)?;
         let mut bound = Vec::with_capacity(self.columns.regular.len());
+        let mut unset = BTreeSet::new();
         for column in &self.columns.regular {
-            let Some(edited) = column.bind(values)? else { continue };
+            let Some(edited) = column.bind(values)? else {
+                unset.insert(column.column_id());
+                continue;
+            };
             self.target.check_edited(&edited, request, changes)?;
             let id = edited.column.id.0;
             bound.extend(edited.edits.into_iter().filter_map(|edit| match edit {
@@ -101,10 +108,29 @@ impl InsertPlan {
                 _ => None,
             }));
         }
-        let columns = bound.iter().map(|(id, value)| VersionColumn { id: *id, value, expiry });
-        let columns = columns.collect::<Columns>();
-        self.target.change(&Change::Insert { columns, marker: expiry }, values, request, changes)
+        let change = if unset.is_empty() {
+            let columns = bound.iter().map(|(id, value)| VersionColumn { id: *id, value, expiry });
+            Change::Insert { columns: columns.collect::<Columns>(), marker: expiry }
+        } else {
+            upsert(&self.target.table, bound, &unset, expiry)
+        };
+        self.target.change(&change, values, request, changes)
     }
+}
+
+/// Returns the change that sets the `bound` columns, keeps the `unset` ones and clears the others.
+fn upsert(
+    table: &Table,
+    bound: Vec<(u32, Bytes)>,
+    unset: &BTreeSet<u32>,
+    expiry: Expiry,
+) -> Change {
+    let regular = table.columns.iter().filter(|column| column.kind == ColumnKind::Regular);
+    let ids = regular.map(|column| column.id.0).chain(table.dropped().map(|id| id.0));
+    let cleared = ids.filter(|id| !unset.contains(id)).map(|id| (id, ColumnChange::Clear));
+    let mut changes: BTreeMap<_, _> = cleared.collect();
+    changes.extend(bound.into_iter().map(|(id, value)| (id, ColumnChange::Set { value, expiry })));
+    Change::Upsert { changes, marker: expiry }
 }
 
 /// Pairs each column that the statement lists with its value.

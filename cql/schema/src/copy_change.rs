@@ -77,7 +77,9 @@ pub fn removes_only(operand: &Bytes) -> bool {
 fn change_size(change: &version::Change) -> usize {
     match change {
         version::Change::Insert { columns, .. } => columns.as_bytes().len(),
-        version::Change::Update(columns) => columns.values().map(column_size).sum(),
+        version::Change::Update(changes) | version::Change::Upsert { changes, .. } => {
+            changes.values().map(column_size).sum()
+        }
         version::Change::Remove => 0,
     }
 }

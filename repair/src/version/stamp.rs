@@ -4,9 +4,9 @@
 //! with a fresh dot. It then stores the resulting row and sends it to the other replicas. Versions
 //! that the client has not seen remain as siblings.
 //!
-//! INSERT and DELETE need only the context. UPDATE builds on the versions that the context covers,
-//! so the replica's vector must include the context. If it does not, the replica fetches the row
-//! from its peers, merges it, and stamps again.
+//! INSERT and DELETE need only the context. An UPDATE, or an INSERT with unset values, builds on
+//! the versions that the context covers, so the replica's vector must include the context. If it
+//! does not, the replica fetches the row from its peers, merges it, and stamps again.
 //!
 //! Invariant: every write that changes the row mints a dot, even if it leaves no version. That
 //! applies to a DELETE, and to an UPDATE that clears the last column of a row without a marker.
@@ -131,11 +131,12 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
             put(before, known, (write, own), (Some(*marker), columns.clone()), minter)
         }
         Change::Update(changes) => {
-            if !before.vector().includes(&write.context) {
-                return Err(StampError::MissingHistory);
-            }
             let made = update(before, changes, write, own)?;
             put(before, known, (write, own), made, minter)
+        }
+        Change::Upsert { changes, marker } => {
+            let (_, columns) = update(before, changes, write, own)?;
+            put(before, known, (write, own), (Some(*marker), columns), minter)
         }
         Change::Remove => remove(before, known, (write, own), minter),
     }

@@ -29,6 +29,9 @@ pub(super) fn update(
     write: &Write,
     own: &[Dot],
 ) -> Result<(Option<Expiry>, Columns), StampError> {
+    if !row.vector().includes(&write.context) {
+        return Err(StampError::MissingHistory);
+    }
     let bases = bases(row, write, own);
     let marker = bases.iter().filter_map(|base| base.marker).max();
     let columns = match bases.as_slice() {

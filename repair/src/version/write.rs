@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use types::CqlType;
 
-use super::{Columns, Expiry, VersionVector};
+use super::{Columns, Expiry, VersionColumn, VersionVector};
 
 /// A write to one row, with everything that the replica needs to execute it.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,6 +40,14 @@ pub enum Change {
     ///
     /// A removal with an empty context does nothing, so a DELETE without a context reads first.
     Remove,
+    /// Like [`Self::Update`], but also sets the row marker. This is an INSERT with unset values,
+    /// whose columns keep the values of the replaced versions.
+    Upsert {
+        /// The new state of every column that is not kept: a value or null.
+        changes: BTreeMap<u32, ColumnChange>,
+        /// The expiry of the row marker.
+        marker: Expiry,
+    },
 }
 
 /// What UPDATE does to one column.
@@ -127,6 +135,27 @@ pub enum ListEnd {
     Front,
     /// After its last element.
     Back,
+}
+
+impl Change {
+    /// Returns the column changes, if the new version is built from a base version.
+    pub fn changes_to_base(&self) -> Option<&BTreeMap<u32, ColumnChange>> {
+        match self {
+            Self::Update(changes) | Self::Upsert { changes, .. } => Some(changes),
+            Self::Insert { .. } | Self::Remove => None,
+        }
+    }
+
+    /// Returns the INSERT of the values in `changes`. All other columns are null.
+    pub fn insert_of(changes: &BTreeMap<u32, ColumnChange>, marker: Expiry) -> Self {
+        let columns = changes.iter().filter_map(|(&id, change)| match change {
+            ColumnChange::Set { value, expiry } => {
+                Some(VersionColumn { id, value, expiry: *expiry })
+            }
+            _ => None,
+        });
+        Self::Insert { columns: columns.collect(), marker }
+    }
 }
 
 impl ColumnChange {

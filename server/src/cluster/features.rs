@@ -32,6 +32,10 @@ pub enum Feature {
     SeekRange,
     /// Comparing all tables with one request.
     TableSummary,
+    /// A forwarded INSERT whose unset values keep their columns.
+    Upsert,
+    /// Prepared statement ids that ignore the session's keyspace if all names are qualified.
+    QualifiedIds,
 }
 
 /// The features of one node.
@@ -51,7 +55,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -59,6 +63,8 @@ impl Feature {
         Self::MetadataDelta,
         Self::SeekRange,
         Self::TableSummary,
+        Self::Upsert,
+        Self::QualifiedIds,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -72,6 +78,8 @@ impl Feature {
             Self::MetadataDelta => ("delta", "zstd"),
             Self::SeekRange => ("ranges", "seek"),
             Self::TableSummary => ("summary", "1"),
+            Self::Upsert => ("upsert", "1"),
+            Self::QualifiedIds => ("ids", "qualified"),
         }
     }
 
@@ -85,6 +93,8 @@ impl Feature {
             Self::MetadataDelta => "sending only the changed part of the metadata",
             Self::SeekRange => "seeking past deleted ranges",
             Self::TableSummary => "comparing all tables at once",
+            Self::Upsert => "an INSERT with unset values",
+            Self::QualifiedIds => "statement ids that do not depend on USE",
         }
     }
 }

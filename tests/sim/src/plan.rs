@@ -110,6 +110,11 @@ impl Plan {
         self == Self::Purges && seed % 16 == 4 || self == Self::Scenario(Scenario::DeadCells)
     }
 
+    /// Whether clients also insert rows with unset values.
+    pub(crate) fn leaves_values_unset(seed: u64) -> bool {
+        matches!(seed % 64, 13 | 15 | 26 | 49)
+    }
+
     /// Whether clients also delete and read ranges of rows.
     pub(crate) fn deletes_ranges(seed: u64) -> bool {
         matches!(seed % 64, 28 | 37 | 46 | 63)

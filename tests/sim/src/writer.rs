@@ -4,6 +4,7 @@ mod batches;
 mod beside;
 mod elements;
 mod ranges;
+mod unset;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -111,8 +112,9 @@ impl Writer {
             self.plan.replicas()
         );
         let wide = Plan::deletes_ranges(self.seed).then(ranges::definition);
+        let kept = Plan::leaves_values_unset(self.seed).then(unset::definition);
         let tables = Table::ALL.map(|table| self.form.definition(table));
-        for statement in [keyspace].iter().chain(&wide).chain(&tables) {
+        for statement in [keyspace].iter().chain(&wide).chain(&kept).chain(&tables) {
             self.insist(statement, Consistency::Quorum).await?;
         }
         if self.plan.writes_batches(self.seed) {
@@ -246,6 +248,9 @@ impl Writer {
         }
         if Plan::deletes_ranges(self.seed) && self.random.below(ranges::RANGES_EVERY) == 0 {
             return self.change_ranges().await;
+        }
+        if Plan::leaves_values_unset(self.seed) && self.random.below(unset::UNSET_EVERY) == 0 {
+            return self.insert_with_unset().await;
         }
         let draw = self.plan.act(&self.random);
         let table = match draw {

@@ -23,7 +23,9 @@ pub(super) fn change_bytes(change: &Change) -> usize {
     };
     match change {
         Change::Insert { columns, .. } => columns.as_bytes().len(),
-        Change::Update(changes) => changes.values().map(of_column).sum(),
+        Change::Update(changes) | Change::Upsert { changes, .. } => {
+            changes.values().map(of_column).sum()
+        }
         Change::Remove => 0,
     }
 }
@@ -43,9 +45,6 @@ pub(super) fn change_memory(change: &Change) -> usize {
         };
         size_of::<ColumnChange>() + nested
     };
-    let of_columns = match change {
-        Change::Update(changes) => changes.values().map(of_column).sum(),
-        Change::Insert { .. } | Change::Remove => 0,
-    };
+    let of_columns = change.changes_to_base().map_or(0, |it| it.values().map(of_column).sum());
     change_bytes(change) + of_columns
 }

@@ -120,15 +120,27 @@ fn a_write_carries_what_the_replica_needs() {
 }
 
 #[test]
-fn an_insert_omits_nulls_empty_sets_and_unset_values() {
+fn an_insert_omits_nulls_and_empty_sets() {
     let fixture = Fixture::new();
     let plan = write(fixture.plan("INSERT INTO t (k, v, w, tags) VALUES (1, '', null, {})"));
     let (columns, _) = inserted(&plan);
     assert_eq!(columns, BTreeMap::from([("v".to_owned(), (vec![], Expiry::Never))]));
-    let sent = [Sent::Null, Sent::Unset, Sent::Bytes(&[0; 4])];
+    let sent = [Sent::Null, Sent::Null, Sent::Bytes(&[0; 4])];
     let text = "INSERT INTO t (k, v, w, tags) VALUES (1, ?, ?, ?)";
     let (columns, _) = inserted(&write(fixture.plan_with(text, &sent)));
     assert_eq!(columns, BTreeMap::new());
+}
+
+#[test]
+fn an_insert_keeps_columns_with_unset_values_and_clears_omitted_ones() {
+    let fixture = Fixture::new();
+    let text = "INSERT INTO t (k, v, w) VALUES (1, 'new', ?)";
+    let plan = write(fixture.plan_with(text, &[Sent::Unset]));
+    let Change::Upsert { changes, marker } = &plan.write.change else { panic!("{plan:?}") };
+    let of = |name: &str| changes.get(&plan.table.column(name).unwrap().id.0);
+    assert_eq!(*marker, Expiry::Never);
+    assert_eq!(of("v"), Some(&ColumnChange::Set { value: "new".into(), expiry: Expiry::Never }));
+    assert_eq!((of("w"), of("tags")), (None, Some(&ColumnChange::Clear)));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Invariant: a write is forwarded over at most one hop. It goes to a second target only if the
 //! first one refused it or was never sent it, so it is stamped at most once.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +18,11 @@ use types::Consistency;
 use super::Coordinator;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::write::{WriteOrigin, WriteRequest, wait_for_write};
+use crate::cluster::Feature;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::{PlacementError, WriteError};
 use crate::coord::write::{WriteResult, WrittenRow};
+use crate::faults::Fault;
 use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
 
 /// The receiver shortens its timeout by 1/20, so that the sender still learns how many replicas
@@ -101,13 +104,28 @@ impl Coordinator {
         deadline: Instant,
     ) -> Option<Result<WriteResult, WriteError>> {
         let body = forwarded_body(write);
+        let has_upsert = versioned(write).any(|it| matches!(it.change, Change::Upsert { .. }));
         let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
         let stampers = self.nearest(plan).into_iter().filter(|host| plan.may_stamp(*host));
         let targets = stampers.chain(stand_in);
         for to in targets.filter(|host| *host != self.cluster.me()) {
             let request = PeerRequest::Write { level: write.level, as_stand_in };
-            let body = Body::from_iter([body.clone()]);
+            let lacks_upserts = || {
+                self.cluster.supports(to, Feature::Upsert) != Some(true)
+                    || self.faults.on(Fault::EraseUnset)
+            };
+            let body = if has_upsert && lacks_upserts() {
+                let (write, may_erase) = without_upserts(write);
+                if may_erase && !self.faults.on(Fault::EraseUnset) {
+                    refusal = WriteError::NotReady;
+                    continue;
+                }
+                forwarded_body(&write)
+            } else {
+                body.clone()
+            };
+            let body = Body::from_iter([body]);
             let reply = match self.call(plan, to, request, body, deadline).await {
                 Ok(reply) => reply,
                 Err(CallError::NotSent { why, .. }) => {
@@ -148,6 +166,29 @@ impl ForwardedRow {
         let row = Siblings::decode(&row).ok()?;
         Some(WrittenRow { row, replaced, has_equal_sibling, is_crowded })
     }
+}
+
+/// Returns the changes to rows of siblings tables.
+fn versioned(write: &PartitionWrite) -> impl Iterator<Item = &Write> {
+    write.changes.iter().filter_map(|change| match &change.change {
+        ReplicaMutation::Versioned { write, .. } => Some(write),
+        ReplicaMutation::Cells { .. } => None,
+    })
+}
+
+/// Rewrites a write for a release that stores null for unset values. Also returns whether that may
+/// erase a value, because such an INSERT replaces a version.
+fn without_upserts(write: &PartitionWrite) -> (PartitionWrite, bool) {
+    let (mut rewritten, mut keys, mut may_erase) = (write.clone(), BTreeSet::new(), false);
+    for change in &mut rewritten.changes {
+        let ReplicaMutation::Versioned { key, write } = &mut change.change else { continue };
+        let is_first_of_row = keys.insert(key.clone());
+        if let Change::Upsert { changes, marker } = &write.change {
+            may_erase |= !write.context.is_empty() || !is_first_of_row;
+            write.change = Change::insert_of(changes, *marker);
+        }
+    }
+    (rewritten, may_erase)
 }
 
 /// Encodes a write as a list of keys and their changes.

@@ -13,7 +13,7 @@ use futures::StreamExt;
 use futures::stream;
 use repair::logged::LoggedWrite;
 use repair::version::{
-    Change, Dot, Minter, RewrittenBytes, Siblings, StampError, VersionVector, Write, stamp_after,
+    Dot, Minter, RewrittenBytes, Siblings, StampError, VersionVector, Write, stamp_after,
 };
 use ring::StoreId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
@@ -206,8 +206,7 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Siblings, WriteError> {
         let reads_first = changed.writes.iter().any(|(_, reads_first)| *reads_first);
-        let updates =
-            changed.writes.iter().filter(|(it, _)| matches!(it.change, Change::Update(_)));
+        let updates = changed.writes.iter().filter(|(it, _)| it.change.changes_to_base().is_some());
         let (mut seen, mut needs_row) = (VersionVector::default(), reads_first);
         for (update, _) in updates {
             seen.join(&update.context);
