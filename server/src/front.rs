@@ -29,6 +29,7 @@ mod requests;
 mod session;
 mod slow;
 mod statement;
+mod statement_id;
 mod static_row;
 mod traced;
 mod truncate;

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use plan::{self, BindContext, Budget, Plan, PlanError, Prepared, TypeNames};
 use ring::HostId;
 use schema::{PeerMetadata, Snapshot};
+use tokio::time::Instant;
 use wire::{Batch, ErrorKind, ErrorReply, Execute, QueryParams, Values};
 
 use super::Front;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
+use super::statement_id::{Ids, StatementId, UnpreparedIds};
 
 /// How many prepared statements a connection caches.
 const RECENT_MAX: usize = 8;
@@ -28,7 +30,11 @@ impl Front {
     ) -> Result<Plan, ErrorReply> {
         request.plan_memory = None;
         let texts = Budget::of_plan();
-        let plan = self.plan(request, recent, &texts)?;
+        let plan = self.plan(request, recent, &texts).inspect_err(|error| {
+            if let ErrorKind::Unprepared { id } = &error.kind {
+                recent.note_unprepared(id, self.parts.clock.now());
+            }
+        })?;
         let (bytes, of_request) = (plan.bytes() + texts.spent(), request.context.memory.as_deref());
         request.plan_memory = self.memory.share_for_plan(bytes, of_request)?;
         Ok(plan)
@@ -167,6 +173,7 @@ pub(super) struct RecentStatements {
     statements: Vec<Arc<KnownStatement>>,
     next: usize,
     sent_columns: SentColumns,
+    unprepared: UnpreparedIds,
 }
 
 impl RecentStatements {
@@ -196,6 +203,16 @@ impl RecentStatements {
     /// Records that the response to a PREPARE has sent the statement's columns to the client.
     pub(super) fn note_prepared(&mut self, known: &KnownStatement) {
         self.sent_columns.note(known);
+    }
+
+    /// Records that the client was asked to prepare a statement again.
+    pub(super) fn note_unprepared(&mut self, id: &[u8], now: Instant) {
+        self.unprepared.note(id, now);
+    }
+
+    /// Returns the one of `ids` that the client was asked to prepare again, if any.
+    pub(super) fn take_unprepared(&mut self, ids: Ids, now: Instant) -> Option<StatementId> {
+        self.unprepared.take(ids, now)
     }
 
     /// Records that this connection sends changed result columns with the rows (protocol v5), so

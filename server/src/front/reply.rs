@@ -2,11 +2,14 @@
 
 use bytes::BytesMut;
 use plan::PlanError;
+use schema::Snapshot;
 use wire::{ErrorKind, ErrorReply, Prepare, ReplyWriter, RowsHead};
 
 use super::bind::RecentStatements;
 use super::request::{ClientReply, Done, Outcome, RequestContext};
+use super::statement_id::{Ids, StatementId};
 use super::{Front, FrontCounters};
+use crate::cluster::Feature;
 
 impl Front {
     /// Answers PREPARE.
@@ -20,7 +23,11 @@ impl Front {
         context.note_asked("Preparing CQL3 query", &prepare.text, None);
         let known = self.snapshot().and_then(|snapshot| {
             let keyspace = context.keyspace.as_ref();
-            let known = self.statements.prepare(&prepare.text, keyspace, &snapshot)?;
+            let choose = |ids| {
+                let awaited = recent.take_unprepared(ids, self.parts.clock.now());
+                awaited.unwrap_or_else(|| self.id_on_all_nodes(ids, &snapshot))
+            };
+            let known = self.statements.prepare(&prepare.text, keyspace, &snapshot, choose)?;
             let prepared = known.under(&snapshot)?;
             recent.note_prepared(&known);
             Ok((known.id, prepared))
@@ -41,6 +48,13 @@ impl Front {
         }
         self.end_trace(context, reply.bytes.len());
         reply
+    }
+
+    /// Returns the id that every member computes. Some drivers require all nodes to agree.
+    fn id_on_all_nodes(&self, ids: Ids, snapshot: &Snapshot) -> StatementId {
+        let supports = |host| self.parts.cluster.supports(host, Feature::QualifiedIds);
+        let is_mixed = snapshot.value.members.iter().any(|it| supports(it.host) == Some(false));
+        if is_mixed { ids.of_session } else { ids.shared }
     }
 
     /// Encodes the result or the error of a request.

@@ -22,9 +22,7 @@ use schema::Snapshot;
 use wire::{ErrorKind, ErrorReply};
 
 use super::memory::LONG;
-
-/// The id of a prepared statement.
-pub(super) type StatementId = [u8; 16];
+use super::statement_id::{Ids, StatementId, is_qualified};
 
 /// The maximum number of changed statements that one connection tracks.
 const SENT_COLUMNS_MAX: usize = 1_000;
@@ -103,17 +101,24 @@ impl StatementCache {
         self.known.get(&StatementId::try_from(id).ok()?)
     }
 
-    /// Parses, plans and caches a statement.
+    /// Parses, plans and caches a statement. If it has two valid ids, `choose` picks one.
     pub(super) fn prepare(
         &self,
         text: &str,
-        keyspace: Option<&Arc<str>>,
+        mut keyspace: Option<&Arc<str>>,
         snapshot: &Snapshot,
+        choose: impl FnOnce(Ids) -> StatementId,
     ) -> Result<Arc<KnownStatement>, ErrorReply> {
         let syntax = parse(text)?;
         let prepared = plan::prepare(&syntax, keyspace.map(AsRef::as_ref), snapshot)?;
         let types = prepared.marker_types();
-        let id = prepared_id(keyspace.map(AsRef::as_ref), text, types.as_deref());
+        let mut id = prepared_id(keyspace.map(AsRef::as_ref), text, types.as_deref());
+        if keyspace.is_some() && is_qualified(&syntax) {
+            let shared = prepared_id(None, text, types.as_deref());
+            if choose(Ids { of_session: id, shared }) == shared {
+                (id, keyspace) = (shared, None);
+            }
+        }
         let (mut changes, mut marker_changes) = (0, 0);
         if let Some(known) = self.known.get(&id) {
             let before = known.prepared.load();
@@ -159,7 +164,8 @@ impl StatementCache {
         known: &KnownStatement,
         snapshot: &Snapshot,
     ) -> Result<Arc<Prepared>, ErrorReply> {
-        let renewed = self.prepare(&known.text, known.keyspace.as_ref(), snapshot)?;
+        let keyspace = known.keyspace.as_ref();
+        let renewed = self.prepare(&known.text, keyspace, snapshot, |ids| ids.of_session)?;
         if renewed.id != known.id || renewed.marker_changes != known.marker_changes {
             return Err(unprepared(&known.id));
         }

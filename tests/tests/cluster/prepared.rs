@@ -11,9 +11,9 @@ use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
 use scylla::statement::Statement;
 use scylla::statement::prepared::PreparedStatement;
-use starling_tests::Cluster;
 use starling_tests::place::CQL_PORT;
 use starling_tests::python::{self, Python};
+use starling_tests::{Cluster, Reply};
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
@@ -98,5 +98,27 @@ fn the_python_driver_sees_the_current_columns_after_schema_changes() -> Result<(
         let names: Vec<_> = found.iter().filter_map(|name| name.as_str()).collect();
         assert_eq!(names, *wanted, "{change}");
     }
+    cluster.finish()
+}
+
+#[test]
+fn use_changes_the_id_of_a_statement_only_if_a_table_name_is_unqualified() -> Result<()> {
+    let builder = Cluster::builder("prepared-ids").nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let cluster = builder.start()?;
+    let keyspace = KEYSPACE.replace('3', "1");
+    let other = |statement: &str| statement.replace("app", "other");
+    cluster.define(&[&keyspace, CHANGES[0].0, &other(&keyspace), &other(CHANGES[0].0)])?;
+    let mut client = cluster.nodes()[0].client()?;
+    let qualified = "SELECT * FROM app.p WHERE k = ?";
+    let before = client.prepare(qualified)?;
+    ensure!(matches!(before, Reply::Prepared(_)), "{before:?}");
+    let mixed = "BEGIN BATCH DELETE FROM app.p WHERE k = 1; DELETE FROM p WHERE k = 1 APPLY BATCH";
+    let mut ids = Vec::new();
+    for keyspace in ["app", "other"] {
+        client.query(&format!("USE {keyspace}"))?;
+        assert_eq!(client.prepare(qualified)?, before);
+        ids.push([client.prepare("SELECT * FROM p")?, client.prepare(mixed)?]);
+    }
+    ensure!(ids[0][0] != ids[1][0] && ids[0][1] != ids[1][1], "{ids:?}");
     cluster.finish()
 }
