@@ -12,9 +12,11 @@
 //!      /api/backup, /api/restore/tables, /api/restore/rows    see `admin/backup`
 //! ```
 //!
-//! POST requests are accepted from loopback only. The handlers may read any component. They change
-//! state only through the metadata register and the replicas' normal merge path.
+//! POST requests are accepted only from the node's own machine: see `admin/access`. The handlers
+//! may read any component. They change the cluster only through the metadata register and the
+//! replicas' normal merge path.
 
+mod access;
 mod backup;
 mod guard;
 mod hints;

@@ -34,11 +34,14 @@ pub use seed::{SeedArgs, seed};
 pub use status::{StatusArgs, status};
 pub use view::{ViewArgs, view};
 
+/// The node that commands contact without `--host`.
+const DEFAULT_HOST: &str = "127.0.0.1";
+
 /// Options shared by all admin commands.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct AdminArgs {
     /// The node to contact.
-    #[arg(long, value_name = "HOST[:PORT]", default_value = "127.0.0.1")]
+    #[arg(long, value_name = "HOST[:PORT]", default_value = DEFAULT_HOST)]
     host: Host,
     /// Print the node's JSON response.
     #[arg(long)]

@@ -1,13 +1,10 @@
 //! The backup and restore endpoints.
 //!
-//! These requests can write to the disk of every node and into every table. Like all changes, they
-//! are therefore accepted from loopback only. A node writes its backup only into a new directory.
-//! The size of a request body is limited before the body is read.
-
-use std::net::SocketAddr;
+//! These requests can read all rows, write to the disk of every node and write into every table.
+//! They all use POST, so `admin/access` accepts them only from the node's own machine.
 
 use axum::body::Bytes;
-use axum::extract::{ConnectInfo, DefaultBodyLimit, Query, State};
+use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -16,7 +13,6 @@ use schema::{ClusterMetadata, TableEpoch};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::http::refuse_remote;
 use super::status::AdminState;
 use crate::backup::{BackupRequest, RestoreError, Selection};
 
@@ -33,14 +29,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .layer(DefaultBodyLimit::max(PIECE_BYTES_MAX))
 }
 
-async fn take(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(request): Json<BackupRequest>,
-) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
+async fn take(State(state): State<AdminState>, Json(request): Json<BackupRequest>) -> Response {
     match state.backups.take(request).await {
         Ok(backup) => Json(backup).into_response(),
         Err(error) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),
@@ -60,13 +49,9 @@ struct Tables {
 
 async fn begin(
     State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
     Query(wanted): Query<Tables>,
     metadata: Bytes,
 ) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
     let stored = match ClusterMetadata::decode(&metadata) {
         Ok(stored) => stored,
         Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
@@ -92,15 +77,7 @@ struct Rows {
     taken_us: Option<i64>,
 }
 
-async fn merge(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Query(into): Query<Rows>,
-    rows: Bytes,
-) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
+async fn merge(State(state): State<AdminState>, Query(into): Query<Rows>, rows: Bytes) -> Response {
     let table_epoch = TableEpoch { table: into.table, epoch: into.epoch };
     match state.restore.merge(table_epoch, into.taken_us, rows).await {
         Ok(rows) => Json(json!({ "rows": rows })).into_response(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::Router;
-use axum::extract::{ConnectInfo, Path, State};
+use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
@@ -17,6 +17,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use super::access::check_access;
 use super::guard::guard_browsers;
 use super::metrics::render;
 use super::status::AdminState;
@@ -45,6 +46,7 @@ pub async fn serve(listener: TcpListener, state: AdminState) -> std::io::Result<
         .merge(super::repair::routes(&state))
         .merge(super::members::routes())
         .merge(super::backup::routes())
+        .layer(middleware::from_fn(check_access))
         .layer(guard)
         .with_state(state);
     axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>()).await
@@ -131,14 +133,7 @@ struct ReformSeeds {
     stores: Vec<String>,
 }
 
-async fn replace_seed(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<ReplaceSeed>,
-) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
+async fn replace_seed(State(state): State<AdminState>, Json(asked): Json<ReplaceSeed>) -> Response {
     let (Ok(old), Ok(new)) = (asked.old.parse(), asked.new.parse()) else {
         return malformed();
     };
@@ -166,14 +161,7 @@ fn lost_member(state: &AdminState, old: StoreId, new: StoreId) -> Option<HostId>
     (old.host != new.host && old.internode == new.internode).then_some(old.host)
 }
 
-async fn reform_seeds(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<ReformSeeds>,
-) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
+async fn reform_seeds(State(state): State<AdminState>, Json(asked): Json<ReformSeeds>) -> Response {
     let stores: Result<Vec<StoreId>, _> = asked.stores.iter().map(|store| store.parse()).collect();
     let Ok(stores) = stores else {
         return malformed();
@@ -181,13 +169,6 @@ async fn reform_seeds(
     tracing::warn!(?stores, "replacing all seeds, as an operator asked (seed reform)");
     let deadline = SystemClock.now() + CHANGE_WAIT;
     changed(&state, state.proposals.reform(&stores, deadline).await)
-}
-
-/// Returns a 403 response unless the request comes from loopback.
-pub(super) fn refuse_remote(from: SocketAddr) -> Option<Response> {
-    let is_local = from.ip().to_canonical().is_loopback();
-    let why = "changes are accepted from this machine only (loopback)\n";
-    (!is_local).then(|| (StatusCode::FORBIDDEN, why).into_response())
 }
 
 fn malformed() -> Response {
@@ -199,20 +180,5 @@ fn changed(state: &AdminState, outcome: Result<Proposed, ProposeFailure>) -> Res
     match outcome {
         Ok(_) => Json(state.status()).into_response(),
         Err(error) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn changes_are_accepted_only_from_loopback_addresses() {
-        for local in ["127.0.0.1:9", "127.3.2.1:9", "[::1]:9", "[::ffff:127.0.0.1]:9"] {
-            assert!(refuse_remote(local.parse().unwrap()).is_none(), "{local}");
-        }
-        for strange in ["10.0.0.1:9", "[::ffff:10.0.0.1]:9", "[fe80::1]:9", "0.0.0.0:9"] {
-            assert!(refuse_remote(strange.parse().unwrap()).is_some(), "{strange}");
-        }
     }
 }

@@ -1,8 +1,6 @@
 //! The membership endpoints: decommission a node, remove a lost node, or cancel either.
 
-use std::net::SocketAddr;
-
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -12,7 +10,7 @@ use schema::{ChangeDeclined, Leaving, Member, MetadataChange, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::http::{CHANGE_WAIT, refuse_remote};
+use super::http::CHANGE_WAIT;
 use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
 use crate::upkeep::moves::to_leave;
@@ -56,11 +54,7 @@ struct MemberPlan {
     bytes_to_copy: Option<u64>,
 }
 
-async fn leave(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<MemberRequest>,
-) -> Response {
+async fn leave(State(state): State<AdminState>, Json(asked): Json<MemberRequest>) -> Response {
     let leaving = |state: &AdminState, member: &Member| {
         if state.cluster.alive().contains(&member.host) {
             return Ok(Some(Leaving::Decommissioning));
@@ -71,14 +65,10 @@ async fn leave(
              `starling remove {address}`"
         ))
     };
-    set_leaving(&state, from, &asked, leaving).await
+    set_leaving(&state, &asked, leaving).await
 }
 
-async fn remove(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<MemberRequest>,
-) -> Response {
+async fn remove(State(state): State<AdminState>, Json(asked): Json<MemberRequest>) -> Response {
     let leaving = |state: &AdminState, member: &Member| {
         if !state.cluster.alive().contains(&member.host) {
             return Ok(Some(Leaving::Lost { accepts_loss: asked.accept_loss }));
@@ -86,28 +76,20 @@ async fn remove(
         let address = member.internode;
         Err(format!("{address} is up: use `starling leave {address}`"))
     };
-    set_leaving(&state, from, &asked, leaving).await
+    set_leaving(&state, &asked, leaving).await
 }
 
-async fn stay(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<MemberRequest>,
-) -> Response {
-    set_leaving(&state, from, &asked, |_, _| Ok(None)).await
+async fn stay(State(state): State<AdminState>, Json(asked): Json<MemberRequest>) -> Response {
+    set_leaving(&state, &asked, |_, _| Ok(None)).await
 }
 
 /// Sets or clears the leaving state of a member, and responds with the resulting plan. A dry run
 /// only computes the plan.
 async fn set_leaving(
     state: &AdminState,
-    from: SocketAddr,
     asked: &MemberRequest,
     leaving: impl FnOnce(&AdminState, &Member) -> Result<Option<Leaving>, String>,
 ) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
     let Some(snapshot) = state.cluster.snapshot_with_liveness(&SystemClock).await else {
         return refused("this node has not joined a cluster yet");
     };

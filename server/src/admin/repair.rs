@@ -1,9 +1,7 @@
 //! The anti-entropy endpoints: start a repair round, report its progress, and list this replica's
 //! Merkle roots.
 
-use std::net::SocketAddr;
-
-use axum::extract::{ConnectInfo, Query, State};
+use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -13,7 +11,6 @@ use schema::{Order, PartitionPrefix, TableEpoch};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::http::refuse_remote;
 use super::status::AdminState;
 use crate::faults::Fault;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
@@ -50,14 +47,7 @@ async fn digests(State(state): State<AdminState>) -> Response {
     Json(json!({ "tables": state.anti_entropy.roots().await })).into_response()
 }
 
-async fn ask(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(request): Json<RoundRequest>,
-) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
+async fn ask(State(state): State<AdminState>, Json(request): Json<RoundRequest>) -> Response {
     match state.anti_entropy.ask_round(request) {
         Ok(round) => Json(json!({ "round": round })).into_response(),
         Err(refusal) => {
@@ -83,14 +73,7 @@ struct Forget {
     rows_each: usize,
 }
 
-async fn forget(
-    State(state): State<AdminState>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    Json(asked): Json<Forget>,
-) -> Response {
-    if let Some(refusal) = refuse_remote(from) {
-        return refusal;
-    }
+async fn forget(State(state): State<AdminState>, Json(asked): Json<Forget>) -> Response {
     let snapshot = state.cluster.snapshot();
     let table = snapshot.as_ref().and_then(|it| it.table(&asked.keyspace, &asked.table));
     let keys: Option<Vec<_>> = asked.keys.iter().map(|digits| from_hex(digits)).collect();

@@ -10,7 +10,7 @@ use ureq::{Agent, Body};
 use crate::Exit;
 use crate::host::Host;
 
-use super::AdminArgs;
+use super::{AdminArgs, DEFAULT_HOST};
 
 /// The default admin port.
 pub(crate) const ADMIN_PORT: u16 = 7080;
@@ -157,10 +157,7 @@ impl Answer {
     }
 
     fn read(node: String, answer: Result<Response<Body>, ureq::Error>) -> Result<Self, AdminError> {
-        let unreachable = |error: ureq::Error| AdminError::Unreachable {
-            node: node.clone(),
-            why: error.to_string(),
-        };
+        let unreachable = |error| unreachable(&node, &error);
         let mut answer = answer.map_err(unreachable)?;
         let body = answer.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_string();
         let text = body.map_err(unreachable)?;
@@ -173,6 +170,13 @@ impl Answer {
         }
         Err(AdminError::Refused { node, message })
     }
+}
+
+/// A node that listens on its machine's own address does not listen on the default host.
+fn unreachable(node: &str, error: &ureq::Error) -> AdminError {
+    let is_default = node == format!("{DEFAULT_HOST}:{ADMIN_PORT}");
+    let hint = if is_default { ". If the node listens on another address, use --host" } else { "" };
+    AdminError::Unreachable { node: node.to_owned(), why: format!("{error}{hint}") }
 }
 
 /// Extracts an error message from a body: the JSON field `error`, or else the plain text.
