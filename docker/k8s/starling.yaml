@@ -62,7 +62,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7080"
     spec:
-      # The variables of other services named starling-… would be parsed as settings.
+      # A node does not use the variables that Kubernetes sets for each Service.
       enableServiceLinks: false
       # A node drains its requests and closes its store within ten seconds. It stays a member.
       terminationGracePeriodSeconds: 30

@@ -9,7 +9,8 @@ use super::Config;
 pub struct Layers {
     /// Name and text of the TOML file.
     pub file: Option<(String, String)>,
-    /// All environment variables. Those without the prefix `STARLING_` are ignored.
+    /// All environment variables. Those without the prefix `STARLING_` are ignored, and so are those
+    /// that Kubernetes sets for a Service.
     pub environment: Vec<(String, String)>,
     /// `section.key` and value of each flag, in order.
     pub flags: Vec<(String, String)>,
@@ -54,7 +55,9 @@ impl Config {
             Some((name, text)) => read_file(name, text)?,
             None => Table::new(),
         };
-        let variables = layers.environment.iter().filter_map(|(name, value)| {
+        let variables = layers.environment.iter();
+        let variables = variables.filter(|(name, value)| !is_service_link(name, value));
+        let variables = variables.filter_map(|(name, value)| {
             let key = name.strip_prefix(PREFIX)?.to_ascii_lowercase().replace("__", ".");
             Some((name.clone(), key, value))
         });
@@ -70,6 +73,34 @@ impl Config {
         })?;
         config.check()?;
         Ok(config)
+    }
+}
+
+/// Whether Kubernetes has set a variable, as it does for each Service in a pod's namespace. For a
+/// Service named `starling` or `starling-…`, these variables have our prefix:
+///
+/// ```text
+/// NAME_SERVICE_HOST   NAME_SERVICE_PORT   NAME_SERVICE_PORT_CQL   NAME_PORT=tcp://10.0.0.1:9042
+/// NAME_PORT_9042_TCP, also followed by _PROTO, _PORT or _ADDR
+/// ```
+///
+/// The value tells `NAME_PORT` from a misspelled setting such as `STARLING_CQL_PORT=9043`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    const PROTOCOLS: [&str; 3] = ["TCP", "UDP", "SCTP"];
+    let is_protocol = |word: &str| PROTOCOLS.iter().any(|it| it.eq_ignore_ascii_case(word));
+    let words: Vec<&str> = name.split('_').collect();
+    match words[..] {
+        [.., "SERVICE", "HOST"] => true,
+        _ if words.windows(2).any(|pair| pair == ["SERVICE", "PORT"]) => true,
+        [.., "PORT", port, protocol] | [.., "PORT", port, protocol, "PROTO" | "PORT" | "ADDR"]
+            if port.parse::<u16>().is_ok() && is_protocol(protocol) =>
+        {
+            true
+        }
+        [.., service, "PORT"] if !service.is_empty() => {
+            value.split_once("://").is_some_and(|(protocol, _)| is_protocol(protocol))
+        }
+        _ => false,
     }
 }
 

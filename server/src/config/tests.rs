@@ -50,6 +50,44 @@ fn an_unknown_key_is_refused_with_its_location() {
     assert!(error.contains("--set cql.prot=2") && error.contains("prot"), "{error}");
 }
 
+fn load_variable(name: &str, value: &str) -> Result<Config, ConfigError> {
+    let environment = vec![(name.to_owned(), value.to_owned())];
+    Config::load(&Layers { environment, ..Layers::default() })
+}
+
+#[test]
+fn the_variables_of_kubernetes_services_are_ignored() {
+    for service in ["STARLING", "STARLING_CQL", "STARLING__EU_1"] {
+        for (suffix, value) in [
+            ("SERVICE_HOST", "10.0.0.1"),
+            ("SERVICE_PORT", "9042"),
+            ("SERVICE_PORT_CQL_TLS", "9142"),
+            ("PORT", "tcp://10.0.0.1:9042"),
+            ("PORT_9042_TCP", "tcp://10.0.0.1:9042"),
+            ("PORT_9042_TCP_PROTO", "tcp"),
+            ("PORT_9042_TCP_PORT", "9042"),
+            ("PORT_53_UDP_ADDR", "10.0.0.1"),
+        ] {
+            let name = format!("{service}_{suffix}");
+            assert_eq!(load_variable(&name, value), Ok(Config::default()), "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_misspelled_variable_is_refused_by_name() {
+    for (name, value) in [
+        ("STARLING_CQL_PORT", "9043"),
+        ("STARLING_PORT", "9043"),
+        ("STARLING_CQL__PROT", "9043"),
+        ("STARLING_CQL__PORT", "tcp://10.0.0.1:9042"),
+        ("STARLING_CLUSTER_SEEDS", "a:7000"),
+    ] {
+        let error = load_variable(name, value).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{name}: ")), "{error}");
+    }
+}
+
 #[test]
 fn units_are_read_and_shown() {
     let config =
