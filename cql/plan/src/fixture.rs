@@ -80,7 +80,7 @@ impl Fixture {
         self
     }
 
-    fn change(&mut self, change: &MetadataChange) {
+    pub(super) fn change(&mut self, change: &MetadataChange) {
         let mut value = self.snapshot.value.clone();
         apply(&mut value, change);
         self.snapshot = Snapshot::new(value).unwrap();

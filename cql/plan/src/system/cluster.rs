@@ -1,8 +1,9 @@
 //! The `system` keyspace: the local node and its peers.
 //!
 //! A member that owns no ring partition is omitted from the peer tables, as it is from client
-//! events.
+//! events. Drivers identify nodes by address, so the peer tables have one row for each address.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ring::HostId;
@@ -148,7 +149,8 @@ fn local(view: &View<'_>) -> Vec<Record> {
 
 fn peers(view: &View<'_>) -> Vec<Record> {
     let address = |peer: &Member| ("rpc_address", Value::Inet(peer.cql.ip()));
-    others(view).map(|peer| [common(view, peer), vec![address(peer)]].concat()).collect()
+    let peers = others(view, |internode| internode.ip());
+    peers.map(|peer| [common(view, peer), vec![address(peer)]].concat()).collect()
 }
 
 fn peers_v2(view: &View<'_>) -> Vec<Record> {
@@ -159,7 +161,8 @@ fn peers_v2(view: &View<'_>) -> Vec<Record> {
             ("native_port", port(peer.cql)),
         ]
     };
-    others(view).map(|peer| [common(view, peer), addresses(peer)].concat()).collect()
+    let peers = others(view, |internode| internode);
+    peers.map(|peer| [common(view, peer), addresses(peer)].concat()).collect()
 }
 
 /// Returns the columns that `peers` and `peers_v2` share.
@@ -175,8 +178,20 @@ fn common(view: &View<'_>, peer: &Member) -> Record {
     ]
 }
 
-fn others<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Member> {
-    view.snapshot.value.peers_of(view.local.host)
+/// Returns one peer for each primary key, which `key` derives from the internode address.
+///
+/// A member that is down keeps its address in the metadata, even if another member now has it. The
+/// other member has registered that address since, so it has reported newer metadata and wins.
+fn others<'a, Key: Ord>(
+    view: &View<'a>,
+    key: fn(SocketAddr) -> Key,
+) -> impl Iterator<Item = &'a Member> + use<'a, Key> {
+    let peers = view.snapshot.value.peers_of(view.local.host);
+    let mut peers: Vec<_> = peers.filter(|peer| peer.internode != view.local.internode).collect();
+    peers.sort_by_key(|peer| view.peer_metadata.get(&peer.host).map(|known| known.version));
+    let mut newest = BTreeMap::new();
+    newest.extend(peers.into_iter().map(|peer| (key(peer.internode), peer)));
+    newest.into_values()
 }
 
 /// Returns the schema version that a peer last reported. Drivers use it to wait for schema

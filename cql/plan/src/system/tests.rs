@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use ring::HostId;
-use schema::PeerMetadata;
 use schema::traced::{Component, Event, TraceRecord, TraceRequest};
+use schema::{Member, MetadataChange, PeerMetadata};
 use types::CqlType;
 use uuid::Uuid;
 
@@ -179,6 +179,27 @@ fn a_peer_shows_its_last_reported_schema_version() {
     let mut wanted = [Uuid::nil().to_string(), ours];
     wanted.sort();
     assert_eq!(versions, wanted);
+}
+
+#[test]
+fn a_reused_address_shows_only_the_member_that_has_it_now() {
+    let rows = |fixture: &Fixture| {
+        let of = |table| texts(fixture, &format!("SELECT peer, host_id FROM system.{table}"));
+        assert_eq!(of("peers"), of("peers_v2"));
+        of("peers")
+    };
+    for (down, moved) in [(1, 2), (2, 1)] {
+        let mut fixture = Fixture::new();
+        let members = fixture.snapshot.value.members.clone();
+        fixture.peer_metadata.insert(members[down].host, PeerMetadata::of(&fixture.snapshot));
+        let Member { internode, cql, .. } = members[down];
+        let moved = Member { internode, cql, ..members[moved].clone() };
+        fixture.change(&MetadataChange::Join(moved.clone()));
+        fixture.peer_metadata.insert(moved.host, PeerMetadata::of(&fixture.snapshot));
+        assert_eq!(rows(&fixture), [format!("{} | {}", internode.ip(), moved.host.0)]);
+        (fixture.local.host, fixture.local.internode) = (moved.host, internode);
+        assert_eq!(rows(&fixture), [format!("127.0.0.1 | {}", members[0].host.0)]);
+    }
 }
 
 #[test]
