@@ -4,6 +4,7 @@
 //! The crate is pure: no async, no clock, no randomness, no I/O.
 
 mod codec;
+mod renumber;
 
 pub mod bucket;
 pub mod cells;
@@ -16,6 +17,8 @@ pub mod pieces;
 pub mod summary;
 pub mod tombstone;
 pub mod version;
+
+pub use renumber::renumber;
 
 /// Whether a stored value is intact: its checksum matches and it is not poisoned. A decoder may
 /// still reject it.

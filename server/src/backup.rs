@@ -43,11 +43,14 @@ mod logged_rows;
 mod manifest;
 mod part_writer;
 mod parts;
+mod replication;
 mod restore;
+mod selection;
 mod steps;
 mod take;
 
 pub use manifest::{NodeName, PartError};
 pub use parts::{Parts, PartsError, Piece};
-pub use restore::{Restore, RestoreError, RestoreParts, RestoreTarget, Selection};
+pub use restore::{Restore, RestoreError, RestoreParts, RestorePlan, RestoreTarget};
+pub use selection::Selection;
 pub use take::{BackupError, BackupParts, BackupRequest, Backups, Copied, TakenBackup};

@@ -48,6 +48,13 @@ pub(crate) struct AdminArgs {
     json: bool,
 }
 
+/// Prints the warnings of a node.
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        note(&format!("warning: {warning}"));
+    }
+}
+
 /// Prints a response or its error, and returns the exit status.
 fn ended(answer: Result<String, AdminError>) -> Exit {
     let text = match answer {

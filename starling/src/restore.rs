@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use schema::Table;
+use schema::{ColumnIds, Table};
 use server::backup::Parts;
 use server::peer::RowList;
 use shell::{Exit, RestoreArgs, StoredPiece, StoredRows};
@@ -46,11 +46,12 @@ impl StoredRows for Backup {
         &self,
         (keyspace, name): &(String, String),
         from: Option<&[u8]>,
+        new_ids: Option<&ColumnIds>,
     ) -> Result<StoredPiece, String> {
         let is_it = |table: &&Table| table.keyspace == *keyspace && table.name == *name;
         let table = self.tables().find(is_it);
         let table = table.ok_or_else(|| format!("the backup has no table {keyspace}.{name}"))?;
-        let piece = self.0.piece(table, from).map_err(|error| error.to_string())?;
+        let piece = self.0.piece(table, from, new_ids).map_err(|error| error.to_string())?;
         let mut rows = RowList::default();
         piece.rows.iter().for_each(|(key, row)| rows.push(key, row));
         Ok(StoredPiece {

@@ -78,5 +78,6 @@ pub use rows::LocalRows;
 pub use seal::SealError;
 pub use system::{
     CQL_VERSION, ConflictsOp, ConflictsRound, HintStats, NodeQuery, NodeTable, RELEASE_VERSION,
-    Record, RepairStats, RequestStats, SizeEstimate, SlowQuery, TableSize, records, views,
+    Record, RepairStats, RequestStats, SizeEstimate, SlowQuery, TableSize, is_system, records,
+    views,
 };

@@ -73,7 +73,7 @@ fn tables() -> impl Iterator<Item = &'static SystemTable> {
 }
 
 /// Whether the name is that of a reserved system keyspace.
-pub(super) fn is_system(keyspace: &str) -> bool {
+pub fn is_system(keyspace: &str) -> bool {
     RESERVED.contains(&keyspace)
 }
 

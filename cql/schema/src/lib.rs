@@ -53,7 +53,7 @@ pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
 pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 pub use moves::LAYOUTS_MAX;
 pub use request::{PartitionWrite, RangeRead, RowChange, RowRead};
-pub use restored::SchemaMismatch;
+pub use restored::{ColumnIds, SchemaMismatch};
 pub use row_copy::{CopyError, ReadDigest, RowCopy};
 pub use size::{SchemaLimits, SizeError, user_type_size};
 pub use snapshot::{Copies, EpochState, KeyspaceEntry, PeerMetadata, Snapshot};

@@ -2,12 +2,13 @@
 //!
 //! Stored rows refer to columns by id. A recreated table therefore keeps its column ids, and only
 //! the table id is new. It also keeps `next_column`, because rows can still contain values of
-//! dropped columns.
+//! dropped columns. An existing table may have other ids. Its columns are matched by name and type,
+//! and the rows are renumbered.
 //!
 //! Invariant: an existing table accepts the rows of a backup only if they mean the same in both
 //! tables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::ChangeError;
 use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnKind, Table, TableId};
@@ -29,24 +30,31 @@ pub enum SchemaMismatch {
     #[error("its primary key has different types or a different order")]
     Key,
     /// A column is missing or has an incompatible type.
-    #[error("it has no column {column} of type {ty}")]
+    #[error("it has no {}column {column} of type {ty}", if *is_static { "static " } else { "" })]
     Column {
         /// The column name.
         column: String,
         /// The column's type in the backup.
         ty: String,
+        /// Whether the column is static in the backup.
+        is_static: bool,
     },
-    /// The column ids differ, because columns were added in a different order or were dropped.
-    #[error("its columns were added in a different order, or columns were dropped")]
-    Numbers,
 }
 
+/// The id in an existing table for each column id in the rows of a backup. Values with other ids
+/// belong to dropped columns.
+pub type ColumnIds = BTreeMap<u32, u32>;
+
 impl Table {
-    /// Checks that rows written for the table `stored` mean the same in this table.
+    /// Matches the columns of the table `stored` with those of this table. Returns `None` if its
+    /// rows mean the same here without renumbering.
+    ///
+    /// Key columns are matched by position and type. They may have been renamed, but a name must
+    /// not have moved to another position. All other columns are matched by name and type.
     ///
     /// # Errors
     /// [`SchemaMismatch`] with the first incompatibility.
-    pub fn accepts_rows_of(&self, stored: &Self) -> Result<(), SchemaMismatch> {
+    pub fn match_columns(&self, stored: &Self) -> Result<Option<ColumnIds>, SchemaMismatch> {
         if self.conflict != stored.conflict {
             let (there, stored) = (self.conflict.name(), stored.conflict.name());
             return Err(SchemaMismatch::Conflict { there, stored });
@@ -55,30 +63,28 @@ impl Table {
             [self, stored].map(|it| it.partition_key().chain(it.clustering_key()).collect());
         let takes =
             |own: &Column, it: &Column| own.kind == it.kind && own.ty.takes_values_of(&it.ty);
+        let stays = |it: &Column| key.iter().all(|own| own.name != it.name || own.kind == it.kind);
         if key.len() != stored_key.len()
-            || !key.iter().zip(stored_key).all(|(own, it)| takes(own, it))
+            || !key.iter().zip(stored_key).all(|(own, it)| takes(own, it) && stays(it))
         {
             return Err(SchemaMismatch::Key);
         }
+        let mut ids = ColumnIds::new();
         for column in stored.statics().chain(stored.regular()) {
-            match self.column(&column.name) {
-                Some(own) if takes(own, column) => {
-                    if own.id != column.id {
-                        return Err(SchemaMismatch::Numbers);
-                    }
-                }
-                _ => {
-                    let (column, ty) = (column.name.clone(), column.ty.to_string());
-                    return Err(SchemaMismatch::Column { column, ty });
-                }
-            }
+            let Some(own) = self.column(&column.name).filter(|own| takes(own, column)) else {
+                let is_static = column.kind == ColumnKind::Static;
+                let (column, ty) = (column.name.clone(), column.ty.to_string());
+                return Err(SchemaMismatch::Column { column, ty, is_static });
+            };
+            ids.insert(column.id.0, own.id.0);
         }
-        // Leftover values of dropped columns must never appear as values of another column.
+        // Leftover values of dropped columns must never appear as values of another column, not
+        // even of one that is added later.
         let dropped: BTreeSet<_> = stored.dropped().collect();
-        let is_clear =
-            self.statics().chain(self.regular()).all(|column| !dropped.contains(&column.id));
-        let is_behind = self.next_column >= stored.next_column;
-        if is_clear && is_behind { Ok(()) } else { Err(SchemaMismatch::Numbers) }
+        let is_same = ids.iter().all(|(stored, own)| stored == own)
+            && self.statics().chain(self.regular()).all(|column| !dropped.contains(&column.id))
+            && self.next_column >= stored.next_column;
+        Ok((!is_same).then_some(ids))
     }
 
     /// Validates the table definition, which may have been read from a file.
@@ -106,11 +112,11 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
     if let Some(there) = keyspace.tables.get(&stored.name) {
         let (keyspace, table) = name();
         let refused = |_| ChangeError::TableExists { keyspace, table };
-        return there.accepts_rows_of(stored).map_err(refused);
+        return there.match_columns(stored).map(drop).map_err(refused);
     }
     if !stored.is_sound() {
         let (keyspace, table) = name();
-        return Err(ChangeError::NoTable { keyspace, table });
+        return Err(ChangeError::InvalidTable { keyspace, table });
     }
     keyspace.tables.insert(stored.name.clone(), Table { id, epoch: 0, ..stored.clone() });
     user_types::resolve_table(keyspace, &stored.name)?;
@@ -122,11 +128,11 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
 mod tests {
     use ring::Strategy;
     use ring::register::ChangeId;
-    use types::CqlType;
+    use types::{CqlType, Order};
 
-    use super::super::{Alteration, MetadataChange};
+    use super::super::{Alteration, ChangeDeclined, MetadataChange};
     use super::*;
-    use crate::testing::{create_table, founded, keyspace};
+    use crate::testing::{after, create_rich_table, create_table, create_type, founded, keyspace};
 
     /// A cluster with the table `app.t (k int PRIMARY KEY, v text)`, after `alterations`.
     fn cluster(alterations: &[Alteration]) -> ClusterMetadata {
@@ -175,28 +181,51 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_accepted_only_by_a_compatible_table() {
-        let plain = cluster(&[]);
-        let wider = cluster(&[add("w", CqlType::Int)]);
-        assert_eq!(table(&wider).accepts_rows_of(table(&plain)), Ok(()));
-        let missing = SchemaMismatch::Column { column: "w".to_owned(), ty: "int".to_owned() };
-        assert_eq!(table(&plain).accepts_rows_of(table(&wider)), Err(missing));
-        let lww = Table { conflict: super::super::Conflict::Lww, ..table(&plain).clone() };
-        assert!(matches!(lww.accepts_rows_of(table(&plain)), Err(SchemaMismatch::Conflict { .. })));
+    fn an_invalid_definition_is_refused_as_invalid() {
+        let target = cluster(&[]);
+        let invalid = Table { name: "u".to_owned(), next_column: 0, ..table(&target).clone() };
+        let refused = MetadataChange::RestoreTable { table: invalid }.apply(&target, ChangeId(2));
+        let error = ChangeError::InvalidTable { keyspace: "app".to_owned(), table: "u".to_owned() };
+        assert_eq!(refused, Err(ChangeDeclined::Refused(error)));
     }
 
     #[test]
-    fn data_of_a_dropped_column_never_appears_in_another_column() {
-        let dropped = cluster(&[add("w", CqlType::Int), drop("w")]);
-        let (plain, other) = (cluster(&[]), cluster(&[add("x", CqlType::Int)]));
-        for there in [&plain, &other] {
-            assert_eq!(table(there).accepts_rows_of(table(&dropped)), Err(SchemaMismatch::Numbers));
+    fn rows_are_accepted_only_by_a_compatible_table() {
+        let (plain, wider) = (cluster(&[]), cluster(&[add("w", CqlType::Int)]));
+        assert_eq!(table(&wider).match_columns(table(&plain)), Ok(None));
+        for there in [&plain, &cluster(&[add("w", CqlType::Text)])] {
+            let refused = table(there).match_columns(table(&wider)).unwrap_err();
+            assert_eq!(refused.to_string(), "it has no column w of type int");
         }
-        assert_eq!(table(&dropped).accepts_rows_of(table(&plain)), Ok(()));
-        let added_again = cluster(&[drop("v"), add("v", CqlType::Text)]);
-        assert_eq!(
-            table(&added_again).accepts_rows_of(table(&plain)),
-            Err(SchemaMismatch::Numbers)
-        );
+        let lww = Table { conflict: super::super::Conflict::Lww, ..table(&plain).clone() };
+        assert!(matches!(lww.match_columns(table(&plain)), Err(SchemaMismatch::Conflict { .. })));
+    }
+
+    #[test]
+    fn key_columns_may_be_renamed_but_not_swapped() {
+        let value = after(cluster(&[]), &[create_type(), create_rich_table()]);
+        let stored = &value.schema.keyspaces["app"].tables["rich"];
+        assert_eq!(stored.columns[1].kind, ColumnKind::Clustering(0, Order::Ascending));
+        for (names, outcome) in [(["a", "b"], Ok(None)), (["c", "k"], Err(SchemaMismatch::Key))] {
+            let mut there = stored.clone();
+            there.columns.iter_mut().zip(names).for_each(|(it, name)| it.name = name.to_owned());
+            assert_eq!(there.match_columns(stored), outcome);
+        }
+    }
+
+    #[test]
+    fn columns_are_matched_by_name_and_dropped_ones_are_left_out() {
+        let (a, b) = (add("a", CqlType::Int), add("b", CqlType::Int));
+        let matched = |there: &[Alteration], stored: &[Alteration]| {
+            let ids = table(&cluster(there)).match_columns(table(&cluster(stored))).unwrap();
+            ids.map(Vec::from_iter)
+        };
+        let swapped = matched(&[b.clone(), a.clone()], &[a.clone(), b.clone()]);
+        assert_eq!(swapped, Some(vec![(2, 2), (3, 4), (4, 3)]));
+        let dropped = [a, drop("a")];
+        assert_eq!(matched(&[], &dropped), Some(vec![(2, 2)]));
+        assert_eq!(matched(&[b], &dropped), Some(vec![(2, 2)]));
+        assert_eq!(matched(&dropped, &[]), None);
+        assert_eq!(matched(&[drop("v"), add("v", CqlType::Text)], &[]), Some(vec![(2, 3)]));
     }
 }

@@ -231,6 +231,13 @@ impl Row {
         parts
     }
 
+    /// See [`crate::renumber`].
+    pub(crate) fn renumbered(self, new_ids: &BTreeMap<u32, u32>) -> Self {
+        let columns = self.columns.into_iter();
+        let columns = columns.filter_map(|(id, column)| Some((*new_ids.get(&id)?, column)));
+        Self { columns: columns.collect(), ..self }
+    }
+
     /// The approximate encoded size in bytes.
     pub fn bytes(&self) -> usize {
         CELL_BYTES + self.columns.values().map(|column| 8 + column.bytes()).sum::<usize>()

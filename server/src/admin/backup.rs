@@ -5,7 +5,7 @@
 
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Query, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
@@ -14,11 +14,15 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::status::AdminState;
-use crate::backup::{BackupRequest, RestoreError, Selection};
+use crate::backup::{BackupRequest, RestoreError, RestorePlan, Selection};
 
 /// The limit on a request body. A chunk of restored rows is about 1 MiB, but a single row can be as
 /// large as an internode frame.
 const PIECE_BYTES_MAX: usize = 64 << 20;
+
+/// The header with which a sender declares that it can renumber columns. A query parameter would
+/// be refused by nodes of earlier releases.
+const RENUMBERS: &str = "starling-renumbers-columns";
 
 /// Returns the backup and restore routes.
 pub(super) fn routes() -> Router<AdminState> {
@@ -50,6 +54,7 @@ struct Tables {
 async fn begin(
     State(state): State<AdminState>,
     Query(wanted): Query<Tables>,
+    headers: HeaderMap,
     metadata: Bytes,
 ) -> Response {
     let stored = match ClusterMetadata::decode(&metadata) {
@@ -58,10 +63,12 @@ async fn begin(
     };
     let Tables { taken_us, keyspace, table, into } = wanted;
     let selection = Selection { keyspace, table, into };
-    match state.restore.begin(&stored, taken_us, &selection).await {
-        Ok(tables) => {
+    let can_renumber = headers.contains_key(RENUMBERS);
+    match state.restore.begin(&stored, taken_us, &selection, can_renumber).await {
+        Ok(RestorePlan { tables, warnings }) => {
             let cluster = state.status().cluster_id;
-            Json(json!({ "cluster_id": cluster, "tables": tables })).into_response()
+            Json(json!({ "cluster_id": cluster, "tables": tables, "warnings": warnings }))
+                .into_response()
         }
         Err(error) => refused(&error),
     }

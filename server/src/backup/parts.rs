@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use repair::cells::{Kind, kind_of, merge_counted};
-use repair::is_sound;
+use repair::cells::{Kind, Row, kind_of, merge_counted};
 use repair::version::Siblings;
-use schema::{ClusterMetadata, KeyRange, Table, TableEpoch};
+use repair::{is_sound, renumber};
+use schema::{ClusterMetadata, ColumnIds, KeyRange, Table, TableEpoch};
 
 use super::logged_rows::LoggedRows;
 use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
@@ -205,11 +205,16 @@ impl Parts {
     }
 
     /// Returns the next rows of a table. `from` is the previous [`Piece::rest`], or `None` for the
-    /// first piece.
+    /// first piece. With `new_ids`, the columns are renumbered for another table.
     ///
     /// # Errors
     /// [`PartsError::Store`] or [`PartsError::Row`] if data cannot be read.
-    pub fn piece(&self, table: &Table, from: Option<&[u8]>) -> Result<Piece, PartsError> {
+    pub fn piece(
+        &self,
+        table: &Table,
+        from: Option<&[u8]>,
+        new_ids: Option<&ColumnIds>,
+    ) -> Result<Piece, PartsError> {
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
@@ -238,13 +243,22 @@ impl Parts {
             copies.split_off(rest);
         }
         let merged = |(key, copies): (Bytes, Vec<(usize, Bytes)>)| {
-            let row = merged(&copies).map_err(|at| PartsError::Row {
+            let row = merged(&copies).and_then(|row| match new_ids {
+                Some(new_ids) => renumber(&row, new_ids).ok_or(copies[0].0),
+                None => Ok(row),
+            });
+            let row = row.map_err(|at| PartsError::Row {
                 part: self.opened[at].folder.clone(),
                 table: format!("{}.{}", table.keyspace, table.name),
             })?;
             Ok((key.slice(TABLE_BYTES..), row))
         };
-        let rows = copies.into_iter().map(merged).collect::<Result<_, PartsError>>()?;
+        let mut rows: Vec<_> = copies.into_iter().map(merged).collect::<Result<_, PartsError>>()?;
+        if new_ids.is_some() {
+            // Nothing is left of a row that had only cells of dropped columns.
+            let unwritten = Row::default().encode();
+            rows.retain(|(_, row)| *row != unwritten);
+        }
         Ok(Piece { rows, rest: rest.map(|rest| rest.slice(TABLE_BYTES..)) })
     }
 }

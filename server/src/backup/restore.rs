@@ -10,7 +10,6 @@
 //! sent again is merged again, and an acknowledged piece need not be resent. Merging one piece at a
 //! time bounds memory use, and waiting for a quorum's fsync limits the rate.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,13 +19,13 @@ use repair::cells::{Kind, kind_of};
 use repair::is_sound;
 use ring::Token;
 use schema::{
-    ClusterMetadata, Conflict, Keyspace, MetadataChange, RowKey, SchemaMismatch, Snapshot, Table,
+    ClusterMetadata, ColumnIds, Conflict, MetadataChange, RowKey, SchemaMismatch, Snapshot, Table,
     TableEpoch, TableId,
 };
 use serde::Serialize;
 use tokio::sync::Mutex;
-use types::UserType;
 
+use super::selection::{KEYSPACE_BYTES_MAX, SchemaChanges, Selection, TABLE_BYTES_MAX};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::coord::{Coordinator, WriteError};
@@ -45,9 +44,6 @@ const TOGETHER: usize = 500;
 /// The maximum number of concurrent commits for one piece.
 const AT_ONCE: usize = 8;
 
-/// The maximum length of a keyspace or table name.
-const NAME_BYTES_MAX: usize = 48;
-
 /// The dependencies of [`Restore`].
 pub struct RestoreParts {
     /// The newest metadata.
@@ -60,23 +56,14 @@ pub struct RestoreParts {
     pub clock: Arc<dyn Clock>,
     /// An older backup cannot be restored into the table that it was taken from.
     pub age_max: Duration,
+    /// Whether a keyspace name is reserved for system tables.
+    pub is_reserved: fn(&str) -> bool,
 }
 
 /// Restores the rows of backups.
 pub struct Restore {
     parts: RestoreParts,
     merging: Mutex<()>,
-}
-
-/// Which tables of a backup are restored, and under which names.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Selection {
-    /// Only this keyspace.
-    pub keyspace: Option<String>,
-    /// Only this table of that keyspace.
-    pub table: Option<String>,
-    /// The target, as `keyspace` or `keyspace.table`.
-    pub into: Option<String>,
 }
 
 /// A table in the backup, and the target table for its rows.
@@ -94,6 +81,17 @@ pub struct RestoreTarget {
     pub epoch: u32,
     /// Whether the target is the table that was backed up, neither dropped nor truncated since.
     pub lives_on: bool,
+    /// The column ids with which the sender must renumber the rows, if the target has other ids.
+    pub columns: Option<ColumnIds>,
+}
+
+/// The tables that are ready for the rows of a backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestorePlan {
+    /// The target of each selected table.
+    pub tables: Vec<RestoreTarget>,
+    /// The differences between the created keyspaces and those in the backup.
+    pub warnings: Vec<String>,
 }
 
 /// Why a restore failed.
@@ -108,8 +106,9 @@ pub enum RestoreError {
     },
     /// The target name is invalid or reserved.
     #[error(
-        "invalid keyspace or table name {name:?}: expected 1 to {NAME_BYTES_MAX} letters, digits \
-         or underscores, outside the system keyspaces"
+        "invalid keyspace or table name {name:?}: expected letters, digits and underscores, at \
+         most {KEYSPACE_BYTES_MAX} for a keyspace and {TABLE_BYTES_MAX} for a table, outside the \
+         system keyspaces"
     )]
     Name {
         /// The name.
@@ -117,14 +116,20 @@ pub enum RestoreError {
     },
     /// The existing table is incompatible with the backup.
     #[error(
-        "table {into} is incompatible with the backup: {why}. Drop it, or restore into another \
-         table with --into"
+        "table {into} is incompatible with the backup: {why}. Alter or drop it, or restore into \
+         another table with --into"
     )]
     SchemaMismatch {
         /// The existing table.
         into: String,
         /// The difference.
         why: SchemaMismatch,
+    },
+    /// The rows need other column ids, and the sender is of a release that cannot renumber them.
+    #[error("table {into} has other column ids than in the backup: use a newer `starling restore`")]
+    CannotRenumber {
+        /// The existing table.
+        into: String,
     },
     /// An existing user-defined type is incompatible with the backup.
     #[error(
@@ -181,7 +186,7 @@ impl Restore {
     }
 
     /// Ensures that the target tables of a restore exist. `stored` is the cluster metadata in the
-    /// backup.
+    /// backup. `can_renumber` tells whether the sender obeys [`RestoreTarget::columns`].
     ///
     /// # Errors
     /// [`RestoreError`]. If an existing table is incompatible, nothing has been created.
@@ -190,68 +195,34 @@ impl Restore {
         stored: &ClusterMetadata,
         taken_us: i64,
         selection: &Selection,
-    ) -> Result<Vec<RestoreTarget>, RestoreError> {
-        let wanted = selection.tables(stored)?;
+        can_renumber: bool,
+    ) -> Result<RestorePlan, RestoreError> {
+        let wanted = selection.tables(stored, self.parts.is_reserved)?;
+        let target_in = |now: &Snapshot, (table, into): &(Table, Table)| {
+            let Some(there) = now.table(&into.keyspace, &into.name) else { return Ok(None) };
+            let target = target(now, stored, table, there)?;
+            if target.lives_on {
+                self.refuse_old(there, taken_us)?;
+            }
+            if target.columns.is_some() && !can_renumber {
+                return Err(RestoreError::CannotRenumber { into: target.into });
+            }
+            Ok(Some(target))
+        };
         let now = self.snapshot()?;
-        for (table, into) in &wanted {
-            self.check(&now, stored, table, into, taken_us)?;
-        }
-        let lacks = |(_, into): &&(Table, Table)| now.table(&into.keyspace, &into.name).is_none();
-        let lacking = wanted.iter().filter(lacks);
-        let keyspaces: BTreeMap<_, _> =
-            lacking.clone().map(|(table, into)| (&table.keyspace, &into.keyspace)).collect();
-        let mut changes = Vec::new();
-        for (name, into) in keyspaces {
-            changes.extend(selection.keyspace_changes(
-                &now,
-                &stored.schema.keyspaces[name],
-                into,
-            )?);
-        }
-        changes.extend(lacking.map(|(_, into)| {
-            let what = format!("table {}.{}", into.keyspace, into.name);
-            (MetadataChange::RestoreTable { table: into.clone() }, what)
-        }));
+        wanted.iter().try_for_each(|tables| target_in(&now, tables).map(drop))?;
+        let SchemaChanges { changes, warnings } =
+            selection.schema_changes(stored, &wanted, &now, self.parts.cluster.me())?;
         for (change, what) in changes {
             self.propose(change, what).await?;
         }
         let now = self.snapshot()?;
-        let restored = wanted.iter().map(|(table, into)| {
-            let there = now.table(&into.keyspace, &into.name).ok_or(RestoreError::Ended)?;
-            Ok(RestoreTarget {
-                keyspace: table.keyspace.clone(),
-                name: table.name.clone(),
-                into: format!("{}.{}", into.keyspace, into.name),
-                table: there.id.0,
-                epoch: there.epoch,
-                lives_on: lives_on(&now, stored, table, there),
-            })
-        });
-        restored.collect()
+        let tables = wanted.iter().map(|it| target_in(&now, it)?.ok_or(RestoreError::Ended));
+        Ok(RestorePlan { tables: tables.collect::<Result<_, _>>()?, warnings })
     }
 
     fn snapshot(&self) -> Result<Arc<Snapshot>, RestoreError> {
         self.parts.cluster.snapshot().ok_or(RestoreError::Write(WriteError::NotReady))
-    }
-
-    /// Rejects an existing table that cannot accept the rows.
-    fn check(
-        &self,
-        now: &Snapshot,
-        stored: &ClusterMetadata,
-        table: &Table,
-        into: &Table,
-        taken_us: i64,
-    ) -> Result<(), RestoreError> {
-        let Some(there) = now.table(&into.keyspace, &into.name) else { return Ok(()) };
-        if lives_on(now, stored, table, there) {
-            return self.refuse_old(there, taken_us);
-        }
-        // A table never reuses a column id, so it always accepts its own rows.
-        let is_same = now.value.cluster_id == stored.cluster_id && there.id == table.id;
-        let fits = if is_same { Ok(()) } else { there.accepts_rows_of(table) };
-        let into = || format!("{}.{}", into.keyspace, into.name);
-        fits.map_err(|why| RestoreError::SchemaMismatch { into: into(), why })
     }
 
     fn refuse_old(&self, there: &Table, taken_us: i64) -> Result<(), RestoreError> {
@@ -306,9 +277,26 @@ impl Restore {
 
 const DAY_US: i64 = 24 * 3_600_000_000;
 
-/// Whether `there` is the table that was backed up: same cluster, table id and table epoch.
-fn lives_on(now: &Snapshot, stored: &ClusterMetadata, table: &Table, there: &Table) -> bool {
-    now.value.cluster_id == stored.cluster_id && (there.id, there.epoch) == (table.id, table.epoch)
+/// Matches a table of the backup with the existing table `there`.
+fn target(
+    now: &Snapshot,
+    stored: &ClusterMetadata,
+    table: &Table,
+    there: &Table,
+) -> Result<RestoreTarget, RestoreError> {
+    let into = there.full_name();
+    // A table never reuses a column id, so it always accepts its own rows.
+    let is_same = now.value.cluster_id == stored.cluster_id && there.id == table.id;
+    let columns = if is_same { Ok(None) } else { there.match_columns(table) };
+    Ok(RestoreTarget {
+        keyspace: table.keyspace.clone(),
+        name: table.name.clone(),
+        columns: columns.map_err(|why| RestoreError::SchemaMismatch { into: into.clone(), why })?,
+        into,
+        table: there.id.0,
+        epoch: there.epoch,
+        lives_on: is_same && there.epoch == table.epoch,
+    })
 }
 
 /// Decodes a piece and prefixes its keys for `table`. Returns `None` if any row is invalid.
@@ -349,84 +337,8 @@ fn groups(snapshot: &Snapshot, rows: Vec<(RowKey, Bytes)>) -> Vec<Group> {
     groups
 }
 
-impl Selection {
-    /// Returns each selected table twice: as it is in the backup, and with its target name.
-    fn tables(&self, stored: &ClusterMetadata) -> Result<Vec<(Table, Table)>, RestoreError> {
-        let is_meant = |table: &&Table| {
-            self.keyspace.as_ref().is_none_or(|wanted| *wanted == table.keyspace)
-                && self.table.as_ref().is_none_or(|wanted| *wanted == table.name)
-        };
-        let tables = stored.schema.keyspaces.values().flat_map(|it| it.tables.values());
-        let meant: Vec<_> = tables.filter(is_meant).cloned().collect();
-        if meant.is_empty() {
-            let wanted = match (&self.keyspace, &self.table) {
-                (Some(keyspace), Some(table)) => format!("table {keyspace}.{table}"),
-                (Some(keyspace), None) => format!("tables in keyspace {keyspace}"),
-                _ => "tables".to_owned(),
-            };
-            return Err(RestoreError::NotInBackup { wanted });
-        }
-        meant.into_iter().map(|table| Ok((table.clone(), self.renamed(table)?))).collect()
-    }
-
-    /// Returns the schema changes that keyspace `into` needs for the tables of `stored`, each with
-    /// a description. The keyspace comes first, then its types, innermost first. If a single table
-    /// is selected, only the types that it uses are created.
-    fn keyspace_changes(
-        &self,
-        now: &Snapshot,
-        stored: &Keyspace,
-        into: &str,
-    ) -> Result<Vec<(MetadataChange, String)>, RestoreError> {
-        let there = now.value.schema.keyspaces.get(into);
-        let mut changes = Vec::new();
-        if there.is_none() {
-            let (name, tables, types) = (into.to_owned(), BTreeMap::new(), BTreeMap::new());
-            let keyspace = Keyspace { name, tables, types, ..stored.clone() };
-            let change = MetadataChange::CreateKeyspace { keyspace, if_not_exists: true };
-            changes.push((change, format!("keyspace {into}")));
-        }
-        let table = self.table.as_ref().and_then(|name| stored.tables.get(name));
-        let is_meant = |user: &&UserType| {
-            table.is_none_or(|table| table.columns.iter().any(|column| column.ty.has(user)))
-        };
-        let mut types: Vec<_> = stored.types.values().filter(is_meant).collect();
-        types.sort_by_cached_key(|user| stored.types.values().filter(|it| user.uses(it)).count());
-        for user in types {
-            let kind = format!("{into}.{}", user.name);
-            match there.and_then(|there| there.types.get(&user.name)) {
-                Some(own) if own.takes_values_of(user) => {}
-                Some(_) => return Err(RestoreError::OtherType { kind }),
-                None => {
-                    let user = UserType { keyspace: into.to_owned(), ..user.clone() };
-                    let change = MetadataChange::CreateType { user, if_not_exists: true };
-                    changes.push((change, format!("type {kind}")));
-                }
-            }
-        }
-        Ok(changes)
-    }
-
-    fn renamed(&self, table: Table) -> Result<Table, RestoreError> {
-        let into = self.into.as_ref().map_or(table.keyspace.as_str(), String::as_str);
-        let (keyspace, name) = match into.split_once('.') {
-            Some((keyspace, name)) if self.table.is_some() => (keyspace, name),
-            _ => (into, table.name.as_str()),
-        };
-        let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-        let is_name =
-            |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_word);
-        let is_own = keyspace == "system" || keyspace.starts_with("system_");
-        if is_own || ![keyspace, name].iter().all(is_name) {
-            return Err(RestoreError::Name { name: format!("{keyspace}.{name}") });
-        }
-        let (keyspace, name) = (keyspace.to_owned(), name.to_owned());
-        Ok(Table { keyspace, name, ..table })
-    }
-}
-
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use repair::cells::{Ranges, Row};
     use ring::Strategy;
     use ring::register::ChangeId;
@@ -435,40 +347,11 @@ mod tests {
     use super::*;
 
     /// A cluster with the table `app.t`.
-    fn stored() -> ClusterMetadata {
+    pub(in crate::backup) fn stored() -> ClusterMetadata {
         let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
         let made = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
         let value = made.apply(&founded(1), ChangeId(1)).unwrap();
         create_table(false).apply(&value, ChangeId(2)).unwrap()
-    }
-
-    fn renamed(words: [Option<&str>; 3]) -> Result<Vec<String>, String> {
-        let [keyspace, table, into] = words.map(|word| word.map(str::to_owned));
-        let tables = Selection { keyspace, table, into }.tables(&stored());
-        let name = |(_, into): &(Table, Table)| format!("{}.{}", into.keyspace, into.name);
-        tables.map(|tables| tables.iter().map(name).collect()).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn tables_are_selected_and_optionally_renamed() {
-        for (words, wanted) in [
-            ([None; 3], "app.t"),
-            ([Some("app"), None, Some("copy")], "copy.t"),
-            ([Some("app"), Some("t"), Some("copy")], "copy.t"),
-            ([Some("app"), Some("t"), Some("app.u")], "app.u"),
-        ] {
-            assert_eq!(renamed(words).unwrap(), [wanted], "{words:?}");
-        }
-        for (words, why) in [
-            ([Some("app"), Some("u"), None], "the backup has no table app.u"),
-            ([Some("nosuch"), None, None], "the backup has no tables in keyspace nosuch"),
-            ([None, None, Some("system")], "invalid keyspace or table name"),
-            ([Some("app"), None, Some("a.b")], "invalid keyspace or table name"),
-            ([Some("app"), Some("t"), Some("app.a b")], "invalid keyspace or table name"),
-        ] {
-            let refused = renamed(words).unwrap_err();
-            assert!(refused.contains(why), "{words:?}: {refused}");
-        }
     }
 
     /// A piece with one row, whose key lacks the table id and table epoch.

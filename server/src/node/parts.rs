@@ -276,6 +276,7 @@ impl Parts {
             coordinator: Arc::clone(&self.coordinator),
             clock: Arc::clone(&self.clock),
             age_max: self.config.gc.age / 2,
+            is_reserved: plan::is_system,
         })
     }
 

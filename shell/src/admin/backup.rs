@@ -5,10 +5,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::http::Answer;
-use super::{AdminArgs, ended};
+use super::{AdminArgs, ended, warn};
 use crate::Exit;
 use crate::print::Table;
-use crate::screen::note;
 
 /// The request timeout. The nodes time out earlier.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -66,9 +65,7 @@ pub fn backup(args: &BackupArgs) -> Exit {
     let request = Request { folder, this_node, accept_missing, resume };
     let answer = Answer::post_within(admin, "/api/backup", &request, LIMIT);
     let show = |taken: BackupResult| {
-        for warning in &taken.warnings {
-            note(&format!("warning: {warning}"));
-        }
+        warn(&taken.warnings);
         taken.text()
     };
     ended(answer.and_then(|answer| answer.text(admin, show)))

@@ -114,12 +114,16 @@ impl Answer {
         args: &AdminArgs,
         path: &str,
         query: &[(&str, String)],
+        headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<Self, AdminError> {
         let node = args.host.at(ADMIN_PORT);
         let query = query.iter().map(|(name, value)| (*name, value.as_str()));
-        let answer = agent().post(format!("http://{node}{path}")).query_pairs(query).send(body);
-        Self::read(node, answer)
+        let mut request = agent().post(format!("http://{node}{path}")).query_pairs(query);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        Self::read(node, request.send(body))
     }
 
     /// Returns the raw body with `--json`. Otherwise parses it and formats it with `show`.

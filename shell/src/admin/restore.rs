@@ -10,6 +10,7 @@
 //! interrupted restore resumes from its progress file. The caller supplies the backup reader: see
 //! [`StoredRows`].
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::http::{AdminError, Answer};
-use super::{AdminArgs, ended};
+use super::{AdminArgs, ended, warn};
 use crate::Exit;
 use crate::clock;
 use crate::print::Table;
@@ -32,6 +33,9 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// How often progress is printed.
 const TELL_EVERY: Duration = Duration::from_secs(5);
+
+/// The header that tells the node that this program obeys [`Target::columns`].
+const RENUMBERS: (&str, &str) = ("starling-renumbers-columns", "1");
 
 /// `starling restore`.
 #[derive(Debug, Clone, clap::Args)]
@@ -80,10 +84,16 @@ pub trait StoredRows {
     fn tables(&self) -> Vec<(String, String)>;
 
     /// Reads the next chunk of a table's rows. `from` is the `rest` of the previous chunk.
+    /// `new_ids` maps the column ids of the backup to those of the target table, if they differ.
     ///
     /// # Errors
     /// Returns a message if the rows cannot be read.
-    fn piece(&self, table: &(String, String), from: Option<&[u8]>) -> Result<StoredPiece, String>;
+    fn piece(
+        &self,
+        table: &(String, String),
+        from: Option<&[u8]>,
+        new_ids: Option<&BTreeMap<u32, u32>>,
+    ) -> Result<StoredPiece, String>;
 }
 
 /// A chunk of a table's rows.
@@ -102,6 +112,9 @@ pub struct StoredPiece {
 struct Targets {
     cluster_id: Option<String>,
     tables: Vec<Target>,
+    /// Nodes of earlier releases send none.
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 /// A table in the backup and the table that it is restored into.
@@ -113,6 +126,8 @@ struct Target {
     table: u32,
     epoch: u32,
     lives_on: bool,
+    /// The target table's id for each column id of the backup, if they differ.
+    columns: Option<BTreeMap<u32, u32>>,
 }
 
 /// The contents of the progress file next to the backup.
@@ -169,7 +184,8 @@ impl RestoreArgs {
     fn run(&self, backup: &dyn StoredRows) -> Result<String, RestoreError> {
         if self.dry_run {
             let counts = self.check(backup)?;
-            if counts.is_empty() {
+            let is_whole = self.table.is_none() && self.keyspace.is_none();
+            if counts.is_empty() && !is_whole {
                 return Err(RestoreError::Backup("the backup has no such table".to_owned()));
             }
             return Ok(self.shown(
@@ -183,6 +199,7 @@ impl RestoreArgs {
             self.check(backup)?;
         }
         let targets = self.targets(backup)?;
+        warn(&targets.warnings);
         let mut progress = Progress {
             backup: backup.name(),
             cluster: targets.cluster_id,
@@ -207,7 +224,8 @@ impl RestoreArgs {
         for table in backup.tables().into_iter().filter(|table| self.is_wanted(table)) {
             let (mut rows, mut from) = (0, None);
             loop {
-                let piece = backup.piece(&table, from.as_deref()).map_err(RestoreError::Backup)?;
+                let piece =
+                    backup.piece(&table, from.as_deref(), None).map_err(RestoreError::Backup)?;
                 rows += piece.count;
                 pace.tell(|| format!("checking {}.{}: {rows} rows", table.0, table.1));
                 match piece.rest {
@@ -239,8 +257,13 @@ impl RestoreArgs {
             ("into", self.into.as_ref()),
         ];
         query.extend(words.into_iter().filter_map(|(name, word)| Some((name, word?.clone()))));
-        let answer =
-            Answer::post_bytes(&self.admin, "/api/restore/tables", &query, &backup.metadata())?;
+        let answer = Answer::post_bytes(
+            &self.admin,
+            "/api/restore/tables",
+            &query,
+            &[RENUMBERS],
+            &backup.metadata(),
+        )?;
         Ok(answer.read_as()?.0)
     }
 
@@ -254,7 +277,7 @@ impl RestoreArgs {
         while let Some(at) = progress.next_table() {
             let target = progress.tables[at].clone();
             let table = (target.keyspace.clone(), target.name.clone());
-            let piece = backup.piece(&table, progress.from.as_deref());
+            let piece = backup.piece(&table, progress.from.as_deref(), target.columns.as_ref());
             let piece = piece.map_err(RestoreError::Backup)?;
             if piece.count > 0 {
                 self.send_piece(&target, backup.taken_us(), &piece.rows)?;
@@ -280,7 +303,7 @@ impl RestoreArgs {
         query.extend(to.lives_on.then(|| ("taken_us", taken_us.to_string())));
         let begun = clock::now();
         loop {
-            let sent = Answer::post_bytes(&self.admin, "/api/restore/rows", &query, rows);
+            let sent = Answer::post_bytes(&self.admin, "/api/restore/rows", &query, &[], rows);
             match sent {
                 Ok(_) => return Ok(()),
                 Err(AdminError::Unreachable { .. } | AdminError::Busy { .. })
@@ -373,7 +396,7 @@ mod tests {
     fn target(name: &str) -> Target {
         let (keyspace, name) = ("app".to_owned(), name.to_owned());
         let into = format!("app.{name}");
-        Target { keyspace, name, into, table: 1, epoch: 0, lives_on: false }
+        Target { keyspace, name, into, table: 1, epoch: 0, lives_on: false, columns: None }
     }
 
     #[test]

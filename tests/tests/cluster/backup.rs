@@ -2,6 +2,7 @@
 //! versions, and no deleted row.
 
 mod batches;
+mod schema;
 
 use std::fs::{self, File};
 use std::io::Write as _;

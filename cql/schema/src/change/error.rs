@@ -276,6 +276,15 @@ pub enum ChangeError {
     /// The schema or one of its definitions would be too large.
     #[error(transparent)]
     TooLarge(#[from] SizeError),
+    /// A table definition from a backup is inconsistent. A restore is never forwarded, so no node
+    /// sends this variant.
+    #[error("the backup has an invalid definition of table {keyspace}.{table}")]
+    InvalidTable {
+        /// The keyspace of the table.
+        keyspace: String,
+        /// The table name.
+        table: String,
+    },
 }
 
 impl ChangeError {

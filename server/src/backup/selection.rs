@@ -1,0 +1,210 @@
+//! Selects the tables of a backup that are restored, and plans the schema changes that they need.
+
+use std::collections::BTreeMap;
+
+use ring::HostId;
+use schema::{ClusterMetadata, Keyspace, MetadataChange, Snapshot, Table};
+use types::UserType;
+
+use super::replication::{adapt, as_cql};
+use super::restore::RestoreError;
+
+/// The maximum length of a keyspace name, as in CREATE KEYSPACE.
+pub(super) const KEYSPACE_BYTES_MAX: usize = 48;
+/// The maximum length of a table name, as in CREATE TABLE.
+pub(super) const TABLE_BYTES_MAX: usize = 222;
+
+/// Which tables of a backup are restored, and under which names.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Selection {
+    /// Only this keyspace.
+    pub keyspace: Option<String>,
+    /// Only this table of that keyspace.
+    pub table: Option<String>,
+    /// The target, as `keyspace` or `keyspace.table`.
+    pub into: Option<String>,
+}
+
+/// The schema changes that a restore needs.
+#[derive(Debug, Default)]
+pub(super) struct SchemaChanges {
+    /// Each change and the name of what it creates, in the order in which they must be made.
+    pub(super) changes: Vec<(MetadataChange, String)>,
+    /// The differences between the new keyspaces and those in the backup.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Selection {
+    /// Returns each selected table twice: as it is in the backup, and with its target name.
+    pub(super) fn tables(
+        &self,
+        stored: &ClusterMetadata,
+        is_reserved: fn(&str) -> bool,
+    ) -> Result<Vec<(Table, Table)>, RestoreError> {
+        let is_meant = |table: &&Table| self.table.as_ref().is_none_or(|it| *it == table.name);
+        let tables = self.keyspaces(stored).flat_map(|it| it.tables.values());
+        let meant: Vec<_> = tables.filter(is_meant).collect();
+        if self.keyspaces(stored).next().is_none() || (self.table.is_some() && meant.is_empty()) {
+            let wanted = match (&self.keyspace, &self.table) {
+                (Some(keyspace), Some(table)) => format!("table {keyspace}.{table}"),
+                (Some(keyspace), None) => format!("tables in keyspace {keyspace}"),
+                _ => "tables".to_owned(),
+            };
+            return Err(RestoreError::NotInBackup { wanted });
+        }
+        for keyspace in self.keyspaces(stored) {
+            let into = self.target_of(&keyspace.name).0;
+            check_name(into, KEYSPACE_BYTES_MAX)?;
+            if is_reserved(into) {
+                return Err(RestoreError::Name { name: into.to_owned() });
+            }
+        }
+        let renamed = |table: &Table| {
+            let (keyspace, name) = self.target_of(&table.keyspace);
+            let (keyspace, name) = (keyspace.to_owned(), name.unwrap_or(&table.name).to_owned());
+            check_name(&name, TABLE_BYTES_MAX)?;
+            Ok((table.clone(), Table { keyspace, name, ..table.clone() }))
+        };
+        meant.into_iter().map(renamed).collect()
+    }
+
+    /// Plans the keyspaces, types and tables that the cluster `now` lacks. `tables` is the result
+    /// of [`Self::tables`], and `me` is the node that runs the restore.
+    pub(super) fn schema_changes(
+        &self,
+        stored: &ClusterMetadata,
+        tables: &[(Table, Table)],
+        now: &Snapshot,
+        me: HostId,
+    ) -> Result<SchemaChanges, RestoreError> {
+        let lacks = |(_, into): &&(Table, Table)| now.table(&into.keyspace, &into.name).is_none();
+        let lacking: Vec<_> = tables.iter().filter(lacks).collect();
+        let mut planned = SchemaChanges::default();
+        for keyspace in self.keyspaces(stored) {
+            let into = self.target_of(&keyspace.name).0;
+            let there = now.value.schema.keyspaces.get(into);
+            if there.is_none() {
+                planned.create_keyspace(keyspace, into, &now.value, me);
+            }
+            if there.is_none() || lacking.iter().any(|(table, _)| table.keyspace == keyspace.name) {
+                let table = self.table.as_ref().and_then(|name| keyspace.tables.get(name));
+                planned.create_types(keyspace, table, into, there)?;
+            }
+        }
+        for (_, into) in lacking {
+            let change = MetadataChange::RestoreTable { table: into.clone() };
+            planned.changes.push((change, format!("table {}", into.full_name())));
+        }
+        Ok(planned)
+    }
+
+    fn keyspaces<'a>(&self, stored: &'a ClusterMetadata) -> impl Iterator<Item = &'a Keyspace> {
+        let is_meant = |it: &&Keyspace| self.keyspace.as_ref().is_none_or(|name| *name == it.name);
+        stored.schema.keyspaces.values().filter(is_meant)
+    }
+
+    /// Returns the target keyspace for a keyspace of the backup, and the new name of the table if
+    /// one is given.
+    fn target_of<'a>(&'a self, keyspace: &'a str) -> (&'a str, Option<&'a str>) {
+        let into = self.into.as_deref().unwrap_or(keyspace);
+        match into.split_once('.') {
+            Some((keyspace, table)) if self.table.is_some() => (keyspace, Some(table)),
+            _ => (into, None),
+        }
+    }
+}
+
+impl SchemaChanges {
+    fn create_keyspace(
+        &mut self,
+        stored: &Keyspace,
+        into: &str,
+        now: &ClusterMetadata,
+        me: HostId,
+    ) {
+        let strategy = adapt(&stored.strategy, now, me);
+        if strategy != stored.strategy {
+            self.warnings.push(format!(
+                "keyspace {into} is created with replication = {}, because this cluster lacks the \
+                 data centers or the nodes for {}. Use ALTER KEYSPACE to change it",
+                as_cql(&strategy),
+                as_cql(&stored.strategy)
+            ));
+        }
+        let (name, tables, types) = (into.to_owned(), BTreeMap::new(), BTreeMap::new());
+        let keyspace = Keyspace { name, strategy, tables, types, ..stored.clone() };
+        let change = MetadataChange::CreateKeyspace { keyspace, if_not_exists: true };
+        self.changes.push((change, format!("keyspace {into}")));
+    }
+
+    /// Adds the types of `stored` that the keyspace `there` lacks, innermost first. With a `table`,
+    /// only the types that it uses are added.
+    fn create_types(
+        &mut self,
+        stored: &Keyspace,
+        table: Option<&Table>,
+        into: &str,
+        there: Option<&Keyspace>,
+    ) -> Result<(), RestoreError> {
+        let is_meant = |user: &&UserType| {
+            table.is_none_or(|table| table.columns.iter().any(|column| column.ty.has(user)))
+        };
+        let mut types: Vec<_> = stored.types.values().filter(is_meant).collect();
+        types.sort_by_cached_key(|user| stored.types.values().filter(|it| user.uses(it)).count());
+        for user in types {
+            let kind = format!("{into}.{}", user.name);
+            match there.and_then(|there| there.types.get(&user.name)) {
+                Some(own) if own.takes_values_of(user) => {}
+                Some(_) => return Err(RestoreError::OtherType { kind }),
+                None => {
+                    let user = UserType { keyspace: into.to_owned(), ..user.clone() };
+                    let change = MetadataChange::CreateType { user, if_not_exists: true };
+                    self.changes.push((change, format!("type {kind}")));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_name(name: &str, bytes_max: usize) -> Result<(), RestoreError> {
+    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    let is_valid = (1..=bytes_max).contains(&name.len()) && name.bytes().all(is_word);
+    if is_valid { Ok(()) } else { Err(RestoreError::Name { name: name.to_owned() }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::restore::tests::stored;
+    use super::*;
+
+    fn renamed(words: [Option<&str>; 3]) -> Result<Vec<String>, String> {
+        let [keyspace, table, into] = words.map(|word| word.map(str::to_owned));
+        let tables = Selection { keyspace, table, into }.tables(&stored(), |name| name == "system");
+        let name = |(_, into): &(Table, Table)| format!("{}.{}", into.keyspace, into.name);
+        tables.map(|tables| tables.iter().map(name).collect()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn tables_are_selected_and_optionally_renamed() {
+        for (words, wanted) in [
+            ([None; 3], "app.t"),
+            ([Some("app"), None, Some("copy")], "copy.t"),
+            ([Some("app"), Some("t"), Some("copy")], "copy.t"),
+            ([Some("app"), Some("t"), Some("app.u")], "app.u"),
+            ([Some("app"), None, Some("system_of_ours")], "system_of_ours.t"),
+        ] {
+            assert_eq!(renamed(words).unwrap(), [wanted], "{words:?}");
+        }
+        for (words, why) in [
+            ([Some("app"), Some("u"), None], "the backup has no table app.u"),
+            ([Some("nosuch"), None, None], "the backup has no tables in keyspace nosuch"),
+            ([None, None, Some("system")], "invalid keyspace or table name"),
+            ([Some("app"), None, Some("a.b")], "invalid keyspace or table name"),
+            ([Some("app"), Some("t"), Some("app.a b")], "invalid keyspace or table name"),
+        ] {
+            let refused = renamed(words).unwrap_err();
+            assert!(refused.contains(why), "{words:?}: {refused}");
+        }
+    }
+}

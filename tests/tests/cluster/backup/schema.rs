@@ -1,0 +1,85 @@
+//! Restores into tables and clusters that differ from those of the backup.
+
+use anyhow::{Context as _, Result, ensure};
+use starling_tests::{Cluster, Node, place};
+
+use super::{done, refusal, run};
+
+/// A table with added, dropped and renamed columns. `NAME` and `MODE` are placeholders.
+const ALTERED: &[&str] = &[
+    "CREATE TABLE app.NAME (p int, old int, name text, gone int, PRIMARY KEY (p, old)) \
+     WITH conflict = 'MODE'",
+    "INSERT INTO app.NAME (p, old, name, gone) VALUES (1, 1, 'ann', 7)",
+    "UPDATE app.NAME SET gone = 8 WHERE p = 2 AND old = 1",
+    "ALTER TABLE app.NAME DROP gone",
+    "ALTER TABLE app.NAME RENAME old TO c",
+    "ALTER TABLE app.NAME ADD tags set<text>",
+    "ALTER TABLE app.NAME ADD age int",
+    "ALTER TABLE app.NAME ADD shared int STATIC",
+    "INSERT INTO app.NAME (p, c, name, tags, age, shared) VALUES (1, 2, 'bob', {'x'}, 30, 5)",
+    "INSERT INTO app.NAME (p, c, name, age) VALUES (1, 2, 'cy', 31)",
+    "INSERT INTO app.NAME (p, c, name) VALUES (1, 3, 'deleted')",
+    "DELETE FROM app.NAME WHERE p = 1 AND c >= 3",
+];
+
+/// The same columns in the order of DESCRIBE, and a new one.
+const RECREATED: &str = "CREATE TABLE app.NAME (p int, c int, shared int STATIC, age int, \
+     extra int, name text, tags set<text>, PRIMARY KEY (p, c)) WITH conflict = 'MODE'";
+
+#[test]
+fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<()> {
+    let home = place::scratch("backup-folders")?;
+    let folder = home.path().join("altered");
+    let folder = folder.to_str().context("the path is not UTF-8")?;
+    let long = "t".repeat(222);
+    let tables = [("carts", "siblings"), (long.as_str(), "lww")];
+    let for_each_table = |node: &Node, statements: &[&str]| -> Result<Vec<String>> {
+        let (mut client, mut shown) = (node.client()?, Vec::new());
+        for ((name, mode), statement) in
+            tables.iter().flat_map(|table| statements.iter().map(move |it| (table, it)))
+        {
+            let statement = statement.replace("NAME", name).replace("MODE", mode);
+            if statement.starts_with("SELECT") {
+                shown.extend(client.rows(&statement)?.shown()?);
+            } else {
+                client.run(&statement)?;
+            }
+        }
+        Ok(shown)
+    };
+    let select = ["SELECT p, c, name, writetime(name), tags, age, shared FROM app.NAME"];
+
+    let source = Cluster::builder("altered").nodes(1).set("node.datacenter=east").start()?;
+    source.define(&[
+        "CREATE KEYSPACE app WITH replication = {'class': 'NetworkTopologyStrategy', 'east': 1}",
+        "CREATE KEYSPACE system_x WITH replication = \
+         {'class': 'NetworkTopologyStrategy', 'east': 3}",
+        "CREATE TYPE system_x.point (x int)",
+    ])?;
+    for_each_table(&source.nodes()[0], ALTERED)?;
+    let before = for_each_table(&source.nodes()[0], &select)?;
+    ensure!(before.len() == 5, "{before:?}");
+    done(&source.nodes()[0], &["backup", folder])?;
+    source.finish()?;
+
+    let target = Cluster::builder("recreated").nodes(1).set("node.datacenter=west").start()?;
+    let node = &target.nodes()[0];
+    let restored = run(node, &["restore", folder])?;
+    let warning = "is created with replication = {'class': 'NetworkTopologyStrategy', 'west': 1}";
+    ensure!(restored.stderr.matches(warning).count() == 2, "{restored:?}");
+    assert_eq!(for_each_table(node, &select)?, before);
+    node.client()?.run("CREATE TABLE system_x.t (k int PRIMARY KEY, at point)")?;
+
+    for_each_table(node, &["DROP TABLE app.NAME", &RECREATED.replace("age int", "age text")])?;
+    let refused = refusal(node, &["restore", folder])?;
+    ensure!(refused.contains("it has no column age of type int"), "{refused}");
+
+    for_each_table(node, &["DROP TABLE app.NAME", RECREATED])?;
+    for _ in 0..2 {
+        done(node, &["restore", folder])?;
+        assert_eq!(for_each_table(node, &select)?, before);
+    }
+    let extra = for_each_table(node, &["SELECT extra FROM app.NAME"])?;
+    assert_eq!(extra, ["null"; 5], "values of the dropped column appear");
+    target.finish()
+}
