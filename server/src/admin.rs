@@ -9,7 +9,7 @@
 //!      /api/repair       {"table": "k.t", "preview": bool}
 //!      /api/members/leave, remove, stay
 //!                        {"node": host id or address, "dry_run": bool, "accept_loss": bool}
-//!      /api/backup, /api/restore/tables, /api/restore/rows    see `admin/backup`
+//!      /api/backup, /api/backup/…, /api/restore/…             see `admin/backup`
 //! ```
 //!
 //! POST requests are accepted only from the node's own machine: see `admin/access`. The handlers

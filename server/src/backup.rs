@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! take     each node hard-links its SSTables into a local directory   DIR/node-HOST (a "part")
+//! export   `starling backup` reads all parts through one node         a tar stream
 //! parts    the restore tool reads all parts side by side              one merged row per key
 //! restore  a target node has all replicas of each row merge it        in its stored form
 //! ```
@@ -39,6 +40,10 @@
 //! that its copy lacks, it takes a fresh actor epoch for the row in the same batch. An actor epoch
 //! is never issued twice, not even for different tables.
 
+mod catalog;
+mod error;
+mod exports;
+mod files;
 mod logged_rows;
 mod manifest;
 mod part_writer;
@@ -49,8 +54,12 @@ mod selection;
 mod steps;
 mod take;
 
+pub use catalog::StoredPart;
+pub use error::BackupError;
+pub use exports::ExportedPart;
+pub use files::{Export, FilesRequest, FoundPart, FoundParts};
 pub use manifest::{NodeName, PartError};
 pub use parts::{Parts, PartsError, Piece};
 pub use restore::{Restore, RestoreError, RestoreParts, RestorePlan, RestoreTarget};
 pub use selection::Selection;
-pub use take::{BackupError, BackupParts, BackupRequest, Backups, Copied, TakenBackup};
+pub use take::{BackupParts, BackupRequest, Backups, Copied, TakenBackup};

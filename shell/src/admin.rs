@@ -28,7 +28,9 @@ pub use backup::{BackupArgs, backup};
 pub use hints::{HintsArgs, hints};
 pub use members::{LeaveArgs, RemoveArgs, StayArgs, leave, remove, stay};
 pub use repair::{RepairArgs, repair};
-pub use restore::{RestoreArgs, StoredPiece, StoredRows, restore};
+pub use restore::{
+    OpenBackup, RestoreArgs, StoredPiece, StoredRows, remove_abandoned_restores, restore,
+};
 pub use ring::{RingArgs, ring};
 pub use seed::{SeedArgs, seed};
 pub use status::{StatusArgs, status};

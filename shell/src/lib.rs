@@ -31,9 +31,9 @@ mod repl;
 mod screen;
 
 pub use admin::{
-    BackupArgs, HintsArgs, LeaveArgs, RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SeedArgs,
-    StatusArgs, StayArgs, StoredPiece, StoredRows, ViewArgs, backup, hints, leave, remove, repair,
-    restore, ring, seed, status, stay, view,
+    BackupArgs, HintsArgs, LeaveArgs, OpenBackup, RemoveArgs, RepairArgs, RestoreArgs, RingArgs,
+    SeedArgs, StatusArgs, StayArgs, StoredPiece, StoredRows, ViewArgs, backup, hints, leave,
+    remove, remove_abandoned_restores, repair, restore, ring, seed, status, stay, view,
 };
 pub use bench::{BenchArgs, bench};
 pub use exit::Exit;

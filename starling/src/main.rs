@@ -50,7 +50,7 @@ enum Command {
     View(ViewArgs),
     /// Run anti-entropy repair between a node and the other replicas now.
     Repair(RepairArgs),
-    /// Back up each node into a new directory. Takes seconds.
+    /// Back up all nodes into a directory or a tar archive. Also lists, fetches and deletes backups.
     Backup(BackupArgs),
     /// Restore a backup, or a part of it, into any cluster.
     Restore(RestoreArgs),
@@ -121,6 +121,11 @@ mod tests {
             "starling repair --host ::1 --table k.t --preview --wait --json",
             "starling backup /var/lib/starling/monday --accept-missing --json",
             "starling backup /b --this-node --host ::1",
+            "starling backup - --this-node",
+            "starling backup --list",
+            "starling backup --fetch /b --accept-missing",
+            "starling backup --delete /b --json",
+            "starling restore - --work-dir /w",
             "starling restore /b --dry-run",
             "starling restore /b/node-1 /b/node-2 --table k.t --into k.u --accept-missing",
             "starling restore /b --keyspace k --into l --host ::1 --json",
@@ -144,6 +149,8 @@ mod tests {
             "starling serve --set cql.port",
             "starling serve --listen localhost",
             "starling backup",
+            "starling backup --delete",
+            "starling backup /b --fetch --delete",
             "starling restore",
             "starling restore /b --table t",
             "starling restore /b --table k.t --keyspace k",

@@ -9,12 +9,16 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
+use ring::HostId;
 use schema::{ClusterMetadata, TableEpoch};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
+use uuid::Uuid;
 
 use super::status::AdminState;
-use crate::backup::{BackupRequest, RestoreError, RestorePlan, Selection};
+use crate::backup::{
+    BackupError, BackupRequest, FilesRequest, RestoreError, RestorePlan, Selection,
+};
 
 /// The limit on a request body. A chunk of restored rows is about 1 MiB, but a single row can be as
 /// large as an internode frame.
@@ -28,16 +32,81 @@ const RENUMBERS: &str = "starling-renumbers-columns";
 pub(super) fn routes() -> Router<AdminState> {
     Router::new()
         .route("/api/backup", post(take))
+        .route("/api/backup/list", post(list))
+        .route("/api/backup/delete", post(delete))
+        .route("/api/backup/export", post(export))
+        .route("/api/backup/export/read", post(read))
+        .route("/api/backup/export/renew", post(renew))
+        .route("/api/backup/export/release", post(release))
         .route("/api/restore/tables", post(begin))
         .route("/api/restore/rows", post(merge))
         .layer(DefaultBodyLimit::max(PIECE_BYTES_MAX))
 }
 
 async fn take(State(state): State<AdminState>, Json(request): Json<BackupRequest>) -> Response {
-    match state.backups.take(request).await {
-        Ok(backup) => Json(backup).into_response(),
-        Err(error) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),
+    respond(state.backups.take(request).await)
+}
+
+async fn list(State(state): State<AdminState>, Json(request): Json<FilesRequest>) -> Response {
+    respond(state.backups.list(request).await)
+}
+
+async fn delete(State(state): State<AdminState>, Json(request): Json<FilesRequest>) -> Response {
+    respond(state.backups.delete(request).await)
+}
+
+async fn export(State(state): State<AdminState>, Json(request): Json<FilesRequest>) -> Response {
+    respond(state.backups.export(request).await)
+}
+
+/// The body of `/api/backup/export/read`. The response is the next chunk of the file.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Chunk {
+    export: Uuid,
+    /// The node that has the file.
+    host: Uuid,
+    /// The index of the file in that node's part.
+    file: u32,
+    offset: u64,
+}
+
+async fn read(State(state): State<AdminState>, Json(chunk): Json<Chunk>) -> Response {
+    match state.backups.read(chunk.export, HostId(chunk.host), chunk.file, chunk.offset).await {
+        Ok(bytes) => bytes.into_response(),
+        Err(error) => failed(&error),
     }
+}
+
+/// The body of the requests that renew and release an export.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Lease {
+    export: Uuid,
+    /// The nodes that have parts in the export.
+    hosts: Vec<Uuid>,
+}
+
+async fn renew(State(state): State<AdminState>, Json(lease): Json<Lease>) {
+    let hosts: Vec<_> = lease.hosts.into_iter().map(HostId).collect();
+    state.backups.renew(lease.export, &hosts).await;
+}
+
+async fn release(State(state): State<AdminState>, Json(lease): Json<Lease>) {
+    let hosts: Vec<_> = lease.hosts.into_iter().map(HostId).collect();
+    state.backups.release(lease.export, &hosts).await;
+}
+
+fn respond(outcome: Result<impl Serialize, BackupError>) -> Response {
+    outcome.map_or_else(|error| failed(&error), |body| Json(body).into_response())
+}
+
+fn failed(error: &BackupError) -> Response {
+    let status = match error {
+        BackupError::Unreachable { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::CONFLICT,
+    };
+    (status, format!("{error}\n")).into_response()
 }
 
 /// The query of `/api/restore/tables`, which selects the tables to restore. The request body is the

@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use axum::serve::ListenerExt as _;
 use ring::{HostId, StoreId};
 use schema::{Leaving, MetadataChange};
 use serde::Deserialize;
@@ -49,6 +50,8 @@ pub async fn serve(listener: TcpListener, state: AdminState) -> std::io::Result<
         .layer(middleware::from_fn(check_access))
         .layer(guard)
         .with_state(state);
+    // Nagle's algorithm would delay the end of each chunk of a backup. Only speed depends on this.
+    let listener = listener.tap_io(|connection| drop(connection.set_nodelay(true)));
     axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>()).await
 }
 

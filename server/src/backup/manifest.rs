@@ -13,9 +13,10 @@
 //! digests.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use schema::{ClusterMetadata, DecodeError};
 use serde::{Deserialize, Serialize};
@@ -169,8 +170,18 @@ pub(super) fn places(folder: &Path, host: &str) -> [PathBuf; 2] {
 
 /// Whether `name` is the name of a finished or unfinished part of one of these nodes.
 pub(super) fn is_part_of(name: &str, nodes: &[NodeName]) -> bool {
-    let host = name.strip_prefix(PREFIX).map(|rest| rest.strip_suffix(PARTIAL).unwrap_or(rest));
-    host.is_some_and(|host| nodes.iter().any(|node| node.host == host))
+    host_in(name).is_some_and(|host| nodes.iter().any(|node| node.host == host))
+}
+
+/// Returns the host id in the name of a finished or unfinished part.
+pub(super) fn host_in(name: &str) -> Option<&str> {
+    name.strip_prefix(PREFIX).map(|rest| rest.strip_suffix(PARTIAL).unwrap_or(rest))
+}
+
+/// Whether the directory of a part may have an entry with this name. An interrupted checkpoint
+/// leaves `rows.link` or `rows.tmp`.
+pub(super) fn is_file_of_part(name: &OsStr) -> bool {
+    [MANIFEST, METADATA, BATCHES, ROWS, "rows.link", "rows.tmp"].iter().any(|own| name == *own)
 }
 
 /// Returns the finished parts in `folder`, or `folder` itself if it is a part.
@@ -238,6 +249,12 @@ impl Manifest {
         self.files.values().map(|file| file.bytes).sum()
     }
 
+    /// Returns the path within the part and the size of each file, including the manifest.
+    pub(super) fn all_files(&self, part: &Path) -> Result<Vec<(String, u64)>, PartError> {
+        let own = (MANIFEST.to_owned(), FileMark::of(part, MANIFEST)?.bytes);
+        Ok(self.files.iter().map(|(name, file)| (name.clone(), file.bytes)).chain([own]).collect())
+    }
+
     /// Reads the cut of the batch log, if the part has one.
     pub(super) fn read_batches(&self, part: &Path) -> Result<Option<Vec<u8>>, PartError> {
         self.files.contains_key(BATCHES).then(|| read_small(&part.join(BATCHES))).transpose()
@@ -249,6 +266,15 @@ impl Manifest {
     /// # Errors
     /// [`PartError`] if a file is missing or has changed.
     pub(super) fn read(part: &Path) -> Result<(Self, ClusterMetadata), PartError> {
+        let manifest = Self::read_unverified(part)?;
+        manifest.files.iter().try_for_each(|(name, mark)| mark.check(part, name))?;
+        let path = part.join(METADATA);
+        let metadata = ClusterMetadata::decode(&read_small(&path)?);
+        Ok((manifest, metadata.map_err(|source| PartError::Metadata { path, source })?))
+    }
+
+    /// Reads a part's manifest without looking at the files that it lists.
+    pub(super) fn read_unverified(part: &Path) -> Result<Self, PartError> {
         let path = part.join(MANIFEST);
         let damaged = || PartError::Damaged { path: path.clone() };
         let text = String::from_utf8(read_small(&path)?).map_err(|_| damaged())?;
@@ -261,10 +287,9 @@ impl Manifest {
             return Err(PartError::Newer { path, found: format });
         }
         let manifest: Self = serde_json::from_str(line).map_err(|_| damaged())?;
-        manifest.files.iter().try_for_each(|(name, mark)| mark.check(part, name))?;
-        let path = part.join(METADATA);
-        let metadata = ClusterMetadata::decode(&read_small(&path)?);
-        Ok((manifest, metadata.map_err(|source| PartError::Metadata { path, source })?))
+        let mut steps = manifest.files.keys().flat_map(|name| Path::new(name).components());
+        let stays_in_part = steps.all(|step| matches!(step, Component::Normal(_)));
+        if stays_in_part { Ok(manifest) } else { Err(damaged()) }
     }
 }
 

@@ -15,12 +15,14 @@ use schema::Member;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::error::BackupError;
 use super::manifest::{
     Manifest, ManifestHeader, NodeName, PartError, ROWS, failed, is_part_of, places,
 };
-use super::take::{BackupError, Copied};
+use super::take::Copied;
 use crate::cluster::Cluster;
 use crate::replica::Replica;
+use crate::store::engine::EngineError;
 
 /// The maximum length of a backup path.
 const PATH_BYTES_MAX: usize = 4096;
@@ -50,13 +52,15 @@ pub(super) struct PartWriter {
 }
 
 impl PartWriter {
+    /// Prepares a part in `folder`, which replaces the directory in the order.
     pub(super) fn new(
         order: CopyOrder,
+        folder: PathBuf,
         cluster: &Cluster,
         taken_us: i64,
         gc_age: Duration,
     ) -> Result<Self, BackupError> {
-        let CopyOrder { folder, backup, members, resume } = order;
+        let CopyOrder { backup, members, resume, .. } = order;
         let snapshot = cluster.snapshot().ok_or(BackupError::NoCluster)?;
         let header = ManifestHeader {
             backup: Uuid::from_u128(backup),
@@ -66,7 +70,6 @@ impl PartWriter {
             epoch: snapshot.epoch(),
             gc_age_us: i64::try_from(gc_age.as_micros()).unwrap_or(i64::MAX),
         };
-        let folder = checked(&folder)?;
         let [part, partial] = places(&folder, &header.node.host);
         Ok(Self { header, resume, folder, part, partial, is_folder_new: false, earlier: None })
     }
@@ -85,7 +88,12 @@ impl PartWriter {
             return Err(BackupError::Begun { path: begun.clone() });
         }
         make_new(&self.partial).inspect_err(|_| self.remove_new_folder())?;
-        Ok(replica.engine().copy_to(&self.partial.join(ROWS)).inspect_err(|_| self.discard())?)
+        match replica.engine().copy_to(&self.partial.join(ROWS)).inspect_err(|_| self.discard()) {
+            Err(EngineError::Io { kind: ErrorKind::CrossesDevices, .. }) => {
+                Err(BackupError::OtherMount { path: self.folder.clone() })
+            }
+            copied => Ok(copied?),
+        }
     }
 
     /// Whether [`Self::checkpoint`] found a finished part.
@@ -182,6 +190,10 @@ fn make_new(folder: &Path) -> Result<(), BackupError> {
     match DirBuilder::new().mode(0o700).create(folder) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
             Err(BackupError::Exists { path: folder.to_owned() })
+        }
+        // The service and the image can write only to the mount of the data directory.
+        Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => {
+            Err(BackupError::OtherMount { path: folder.to_owned() })
         }
         made => Ok(made.map_err(failed("create", folder))?),
     }

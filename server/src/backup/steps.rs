@@ -10,6 +10,7 @@
 //! Invariant: a node takes part in one backup at a time. The retention ends when a step fails, when
 //! another backup begins, or after [`SESSION_MAX`].
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,15 +19,17 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
+use super::error::BackupError;
+use super::exports::Exports;
 use super::logged_rows::encode_cut;
-use super::part_writer::{CopyOrder, PartWriter};
-use super::take::{BackupError, Copied};
+use super::part_writer::{CopyOrder, PartWriter, checked};
+use super::take::Copied;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::replica::{Replica, Retention};
 
 /// How long a node waits for the last step. It exceeds the sum of the coordinator's timeouts.
-const SESSION_MAX: Duration = Duration::from_mins(3);
+pub(super) const SESSION_MAX: Duration = Duration::from_mins(3);
 
 /// The longest pause after a cut. It is below the timeout for storing a batch, and far below the
 /// delay of a replay.
@@ -43,6 +46,8 @@ pub(super) enum Step {
     Copy(CopyOrder),
     Cut(u128),
     Finish(u128),
+    /// Like [`Step::Copy`], but into the temporary directory of an export with the backup's id.
+    CopyTemporarily(CopyOrder),
 }
 
 /// The response to [`Step::Finish`]. The other steps respond with `None`.
@@ -65,6 +70,7 @@ pub(super) struct Participant {
     replica: Arc<Replica>,
     clock: Arc<dyn Clock>,
     gc_age: Duration,
+    exports: Arc<Exports>,
     /// Held while this node writes into a part.
     writing: Arc<tokio::sync::Mutex<()>>,
     session: Mutex<Option<Session>>,
@@ -86,16 +92,24 @@ impl Participant {
         replica: Arc<Replica>,
         clock: Arc<dyn Clock>,
         gc_age: Duration,
+        exports: Arc<Exports>,
     ) -> Self {
         let (writing, session, begun) = (Arc::default(), Mutex::default(), Notify::new());
-        Self { cluster, replica, clock, gc_age, writing, session, begun }
+        Self { cluster, replica, clock, gc_age, exports, writing, session, begun }
     }
 
     /// Executes one step.
     pub(super) async fn execute(&self, step: Step) -> Result<StepOutcome, BackupError> {
         let (backup, outcome) = match step {
             Step::Begin(backup) => (backup, self.begin(backup).map(|()| None)),
-            Step::Copy(order) => (order.backup, self.copy(order).await.map(|()| None)),
+            Step::Copy(order) => {
+                let folder = checked(&order.folder);
+                (order.backup, self.copy(order, folder).await.map(|()| None))
+            }
+            Step::CopyTemporarily(order) => {
+                let folder = self.exports.reserve(order.backup);
+                (order.backup, self.copy(order, folder).await.map(|()| None))
+            }
             Step::Cut(backup) => (backup, self.cut(backup).map(|()| None)),
             Step::Finish(backup) => (backup, self.finish(backup).await.map(Some)),
         };
@@ -107,7 +121,8 @@ impl Participant {
 
     /// Writes a whole part without a cut, for a coordinator of an earlier release.
     pub(super) async fn copy_at_once(&self, order: CopyOrder) -> Result<Copied, BackupError> {
-        let part = self.checkpoint(order).await?;
+        let folder = checked(&order.folder)?;
+        let part = self.checkpoint(order, folder).await?;
         let cluster = Arc::clone(&self.cluster);
         self.write(move || part.finish(&cluster, None)).await
     }
@@ -136,14 +151,18 @@ impl Participant {
         Ok(())
     }
 
-    async fn copy(&self, order: CopyOrder) -> Result<(), BackupError> {
+    async fn copy(
+        &self,
+        order: CopyOrder,
+        folder: Result<PathBuf, BackupError>,
+    ) -> Result<(), BackupError> {
         let backup = order.backup;
         // The rows of retained batches are as old as the session, like those of an earlier copy.
         let begun = self.with_session(backup, |session| session.begun)?;
         if self.clock.now() > begun + self.gc_age / 2 {
             return Err(BackupError::Apart);
         }
-        let part = self.checkpoint(order).await?;
+        let part = self.checkpoint(order, folder?).await?;
         self.with_session(backup, |session| session.part = Some(part))
     }
 
@@ -169,11 +188,16 @@ impl Participant {
         .await
     }
 
-    async fn checkpoint(&self, order: CopyOrder) -> Result<PartWriter, BackupError> {
+    async fn checkpoint(
+        &self,
+        order: CopyOrder,
+        folder: PathBuf,
+    ) -> Result<PartWriter, BackupError> {
         if self.replica.is_fenced() {
             return Err(BackupError::Recovering);
         }
-        let mut part = PartWriter::new(order, &self.cluster, self.clock.wall_us(), self.gc_age)?;
+        let mut part =
+            PartWriter::new(order, folder, &self.cluster, self.clock.wall_us(), self.gc_age)?;
         let replica = Arc::clone(&self.replica);
         self.write(move || part.checkpoint(&replica).map(|()| part)).await
     }
@@ -235,7 +259,8 @@ mod tests {
         let (commits, _commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
         let replica = Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0)));
         let cluster = Arc::new(Cluster::new(host));
-        let node = Participant::new(cluster, replica, Arc::new(SystemClock), SESSION_MAX);
+        let exports = Arc::new(Exports::new(PathBuf::new(), Arc::new(SystemClock)));
+        let node = Participant::new(cluster, replica, Arc::new(SystemClock), SESSION_MAX, exports);
         let is_accepted = async |step| node.execute(step).await.is_ok();
         let mut job = std::pin::pin!(node.expire_sessions());
         assert!(is_accepted(Step::Begin(1)).await);
@@ -252,6 +277,10 @@ mod tests {
     fn steps_and_their_responses_keep_their_bytes() {
         let members = vec![NodeName { host: "h".into(), address: "a".into() }];
         let order = CopyOrder { folder: "/".into(), backup: 7, members, resume: true };
+        assert_eq!(
+            encode(&Step::CopyTemporarily(order.clone())),
+            b"\x04\x01/\x07\x01\x01h\x01a\x01"[..]
+        );
         let steps = [Step::Begin(7), Step::Copy(order), Step::Cut(7), Step::Finish(7)];
         let bytes: [&[u8]; 4] = [&[0, 7], b"\x01\x01/\x07\x01\x01h\x01a\x01", &[2, 7], &[3, 7]];
         assert_eq!(steps.map(|step| encode(&step)), bytes);

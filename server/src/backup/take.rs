@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use schema::Member;
+use schema::{Member, Snapshot};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::manifest::PartError;
+use super::error::BackupError;
+use super::exports::Exports;
 use super::part_writer::{CopyOrder, checked, name_of};
 use super::steps::{
     Coverage, PAUSE_MAX, Participant, RETAINED_BYTES_MAX, Step, StepOutcome, encode,
@@ -23,7 +24,6 @@ use crate::cluster::{Cluster, Feature};
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
 use crate::register::MetadataCache;
 use crate::replica::Replica;
-use crate::store::engine::EngineError;
 
 /// The timeout for a checkpoint. Creating the hard links takes seconds.
 const COPY_MAX: Duration = Duration::from_mins(2);
@@ -50,11 +50,14 @@ pub struct BackupParts {
     pub random: Random,
     /// The minimum time for which tombstones are kept.
     pub gc_age: Duration,
+    /// The data directory, which holds the temporary parts of exports.
+    pub data_dir: PathBuf,
 }
 
-/// Takes backups.
+/// Takes backups, and manages their files.
 pub struct Backups {
-    parts: BackupParts,
+    pub(super) parts: BackupParts,
+    pub(super) exports: Arc<Exports>,
     participant: Participant,
 }
 
@@ -99,78 +102,19 @@ pub struct Copied {
     pub(super) taken_us: i64,
 }
 
-/// Why a backup failed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum BackupError {
-    /// The path is relative, is the root, contains `..` or is too long.
-    #[error("{folder} is not a plain absolute path: name a new folder on the disk of each node")]
-    NotAbsolute {
-        /// The requested path.
-        folder: String,
-    },
-    /// The path exists and is not a directory of backup parts.
-    #[error("{} already exists: name a new folder", path.display())]
-    Exists {
-        /// The existing path.
-        path: PathBuf,
-    },
-    /// The directory already has a finished or unfinished part from this node.
-    #[error(
-        "{} already exists: name a new folder, or use --resume to finish that backup",
-        path.display()
-    )]
-    Begun {
-        /// The part.
-        path: PathBuf,
-    },
-    /// The node is fenced: it may hold rows that were deleted, and lack others.
-    #[error("the node is recovering rows from the other replicas: wait until it is ready")]
-    Recovering,
-    /// Another backup is in progress.
-    #[error("another backup is in progress")]
-    Busy,
-    /// The node has lost the state of this backup between two steps.
-    #[error("the node restarted, timed out or began another backup meanwhile")]
-    Interrupted,
-    /// This node has not joined a cluster yet.
-    #[error("the node has not joined a cluster yet")]
-    NoCluster,
-    /// The store could not be copied.
-    #[error("{0}")]
-    Store(#[from] EngineError),
-    /// The part could not be read or written.
-    #[error(transparent)]
-    Part(#[from] PartError),
-    /// The node is shutting down.
-    #[error("the node is shutting down")]
-    Stopping,
-    /// Some nodes are down.
-    #[error(
-        "{} down: start them, or use --accept-missing to back up without the writes that no \
-         other node has",
-        nodes.join(", ")
-    )]
-    Down {
-        /// Their internode addresses.
-        nodes: Vec<String>,
-    },
-    /// Some nodes failed to make their copy.
-    #[error(
-        "the backup is incomplete, because some nodes made no copy: {}. Fix the cause, and run \
-         it again with --resume",
-        nodes.join("; ")
-    )]
-    Failed {
-        /// The address and the error of each such node.
-        nodes: Vec<String>,
-    },
-    /// Ring partitions moved during the backup, so rows may be missing from all copies.
-    #[error("partitions moved between nodes during the backup: take another backup")]
-    Moved,
-    /// The copies are so far apart that rows deleted and purged between them would reappear.
-    #[error("the copies were made more than half of gc.age apart: take another backup")]
-    Apart,
+/// Which members take part in a backup.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NodeChoice {
+    pub(super) this_node: bool,
+    pub(super) accept_missing: bool,
+}
+
+/// Where the nodes write their parts.
+pub(super) enum Storage {
+    /// In a directory that the operator has named.
+    Folder { folder: String, resume: bool },
+    /// In the temporary directories of an export.
+    Temporary,
 }
 
 /// How far a node has come in a backup.
@@ -186,9 +130,11 @@ impl Backups {
     /// Creates the backup service.
     pub fn new(parts: BackupParts) -> Self {
         let (cluster, replica) = (Arc::clone(&parts.cluster), Arc::clone(&parts.replica));
+        let exports = Arc::new(Exports::new(parts.data_dir.clone(), Arc::clone(&parts.clock)));
+        let clock = Arc::clone(&parts.clock);
         let participant =
-            Participant::new(cluster, replica, Arc::clone(&parts.clock), parts.gc_age);
-        Self { parts, participant }
+            Participant::new(cluster, replica, clock, parts.gc_age, Arc::clone(&exports));
+        Self { parts, exports, participant }
     }
 
     /// Has all members, or only this node, copy their stores into a directory on their own
@@ -199,32 +145,10 @@ impl Backups {
     pub async fn take(&self, request: BackupRequest) -> Result<TakenBackup, BackupError> {
         let BackupRequest { folder, this_node, accept_missing, resume } = request;
         checked(&folder)?;
-        let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
-        let snapshot = snapshot.ok_or(BackupError::NoCluster)?;
-        let (alive, me) = (self.parts.cluster.alive(), self.parts.cluster.me());
-        let members = snapshot.value.members.iter();
-        let (asked, down): (Vec<_>, Vec<_>) = members
-            .filter(|member| !this_node || member.host == me)
-            .partition(|member| member.host == me || alive.contains(&member.host));
-        if !down.is_empty() && !accept_missing {
-            let nodes = down.iter().map(|member| member.internode.to_string()).collect();
-            return Err(BackupError::Down { nodes });
-        }
-        let members = snapshot.value.members.iter().map(name_of).collect();
-        let order = CopyOrder { folder, backup: self.parts.random.next_u128(), members, resume };
-        tracing::info!(folder = order.folder, nodes = asked.len(), "taking a backup");
-        let TakenBackup { parts, warnings } = self.run_steps(&asked, order).await?;
-        let times = parts.iter().map(|copy| copy.taken_us);
-        let apart_us = times.clone().max().unwrap_or(0).abs_diff(times.min().unwrap_or(0));
-        if Duration::from_micros(apart_us) > self.parts.gc_age / 2 {
-            return Err(BackupError::Apart);
-        }
-        let oldest = parts.iter().map(|copy| copy.epoch).min().unwrap_or(0);
-        let now = self.parts.cluster.snapshot().ok_or(BackupError::NoCluster)?;
-        if now.value.has_moved_since(oldest) {
-            return Err(BackupError::Moved);
-        }
-        Ok(TakenBackup { parts, warnings })
+        let snapshot = self.snapshot().await?;
+        let members = self.live_members(&snapshot, NodeChoice { this_node, accept_missing })?;
+        let backup = self.parts.random.next_u128();
+        self.take_at(&snapshot, &members, backup, Storage::Folder { folder, resume }).await
     }
 
     /// Executes a [`PeerRequest::BackupStep`] and returns the body for [`PeerAnswer::Copied`].
@@ -245,11 +169,72 @@ impl Backups {
         self.participant.expire_sessions().await;
     }
 
+    pub(super) async fn snapshot(&self) -> Result<Arc<Snapshot>, BackupError> {
+        let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
+        snapshot.ok_or(BackupError::NoCluster)
+    }
+
+    /// Returns the members that are live and those that are down, or only this node.
+    pub(super) fn members<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        this_node: bool,
+    ) -> (Vec<&'a Member>, Vec<&'a Member>) {
+        let (alive, me) = (self.parts.cluster.alive(), self.parts.cluster.me());
+        let members = snapshot.value.members.iter().filter(|it| !this_node || it.host == me);
+        members.partition(|member| member.host == me || alive.contains(&member.host))
+    }
+
+    /// Returns the chosen members that are live, unless others are down and may not be missing.
+    pub(super) fn live_members<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        choice: NodeChoice,
+    ) -> Result<Vec<&'a Member>, BackupError> {
+        let (live, down) = self.members(snapshot, choice.this_node);
+        if down.is_empty() || choice.accept_missing {
+            return Ok(live);
+        }
+        Err(BackupError::Down { nodes: down.iter().map(|it| it.internode.to_string()).collect() })
+    }
+
+    /// Has the `asked` members write their parts, and checks that the parts fit together.
+    pub(super) async fn take_at(
+        &self,
+        snapshot: &Snapshot,
+        asked: &[&Member],
+        backup: u128,
+        storage: Storage,
+    ) -> Result<TakenBackup, BackupError> {
+        let is_temporary = matches!(storage, Storage::Temporary);
+        let (folder, resume) = match storage {
+            Storage::Folder { folder, resume } => (folder, resume),
+            Storage::Temporary => (String::new(), false),
+        };
+        tracing::info!(folder, nodes = asked.len(), "taking a backup");
+        let members = snapshot.value.members.iter().map(name_of).collect();
+        let order = CopyOrder { folder, backup, members, resume };
+        let TakenBackup { parts, warnings } = self.run_steps(asked, order, is_temporary).await?;
+        let times = parts.iter().map(|copy| copy.taken_us);
+        let apart_us = times.clone().max().unwrap_or(0).abs_diff(times.min().unwrap_or(0));
+        if Duration::from_micros(apart_us) > self.parts.gc_age / 2 {
+            return Err(BackupError::Apart);
+        }
+        let oldest = parts.iter().map(|copy| copy.epoch).min().unwrap_or(0);
+        let now = self.parts.cluster.snapshot().ok_or(BackupError::NoCluster)?;
+        if now.value.has_moved_since(oldest) {
+            return Err(BackupError::Moved);
+        }
+        Ok(TakenBackup { parts, warnings })
+    }
+
     async fn run_steps(
         &self,
         members: &[&Member],
         order: CopyOrder,
+        is_temporary: bool,
     ) -> Result<TakenBackup, BackupError> {
+        let copy = if is_temporary { Step::CopyTemporarily } else { Step::Copy };
         let BackupParts { cluster, clock, .. } = &self.parts;
         let knows_steps =
             |member: &&Member| cluster.supports(member.host, Feature::BackupSteps) == Some(true);
@@ -258,7 +243,7 @@ impl Backups {
         self.step_all(&mut nodes, Step::Begin(order.backup), STEP_MAX).await;
         let (older, ()) = futures::join!(
             join_all(older.into_iter().map(|member| self.copy_at_older(member, &order))),
-            self.step_all(&mut nodes, Step::Copy(order.clone()), COPY_MAX),
+            self.step_all(&mut nodes, copy(order.clone()), COPY_MAX),
         );
         let cut_begun = clock.now();
         self.step_all(&mut nodes, Step::Cut(order.backup), STEP_MAX).await;
@@ -266,7 +251,7 @@ impl Backups {
         self.step_all(&mut nodes, Step::Finish(order.backup), FINISH_MAX).await;
         nodes.extend(older);
         nodes.sort_by_key(|(node, _)| members.iter().position(|it| it.host == node.host));
-        summarize(nodes, was_cut_late)
+        summarize(nodes, was_cut_late, is_temporary)
     }
 
     /// Has all running nodes execute a step, and waits for their responses.
@@ -285,7 +270,9 @@ impl Backups {
         let outcome: Result<StepOutcome, String> = if member.host == self.parts.cluster.me() {
             self.participant.execute(step.clone()).await.map_err(|error| error.to_string())
         } else {
-            self.call(member, PeerRequest::BackupStep, encode(step), timeout).await
+            let request = PeerRequest::BackupStep;
+            let body = self.call(member, Class::Control, request, encode(step), timeout).await;
+            body.and_then(|body| decode(&body))
         };
         match outcome {
             Ok(None) => Progress::Running,
@@ -300,28 +287,30 @@ impl Backups {
         member: &'a Member,
         order: &CopyOrder,
     ) -> (&'a Member, Progress) {
-        let copied = self.call(member, PeerRequest::Copy, encode(order), COPY_MAX).await;
+        let body =
+            self.call(member, Class::Control, PeerRequest::Copy, encode(order), COPY_MAX).await;
+        let copied = body.and_then(|body| decode(&body));
         (member, copied.map_or_else(Progress::Failed, |copied| Progress::Finished(copied, None)))
     }
 
-    async fn call<T: DeserializeOwned>(
+    /// Sends a request to another member, and returns the body of its response.
+    pub(super) async fn call(
         &self,
         member: &Member,
+        class: Class,
         request: PeerRequest,
         body: Bytes,
         timeout: Duration,
-    ) -> Result<T, String> {
+    ) -> Result<Bytes, String> {
         let deadline = self.parts.clock.now() + timeout;
         let target = Target { address: member.internode, host: Some(member.host) };
         let (epoch, body) = (self.parts.cluster.epoch(), Body::from_iter([body]));
-        let call = self.parts.pool.call(target, Class::Control, epoch, request, body, deadline);
+        let call = self.parts.pool.call(target, class, epoch, request, body, deadline);
         let reply = call.await.map_err(|error| error.to_string())?;
         // The member may have newer metadata that shows that ring partitions have moved.
         self.parts.metadata_cache.catch_up(member.internode, reply.epoch, deadline).await;
         match reply.answer {
-            PeerAnswer::Copied => {
-                postcard::from_bytes(&reply.body).unwrap_or_else(|_| Err(UNEXPECTED.to_owned()))
-            }
+            PeerAnswer::Copied => Ok(reply.body),
             PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
             _ => Err(UNEXPECTED.to_owned()),
         }
@@ -330,10 +319,16 @@ impl Backups {
 
 const UNEXPECTED: &str = "it sent an unexpected response";
 
+/// Decodes a node's result.
+pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    postcard::from_bytes(body).unwrap_or_else(|_| Err(UNEXPECTED.to_owned()))
+}
+
 /// Returns the parts and the warnings, or the errors of all nodes that made no part.
 fn summarize(
     nodes: Vec<(&Member, Progress)>,
     was_cut_late: bool,
+    is_temporary: bool,
 ) -> Result<TakenBackup, BackupError> {
     let (mut parts, mut causes, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     for (member, progress) in nodes {
@@ -348,7 +343,8 @@ fn summarize(
         }
     }
     if !failures.is_empty() {
-        return Err(BackupError::Failed { nodes: failures });
+        let can_resume = !is_temporary && !parts.is_empty();
+        return Err(BackupError::Failed { nodes: failures, can_resume });
     }
     if was_cut_late {
         causes.push(format!(
@@ -390,7 +386,7 @@ mod tests {
             let (node, folder) = (String::new(), String::new());
             let copied = Copied { node, folder, bytes: 0, epoch: 0, taken_us: 0 };
             let nodes = vec![(&member, Progress::Finished(copied, coverage))];
-            summarize(nodes, was_cut_late).unwrap().warnings.concat()
+            summarize(nodes, was_cut_late, false).unwrap().warnings.concat()
         };
         assert_eq!(warnings(Some(Coverage::Complete), false), "");
         assert!(warnings(Some(Coverage::Complete), true).contains("more than 500ms"));

@@ -36,6 +36,8 @@ pub enum Feature {
     Upsert,
     /// Prepared statement ids that ignore the session's keyspace if all names are qualified.
     QualifiedIds,
+    /// Listing, deleting and exporting the files of backups.
+    BackupFiles,
 }
 
 /// The features of one node.
@@ -55,7 +57,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -65,6 +67,7 @@ impl Feature {
         Self::TableSummary,
         Self::Upsert,
         Self::QualifiedIds,
+        Self::BackupFiles,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -80,6 +83,7 @@ impl Feature {
             Self::TableSummary => ("summary", "1"),
             Self::Upsert => ("upsert", "1"),
             Self::QualifiedIds => ("ids", "qualified"),
+            Self::BackupFiles => ("backup_files", "1"),
         }
     }
 
@@ -95,6 +99,7 @@ impl Feature {
             Self::TableSummary => "comparing all tables at once",
             Self::Upsert => "an INSERT with unset values",
             Self::QualifiedIds => "statement ids that do not depend on USE",
+            Self::BackupFiles => "listing, deleting or exporting a backup",
         }
     }
 }

@@ -226,6 +226,10 @@ impl PeerHandler {
                 let outcome = self.backups.step_for(&received.body).await;
                 Ok((PeerAnswer::Copied, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
             }
+            PeerRequest::BackupFiles => {
+                let outcome = self.backups.files_for(&received.body).await;
+                Ok((PeerAnswer::Copied, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
+            }
             PeerRequest::Copy => {
                 let copied = self.backups.copy_for(&received.body).await;
                 Ok((PeerAnswer::Copied, Body::from_iter([copied.ok_or(Refusal::Damaged)?])))
@@ -278,6 +282,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Recall
         | PeerRequest::Copy
         | PeerRequest::BackupStep
+        | PeerRequest::BackupFiles
         | PeerRequest::KeepBatch { .. }
         | PeerRequest::ForgetBatch { .. } => true,
         PeerRequest::Ping

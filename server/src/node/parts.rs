@@ -257,6 +257,7 @@ impl Parts {
 
     /// Creates backups of this node's store, and requests them from other nodes.
     pub(super) fn backups(&self) -> Arc<Backups> {
+        let data_dir = &self.config.node.data_dir;
         Arc::new(Backups::new(BackupParts {
             cluster: Arc::clone(&self.cluster),
             metadata_cache: Arc::clone(&self.metadata_cache),
@@ -265,6 +266,7 @@ impl Parts {
             clock: Arc::clone(&self.clock),
             random: self.random.clone(),
             gc_age: self.config.gc.age,
+            data_dir: std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.clone()),
         }))
     }
 

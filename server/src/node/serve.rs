@@ -285,6 +285,8 @@ impl Parts {
         let sessions = Arc::clone(&backups);
         jobs.start("backup timeouts", async move { sessions.expire_sessions().await });
         if let Some(port) = listeners.admin {
+            let exports = Arc::clone(&backups);
+            jobs.start("backup exports", async move { exports.expire_exports().await });
             let admin = self.admin(front, backups);
             jobs.start_fallible("admin port", async move { Ok(admin::serve(port, admin).await?) });
         }

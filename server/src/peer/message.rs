@@ -228,6 +228,9 @@ pub enum PeerRequest {
         /// When the request was sent, by the sender's wall clock, in microseconds.
         made_us: i64,
     },
+    /// Lists, deletes or reads the files of backups. Body: the order. The response is
+    /// [`PeerAnswer::Copied`].
+    BackupFiles,
 }
 
 /// The parameters of a request for a page of rows.

@@ -1,4 +1,8 @@
-//! `starling backup`: makes each node copy its store into a new directory.
+//! `starling backup`: makes each node copy its store into a new directory, writes the copies as a
+//! tar archive, and lists and deletes them.
+
+mod export;
+mod stored;
 
 use std::time::Duration;
 
@@ -8,20 +12,23 @@ use super::http::Answer;
 use super::{AdminArgs, ended, warn};
 use crate::Exit;
 use crate::print::Table;
+use crate::screen::note;
 
 /// The request timeout. The nodes time out earlier.
-const LIMIT: Duration = Duration::from_mins(3);
+const LIMIT: Duration = Duration::from_mins(4);
 
 /// `starling backup`.
 #[derive(Debug, Clone, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
 pub struct BackupArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// A new directory, which each node creates on its own machine. It must be on the same disk as
-    /// the node's data directory.
-    #[arg(value_name = "DIR")]
-    folder: String,
-    /// Back up only the contacted node.
+    /// A new directory, which each node creates on its own machine. It must be on the same mount as
+    /// the node's data directory. With `-`, the backup of all nodes is written to standard output
+    /// as a tar archive instead.
+    #[arg(value_name = "DIR", required_unless_present = "list")]
+    folder: Option<String>,
+    /// Use only the contacted node.
     #[arg(long)]
     this_node: bool,
     /// Continue even if nodes are down. Writes that only those nodes have will be missing.
@@ -29,11 +36,28 @@ pub struct BackupArgs {
     accept_missing: bool,
     /// Finish an interrupted backup in DIR. Nodes keep their completed parts, and the other nodes
     /// write theirs.
-    #[arg(long)]
+    #[arg(long, group = "action")]
     resume: bool,
+    /// Write the existing backup in DIR to standard output as a tar archive.
+    #[arg(long, group = "action")]
+    fetch: bool,
+    /// List the backups in DIR [default: the data directory of each node].
+    #[arg(long, group = "action")]
+    list: bool,
+    /// Delete the backup in DIR on all nodes.
+    #[arg(long, group = "action")]
+    delete: bool,
 }
 
-/// The request body.
+/// The request body for exporting, listing and deleting.
+#[derive(Debug, Serialize)]
+struct FilesRequest<'a> {
+    folder: Option<&'a str>,
+    this_node: bool,
+    accept_missing: bool,
+}
+
+/// The request body for taking a backup.
 #[derive(Debug, Serialize)]
 struct Request<'a> {
     folder: &'a str,
@@ -60,10 +84,24 @@ struct Part {
 
 /// Runs `starling backup`.
 pub fn backup(args: &BackupArgs) -> Exit {
-    let BackupArgs { admin, folder, this_node, accept_missing, resume } = args;
-    let (this_node, accept_missing, resume) = (*this_node, *accept_missing, *resume);
-    let request = Request { folder, this_node, accept_missing, resume };
-    let answer = Answer::post_within(admin, "/api/backup", &request, LIMIT);
+    let BackupArgs { this_node, accept_missing, resume, .. } = *args;
+    let (admin, folder) = (&args.admin, args.folder.as_deref());
+    let files = FilesRequest { folder, this_node, accept_missing };
+    match folder {
+        _ if args.list => stored::show(admin, "/api/backup/list", &files),
+        _ if args.delete => stored::show(admin, "/api/backup/delete", &files),
+        _ if args.fetch => export::export(admin, &files),
+        Some("-") if resume => {
+            note("an archive cannot be resumed: run the command without --resume");
+            Exit::Usage
+        }
+        Some("-") | None => export::export(admin, &FilesRequest { folder: None, ..files }),
+        Some(folder) => take(admin, &Request { folder, this_node, accept_missing, resume }),
+    }
+}
+
+fn take(admin: &AdminArgs, request: &Request<'_>) -> Exit {
+    let answer = Answer::post_within(admin, "/api/backup", request, LIMIT);
     let show = |taken: BackupResult| {
         warn(&taken.warnings);
         taken.text()

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use ureq::http::{Response, StatusCode};
 use ureq::{Agent, Body};
 
-use crate::Exit;
 use crate::host::Host;
+use crate::{Exit, clock};
 
 use super::{AdminArgs, DEFAULT_HOST};
 
@@ -17,6 +17,8 @@ pub(crate) const ADMIN_PORT: u16 = 7080;
 /// The request timeout. A metadata change can take up to ten seconds on the node.
 const LIMIT: Duration = Duration::from_secs(30);
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// The delay between retries.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The maximum size of a response body.
 const BODY_BYTES_MAX: u64 = 64 << 20;
 
@@ -161,19 +163,66 @@ impl Answer {
     }
 
     fn read(node: String, answer: Result<Response<Body>, ureq::Error>) -> Result<Self, AdminError> {
-        let unreachable = |error| unreachable(&node, &error);
-        let mut answer = answer.map_err(unreachable)?;
-        let body = answer.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_string();
-        let text = body.map_err(unreachable)?;
-        if answer.status().is_success() {
-            return Ok(Self { node, text });
-        }
-        let message = format!("{}: {}", answer.status(), words(&text));
-        if answer.status() == StatusCode::SERVICE_UNAVAILABLE {
-            return Err(AdminError::Busy { node, message });
-        }
-        Err(AdminError::Refused { node, message })
+        let text = String::from_utf8_lossy(&read_body(&node, answer)?).into_owned();
+        Ok(Self { node, text })
     }
+}
+
+/// A connection for many requests with binary responses.
+pub(super) struct Connection {
+    node: String,
+    agent: Agent,
+}
+
+impl Connection {
+    pub(super) fn new(args: &AdminArgs) -> Self {
+        Self { node: args.host.at(ADMIN_PORT), agent: agent() }
+    }
+
+    /// Sends a POST request with a JSON body, and returns the body of the response.
+    pub(super) fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, AdminError> {
+        let Self { node, agent } = self;
+        read_body(node, agent.post(format!("http://{node}{path}")).send_json(body))
+    }
+}
+
+/// Repeats an idempotent request while the node is unreachable or busy, for at most `patience`.
+pub(super) fn retry<T>(
+    patience: Duration,
+    request: impl Fn() -> Result<T, AdminError>,
+) -> Result<T, AdminError> {
+    let begun = clock::now();
+    loop {
+        match request() {
+            Err(AdminError::Unreachable { .. } | AdminError::Busy { .. })
+                if begun.elapsed() < patience =>
+            {
+                std::thread::sleep(RETRY_PAUSE);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+fn read_body(
+    node: &str,
+    answer: Result<Response<Body>, ureq::Error>,
+) -> Result<Vec<u8>, AdminError> {
+    let mut answer = answer.map_err(|error| unreachable(node, &error))?;
+    let body = answer.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec();
+    let (status, body) = (answer.status(), body.map_err(|error| unreachable(node, &error))?);
+    if status.is_success() {
+        return Ok(body);
+    }
+    let why = match status {
+        StatusCode::NOT_FOUND if body.is_empty() => "this command needs a newer release".to_owned(),
+        _ => words(&String::from_utf8_lossy(&body)),
+    };
+    let (node, message) = (node.to_owned(), format!("{status}: {why}"));
+    if status == StatusCode::SERVICE_UNAVAILABLE {
+        return Err(AdminError::Busy { node, message });
+    }
+    Err(AdminError::Refused { node, message })
 }
 
 /// A node that listens on its machine's own address does not listen on the default host.

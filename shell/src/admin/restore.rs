@@ -1,6 +1,7 @@
 //! `starling restore`: sends the rows of a backup to a node, which has all replicas merge them.
 //!
 //! ```text
+//! unpack    tar archives go into a temporary directory
 //! check     read all rows before sending any, so that a corrupt backup changes nothing
 //! tables    the node creates missing tables and rejects incompatible ones
 //! rows      sent in chunks; a progress file next to the backup records the position
@@ -10,26 +11,32 @@
 //! interrupted restore resumes from its progress file. The caller supplies the backup reader: see
 //! [`StoredRows`].
 
+mod archive;
+mod scratch;
+
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::http::{AdminError, Answer};
+use super::http::{AdminError, Answer, retry};
 use super::{AdminArgs, ended, warn};
 use crate::Exit;
 use crate::clock;
 use crate::print::Table;
 use crate::screen::{data, note};
 
+pub use scratch::remove_abandoned_restores;
+
+/// The name of standard input on the command line.
+const STDIN: &str = "-";
+
 /// How long a node may be unreachable or busy before the command gives up.
 const PATIENCE: Duration = Duration::from_mins(1);
-
-/// The delay between retries.
-const PAUSE: Duration = Duration::from_millis(500);
 
 /// How often progress is printed.
 const TELL_EVERY: Duration = Duration::from_secs(5);
@@ -42,9 +49,13 @@ const RENUMBERS: (&str, &str) = ("starling-renumbers-columns", "1");
 pub struct RestoreArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// A backup directory that contains the parts of all nodes, or the directory of each part.
-    #[arg(value_name = "DIR", required = true)]
-    folders: Vec<PathBuf>,
+    /// A backup directory that contains the parts of all nodes, or the directory of each part. A
+    /// file is read as a tar archive, and `-` reads one from standard input.
+    #[arg(value_name = "BACKUP", required = true)]
+    sources: Vec<PathBuf>,
+    /// Unpack archives into a temporary directory in DIR. It needs as much space as they have.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    work_dir: PathBuf,
     /// Restore only this keyspace.
     #[arg(long, conflicts_with = "table")]
     keyspace: Option<String>,
@@ -152,18 +163,20 @@ enum RestoreError {
     Backup(String),
     #[error("{0}")]
     Node(#[from] AdminError),
-    #[error("{0}. Run the same command again to resume")]
+    #[error("{0}. Run the same command again to finish the restore")]
     Interrupted(AdminError),
 }
 
-/// Runs `starling restore`. `open` opens the directories; its flag allows missing parts.
-pub fn restore(
-    args: &RestoreArgs,
-    open: impl FnOnce(&[PathBuf], bool) -> Result<Box<dyn StoredRows>, String>,
-) -> Exit {
-    let restored = open(&args.folders, args.accept_missing)
-        .map_err(RestoreError::Backup)
-        .and_then(|backup| args.run(backup.as_ref()));
+/// Opens the parts in some directories. The flag allows missing parts.
+pub type OpenBackup = fn(&[PathBuf], bool) -> Result<Box<dyn StoredRows>, String>;
+
+/// Runs `starling restore`.
+pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
+    let restored = if args.sources.iter().any(|source| is_archive(source)) {
+        args.restore_archives(open)
+    } else {
+        args.restore_folders(&args.sources, open)
+    };
     match restored {
         Ok(text) => match data(&text) {
             Ok(()) => Exit::Done,
@@ -180,8 +193,79 @@ pub fn restore(
     }
 }
 
+/// Whether a source is an archive. It may also be a pipe.
+fn is_archive(source: &Path) -> bool {
+    source == Path::new(STDIN) || fs::metadata(source).is_ok_and(|found| !found.is_dir())
+}
+
+/// Returns the name of a source for messages.
+fn name_of(source: &Path) -> String {
+    if source == Path::new(STDIN) {
+        "standard input".to_owned()
+    } else {
+        source.display().to_string()
+    }
+}
+
+/// Unpacks an archive into the new directory `folder`.
+fn unpack(source: &Path, folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    fs::create_dir(folder)?;
+    if source != Path::new(STDIN) {
+        return Ok(archive::unpack(File::open(source)?, folder)?);
+    }
+    if io::stdin().is_terminal() {
+        return Err("it is a terminal: redirect it from a tar archive".into());
+    }
+    Ok(archive::unpack(io::stdin().lock(), folder)?)
+}
+
 impl RestoreArgs {
-    fn run(&self, backup: &dyn StoredRows) -> Result<String, RestoreError> {
+    fn restore_archives(&self, open: OpenBackup) -> Result<String, RestoreError> {
+        let args = self.clone();
+        let work = move |scratch: &Path| args.unpack_and_restore(scratch, open);
+        let failed = |why| Err(RestoreError::Backup(why));
+        match scratch::with_scratch(&self.work_dir, work) {
+            Ok(Some(restored)) => restored,
+            Ok(None) => {
+                failed("the restore was interrupted: run the same command again".to_owned())
+            }
+            Err(error) => failed(format!(
+                "cannot create a temporary directory in {}: {error}. Use --work-dir",
+                self.work_dir.display()
+            )),
+        }
+    }
+
+    fn unpack_and_restore(&self, scratch: &Path, open: OpenBackup) -> Result<String, RestoreError> {
+        let mut folders = self.sources.clone();
+        for (at, source) in self.sources.iter().enumerate().filter(|(_, it)| is_archive(it)) {
+            folders[at] = scratch.join(format!("{at}.parts"));
+            let failed = |error| RestoreError::Backup(format!("{}: {error}", name_of(source)));
+            unpack(source, &folders[at]).map_err(failed)?;
+        }
+        // The temporary directory is gone when the user reads a message, so it names the archive.
+        let rename = |message: String, (source, folder): (&PathBuf, &PathBuf)| {
+            message.replace(&folder.display().to_string(), &name_of(source))
+        };
+        self.restore_folders(&folders, open).map_err(|error| match error {
+            RestoreError::Backup(why) => {
+                RestoreError::Backup(self.sources.iter().zip(&folders).fold(why, rename))
+            }
+            error => error,
+        })
+    }
+
+    fn restore_folders(
+        &self,
+        folders: &[PathBuf],
+        open: OpenBackup,
+    ) -> Result<String, RestoreError> {
+        let backup = open(folders, self.accept_missing).map_err(RestoreError::Backup)?;
+        self.run(backup.as_ref(), &folders[0])
+    }
+
+    /// Restores an opened backup. The progress file is kept in `folder`.
+    fn run(&self, backup: &dyn StoredRows, folder: &Path) -> Result<String, RestoreError> {
         if self.dry_run {
             let counts = self.check(backup)?;
             let is_whole = self.table.is_none() && self.keyspace.is_none();
@@ -192,7 +276,7 @@ impl RestoreArgs {
                 counts.iter().map(|((keyspace, name), rows)| (format!("{keyspace}.{name}"), *rows)),
             ));
         }
-        let path = self.note_path();
+        let path = self.note_path(folder);
         let noted = Progress::read(&path).filter(|noted| noted.backup == backup.name());
         // A resumed restore has already verified the backup.
         if noted.is_none() {
@@ -301,29 +385,18 @@ impl RestoreArgs {
     fn send_piece(&self, to: &Target, taken_us: i64, rows: &[u8]) -> Result<(), RestoreError> {
         let mut query = vec![("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
         query.extend(to.lives_on.then(|| ("taken_us", taken_us.to_string())));
-        let begun = clock::now();
-        loop {
-            let sent = Answer::post_bytes(&self.admin, "/api/restore/rows", &query, &[], rows);
-            match sent {
-                Ok(_) => return Ok(()),
-                Err(AdminError::Unreachable { .. } | AdminError::Busy { .. })
-                    if begun.elapsed() < PATIENCE =>
-                {
-                    std::thread::sleep(PAUSE);
-                }
-                Err(error) => return Err(RestoreError::Interrupted(error)),
-            }
-        }
+        let send = || Answer::post_bytes(&self.admin, "/api/restore/rows", &query, &[], rows);
+        retry(PATIENCE, send).map(drop).map_err(RestoreError::Interrupted)
     }
 
     /// Returns the path of the progress file. Each combination of source and target has a separate
     /// file.
-    fn note_path(&self) -> PathBuf {
+    fn note_path(&self, folder: &Path) -> PathBuf {
         let table = self.table.as_ref().map(|(keyspace, table)| format!("{keyspace}.{table}"));
         let what = table.or(self.keyspace.clone()).unwrap_or_else(|| "all".to_owned());
         let into = self.into.as_ref().map(|into| format!("-into-{into}")).unwrap_or_default();
         let name: String = format!("restored-{what}{into}.json").replace('/', "_");
-        self.folders[0].join(name)
+        folder.join(name)
     }
 
     fn shown(&self, tables: impl Iterator<Item = (String, u64)>) -> String {

@@ -81,6 +81,7 @@ fn requests_keep_their_bytes() {
         (R::RegisterDelta { base: [7; 16] }, &"07 ".repeat(16)),
         (R::SeekRange { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
         (R::CompareTables { is_fenced: true, made_us }, "01 08"),
+        (R::BackupFiles, ""),
     ]);
 }
 

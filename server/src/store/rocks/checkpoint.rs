@@ -6,7 +6,6 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -34,22 +33,26 @@ pub type CheckpointPage = (Vec<(Bytes, Bytes)>, bool);
 impl RocksEngine {
     /// See [`Engine::copy_to`](crate::store::engine::Engine::copy_to).
     pub(super) fn link_into(&self, folder: &Path) -> Result<(), EngineError> {
-        let disk_of = |path: &Path| {
-            let found = fs::metadata(path).map(|found| found.dev());
-            found.map_err(|error| EngineError::io(&error, &format!("read {}", path.display())))
-        };
-        let parent = folder.parent().unwrap_or(folder);
-        if disk_of(parent)? != disk_of(&self.path)? {
-            let (folder, rows) = (parent.display(), self.path.display());
-            let reason = format!("{folder} is on another file system than {rows}");
-            return Err(EngineError::Io { kind: ErrorKind::CrossesDevices, reason });
-        }
         self.room()?;
+        self.check_links(folder)?;
         let copied = Checkpoint::new(&self.db).and_then(|it| it.create_checkpoint(folder));
         // An unwritable target directory does not mean that the store is corrupt.
         copied.map_err(|error| EngineError::Io {
             kind: ErrorKind::Other,
             reason: error.into_string(),
+        })
+    }
+
+    /// Tries a hard link beside `folder`. Where links fail, RocksDB silently copies the whole
+    /// store. They also fail between two mounts of one file system, which have the same device id.
+    fn check_links(&self, folder: &Path) -> Result<(), EngineError> {
+        // RocksDB never replaces its lock file. A link does not open it, so the lock stays held.
+        let probe = folder.with_extension("link");
+        let linked = fs::hard_link(self.path.join("LOCK"), &probe);
+        linked.and_then(|()| fs::remove_file(&probe)).map_err(|error| {
+            let (parent, rows) = (folder.parent().unwrap_or(folder).display(), self.path.display());
+            let reason = format!("cannot hard-link the files of {rows} into {parent}: {error}");
+            EngineError::Io { kind: error.kind(), reason }
         })
     }
 }

@@ -1,0 +1,142 @@
+//! The errors of taking, exporting, listing and deleting backups.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use super::exports::EXPORTS_MAX;
+use super::manifest::PartError;
+use crate::cluster::UnsupportedFeature;
+use crate::store::engine::EngineError;
+
+/// Why a backup failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// The path is relative, is the root, contains `..` or is too long.
+    #[error("{folder} is not a plain absolute path: name a new folder on the disk of each node")]
+    NotAbsolute {
+        /// The requested path.
+        folder: String,
+    },
+    /// The path exists and is not a directory of backup parts.
+    #[error("{} already exists: name a new folder", path.display())]
+    Exists {
+        /// The existing path.
+        path: PathBuf,
+    },
+    /// The directory already has a finished or unfinished part from this node.
+    #[error(
+        "{} already exists: name a new folder, or use --resume to finish that backup",
+        path.display()
+    )]
+    Begun {
+        /// The part.
+        path: PathBuf,
+    },
+    /// Hard links to the store cannot be made in the directory.
+    #[error(
+        "{} is not on the same mount as the data directory, so it cannot hold hard links: name a \
+         folder inside the data directory, or write a tar archive with `starling backup -`",
+        path.display()
+    )]
+    OtherMount {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The node is fenced: it may hold rows that were deleted, and lack others.
+    #[error("the node is recovering rows from the other replicas: wait until it is ready")]
+    Recovering,
+    /// Another backup is in progress.
+    #[error("another backup is in progress")]
+    Busy,
+    /// The node has lost the state of this backup between two steps.
+    #[error("the node restarted, timed out or began another backup meanwhile")]
+    Interrupted,
+    /// This node has not joined a cluster yet.
+    #[error("the node has not joined a cluster yet")]
+    NoCluster,
+    /// The store could not be copied.
+    #[error("{0}")]
+    Store(#[from] EngineError),
+    /// The part could not be read or written.
+    #[error(transparent)]
+    Part(#[from] PartError),
+    /// The node is shutting down.
+    #[error("the node is shutting down")]
+    Stopping,
+    /// Some nodes are down.
+    #[error(
+        "{} down: start them, or use --accept-missing to back up without the writes that no \
+         other node has",
+        nodes.join(", ")
+    )]
+    Down {
+        /// Their internode addresses.
+        nodes: Vec<String>,
+    },
+    /// Some nodes failed to make their copy.
+    #[error(
+        "the backup is incomplete, because some nodes made no copy: {}. Fix the cause, and run \
+         it again{}",
+        nodes.join("; "),
+        if *can_resume { " with --resume" } else { "" }
+    )]
+    Failed {
+        /// The address and the error of each such node.
+        nodes: Vec<String>,
+        /// Whether other nodes have finished their parts and keep them.
+        can_resume: bool,
+    },
+    /// Ring partitions moved during the backup, so rows may be missing from all copies.
+    #[error("partitions moved between nodes during the backup: take another backup")]
+    Moved,
+    /// The copies are so far apart that rows deleted and purged between them would reappear.
+    #[error("the copies were made more than half of gc.age apart: take another backup")]
+    Apart,
+    /// Some nodes run a release that cannot export, list or delete backups.
+    #[error(transparent)]
+    Unsupported(#[from] UnsupportedFeature),
+    /// No node has a part in the directory.
+    #[error("no node has a backup in {folder}: see `starling backup --list`")]
+    NoBackup {
+        /// The requested directory.
+        folder: String,
+    },
+    /// The parts of some nodes cannot be exported.
+    #[error(
+        "the backup lacks the part of {}: use --accept-missing to fetch the other parts",
+        nodes.join(", ")
+    )]
+    MissingParts {
+        /// The addresses of those nodes.
+        nodes: Vec<String>,
+    },
+    /// A directory that is named like a part has other content.
+    #[error("{} is not a file of a backup, so nothing was deleted", path.display())]
+    Foreign {
+        /// The first such file.
+        path: PathBuf,
+    },
+    /// The node does not know the export or the file.
+    #[error("the node has restarted or has given up this backup: run the command again")]
+    NoExport,
+    /// The node has too many exports.
+    #[error("{EXPORTS_MAX} backups are being written as archives: wait until one has ended")]
+    TooManyExports,
+    /// A node did not respond to a request for its files.
+    #[error("{node}: {why}")]
+    Unreachable {
+        /// Its internode address.
+        node: SocketAddr,
+        /// The cause.
+        why: String,
+    },
+    /// A node could not execute a request for its files.
+    #[error("{node}: {why}")]
+    AtNode {
+        /// Its internode address.
+        node: SocketAddr,
+        /// Its error.
+        why: String,
+    },
+}

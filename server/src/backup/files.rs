@@ -1,0 +1,327 @@
+//! Lists, deletes and exports the backup files of all nodes, through the node that the operator has
+//! contacted. That node keeps no state: [`super::exports`] has the leases on each node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use ring::HostId;
+use schema::{Member, Snapshot};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::catalog::{self, StoredPart};
+use super::error::BackupError;
+use super::exports::ExportedPart;
+use super::part_writer::checked;
+use super::steps::encode;
+use super::take::{Backups, NodeChoice, Storage, decode};
+use crate::cluster::Feature;
+use crate::peer::{Class, PeerRequest};
+
+/// The timeout for verifying, listing or deleting a part.
+const PART_MAX: Duration = Duration::from_secs(30);
+
+/// The timeout for reading a chunk and for renewing or releasing a lease.
+const CHUNK_MAX: Duration = Duration::from_secs(10);
+
+/// A request of `starling backup` about the files of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FilesRequest {
+    /// The directory. The default is a new temporary backup for an export, and each node's data
+    /// directory for a list.
+    folder: Option<String>,
+    /// Whether only this node is asked.
+    #[serde(default)]
+    this_node: bool,
+    /// Whether to proceed without members that are down, or whose part is missing.
+    #[serde(default)]
+    accept_missing: bool,
+}
+
+/// A backup whose files can be read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Export {
+    /// The id of the export.
+    pub export: Uuid,
+    /// The part of each node.
+    pub parts: Vec<ExportedPart>,
+    /// The reasons why a logged batch may be restored only in part.
+    pub warnings: Vec<String>,
+}
+
+/// The parts that were listed or deleted.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct FoundParts {
+    /// The parts.
+    pub parts: Vec<FoundPart>,
+    /// The address and the error of each node that could not be asked or has failed.
+    pub failures: Vec<String>,
+}
+
+/// A part, and the node that has it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct FoundPart {
+    /// The node's internode address.
+    pub node: String,
+    /// The part.
+    #[serde(flatten)]
+    pub part: StoredPart,
+}
+
+/// The body of [`PeerRequest::BackupFiles`]. Variants may only be appended. Each comment names the
+/// type of the response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+enum FileOrder {
+    /// `Option<ExportedPart>`.
+    Open { export: u128, folder: Option<String> },
+    /// `Bytes`.
+    Read { export: u128, file: u32, offset: u64 },
+    /// `()`.
+    Renew { export: u128 },
+    /// `()`.
+    Release { export: u128 },
+    /// `Vec<StoredPart>`.
+    List { folder: Option<String> },
+    /// `Vec<StoredPart>`.
+    Delete { folder: String },
+}
+
+impl Backups {
+    /// Offers the files of an existing backup, or of a new temporary one. The caller must
+    /// [renew](Self::renew) the export while it reads, and then [release](Self::release) it.
+    ///
+    /// # Errors
+    /// [`BackupError`]. The export has then been released.
+    pub async fn export(&self, request: FilesRequest) -> Result<Export, BackupError> {
+        request.folder.as_deref().map(checked).transpose()?;
+        let snapshot = self.snapshot().await?;
+        let FilesRequest { this_node, accept_missing, .. } = request;
+        let members = self.live_members(&snapshot, NodeChoice { this_node, accept_missing })?;
+        self.parts.cluster.require(Feature::BackupFiles, members.iter().copied())?;
+        let export = self.parts.random.next_u128();
+        let opened = self.open(&snapshot, &members, export, request).await;
+        if opened.is_err() {
+            self.ask_all::<()>(&members, FileOrder::Release { export }, CHUNK_MAX).await;
+        }
+        opened
+    }
+
+    /// Reads the next chunk of a file in the part of `host`.
+    ///
+    /// # Errors
+    /// [`BackupError::Unreachable`] if a retry may succeed, or another [`BackupError`].
+    pub async fn read(
+        &self,
+        export: Uuid,
+        host: HostId,
+        file: u32,
+        offset: u64,
+    ) -> Result<Bytes, BackupError> {
+        let snapshot = self.snapshot().await?;
+        let member = snapshot.member(host).ok_or(BackupError::NoExport)?;
+        let order = FileOrder::Read { export: export.as_u128(), file, offset };
+        self.ask(member, &order, CHUNK_MAX).await
+    }
+
+    /// Extends the leases of an export. A node that has lost its lease reports that when it is read.
+    pub async fn renew(&self, export: Uuid, hosts: &[HostId]) {
+        self.tell(hosts, FileOrder::Renew { export: export.as_u128() }).await;
+    }
+
+    /// Ends an export. On a node that cannot be reached, the lease expires.
+    pub async fn release(&self, export: Uuid, hosts: &[HostId]) {
+        self.tell(hosts, FileOrder::Release { export: export.as_u128() }).await;
+    }
+
+    /// Lists the parts on the machines of the members.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the request is invalid. The failures of single nodes are in the result.
+    pub async fn list(&self, request: FilesRequest) -> Result<FoundParts, BackupError> {
+        request.folder.as_deref().map(checked).transpose()?;
+        self.find(&request, FileOrder::List { folder: request.folder.clone() }).await
+    }
+
+    /// Deletes the parts in a directory on the machines of the members.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the request is invalid or no node has such a backup. The failures of
+    /// single nodes are in the result.
+    pub async fn delete(&self, request: FilesRequest) -> Result<FoundParts, BackupError> {
+        let folder = request.folder.clone().unwrap_or_default();
+        checked(&folder)?;
+        let found = self.find(&request, FileOrder::Delete { folder: folder.clone() }).await?;
+        if found == FoundParts::default() {
+            Err(BackupError::NoBackup { folder })
+        } else {
+            Ok(found)
+        }
+    }
+
+    /// Executes a [`PeerRequest::BackupFiles`] and returns the body of its response. Returns `None`
+    /// if the request cannot be decoded.
+    pub async fn files_for(&self, order: &[u8]) -> Option<Bytes> {
+        Some(self.execute(postcard::from_bytes(order).ok()?).await)
+    }
+
+    /// Removes the temporary parts of exports whose leases have expired. Never returns.
+    pub async fn expire_exports(&self) {
+        Arc::clone(&self.exports).run().await;
+    }
+
+    async fn open(
+        &self,
+        snapshot: &Snapshot,
+        members: &[&Member],
+        export: u128,
+        request: FilesRequest,
+    ) -> Result<Export, BackupError> {
+        let FilesRequest { folder, this_node, accept_missing } = request;
+        let mut warnings = Vec::new();
+        if folder.is_none() {
+            warnings = self.take_at(snapshot, members, export, Storage::Temporary).await?.warnings;
+        }
+        let order = FileOrder::Open { export, folder: folder.clone() };
+        let opened = self.ask_all::<Option<ExportedPart>>(members, order, PART_MAX).await;
+        let opened = opened.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let has_all = opened.iter().all(Option::is_some);
+        let parts: Vec<_> = opened.into_iter().flatten().collect();
+        match folder {
+            None if !has_all => return Err(BackupError::NoExport),
+            Some(folder) if parts.is_empty() => return Err(BackupError::NoBackup { folder }),
+            _ => {}
+        }
+        let is_there = |host: &String| parts.iter().any(|part| part.node.host == *host);
+        let missing = parts[0].members.iter().filter(|member| !is_there(&member.host));
+        let nodes: Vec<_> = missing.map(|member| member.address.clone()).collect();
+        if !nodes.is_empty() && !this_node && !accept_missing {
+            return Err(BackupError::MissingParts { nodes });
+        }
+        Ok(Export { export: Uuid::from_u128(export), parts, warnings })
+    }
+
+    /// Asks one node after the other, because nodes on one machine share their directories.
+    async fn find(
+        &self,
+        request: &FilesRequest,
+        order: FileOrder,
+    ) -> Result<FoundParts, BackupError> {
+        let snapshot = self.snapshot().await?;
+        let (live, down) = self.members(&snapshot, request.this_node);
+        let mut found = FoundParts::default();
+        if !request.accept_missing {
+            found.failures.extend(down.iter().map(|it| format!("{} is down", it.internode)));
+        }
+        for member in live {
+            let node = member.internode.to_string();
+            let is_listed_by_other = |part: &StoredPart| {
+                let is_writer =
+                    |it: &Member| it.host != member.host && it.host.to_string() == part.host;
+                matches!(order, FileOrder::List { .. })
+                    && snapshot.value.members.iter().any(is_writer)
+            };
+            match self.ask::<Vec<StoredPart>>(member, &order, PART_MAX).await {
+                Ok(parts) => {
+                    let parts = parts.into_iter().filter(|part| !is_listed_by_other(part));
+                    found.parts.extend(parts.map(|part| FoundPart { node: node.clone(), part }));
+                }
+                Err(error) => found.failures.push(error.to_string()),
+            }
+        }
+        found.parts.sort_by_key(|it| (it.part.backup.clone(), it.node.clone()));
+        Ok(found)
+    }
+
+    async fn tell(&self, hosts: &[HostId], order: FileOrder) {
+        let Some(snapshot) = self.parts.cluster.snapshot() else { return };
+        let members = snapshot.value.members.iter().filter(|it| hosts.contains(&it.host));
+        self.ask_all::<()>(&members.collect::<Vec<_>>(), order, CHUNK_MAX).await;
+    }
+
+    async fn ask_all<T: DeserializeOwned>(
+        &self,
+        members: &[&Member],
+        order: FileOrder,
+        timeout: Duration,
+    ) -> Vec<Result<T, BackupError>> {
+        join_all(members.iter().map(|member| self.ask(member, &order, timeout))).await
+    }
+
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        member: &Member,
+        order: &FileOrder,
+        timeout: Duration,
+    ) -> Result<T, BackupError> {
+        let node = member.internode;
+        let body = if member.host == self.parts.cluster.me() {
+            self.execute(order.clone()).await
+        } else {
+            self.parts.cluster.require(Feature::BackupFiles, [member])?;
+            let request = PeerRequest::BackupFiles;
+            let body = self.call(member, Class::Upkeep, request, encode(order), timeout).await;
+            body.map_err(|why| BackupError::Unreachable { node, why })?
+        };
+        decode(&body).map_err(|why| BackupError::AtNode { node, why })
+    }
+
+    /// Executes an order on this node, and returns the encoded result.
+    async fn execute(&self, order: FileOrder) -> Bytes {
+        let (exports, data_dir) = (Arc::clone(&self.exports), self.parts.data_dir.clone());
+        let host = self.parts.cluster.me().to_string();
+        let path = |folder: Option<String>| folder.as_deref().map(checked).transpose();
+        let executed = tokio::task::spawn_blocking(move || match order {
+            FileOrder::Open { export, folder } => {
+                respond(path(folder).and_then(|folder| exports.open(export, folder, &host)))
+            }
+            FileOrder::Read { export, file, offset } => respond(exports.read(export, file, offset)),
+            FileOrder::Renew { export } => respond(exports.renew(export)),
+            FileOrder::Release { export } => respond(exports.release(export)),
+            FileOrder::List { folder } => {
+                respond(path(folder).and_then(|it| Ok(catalog::list(&it.unwrap_or(data_dir))?)))
+            }
+            FileOrder::Delete { folder } => {
+                tracing::info!(folder, "deleting a backup");
+                respond(checked(&folder).and_then(|folder| catalog::delete(&folder)))
+            }
+        });
+        executed.await.unwrap_or_else(|_| respond::<()>(Err(BackupError::Stopping)))
+    }
+}
+
+fn respond<T: Serialize>(outcome: Result<T, BackupError>) -> Bytes {
+    encode(&outcome.map_err(|error| error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::NodeName;
+    use super::*;
+
+    #[test]
+    fn orders_and_their_responses_keep_their_bytes() {
+        let orders = [
+            (FileOrder::Open { export: 7, folder: Some("/".into()) }, &b"\0\x07\x01\x01/"[..]),
+            (FileOrder::Read { export: 7, file: 2, offset: 3 }, &[1, 7, 2, 3]),
+            (FileOrder::Renew { export: 7 }, &[2, 7]),
+            (FileOrder::Release { export: 7 }, &[3, 7]),
+            (FileOrder::List { folder: None }, &[4, 0]),
+            (FileOrder::Delete { folder: "/".into() }, b"\x05\x01/"),
+        ];
+        for (order, bytes) in orders {
+            assert_eq!(encode(&order), bytes, "{order:?}");
+        }
+        let node = NodeName { host: "h".into(), address: "a".into() };
+        let (name, files) = ("n".into(), vec![("f".into(), 3)]);
+        let exported = ExportedPart { node, members: Vec::new(), taken_us: 4, name, files };
+        assert_eq!(respond(Ok(Some(exported))), b"\0\x01\x01h\x01a\0\x08\x01n\x01\x01f\x03"[..]);
+        let stored =
+            StoredPart { backup: "/".into(), host: "h".into(), bytes: 2, taken_us: Some(4) };
+        assert_eq!(respond(Ok(vec![stored])), b"\0\x01\x01/\x01h\x02\x01\x08"[..]);
+        assert_eq!(respond(Ok(Bytes::from("ab"))), b"\0\x02ab"[..]);
+    }
+}

@@ -1,0 +1,167 @@
+//! Writes the parts of all nodes to standard output as one tar archive.
+//!
+//! The nodes offer their files under a lease. This command reads them in chunks through one node,
+//! renews the lease meanwhile, and releases it at the end.
+//!
+//! Invariant: the archive gets its end marker only if it is complete.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Cursor, IsTerminal as _, Read, Write};
+use std::mem::ManuallyDrop;
+use std::os::fd::AsFd as _;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tar::{Builder, EntryType, Header};
+
+use super::super::http::{AdminError, Answer, Connection, retry};
+use super::super::{AdminArgs, ended, warn};
+use super::{FilesRequest, LIMIT};
+use crate::Exit;
+use crate::screen::note;
+
+/// How often the lease is renewed. It lasts one minute.
+const RENEW_EVERY: Duration = Duration::from_secs(10);
+
+/// How long a node may be unreachable before the command gives up.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The size of the output buffer.
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// The files that the nodes offer.
+#[derive(Debug, Deserialize)]
+struct Export {
+    #[serde(rename = "export")]
+    id: String,
+    parts: Vec<Part>,
+    warnings: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Part {
+    node: Node,
+    taken_us: i64,
+    /// The name of its directory.
+    name: String,
+    /// The path within the part and the size of each file.
+    files: Vec<(String, u64)>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Node {
+    host: String,
+}
+
+/// Reads one file of a part, chunk by chunk.
+struct RemoteFile<'a> {
+    connection: &'a Connection,
+    /// The request for a chunk, without its offset.
+    request: Value,
+    bytes: u64,
+    /// The end of `chunk` within the file.
+    offset: u64,
+    chunk: Cursor<Vec<u8>>,
+}
+
+/// Exports an existing backup, or a new one if the request names no directory.
+pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
+    if io::stdout().is_terminal() {
+        note("the backup is a tar archive: redirect standard output to a file or a program");
+        return Exit::Usage;
+    }
+    let answer = Answer::post_within(admin, "/api/backup/export", request, LIMIT);
+    let (export, raw): (Export, _) = match answer.and_then(Answer::read_as) {
+        Ok(read) => read,
+        Err(error) => return ended(Err(error)),
+    };
+    warn(&export.warnings);
+    let Err(error) = export.leased(admin, || export.write_to_stdout(admin)) else {
+        let files = export.parts.iter().flat_map(|part| &part.files);
+        let (nodes, bytes) = (export.parts.len(), files.map(|(_, bytes)| bytes).sum::<u64>());
+        let summary = format!("wrote {bytes} bytes from {nodes} node(s)");
+        note(if admin.json { raw.trim_end() } else { &summary });
+        return Exit::Done;
+    };
+    note(&format!("the archive is incomplete: {error}"));
+    error.downcast::<AdminError>().map_or(Exit::Failed, |error| error.exit())
+}
+
+impl Export {
+    /// Holds the lease while `work` runs. A thread renews it, because the output may block.
+    fn leased(&self, admin: &AdminArgs, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let hosts: Vec<_> = self.parts.iter().map(|part| &part.node.host).collect();
+        let lease = &json!({ "export": self.id, "hosts": hosts });
+        let (done, is_done) = mpsc::channel::<()>();
+        let outcome = thread::scope(|scope| {
+            scope.spawn(move || {
+                while is_done.recv_timeout(RENEW_EVERY) == Err(RecvTimeoutError::Timeout) {
+                    // A lease that is lost fails the next read.
+                    let _ = Answer::post(admin, "/api/backup/export/renew", lease);
+                }
+            });
+            let _done = done;
+            work()
+        });
+        // If this fails, the lease expires.
+        let _ = Answer::post(admin, "/api/backup/export/release", lease);
+        outcome
+    }
+
+    fn write_to_stdout(&self, admin: &AdminArgs) -> io::Result<()> {
+        let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &output);
+        self.write(&Connection::new(admin), &mut buffered)?;
+        buffered.flush()?;
+        if output.metadata()?.is_file() { output.sync_all() } else { Ok(()) }
+    }
+
+    fn write(&self, connection: &Connection, output: &mut dyn Write) -> io::Result<()> {
+        // A builder writes the end marker when it is dropped, even after an error.
+        let mut archive = ManuallyDrop::new(Builder::new(output));
+        for part in &self.parts {
+            let mut directory = part.header(EntryType::Directory, 0o700, 0);
+            archive.append_data(&mut directory, &part.name, io::empty())?;
+            for (file, (name, bytes)) in part.files.iter().enumerate() {
+                let request = json!({ "export": self.id, "host": part.node.host, "file": file });
+                let (bytes, chunk) = (*bytes, Cursor::default());
+                let content = RemoteFile { connection, request, bytes, offset: 0, chunk };
+                let mut header = part.header(EntryType::Regular, 0o600, bytes);
+                archive.append_data(&mut header, format!("{}/{name}", part.name), content)?;
+            }
+        }
+        archive.finish()
+    }
+}
+
+impl Part {
+    fn header(&self, kind: EntryType, mode: u32, bytes: u64) -> Header {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_mode(mode);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(bytes);
+        header.set_mtime(u64::try_from(self.taken_us / 1_000_000).unwrap_or(0));
+        header
+    }
+}
+
+impl Read for RemoteFile<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.position() == self.chunk.get_ref().len() as u64 && self.offset < self.bytes {
+            self.request["offset"] = self.offset.into();
+            let fetch = || self.connection.post("/api/backup/export/read", &self.request);
+            let chunk = retry(PATIENCE, fetch).map_err(io::Error::other)?;
+            self.offset += chunk.len() as u64;
+            if chunk.is_empty() || self.offset > self.bytes {
+                return Err(io::Error::other("a node sent a file of the wrong size"));
+            }
+            self.chunk = Cursor::new(chunk);
+        }
+        self.chunk.read(buffer)
+    }
+}
