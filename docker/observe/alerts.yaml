@@ -1,22 +1,46 @@
 # Prometheus alerting rules. docs/operating.md explains how to respond.
+# `promtool test rules alerts_test.yaml` tests them.
 groups:
   - name: starling
     rules:
+      # Under another job name, a target is a node if it has reported starling_ready. The alert's own
+      # series then keeps it firing, however long the node is down.
       - alert: NodeDown
-        expr: up{job="starling"} == 0 or starling_ready == 0
+        expr: >
+          starling_ready == 0
+          or up{job="starling"} == 0
+          or (up == 0 and on (job, instance)
+              (last_over_time(starling_ready[1h]) or ALERTS{alertname="NodeDown"}))
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} does not serve clients"
+      # Also fires if service discovery has dropped the node, as it does for a deleted pod.
+      - alert: MemberDown
+        expr: max by (job, namespace) (starling_members_down) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} members are down: `starling status` names them"
+      - alert: RequestsFail
+        expr: >
+          sum without (operation) (increase(starling_requests_total{outcome!~"ok|invalid"}[5m])) > 0
+        annotations:
+          summary: "requests to {{ $labels.instance }} fail with the outcome {{ $labels.outcome }}"
       - alert: HintsGrow
         expr: deriv(starling_hints_pending[10m]) > 0 and starling_hints_pending > 1000
         for: 15m
         annotations:
           summary: "{{ $labels.instance }} has a growing backlog of undelivered hints"
+      # Earlier releases do not report the size of the disk. For them, the rule assumes that only the
+      # store uses it, and also fires below 5 GB.
       - alert: DiskFull
-        expr: starling_disk_free_bytes / (starling_disk_free_bytes + starling_store_bytes) < 0.15
+        expr: >
+          starling_disk_free_bytes / starling_disk_size_bytes < 0.15
+          or ((starling_disk_free_bytes / (starling_disk_free_bytes + starling_store_bytes) < 0.15
+               or starling_disk_free_bytes < 5e9)
+              unless starling_disk_size_bytes)
         for: 5m
         annotations:
-          summary: "less than 15 % of the disk of {{ $labels.instance }} is free"
+          summary: "the disk of {{ $labels.instance }} is nearly full"
       - alert: WritesRefusedForSpace
         expr: increase(starling_commit_refusals_for_space_total[5m]) > 0
         annotations:

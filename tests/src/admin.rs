@@ -66,9 +66,14 @@ pub fn change(node: IpAddr, path: &str, body: &Value) -> Result<Value> {
 /// # Errors
 /// If the node has no counter of this name, so that a misspelt one does not read as 0.
 pub fn counter(node: IpAddr, name: &str) -> Result<u64> {
+    sum(&metrics(node)?, name)?.with_context(|| format!("{node} has no counter {name}"))
+}
+
+/// Returns the text of `/metrics`.
+pub fn metrics(node: IpAddr) -> Result<String> {
     let (status, body) = get(node, "/metrics")?;
     ensure!(status == 200, "{node} answered /metrics with {status}");
-    sum(&body, name)?.with_context(|| format!("{node} has no counter {name}"))
+    Ok(body)
 }
 
 /// Returns the value of a gauge.

@@ -16,7 +16,7 @@ use prometheus_client::registry::Registry;
 use super::status::AdminState;
 use crate::clock::cpu_time;
 use crate::durations::DurationsSnapshot;
-use crate::front::{Operation, Series};
+use crate::front::{Operation, RequestOutcome, Series};
 use crate::store::commit::CommitCounters;
 
 /// Renders all metrics of the node.
@@ -67,6 +67,7 @@ fn store(registry: &mut Registry, state: &AdminState) {
     if let Ok(space) = state.engine.space() {
         gauge(registry, "store_bytes", "Size of the store in bytes", space.used_bytes);
         gauge(registry, "disk_free_bytes", "Free bytes on the store's disk", space.free_bytes);
+        gauge(registry, "disk_size_bytes", "Size of the store's disk in bytes", space.disk_bytes);
     }
     total(registry, "store_salvages", "Times the store was found damaged", engine.salvages);
     let replica = state.replica.counters();
@@ -80,8 +81,11 @@ fn store(registry: &mut Registry, state: &AdminState) {
 
 fn cluster(registry: &mut Registry, state: &AdminState) {
     gauge(registry, "metadata_epoch", "Epoch of the cluster metadata", state.cluster.epoch());
-    let alive = state.cluster.alive().len() as u64;
-    gauge(registry, "nodes_alive", "Live nodes, this one included", alive);
+    let (alive, snapshot) = (state.cluster.alive(), state.cluster.snapshot());
+    gauge(registry, "nodes_alive", "Live nodes, this one included", alive.len() as u64);
+    let members = snapshot.iter().flat_map(|snapshot| &snapshot.value.members);
+    let down = members.filter(|member| !alive.contains(&member.host)).count() as u64;
+    gauge(registry, "members_down", "Members that this node considers down", down);
     let peers = &state.peers;
     let not_sent = "Row requests that could not be sent to a peer";
     counter(registry, "peer_requests_not_sent", not_sent, &peers.not_sent);
@@ -221,6 +225,8 @@ fn clients(registry: &mut Registry, state: &AdminState) {
     gauge(registry, "clients_connected", connected, state.front.connected());
     let help = "Duration of reads and writes, by operation, consistency level and outcome";
     registry.register("requests_seconds", help, RequestTimes(requests.series().collect()));
+    let help = "Reads and writes, by operation and outcome";
+    registry.register("requests", help, RequestCounts(requests.counts().collect()));
     total(
         registry,
         "slow_queries",
@@ -300,6 +306,25 @@ impl EncodeMetric for RequestTimes {
 
     fn metric_type(&self) -> MetricType {
         MetricType::Histogram
+    }
+}
+
+/// One counter for each combination of operation and outcome, even if it has not occurred.
+/// Prometheus cannot compute an increase for the first sample of a series.
+#[derive(Debug)]
+struct RequestCounts(Vec<(Operation, RequestOutcome, u64)>);
+
+impl EncodeMetric for RequestCounts {
+    fn encode(&self, mut encoder: MetricEncoder) -> Result<(), std::fmt::Error> {
+        for (operation, outcome, count) in &self.0 {
+            let labels = [("operation", operation.name()), ("outcome", outcome.name())];
+            encoder.encode_family(&labels)?.encode_counter::<NoLabelSet, _, u64>(count, None)?;
+        }
+        Ok(())
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Counter
     }
 }
 

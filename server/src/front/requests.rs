@@ -155,6 +155,15 @@ impl Requests {
         of_operation.fold(DurationsSnapshot::default(), |all, (_, counted)| all.and(&counted))
     }
 
+    /// Returns the number of requests for every operation and outcome, including the zeros.
+    pub fn counts(&self) -> impl Iterator<Item = (Operation, RequestOutcome, u64)> {
+        let pairs = OPERATIONS.into_iter().flat_map(|it| ENDINGS.map(|ending| (it, ending)));
+        pairs.map(|(operation, ending)| {
+            let series = Consistency::every().map(|level| Series { operation, level, ending });
+            (operation, ending, series.map(|it| self.times[it.place()].counted().count()).sum())
+        })
+    }
+
     /// Returns the totals of every non-empty series.
     pub fn series(&self) -> impl Iterator<Item = (Series, DurationsSnapshot)> {
         let counted = self.times.iter().map(Durations::counted);

@@ -188,6 +188,8 @@ pub struct Space {
     pub used_bytes: u64,
     /// The free space on its disk.
     pub free_bytes: u64,
+    /// The size of its disk.
+    pub disk_bytes: u64,
 }
 
 /// The callback for each row of a scan. Returns whether to continue.

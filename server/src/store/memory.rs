@@ -325,7 +325,7 @@ impl Engine for MemoryEngine {
         let rows = state.visible.iter().flatten();
         let used_bytes = rows.map(|(key, value)| (key.len() + value.len()) as u64).sum();
         let free_bytes = if state.faults.room == Room::Ample { u64::MAX } else { 0 };
-        Ok(Space { used_bytes, free_bytes })
+        Ok(Space { used_bytes, free_bytes, disk_bytes: u64::MAX })
     }
 
     fn stats(&self) -> EngineStats {

@@ -49,7 +49,7 @@ use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader};
 use open::ReplayMode;
 use reclaim::ReclaimState;
-use room::{FreeSpaceCheck, free_bytes, is_out_of_room};
+use room::{FreeSpaceCheck, disk_bytes, free_bytes, is_out_of_room};
 
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
 const REMOVAL_PART: u64 = 8;
@@ -433,7 +433,11 @@ impl Engine for RocksEngine {
                 used_bytes = used_bytes.saturating_add(bytes.map_err(read_error)?.unwrap_or(0));
             }
         }
-        Ok(Space { used_bytes, free_bytes: free_bytes(&self.path)? })
+        Ok(Space {
+            used_bytes,
+            free_bytes: free_bytes(&self.path)?,
+            disk_bytes: disk_bytes(&self.path)?,
+        })
     }
 
     fn bytes_of(&self, family: Family, range: &KeyRange) -> u64 {

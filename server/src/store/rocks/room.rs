@@ -9,6 +9,8 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use rustix::fs::{StatVfs, statvfs};
+
 use crate::store::engine::EngineError;
 
 /// The number of bytes that may be written before the free space is queried again.
@@ -66,9 +68,16 @@ pub(super) fn is_out_of_room(reason: &str) -> bool {
 
 /// Returns the free space on the disk.
 pub(super) fn free_bytes(path: &Path) -> Result<u64, EngineError> {
-    let disk = rustix::fs::statvfs(path)
-        .map_err(|error| EngineError::io(&error.into(), "query the free disk space"))?;
-    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    query(path).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// Returns the size of the disk.
+pub(super) fn disk_bytes(path: &Path) -> Result<u64, EngineError> {
+    query(path).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize))
+}
+
+fn query(path: &Path) -> Result<StatVfs, EngineError> {
+    statvfs(path).map_err(|error| EngineError::io(&error.into(), "query the free disk space"))
 }
 
 #[cfg(test)]
