@@ -12,9 +12,6 @@
 # the container network is trusted.
 x-node: &node
   image: ${STARLING_IMAGE:-starling:latest}
-  build:
-    context: ..
-    dockerfile: docker/Dockerfile
   command: [serve, --insecure]
   restart: unless-stopped
   read_only: true
@@ -32,6 +29,10 @@ x-settings: &settings
 services:
   north1:
     <<: *node
+    # Only one service builds the image. Parallel builds of the same tag can fail.
+    build:
+      context: ..
+      dockerfile: docker/Dockerfile
     hostname: north1
     environment:
       <<: *settings

@@ -1,7 +1,10 @@
 # Three nodes on Kubernetes, each with a persistent volume:
 #
-#   kubectl apply -f docker/k8s/starling.yaml
+#   docker/k8s/apply                                           installs or updates them
 #   kubectl scale statefulset starling-extra --replicas 2      five nodes; --replicas 0: three again
+#
+# `kubectl apply -f` installs this file too. Do not use it after `kubectl scale`: it returns to the
+# numbers of replicas below, and so stops members.
 #
 # The Kubernetes cluster must be able to pull the image: see docs/containers.md. There is no
 # authentication yet, so --insecure declares that any client that can reach the pods is trusted. The
