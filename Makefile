@@ -237,7 +237,7 @@ build-deps:
 	}
 
 deps: build-deps
-	$(call apt,chromium python3-venv strace zstd)
+	$(call apt,chromium iproute2 python3-venv strace zstd)
 	@{ cargo clippy --version && cargo fmt --version; } >/dev/null 2>&1 \
 	    || rustup component add clippy rustfmt
 	@cargo nextest --version >/dev/null 2>&1 \

@@ -17,7 +17,7 @@ use crate::{admin, place, wait};
 pub const NODES: [&str; 5] = ["north1", "north2", "north3", "south1", "south2"];
 
 /// The image that the tests build from the binary under test.
-const IMAGE: &str = "starling:under-test";
+pub const IMAGE: &str = "starling:under-test";
 /// Environment variable that names a different image to test.
 const OTHER_IMAGE: &str = "CONTAINER_IMAGE";
 /// The image built from Debian's Prometheus.

@@ -7,6 +7,7 @@
 //!            \-> python, scylla: unmodified drivers
 //!            \-> terminal: an interactive shell
 //!            \-> compose: five nodes in containers
+//!            \-> machines: network namespaces with addresses that are not loopback
 //!            \-> browser: the admin page in Chromium
 //!            \-> proxy: the internode network, with injected faults
 //!            \-> power: a disk that loses unsynced data
@@ -28,6 +29,7 @@ pub mod guarantees;
 pub mod history;
 pub mod ledger;
 pub mod log;
+pub mod machines;
 pub mod meddler;
 pub mod place;
 pub mod power;

@@ -417,7 +417,7 @@ impl Progress {
     }
 
     /// Writes a temporary file and renames it, so that readers never see a partial file.
-    fn write(&self, path: &Path) -> std::io::Result<()> {
+    fn write(&self, path: &Path) -> io::Result<()> {
         let aside = path.with_extension("new");
         fs::write(&aside, serde_json::to_vec(self)?)?;
         fs::rename(aside, path)

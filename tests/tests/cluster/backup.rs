@@ -1,6 +1,7 @@
 //! Backup and restore of live clusters. A restore contains every acknowledged row with all its
 //! versions, and no deleted row.
 
+mod archives;
 mod batches;
 mod schema;
 

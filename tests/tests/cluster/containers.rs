@@ -1,6 +1,7 @@
 //! `docker/compose.yaml` on Docker: startup time, and durability when containers are killed,
 //! paused, disconnected or given new addresses.
 
+mod backup;
 mod load;
 
 use std::collections::BTreeSet;
@@ -277,6 +278,14 @@ fn the_image_can_build_its_dependencies_from_the_manifests_alone() -> Result<()>
 }
 
 #[test]
+fn only_one_service_builds_the_image() -> Result<()> {
+    require_engine()?;
+    let services = Compose::new("build")?.run(&["--profile", "shell", "config"])?;
+    ensure!(services.lines().filter(|line| line.trim() == "build:").count() == 1, "{services}");
+    Ok(())
+}
+
+#[test]
 fn kubernetes_takes_the_manifests() -> Result<()> {
     let schemas = Python::with("kubernetes-validate==1.37.0")?;
     let manifests = place::repository().join("docker/k8s/starling.yaml");
@@ -291,8 +300,9 @@ fn queries(dashboard: &Path) -> Result<Vec<String>> {
     let dashboard: Value = serde_json::from_slice(&std::fs::read(dashboard)?)?;
     let panels = dashboard["panels"].as_array().context("no panels")?;
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().into_iter().flatten());
-    let queries = targets.filter_map(|target| target["expr"].as_str().map(str::to_owned));
-    let queries: Vec<_> = queries.collect();
+    let queries = targets.filter_map(|target| target["expr"].as_str());
+    // Grafana replaces this variable with at least four scrape intervals.
+    let queries: Vec<_> = queries.map(|it| it.replace("$__rate_interval", "20s")).collect();
     ensure!(queries.len() >= panels.len(), "a panel has no query");
     Ok(queries)
 }

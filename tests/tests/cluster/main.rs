@@ -25,6 +25,8 @@ mod idle;
 mod install;
 mod logged;
 mod lww;
+mod monitoring;
+mod operations;
 mod page;
 mod prepared;
 mod protocol;
