@@ -274,7 +274,8 @@ fn the_ring_view_shows_where_a_partition_is_moving() {
 #[test]
 fn a_node_without_partitions_has_no_tokens() {
     let mut fixture = Fixture::new();
-    fixture.local.host = crate::fixture::member(4).host;
+    let Member { host, internode, .. } = crate::fixture::member(4);
+    (fixture.local.host, fixture.local.internode) = (host, internode);
     assert_eq!(texts(&fixture, "SELECT tokens FROM system.local"), ["null"]);
     assert_eq!(texts(&fixture, "SELECT peer FROM system.peers").len(), 3);
 }

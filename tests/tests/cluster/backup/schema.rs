@@ -5,26 +5,26 @@ use starling_tests::{Cluster, Node, place};
 
 use super::{done, refusal, run};
 
-/// A table with added, dropped and renamed columns. `NAME` and `MODE` are placeholders.
+/// A table with added, dropped and renamed columns. `$name` and `$mode` are placeholders.
 const ALTERED: &[&str] = &[
-    "CREATE TABLE app.NAME (p int, old int, name text, gone int, PRIMARY KEY (p, old)) \
-     WITH conflict = 'MODE'",
-    "INSERT INTO app.NAME (p, old, name, gone) VALUES (1, 1, 'ann', 7)",
-    "UPDATE app.NAME SET gone = 8 WHERE p = 2 AND old = 1",
-    "ALTER TABLE app.NAME DROP gone",
-    "ALTER TABLE app.NAME RENAME old TO c",
-    "ALTER TABLE app.NAME ADD tags set<text>",
-    "ALTER TABLE app.NAME ADD age int",
-    "ALTER TABLE app.NAME ADD shared int STATIC",
-    "INSERT INTO app.NAME (p, c, name, tags, age, shared) VALUES (1, 2, 'bob', {'x'}, 30, 5)",
-    "INSERT INTO app.NAME (p, c, name, age) VALUES (1, 2, 'cy', 31)",
-    "INSERT INTO app.NAME (p, c, name) VALUES (1, 3, 'deleted')",
-    "DELETE FROM app.NAME WHERE p = 1 AND c >= 3",
+    "CREATE TABLE app.$name (p int, old int, name text, gone int, PRIMARY KEY (p, old)) \
+     WITH conflict = '$mode'",
+    "INSERT INTO app.$name (p, old, name, gone) VALUES (1, 1, 'ann', 7)",
+    "UPDATE app.$name SET gone = 8 WHERE p = 2 AND old = 1",
+    "ALTER TABLE app.$name DROP gone",
+    "ALTER TABLE app.$name RENAME old TO c",
+    "ALTER TABLE app.$name ADD tags set<text>",
+    "ALTER TABLE app.$name ADD age int",
+    "ALTER TABLE app.$name ADD shared int STATIC",
+    "INSERT INTO app.$name (p, c, name, tags, age, shared) VALUES (1, 2, 'bob', {'x'}, 30, 5)",
+    "INSERT INTO app.$name (p, c, name, age) VALUES (1, 2, 'cy', 31)",
+    "INSERT INTO app.$name (p, c, name) VALUES (1, 3, 'deleted')",
+    "DELETE FROM app.$name WHERE p = 1 AND c >= 3",
 ];
 
 /// The same columns in the order of DESCRIBE, and a new one.
-const RECREATED: &str = "CREATE TABLE app.NAME (p int, c int, shared int STATIC, age int, \
-     extra int, name text, tags set<text>, PRIMARY KEY (p, c)) WITH conflict = 'MODE'";
+const RECREATED: &str = "CREATE TABLE app.$name (p int, c int, shared int STATIC, age int, \
+     extra int, name text, tags set<text>, PRIMARY KEY (p, c)) WITH conflict = '$mode'";
 
 #[test]
 fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<()> {
@@ -38,7 +38,7 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
         for ((name, mode), statement) in
             tables.iter().flat_map(|table| statements.iter().map(move |it| (table, it)))
         {
-            let statement = statement.replace("NAME", name).replace("MODE", mode);
+            let statement = statement.replace("$name", name).replace("$mode", mode);
             if statement.starts_with("SELECT") {
                 shown.extend(client.rows(&statement)?.shown()?);
             } else {
@@ -47,7 +47,7 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
         }
         Ok(shown)
     };
-    let select = ["SELECT p, c, name, writetime(name), tags, age, shared FROM app.NAME"];
+    let select = ["SELECT p, c, name, writetime(name), tags, age, shared FROM app.$name"];
 
     let source = Cluster::builder("altered").nodes(1).set("node.datacenter=east").start()?;
     source.define(&[
@@ -70,16 +70,16 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     assert_eq!(for_each_table(node, &select)?, before);
     node.client()?.run("CREATE TABLE system_x.t (k int PRIMARY KEY, at point)")?;
 
-    for_each_table(node, &["DROP TABLE app.NAME", &RECREATED.replace("age int", "age text")])?;
+    for_each_table(node, &["DROP TABLE app.$name", &RECREATED.replace("age int", "age text")])?;
     let refused = refusal(node, &["restore", folder])?;
     ensure!(refused.contains("it has no column age of type int"), "{refused}");
 
-    for_each_table(node, &["DROP TABLE app.NAME", RECREATED])?;
+    for_each_table(node, &["DROP TABLE app.$name", RECREATED])?;
     for _ in 0..2 {
         done(node, &["restore", folder])?;
         assert_eq!(for_each_table(node, &select)?, before);
     }
-    let extra = for_each_table(node, &["SELECT extra FROM app.NAME"])?;
+    let extra = for_each_table(node, &["SELECT extra FROM app.$name"])?;
     assert_eq!(extra, ["null"; 5], "values of the dropped column appear");
     target.finish()
 }
