@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::Either;
-use ring::{HostId, Tally, Token};
+use ring::{HostId, Tally};
 use schema::{RangeRead, ReadDigest, RowCopy, RowRead, Table};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
@@ -220,7 +220,7 @@ impl Coordinator {
             others: others.unwrap_or_default(),
             tally: self.tally_unless(Fault::AskOldList, plan),
             write_quorum: (read.level == Consistency::All)
-                .then(|| Self::quorum_at(plan, &read.table, read.key.token()))
+                .then(|| Self::quorum_of(plan, &read.table))
                 .or_else(|| self.repaired_by_bug(plan)),
             conflict: read.table.conflict,
             at_least: read.at_least.clone(),
@@ -231,16 +231,16 @@ impl Coordinator {
     /// them. It is that of the read's level, except that a quorum suffices at `ALL`.
     pub(super) fn write_quorum_of(plan: &ReplicaPlan, read: &RangeRead) -> Tally {
         match read.level {
-            Consistency::All => Self::quorum_at(plan, &read.table, *read.tokens.start()),
+            Consistency::All => Self::quorum_of(plan, &read.table),
             _ => plan.tally().clone(),
         }
     }
 
-    fn quorum_at(plan: &ReplicaPlan, table: &Table, token: Token) -> Tally {
+    fn quorum_of(plan: &ReplicaPlan, table: &Table) -> Tally {
         let snapshot = &plan.snapshot;
         let keyspace = snapshot.keyspaces.get(&table.keyspace);
         let placement = &keyspace.expect("the plan was computed from this keyspace").placement;
-        placement.tally(snapshot.ring.partition_of(token), Consistency::Quorum, "", &[])
+        placement.tally(plan.partition, Consistency::Quorum, "", &[])
     }
 
     /// Executes one request or read repair. `sent` is the request, if the first round has sent it.
