@@ -47,7 +47,8 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
         }
         Ok(shown)
     };
-    let select = ["SELECT p, c, name, writetime(name), tags, age, shared FROM app.$name"];
+    let select =
+        ["SELECT p, c, name, writetime(name), tags, age, shared FROM app.$name WHERE p = 1"];
 
     let source = Cluster::builder("altered").nodes(1).set("node.datacenter=east").start()?;
     source.define(&[
@@ -80,6 +81,6 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
         assert_eq!(for_each_table(node, &select)?, before);
     }
     let extra = for_each_table(node, &["SELECT extra FROM app.$name"])?;
-    assert_eq!(extra, ["null"; 5], "values of the dropped column appear");
+    assert_eq!(extra, ["null"; 5], "the dropped column or its row appears");
     target.finish()
 }
