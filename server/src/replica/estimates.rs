@@ -64,7 +64,11 @@ fn first_partition(engine: &dyn Engine, range: &KeyRange) -> Result<Option<Sampl
             let Ok(row) = RowKey::read(Bytes::copy_from_slice(key)) else {
                 return ControlFlow::Continue(());
             };
-            found = Some(Sampled { token: row.token(), keys: row.partition().range(), bytes: 0 });
+            found = Some(Sampled {
+                token: row.token(),
+                keys: row.partition().range_with_static(),
+                bytes: 0,
+            });
         }
         let Some(found) = found.as_mut().filter(|found| found.keys.contains(key)) else {
             return ControlFlow::Break(());

@@ -26,7 +26,7 @@ fn the_estimates_of_all_nodes_cover_the_ring_and_add_up_to_the_table() -> Result
         "CREATE KEYSPACE app WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 1}",
         "CREATE TABLE app.large (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
-        "CREATE TABLE app.small (k int, c int, PRIMARY KEY (k, c))",
+        "CREATE TABLE app.small (k int, c int, s int STATIC, PRIMARY KEY (k, c))",
     ])?;
     let mut client = cluster.nodes()[0].client()?;
     let value = "x".repeat(VALUE_BYTES.try_into()?);
@@ -36,7 +36,7 @@ fn the_estimates_of_all_nodes_cover_the_ring_and_add_up_to_the_table() -> Result
         client.run(&format!("BEGIN UNLOGGED BATCH {inserts} APPLY BATCH"))?;
     }
     for row in 0..30 {
-        client.run(&format!("INSERT INTO app.small (k, c) VALUES ({}, {row})", row % 7))?;
+        client.run(&format!("INSERT INTO app.small (k, c, s) VALUES ({}, {row}, 1)", row % 7))?;
     }
     let (mut large, mut small) = (Vec::new(), Vec::new());
     for node in cluster.nodes() {
@@ -50,5 +50,6 @@ fn the_estimates_of_all_nodes_cover_the_ring_and_add_up_to_the_table() -> Result
     ensure!((count(&large) - PARTITIONS).abs() < PARTITIONS / 10, "{}", count(&large));
     ensure!(large.iter().all(|it| (VALUE_BYTES..VALUE_BYTES + 150).contains(&it[3])), "{large:?}");
     assert_eq!(count(&small), 7, "a small table is counted exactly");
+    ensure!(small.iter().all(|it| (it[2] > 0) == (it[3] > 100)), "{small:?}");
     cluster.finish()
 }
