@@ -63,9 +63,11 @@ impl Refusals {
         self.entries().remove(&(address, kind));
     }
 
-    /// Returns the reason if the node at `address` refused the last handshake that it answered.
-    pub fn by_peer(&self, address: SocketAddr) -> Option<String> {
-        self.entries().get(&(address, RefusalKind::ByPeer)).map(|(reason, _)| reason.clone())
+    /// Returns the reason if the node at `address` has recently refused a handshake.
+    pub fn by_peer(&self, address: SocketAddr, now: Instant) -> Option<String> {
+        let entries = self.entries();
+        let (reason, at) = entries.get(&(address, RefusalKind::ByPeer))?;
+        (now < *at + REPORTED_FOR).then(|| reason.clone())
     }
 
     /// Describes the recent refusals, with one sentence per address.
@@ -111,9 +113,10 @@ mod tests {
         assert_eq!([note(now), note(now)], [Some(sentence.to_owned()), None]);
         assert_eq!(refusals.recent(now), [sentence]);
         assert_eq!(refusals.recent(now + REPORTED_FOR), [""; 0]);
-        assert!(refusals.by_peer(address(1)).is_some());
+        assert!(refusals.by_peer(address(1), now).is_some());
+        assert_eq!(refusals.by_peer(address(1), now + REPORTED_FOR), None);
         refusals.clear(address(1), RefusalKind::ByPeer);
-        assert_eq!(refusals.by_peer(address(1)), None);
+        assert_eq!(refusals.by_peer(address(1), now), None);
     }
 
     #[test]

@@ -220,7 +220,8 @@ impl Membership {
             return Phase::Registering { obstacle: Some(obstacle) };
         }
         self.fence.note_asked();
-        if let Some(obstacle) = self.is_only_member().then(|| self.foreign_seed()).flatten() {
+        let refusal = if self.is_only_member() { self.foreign_seed() } else { self.wrong_name() };
+        if let Some(obstacle) = refusal {
             return Phase::Registering { obstacle: Some(obstacle) };
         }
         if is_confirmed { self.register().await } else { Phase::Confirming }
@@ -240,7 +241,7 @@ impl Membership {
     /// Describes the first seed that has refused this node's handshake, if any.
     fn refusing_seed(&self) -> Option<String> {
         self.cluster.seeds().iter().find_map(|(name, seed)| {
-            let reason = self.cluster.refusals().by_peer(seed.address)?;
+            let reason = self.cluster.refusals().by_peer(seed.address, self.clock.now())?;
             Some(format!("the seed {name} refuses this node: {reason}"))
         })
     }
@@ -253,6 +254,18 @@ impl Membership {
                 "{refusal}. This data directory holds a cluster of its own. To join the seeds' \
                  cluster, start with an empty directory; to use this data, start without those seeds"
             )
+        })
+    }
+
+    /// Returns an error message if the other members refuse this node because its `cluster.name`
+    /// has changed. A new name on all nodes is no error.
+    fn wrong_name(&self) -> Option<String> {
+        let (snapshot, now) = (self.cluster.snapshot()?, self.clock.now());
+        let (was, is) = (&snapshot.value.name, &self.terms.name);
+        let refuses = |it: &Member| self.cluster.refusals().by_peer(it.internode, now).is_some();
+        let is_cut_off = self.cluster.alive().len() == 1;
+        (was != is && is_cut_off && snapshot.value.members.iter().any(refuses)).then(|| {
+            format!("the other members refuse this node: cluster.name is {is:?}, and was {was:?}")
         })
     }
 

@@ -66,7 +66,7 @@ fn a_new_node_with_another_cluster_name_reports_the_refusal() -> Result<()> {
 }
 
 #[test]
-fn a_member_that_restarts_in_another_rack_is_reported_by_its_peers() -> Result<()> {
+fn a_member_that_restarts_in_another_rack_or_cluster_is_reported_by_its_peers() -> Result<()> {
     let builder = Cluster::builder("other-rack").listed(REFUSED).listed(log::PEER_LOSS);
     let mut cluster = builder.start()?;
     cluster.define(&["CREATE KEYSPACE app WITH replication = \
@@ -76,5 +76,12 @@ fn a_member_that_restarts_in_another_rack_is_reported_by_its_peers() -> Result<(
     cluster.node(2).start()?;
     wait_unready(&cluster, 2, "its rows would have to move")?;
     wait_reported(&cluster, "is running but cannot join the cluster")?;
+
+    cluster.node(2).stop()?;
+    cluster.node(2).set("node.rack=rack1");
+    cluster.node(2).set("cluster.name=other");
+    cluster.node(2).start()?;
+    wait_unready(&cluster, 2, "cluster.name is \"other\"")?;
+    wait_reported(&cluster, "belongs to cluster")?;
     cluster.finish()
 }
