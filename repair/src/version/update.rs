@@ -6,6 +6,9 @@
 //! newest live version, and the write becomes its sibling. If no version is live, the bases are the
 //! expired versions that the context covers, if any.
 //!
+//! An INSERT with unset values uses the same rule if it has a context. Without one it copies
+//! nothing from other writes, because this replica may have missed their deletion.
+//!
 //! Invariant: a column that has expired by this node's clock is kept with its expiry, unless the
 //! statement overwrites or modifies it. The clock may be ahead, and the new version replaces the
 //! base on every replica.
@@ -18,8 +21,8 @@ use types::tuple;
 
 use super::columns::ColumnsWriter;
 use super::{
-    ColumnChange, Columns, Dot, Expiry, ListEnd, Siblings, StampError, Version, VersionColumn,
-    Write,
+    Change, ColumnChange, Columns, Dot, Expiry, ListEnd, Siblings, StampError, Version,
+    VersionColumn, Write,
 };
 
 /// The marker and the columns of the new version.
@@ -50,6 +53,9 @@ fn bases<'a>(row: &'a Siblings, write: &Write, own: &[Dot]) -> SmallVec<[&'a Ver
         covered.partition(|version| version.is_living(write.now));
     if !living.is_empty() {
         return living;
+    }
+    if write.context.is_empty() && matches!(write.change, Change::Upsert { .. }) {
+        return over;
     }
     row.living(write.now).next().map_or(over, |newest| smallvec![newest])
 }

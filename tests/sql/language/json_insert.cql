@@ -21,13 +21,13 @@ SELECT * FROM t;
 INSERT INTO t (k, v, d) VALUES (6, 'kept', 1);
 INSERT INTO t JSON '{"k": 6, "d": 2}' DEFAULT UNSET;
 SELECT k, v, d FROM t WHERE k = 6;
---siblings> 6 | kept | 2.0
+--siblings> 6 | null | 2.0
 --siblings> 6 | kept | 1.0
 --lww> 6 | kept | 2.0
 INSERT INTO t JSON '{"k": 6, "d": 3}' DEFAULT NULL;
 SELECT k, v, d FROM t WHERE k = 6;
 --siblings> 6 | null | 3.0
---siblings> 6 | kept | 2.0
+--siblings> 6 | null | 2.0
 --siblings> 6 | kept | 1.0
 --lww> 6 | null | 3.0
 INSERT INTO t JSON '{"k": 7}' USING TIMESTAMP 5;
@@ -62,3 +62,6 @@ INSERT INTO t JSON {"k": 9};
 INSERT INTO t JSON '{"k": 10, "k": 11}';
 SELECT k, v FROM t WHERE k IN (9, 10, 11);
 --> 11 | null
+BEGIN BATCH INSERT INTO t (k, v, d) VALUES (60, 'kept', 1); INSERT INTO t JSON '{"k": 60, "d": 2}' DEFAULT UNSET APPLY BATCH;
+SELECT k, v, d FROM t WHERE k = 60;
+--> 60 | kept | 2.0

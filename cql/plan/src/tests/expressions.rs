@@ -111,6 +111,6 @@ fn insert_json_parses_a_row() {
     let written = plan("INSERT INTO t (k, tags, v, w) VALUES (1, null, 'x', 6)", &[]);
     assert_eq!(plan(&format!("INSERT INTO t JSON '{json}'"), &[]), written);
     assert_eq!(plan("INSERT INTO t JSON ?", &[Sent::Bytes(json.as_bytes())]), written);
-    let left_out = plan("INSERT INTO t (k, v, w) VALUES (1, 'x', 6)", &[]);
+    let left_out = plan("INSERT INTO t (k, tags, v, w) VALUES (1, ?, 'x', 6)", &[Sent::Unset]);
     assert_eq!(plan(&format!("INSERT INTO t JSON '{json}' DEFAULT UNSET"), &[]), left_out);
 }
