@@ -329,13 +329,15 @@ impl ChangesOp {
         if is_batch {
             replaced::settle(&mut self.items);
         }
-        let mut gathered = PartitionGrouper::default();
+        let (mut gathered, mut warnings) = (PartitionGrouper::default(), self.warnings.into_vec());
         for item in self.items {
+            if let Item::Removal { rows, .. } = &item {
+                warnings.extend(rows.warning());
+            }
             gathered.add(item);
         }
         let writes = gathered.finish(self.level, is_batch);
         let is_logged = is_logged && writes.len() > 1;
-        let mut warnings = self.warnings.into_vec();
         if is_batch {
             warnings.extend(of_batch(writes.len(), bytes, &tables, is_logged));
         }

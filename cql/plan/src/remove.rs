@@ -6,6 +6,9 @@
 //!
 //! A statement outside a batch deletes any number of rows, in steps of bounded size. A batch is
 //! atomic, so it deletes no row if their number exceeds the limit.
+//!
+//! The steps can outlast the client's timeout. After the first step, the statement therefore keeps
+//! versions that were written well after it began.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -26,6 +29,10 @@ const ROUND_ROWS: u32 = 1_000;
 /// A step also ends once its keys have this many bytes.
 const STEP_BYTES_MAX: usize = 4 << 20;
 
+/// A version counts as written after the statement began if its write time is this much later. The
+/// margin allows for clock skew.
+const LATER_US: i64 = 1_000_000;
+
 /// The deletion of one row, with the causal context that was read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Removal {
@@ -45,6 +52,9 @@ pub struct RemoveOp {
     is_batch: bool,
     /// The size of the keys in `removals`.
     key_bytes: usize,
+    has_stepped: bool,
+    /// Whether a version was kept because it was written after the statement began.
+    has_kept: bool,
     now_us: i64,
     write_time_us: i64,
     limits: SiblingLimits,
@@ -61,6 +71,8 @@ impl RemoveOp {
             rows_max: request.limits.delete_rows_max,
             is_batch,
             key_bytes: 0,
+            has_stepped: false,
+            has_kept: false,
             now_us: request.now_us,
             write_time_us: request.write_time_us,
             limits: request.limits.siblings,
@@ -91,11 +103,12 @@ impl RemoveOp {
             if self.is_batch && self.removals.len() >= self.rows_max as usize {
                 return Err(PlanError::TooManyRows { max: self.rows_max });
             }
+            let Some(context) = self.context_of(&row) else { continue };
             self.key_bytes += key.len();
             // The key is copied, because a slice would keep the whole response in memory.
             let damaged = DamagedKey { len: key.len() };
             let key = RowKey::read(Bytes::copy_from_slice(&key)).map_err(|_| damaged)?;
-            self.removals.push(Removal { key, write: self.removal(row.vector().clone()) });
+            self.removals.push(Removal { key, write: self.removal(context) });
         }
         let Some((tokens, range)) = self.rest.pop_front() else { return Ok(()) };
         let rest = resume_after.map(|key| range.after(&key)).filter(|rest| !rest.is_empty());
@@ -105,12 +118,28 @@ impl RemoveOp {
         Ok(())
     }
 
+    /// Returns the context that covers the versions to delete, or `None` if there are none.
+    fn context_of(&mut self, row: &Siblings) -> Option<VersionVector> {
+        let until = self.write_time_us.saturating_add(LATER_US);
+        if !self.has_stepped || row.versions().iter().all(|it| it.write_time <= until) {
+            return Some(row.vector().clone());
+        }
+        self.has_kept = true;
+        let earlier = row.versions().iter().filter(|it| it.write_time <= until);
+        Some(earlier.map(|it| it.dot).collect::<VersionVector>()).filter(|it| !it.is_empty())
+    }
+
+    /// Returns a warning for the client if later writes were kept.
+    pub(super) fn warning(&self) -> Option<String> {
+        self.has_kept.then(|| "the DELETE has kept rows that were written while it ran".to_owned())
+    }
+
     /// Takes the deletions out if they fill a step and more rows remain to be read.
     pub(super) fn take_step(&mut self) -> Option<Vec<Removal>> {
         let is_full = self.removals.len() >= self.rows_max.max(1) as usize
             || self.key_bytes >= STEP_BYTES_MAX;
         (is_full && !self.is_batch && !self.rest.is_empty()).then(|| {
-            self.key_bytes = 0;
+            (self.key_bytes, self.has_stepped) = (0, true);
             std::mem::take(&mut self.removals)
         })
     }

@@ -114,13 +114,14 @@ impl Front {
                 let step = write_all(writes, &mut RowWarnings::default(), coordinator).await?;
                 ack_count = ack_count.and(step.ack_count);
                 *deleted += rows;
-                if self.is_dismissed() {
-                    return Err(ErrorReply::new(ErrorKind::Overloaded, "the node is stopping"));
-                } else if self.parts.clock.now() >= until {
-                    return Err(ErrorReply::new(ErrorKind::Overloaded, "it took too long"));
-                }
             }
             next = plan.changes.next_read();
+            if next.is_some() && self.is_dismissed() {
+                return Err(ErrorReply::new(ErrorKind::Overloaded, "the node is stopping"));
+            } else if next.is_some() && self.parts.clock.now() >= until {
+                let text = "the statement has exceeded its time limit";
+                return Err(ErrorReply::new(ErrorKind::Overloaded, text));
+            }
         }
         let mut done = self.ready_writes(plan).execute(coordinator).await?;
         done.warnings.extend(ack_count.warning().filter(|it| !done.warnings.contains(it)));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use repair::version::{Change, ColumnChange, Expiry, SiblingLimits, VersionVector};
+use repair::version::{Change, ColumnChange, Expiry, SiblingLimits, Version, VersionVector};
 use schema::{ReplicaMutation, RowChange, RowCopy, RowKey};
 use types::{Consistency, CqlType};
 
@@ -280,9 +280,12 @@ fn a_delete_of_a_range_removes_each_row_with_what_was_read_of_it() {
     op.on_rows(three(), Some(bytes(&key(1)))).unwrap();
     assert_eq!(op.take_step().unwrap()[0].changes.len(), 3, "a full step is written at once");
     assert!(op.take_step().is_none() && round(&mut op).is_some());
-    op.on_rows(vec![(bytes(&key(0)), living(1))], None).unwrap();
+    let later = Version { write_time: i64::MAX, ..version(1, &[]) };
+    let later = (bytes(&key(-1)), RowCopy::Siblings(row(1, vec![later])));
+    op.on_rows(vec![(bytes(&key(0)), living(1)), later], None).unwrap();
     assert!(op.take_step().is_none() && round(&mut op).is_none());
-    assert_eq!(op.finish().writes[0].changes.len(), 1);
+    let last = op.finish();
+    assert_eq!((last.writes[0].changes.len(), last.warnings.len()), (1, 1), "a later row is kept");
 
     let batch = fixture.plan("BEGIN BATCH DELETE FROM lines WHERE p = 1 APPLY BATCH");
     let Ok(Plan::Write(mut batch)) = batch else { panic!("a write") };
