@@ -173,7 +173,7 @@ impl ResultFormat {
             return self.write_versions(out, key, row, self.limit);
         }
         let mut totals = self.totals();
-        self.add(&mut totals, key.as_bytes(), row)?;
+        self.add(&mut totals, key.as_bytes(), row, self.limit)?;
         self.write_totals(out, &totals)
     }
 
@@ -207,18 +207,8 @@ impl ResultFormat {
         AggregateRow { items, has_row: false }
     }
 
-    /// Adds the result rows of a stored row to the aggregates.
-    pub(super) fn add(
-        &self,
-        totals: &mut AggregateRow,
-        key: &Bytes,
-        row: &RowCopy,
-    ) -> Result<(), PlanError> {
-        self.add_first(totals, key, row, usize::MAX)
-    }
-
     /// Adds at most `most` result rows of a stored row to the aggregates.
-    fn add_first(
+    pub(super) fn add(
         &self,
         totals: &mut AggregateRow,
         key: &Bytes,

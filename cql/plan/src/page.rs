@@ -175,7 +175,6 @@ impl PageOp {
             asked_rows.map_or(rows_max, |size| size.get().min(rows_max)).max(1) as usize;
         let paging = PagingSeal::new(statement, &row_ranges, per_partition.is_some(), request)
             .with_groups(groups.is_some());
-        let limited = per_partition.filter(|_| totals.is_none());
         let guard = PageGuard::new(table, row_ranges.len(), request)?;
         let mut op = Self {
             left: limit.filter(|_| totals.is_none()),
@@ -188,7 +187,7 @@ impl PageOp {
             page_rows: if is_whole { usize::MAX } else { page_rows },
             round_rows_max: (rows_max as usize).saturating_add(1),
             whole_bytes_max: is_whole.then_some(request.limits.result_bytes_max),
-            of_partition: limited.map(|limit| PartitionLimit {
+            of_partition: per_partition.map(|limit| PartitionLimit {
                 is_of_groups: groups.is_some(),
                 ..PartitionLimit::new(limit, page_rows)
             }),
@@ -363,10 +362,10 @@ impl PageOp {
         if self.groups.is_some() {
             return self.take_grouped(key, row);
         }
-        if let Some(totals) = &mut self.totals {
+        if self.totals.is_some() {
             // An aggregate reads all rows anyway, so deleted rows need not enlarge its rounds.
             self.deleted += usize::from(self.answer.living(row) == 0);
-            self.answer.add(totals, key, row)?;
+            self.add_to_totals(key, row)?;
             return Ok(RowOutcome::Shown);
         }
         let count = self.answer.count(key, row)?;
@@ -386,6 +385,22 @@ impl PageOp {
         }
         self.show(key, &row_key(key.clone())?, row, versions)?;
         Ok(RowOutcome::Shown)
+    }
+
+    /// Adds a stored row to the aggregates. With DISTINCT, they see the result rows that the
+    /// statement would return without them.
+    fn add_to_totals(&mut self, key: &Bytes, row: &RowCopy) -> Result<(), PlanError> {
+        let Some(totals) = &mut self.totals else { return Ok(()) };
+        let mut most = usize::MAX;
+        if let Some(limit) = &mut self.of_partition {
+            limit.enter(key)?;
+            // All siblings of the static row are returned.
+            if !RowKey::is_of_static_row(key) {
+                most = limit.left();
+            }
+            limit.taken += self.answer.count(key, row)?.min(most);
+        }
+        self.answer.add(totals, key, row, most)
     }
 
     /// Appends the newest versions of a row if they fit, and moves the resume position after `key`.
@@ -566,11 +581,13 @@ impl PartitionLimit {
 
     /// Resets the count if the row starts a new partition.
     fn enter(&mut self, key: &Bytes) -> Result<(), PlanError> {
-        let is_same = |partition: &PartitionPrefix| key.starts_with(partition.as_bytes());
-        if !self.partition.as_ref().is_some_and(is_same) {
-            self.partition = Some(row_key(key.clone())?.partition());
-            self.taken = 0;
-            self.has_refused = false;
+        if self.partition.as_ref().is_some_and(|own| key.starts_with(own.as_bytes())) {
+            return Ok(());
+        }
+        // The key of a static row does not start with the prefix of its partition.
+        let partition = Some(row_key(key.clone())?.partition());
+        if self.partition != partition {
+            (self.partition, self.taken, self.has_refused) = (partition, 0, false);
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ impl SelectPlan {
         let (key, filter) = KeyPlan::of_select(&table, select, markers)?;
         let groups = groups(select, &table, markers)?;
         if select.is_distinct {
-            check_distinct(&table, (&key, &filter), &projection, groups.is_some())?;
+            check_distinct(&table, (&key, &filter), &projection)?;
         }
         let of = (projection.as_ref(), &filter);
         let statics = static_read::of(&table, &key, of, select.is_distinct)?;
@@ -142,6 +142,8 @@ impl SelectPlan {
             None => answer,
         };
         let at_least = self.using.context(values, &key, request)?;
+        // LIMIT counts result rows, so it does not restrict the input of an aggregate.
+        let limit = limit.filter(|_| !self.projection.is_total());
         let limit = limit.into_iter().chain(per_partition).min();
         let answer = answer.limited(limit.unwrap_or(usize::MAX)).holding(values);
         let shows_context = self.projection.shows_context()
@@ -172,13 +174,10 @@ fn check_distinct(
     table: &Table,
     (key, filter): (&KeyPlan, &FilterPlan),
     shown: &Projection,
-    has_groups: bool,
 ) -> Result<(), PlanError> {
     let is_other = |of: &ValueSource| !static_read::is_of_partition(shown, of);
-    let is_total = shown.is_total() && !has_groups;
-    if is_total || shown.shows(&is_other) {
-        let name = if is_total { "an aggregate" } else { "another column" };
-        return Err(PlanError::DistinctOther { name: name.to_owned() });
+    if shown.shows(&is_other) {
+        return Err(PlanError::DistinctOther { name: "another column".to_owned() });
     }
     for (at, column) in table.partition_key().enumerate().filter(|_| key.is_scan()) {
         if !shown.shows(&|of| *of == ValueSource::Partition(at)) {

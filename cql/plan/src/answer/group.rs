@@ -68,7 +68,7 @@ impl ResultFormat {
         row: &RowCopy,
         most: usize,
     ) -> Result<(), PlanError> {
-        self.add_first(&mut group.totals, key, row, most)
+        self.add(&mut group.totals, key, row, most)
     }
 
     /// Appends a group's result row.

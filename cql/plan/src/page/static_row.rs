@@ -190,8 +190,8 @@ impl PageOp {
         if self.groups.is_some() {
             return self.take_grouped(key.as_bytes(), &row).map(|_| ());
         }
-        if let Some(totals) = &mut self.totals {
-            return self.answer.add(totals, key.as_bytes(), &row);
+        if self.totals.is_some() {
+            return self.add_to_totals(key.as_bytes(), &row);
         }
         let mut versions = self.answer.count(key.as_bytes(), &row)?;
         if let Some(limit) = &mut self.of_partition {

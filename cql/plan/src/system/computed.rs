@@ -79,7 +79,7 @@ pub(super) fn rows(
     for cells in rows.take(if totals.is_some() { usize::MAX } else { limit }) {
         let (key, row) = as_row(table, &cells)?;
         match &mut totals {
-            Some(totals) => answer.add(totals, key.as_bytes(), &row)?,
+            Some(totals) => answer.add(totals, key.as_bytes(), &row, 1)?,
             None => answer.write_versions(&mut shown, &key, &row, 1)?,
         }
         shown.count(budget)?;

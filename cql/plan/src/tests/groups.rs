@@ -130,7 +130,12 @@ fn page(
     page.finish()
 }
 
-fn pages(stored: &Stored, text: &str, size: u32, how: (usize, bool)) -> Vec<Vec<String>> {
+pub(super) fn pages(
+    stored: &Stored,
+    text: &str,
+    size: u32,
+    how: (usize, bool),
+) -> Vec<Vec<String>> {
     let mut pages = Vec::new();
     let mut state: Option<Vec<u8>> = None;
     loop {

@@ -8,6 +8,7 @@ use repair::version::{Expiry, Version};
 use ring::Token;
 use schema::{RowCopy, RowKey, TableEpoch};
 
+use super::super::groups;
 use super::super::walks::Stored;
 use super::{fixture, id};
 use crate::fixture::{row, small, version};
@@ -164,6 +165,34 @@ proptest! {
     ) {
         let (pages, _) = stored(&model).pages(&query.text(), size, round_max);
         prop_assert_eq!(pages.concat(), query.answer(&model), "{}", query.text());
+    }
+
+    #[test]
+    fn grouped_pages_return_each_partition_once(
+        model in prop::collection::btree_map(0..5_i32, partition(), 0..5),
+        which in prop_oneof![Just(Which::All), Just(Which::Some), Just(Which::One(false))],
+        is_distinct: bool,
+        size in 1..4_u32,
+        round_max in 1..6_usize,
+        pauses: bool,
+    ) {
+        let query = Query { which, is_distinct, per_partition: None, limit: None };
+        let mut wanted = query.answer(&model);
+        wanted.dedup_by_key(|line| line.chars().next());
+        let limit = if is_distinct { "" } else { " PER PARTITION LIMIT 1" };
+        let text = format!("{} GROUP BY p{limit}", query.text());
+        let pages = groups::pages(&stored(&model), &text, size, (round_max, pauses));
+        prop_assert_eq!(pages.concat(), wanted, "{}", text);
+    }
+
+    #[test]
+    fn an_aggregate_with_distinct_counts_the_distinct_rows(
+        model in prop::collection::btree_map(0..5_i32, partition(), 0..5), round_max in 1..6_usize,
+    ) {
+        let all = Query { which: Which::All, is_distinct: true, per_partition: None, limit: None };
+        let text = "SELECT DISTINCT count(p) FROM shared";
+        let (pages, _) = stored(&model).pages(text, 2, round_max);
+        prop_assert_eq!(pages, [[all.answer(&model).len().to_string()]]);
     }
 
     #[test]
