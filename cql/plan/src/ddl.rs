@@ -8,6 +8,7 @@ mod keyspace;
 mod kind;
 mod options;
 mod property;
+mod replication;
 mod static_columns;
 mod storage;
 mod table;
@@ -82,7 +83,8 @@ impl Definition {
             *default_conflict = request.limits.default_conflict;
         }
         plan.warnings.extend(idle_option(&plan.change));
-        plan.warnings.extend(keyspace::too_few_nodes(&plan.change, &request.snapshot.value));
+        plan.warnings.extend(replication::too_few_nodes(&plan.change, &request.snapshot.value));
+        plan.warnings.extend(replication::lowered_factors(&plan.change, &request.snapshot.value));
         let mut warnings = Warnings::default();
         request.limits.guardrails.check_schema(&plan.change, request.snapshot, &mut warnings)?;
         plan.warnings.append(&mut warnings.into_vec());
