@@ -365,7 +365,8 @@ pub enum PlanError {
     /// A paged query with ORDER BY over several partitions.
     #[error(
         "Cannot page queries with both ORDER BY and a IN restriction on the partition key; you \
-         must either remove the ORDER BY or the IN and sort client side"
+         must either remove the ORDER BY or the IN and sort client side, or disable paging for \
+         this query"
     )]
     OrderByOfPartitions,
     /// ORDER BY in a token range scan.

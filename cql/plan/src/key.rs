@@ -185,18 +185,16 @@ impl KeyPlan {
 
     /// Whether the statement may address several CQL partitions.
     pub(super) fn has_partitions(&self) -> bool {
-        let columns = self.partition.iter().flatten();
-        columns.into_iter().any(|choice| match &choice.allowed {
-            Allowed::Equal(_) => false,
-            Allowed::In(each) => each.len() != 1,
-            Allowed::List(_) | Allowed::Tuples(_) => true,
-        })
+        !self.partition.iter().flatten().all(Choice::is_single)
     }
 
-    /// Returns the number of leading clustering columns that are restricted by `=`.
+    /// Returns the number of leading clustering columns that are restricted to a single value.
     pub(super) fn fixed(&self) -> usize {
-        let is_one = |choice: &&Choice| matches!(choice.allowed, Allowed::Equal(_));
-        self.clustering.iter().take_while(is_one).map(|choice| choice.width).sum()
+        self.clustering
+            .iter()
+            .take_while(|choice| choice.is_single())
+            .map(|choice| choice.width)
+            .sum()
     }
 
     /// Whether the clustering key is restricted.
@@ -362,6 +360,15 @@ impl KeyPlan {
 }
 
 impl Choice {
+    /// Whether exactly one value is allowed, regardless of the bound values.
+    fn is_single(&self) -> bool {
+        match &self.allowed {
+            Allowed::Equal(_) => true,
+            Allowed::In(each) => each.len() == 1,
+            Allowed::List(_) | Allowed::Tuples(_) => false,
+        }
+    }
+
     /// Binds all allowed values.
     fn bind<'a>(&'a self, values: &BoundValues<'a>) -> Result<Vec<Values<'a>>, PlanError> {
         match &self.allowed {

@@ -16,11 +16,12 @@
 //! limit, the next round starts after it. Aggregates read to the end and return one page. GROUP BY
 //! (`group`) returns as many pages as its groups fill.
 //!
-//! `place` encodes paging states and `static_row` handles static columns. The server's `front`
-//! module executes the rounds.
+//! `output` collects and sorts the result rows, `place` encodes paging states and `static_row`
+//! handles static columns. The server's `front` module executes the rounds.
 
 mod group;
 mod guard;
+mod output;
 mod place;
 mod static_row;
 
@@ -34,6 +35,8 @@ use schema::{KeyRange, Order, PartitionPrefix, RowCopy, RowKey, Table};
 
 use self::group::Groups;
 use self::guard::PageGuard;
+use self::output::Output;
+pub(super) use self::output::Sort;
 use self::place::{PagePosition, PagingSeal, PagingState};
 pub(super) use self::static_row::StaticRead;
 use self::static_row::StaticRows;
@@ -89,7 +92,7 @@ pub struct PageOp {
     /// The number of deleted or expired rows read.
     deleted: usize,
     guard: PageGuard,
-    cells: wire::Cells,
+    cells: Output,
     totals: Option<AggregateRow>,
     groups: Option<Groups>,
     /// Whether at least one round has completed.
@@ -155,6 +158,8 @@ pub(super) struct PageRequest<'a> {
     pub(super) is_distinct: bool,
     /// How static rows are handled.
     pub(super) statics: StaticRead,
+    /// How the rows are sorted across partitions. It requires an unpaged request.
+    pub(super) sort: Option<Sort>,
 }
 
 impl PageOp {
@@ -165,7 +170,7 @@ impl PageOp {
         request: &BindContext<'_>,
     ) -> Result<Self, PlanError> {
         let PageRequest { table, statement, row_ranges, order, limit, per_partition, .. } = asked;
-        let PageRequest { is_distinct, statics, .. } = asked;
+        let PageRequest { is_distinct, statics, sort, .. } = asked;
         let groups = answer.is_grouped().then_some(Groups { open: None, is_distinct });
         let totals = answer.is_total().then(|| answer.totals());
         let rows_max = request.limits.page_rows_max;
@@ -199,7 +204,7 @@ impl PageOp {
             has_grown: false,
             deleted: 0,
             guard,
-            cells: wire::Cells::default(),
+            cells: Output::new(sort),
             shown: 0,
             last: None,
             state: State::Reading,
@@ -416,6 +421,7 @@ impl PageOp {
             self.state = State::Full;
             return Ok(());
         }
+        self.cells.begin_row(shown.as_bytes())?;
         if self.statics.is_distinct() && !shown.is_static() {
             self.answer.write_absent_static(&mut self.cells, &shown.partition().static_row())?;
         } else {
@@ -483,6 +489,9 @@ impl PageOp {
             return Ok(());
         }
         self.row_ranges.pop_front();
+        if self.row_ranges.is_empty() && self.cells.is_sorted() {
+            self.close_group()?;
+        }
         // The next range may be in the same CQL partition.
         let taken = match (&self.of_partition, self.row_ranges.front()) {
             (Some(limit), Some(RowRange::Partition { partition, .. })) => {
@@ -617,11 +626,13 @@ impl PartitionLimit {
     }
 }
 
-fn in_order(row_ranges: Vec<RowRange>, order: Order) -> VecDeque<RowRange> {
-    match order {
-        Order::Forward => row_ranges.into(),
-        Order::Reverse => row_ranges.into_iter().rev().collect(),
+/// Arranges the ranges for reading. The direction applies within each CQL partition.
+fn in_order(mut row_ranges: Vec<RowRange>, order: Order) -> VecDeque<RowRange> {
+    if order == Order::Reverse {
+        let is_same = |one: &RowRange, other: &RowRange| matches!(one, RowRange::Partition { partition, .. } if other.is_of(partition));
+        row_ranges.chunk_by_mut(is_same).for_each(<[RowRange]>::reverse);
     }
+    row_ranges.into()
 }
 
 fn nothing() -> KeyRange {
@@ -637,7 +648,7 @@ fn row_key(key: Bytes) -> Result<RowKey, DamagedKey> {
 #[derive(Debug, Clone)]
 pub struct Page {
     answer: ResultFormat,
-    cells: wire::Cells,
+    cells: Output,
     totals: Option<AggregateRow>,
     /// The final group, which follows the groups in `cells`.
     last_group: Option<Group>,
@@ -669,7 +680,7 @@ impl Page {
         if let Some(totals) = &self.totals {
             return self.answer.write_totals(out, totals);
         }
-        out.append(&self.cells);
+        self.cells.write(out);
         self.last_group.as_ref().map_or(Ok(()), |group| self.answer.write_group(out, group))
     }
 }

@@ -14,7 +14,7 @@ use super::error::PlanError;
 use super::group::groups;
 use super::key::{FilterPlan, KeyPlan};
 use super::limit::{bind_limit, limit, per_partition};
-use super::page::{PageOp, PageRequest, StaticRead};
+use super::page::{PageOp, PageRequest, Sort, StaticRead};
 use super::plan::{Plan, ReadPartitionPlan, ReadRowPlan};
 use super::project::{Projection, ValueSource};
 use super::seal::SealError;
@@ -32,6 +32,8 @@ pub(super) struct SelectPlan {
     /// The GROUP BY expressions.
     groups: Option<Arc<Projection>>,
     order: Order,
+    /// For an ORDER BY across CQL partitions, the number of leading clustering columns to sort by.
+    sorted_columns: Option<usize>,
     is_distinct: bool,
     limit: Option<Expression>,
     per_partition: Option<Expression>,
@@ -63,7 +65,7 @@ impl SelectPlan {
             return Err(PlanError::NeedsRow { clause: "USING CONTEXT" });
         }
         let order = order(&table, &select.order_by, key.fixed())?;
-        check_order(select, &key)?;
+        let sorted_columns = sorted_columns(select, &table, &key)?;
         let per_partition = per_partition(select, &projection, markers)?;
         let limit = limit(select, markers)?;
         let statement = fingerprint(select, &table);
@@ -76,6 +78,7 @@ impl SelectPlan {
             projection,
             groups,
             order,
+            sorted_columns,
             is_distinct,
             limit,
             per_partition,
@@ -118,6 +121,12 @@ impl SelectPlan {
         };
         if !self.key.is_row() || self.groups.is_some() {
             let row_ranges = self.key.bind_ranges(values, request.limits.in_max)?;
+            let sort = self.sort(limit, request)?;
+            // The first rows of a sorted result are among the first rows of each partition.
+            let (limit, per_partition) = match sort {
+                Some(_) => (None, limit.into_iter().chain(per_partition).min()),
+                None => (limit, per_partition),
+            };
             let asked = PageRequest {
                 table: &self.table,
                 statement: &self.subject(values),
@@ -127,6 +136,7 @@ impl SelectPlan {
                 per_partition,
                 is_distinct: self.is_distinct,
                 statics: self.statics,
+                sort,
             };
             let page = PageOp::new(asked, answer.holding(values), request)?;
             let (table, order) = (Arc::clone(&self.table), self.order);
@@ -152,6 +162,26 @@ impl SelectPlan {
         let answer = if shows_context { answer.always() } else { answer };
         let table = Arc::clone(&self.table);
         Ok(Plan::ReadRow(Box::new(ReadRowPlan { table, key, level, at_least, answer })))
+    }
+
+    /// Returns how to sort the result, if ORDER BY applies to several CQL partitions.
+    fn sort(
+        &self,
+        limit: Option<usize>,
+        request: &BindContext<'_>,
+    ) -> Result<Option<Sort>, PlanError> {
+        let Some(key_columns) = self.sorted_columns else { return Ok(None) };
+        if request.page_size.is_some() {
+            return Err(PlanError::OrderByOfPartitions);
+        }
+        let is_one_row = self.projection.is_total() && self.groups.is_none();
+        Ok((!is_one_row).then(|| Sort {
+            table: Arc::clone(&self.table),
+            key_columns,
+            order: self.order,
+            result_columns: self.projection.items.len(),
+            limit,
+        }))
     }
 
     /// Returns the subject that this execution's paging states are sealed for. The ranges already
@@ -188,19 +218,30 @@ fn check_distinct(
     if is_of_partitions { Ok(()) } else { Err(PlanError::DistinctClustering) }
 }
 
-/// Rejects ORDER BY over more than one CQL partition.
-fn check_order(select: &Select, key: &KeyPlan) -> Result<(), PlanError> {
-    if select.order_by.is_empty() {
-        return Ok(());
-    }
+/// Returns the number of leading clustering columns by which the rows of several CQL partitions are
+/// sorted, or `None` if they are read in the order of the result.
+fn sorted_columns(
+    select: &Select,
+    table: &Table,
+    key: &KeyPlan,
+) -> Result<Option<usize>, PlanError> {
+    let Some(OrderBy::Column { column: last, .. }) = select.order_by.last() else {
+        return Ok(None);
+    };
     if key.is_scan() {
         return Err(PlanError::OrderByOfScan);
     }
-    if key.has_partitions() { Err(PlanError::OrderByOfPartitions) } else { Ok(()) }
+    if !key.has_partitions() {
+        return Ok(None);
+    }
+    if select.is_distinct {
+        return Err(PlanError::DistinctOther { name: last.text.clone() });
+    }
+    Ok(table.clustering_key().position(|column| column.name == last.text).map(|at| at + 1))
 }
 
 /// Returns the read direction for ORDER BY. It must list a prefix of the clustering columns, all in
-/// declared order or all reversed. Any of the first `fixed` columns, which are restricted by `=`,
+/// declared order or all reversed. Any of the first `fixed` columns, which have a single value,
 /// may be omitted.
 fn order(table: &Table, order_by: &[OrderBy], fixed: usize) -> Result<Order, PlanError> {
     let mut clustering = (0..).zip(table.clustering_key());

@@ -13,6 +13,7 @@ mod pages;
 mod reads;
 mod refusals;
 mod row_ranges;
+mod sorting;
 mod static_columns;
 mod times;
 mod walks;

@@ -81,6 +81,7 @@ impl PageOp {
                 return Ok(false);
             }
         }
+        self.cells.begin_row(key)?;
         if let Some(groups) = &mut self.groups {
             groups.open = Some(group);
         }
@@ -88,7 +89,7 @@ impl PageOp {
     }
 
     /// Writes the open group, which is complete.
-    fn close_group(&mut self) -> Result<(), PlanError> {
+    pub(super) fn close_group(&mut self) -> Result<(), PlanError> {
         let Some(group) = self.groups.as_mut().and_then(|groups| groups.open.take()) else {
             return Ok(());
         };
