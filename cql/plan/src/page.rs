@@ -95,8 +95,8 @@ pub struct PageOp {
     cells: Output,
     totals: Option<AggregateRow>,
     groups: Option<Groups>,
-    /// Whether at least one round has completed.
-    has_moved: bool,
+    /// The position at which the page started.
+    start: Option<PagePosition>,
     /// The number of result rows in the page.
     shown: usize,
     /// The position after which the next page starts.
@@ -198,7 +198,7 @@ impl PageOp {
             }),
             statics: StaticRows::new(statics),
             groups,
-            has_moved: false,
+            start: None,
             paging,
             sparse: 0,
             has_grown: false,
@@ -217,6 +217,7 @@ impl PageOp {
                 groups.open = Some(op.answer.read_group(state).ok_or_else(refused)?);
             }
             op.resume(resumed)?;
+            op.start.clone_from(&op.last);
         }
         Ok(op)
     }
@@ -260,7 +261,6 @@ impl PageOp {
             return Ok(());
         }
         let (shown, count) = (self.shown, rows.len());
-        self.has_moved = true;
         let (mut deleted, mut passed) = (0, 0);
         self.guard.meet(self.row_ranges.front(), &rows)?;
         for (key, row) in rows {
@@ -331,9 +331,10 @@ impl PageOp {
     pub fn on_late(&mut self) -> bool {
         let is_page = self.totals.is_none() && self.whole_bytes_max.is_none();
         let is_carried = self.groups.as_ref().is_none_or(|groups| groups.carried().is_some());
-        // While a static row is pending, there may be no position to resume from.
-        let has_moved =
-            self.last.is_some() && (self.shown > 0 || (self.has_moved && self.is_searching()));
+        // While a static row is pending, the position does not advance. A page that ended at its
+        // own start would be requested again without end.
+        let has_moved = self.last.is_some()
+            && (self.shown > 0 || (self.last != self.start && self.is_searching()));
         if self.state == State::Reading && is_page && is_carried && has_moved {
             self.state = State::Full;
         }
@@ -629,7 +630,10 @@ impl PartitionLimit {
 /// Arranges the ranges for reading. The direction applies within each CQL partition.
 fn in_order(mut row_ranges: Vec<RowRange>, order: Order) -> VecDeque<RowRange> {
     if order == Order::Reverse {
-        let is_same = |one: &RowRange, other: &RowRange| matches!(one, RowRange::Partition { partition, .. } if other.is_of(partition));
+        let is_same = |one: &RowRange, other: &RowRange| match one {
+            RowRange::Partition { partition, .. } => other.is_of(partition),
+            RowRange::Scan { .. } => false,
+        };
         row_ranges.chunk_by_mut(is_same).for_each(<[RowRange]>::reverse);
     }
     row_ranges.into()
