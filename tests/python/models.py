@@ -16,9 +16,13 @@ from cassandra.cqlengine import columns, connection, management
 from cassandra.cqlengine.models import Model
 from cassandra.cqlengine.query import BatchQuery
 from cassandra.cqlengine.usertype import UserType
+from cassandra.metadata import SchemaParserV4
 from cassandra.policies import RoundRobinPolicy
 
 KEYSPACE = "models"
+
+# The driver reads only the table options that it knows. DIFFERENCES.md recommends this line.
+SchemaParserV4.recognized_table_options += ("conflict", "sloppy_quorum")
 
 
 class Phone(UserType):
@@ -58,6 +62,14 @@ class Citizen(Model):
     email = columns.Text()
 
 
+class Cart(Model):
+    """A model whose conflict mode is not the default of the test's node."""
+
+    __keyspace__ = KEYSPACE
+    __options__ = {"conflict": "siblings", "sloppy_quorum": False}
+    owner = columns.Text(primary_key=True)
+
+
 def write():
     phone = Phone(country=49, number="5")
     Person.create(town=1, name="ann", mayor="eve", phone=phone, others=[phone], tags={"a"})
@@ -91,7 +103,11 @@ def remake(cluster, session):
         if statement.strip():
             session.execute(statement)
     cluster.refresh_schema_metadata()
-    assert cluster.metadata.keyspaces[KEYSPACE].export_as_string() == script, script
+    again = cluster.metadata.keyspaces[KEYSPACE].export_as_string()
+    # The driver lists tables in the order in which it learned of them.
+    assert sorted(again.split("\n\n")) == sorted(script.split("\n\n")), script
+    cart = session.execute(f"DESCRIBE TABLE {KEYSPACE}.cart").one()["create_statement"]
+    assert "conflict = 'siblings'" in cart and "sloppy_quorum = false" in cart, cart
 
 
 def main():
@@ -105,6 +121,8 @@ def main():
     management.create_keyspace_simple(KEYSPACE, 1)
     management.sync_table(Person)
     management.sync_table(Person)  # Finds that nothing has changed.
+    management.sync_table(Cart)
+    management.sync_table(Cart)
     write()
     read()
     management.sync_table(Citizen)

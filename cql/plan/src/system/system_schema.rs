@@ -140,7 +140,9 @@ pub(super) const TABLES: &[SystemTable] = &[
         columns: with_options![
             partition("keyspace_name", "text"),
             clustering("table_name", "text"),
+            regular("conflict", "text"),
             regular("flags", "frozen<set<text>>"),
+            regular("sloppy_quorum", "boolean"),
         ],
         rows: Rows::Of(table_rows),
     },
@@ -252,6 +254,10 @@ fn table_row(table: &Described<'_>) -> Record {
         ("id", Value::Uuid(table.id)),
         ("speculative_retry", text(table.speculative_retry.to_string())),
     ];
+    if let Some(handling) = &table.handling {
+        record.push(("conflict", text(handling.conflict.name())));
+        record.push(("sloppy_quorum", Value::Boolean(handling.sloppy_quorum)));
+    }
     record.append(&mut kept::shown(table.options));
     record
 }
