@@ -1,7 +1,7 @@
 //! DESCRIBE: lists schema objects and generates the statements that recreate them.
 //!
-//! Invariant: every CREATE statement shown for a user object is valid and recreates the same
-//! object. System objects are shown inside comments, so that the full schema can be run as a
+//! Invariant: the statements shown for a keyspace are valid in their order, and recreate the same
+//! objects. System objects are shown inside comments, so that the full schema can be run as a
 //! script.
 //!
 //! The syntax and result columns are those of Cassandra 4, whose `cqlsh` sends DESCRIBE to the
@@ -12,13 +12,15 @@
 mod create;
 #[cfg(test)]
 mod tests;
+mod user_types;
 
 use bytes::Bytes;
 use schema::{Keyspace, Snapshot};
 use sql::{Describe, DescribeKind, DescribeSubject, Name, Qualified};
 use types::{CqlType, UserType, Value};
 
-use self::create::{keyspace_text, table_text, type_text};
+use self::create::{added_field_text, keyspace_text, table_text, type_text};
+use self::user_types::{Creation, creations};
 use super::catalog::PrepareContext;
 use super::error::{DescribeError, PlanError};
 use super::rows::LocalRows;
@@ -95,13 +97,8 @@ impl Element {
         }
     }
 
-    fn of_type(user: &UserType) -> Self {
-        Self {
-            keyspace: user.keyspace.clone(),
-            kind: "type",
-            name: user.name.clone(),
-            create: type_text(user),
-        }
+    fn of_type(user: &UserType, create: String) -> Self {
+        Self { keyspace: user.keyspace.clone(), kind: "type", name: user.name.clone(), create }
     }
 
     fn row(&self) -> Vec<Option<Bytes>> {
@@ -129,26 +126,6 @@ impl<'a> Schema<'a> {
     /// Returns the tables of a keyspace, sorted by name.
     fn tables(&self, keyspace: &str) -> Vec<DescribedTable<'a>> {
         system::described(self.snapshot, keyspace)
-    }
-
-    /// Returns the UDTs of a keyspace in dependency order: each type follows the types that it
-    /// uses.
-    fn types(&self, keyspace: &str) -> Vec<&'a UserType> {
-        let Some(own) = self.own(keyspace) else { return Vec::new() };
-        let mut left: Vec<_> = own.types.values().collect();
-        let mut ordered: Vec<&UserType> = Vec::with_capacity(left.len());
-        while !left.is_empty() {
-            let is_made = |user: &&UserType| {
-                let uses = |other: &&UserType| other.name != user.name && user.uses(other);
-                !left.iter().any(uses)
-            };
-            let (made, others): (Vec<_>, Vec<_>) = left.iter().copied().partition(is_made);
-            // Types cannot form a cycle, so `made` should never be empty. The loop ends even if it
-            // is.
-            ordered.extend(if made.is_empty() { &others } else { &made });
-            left = if made.is_empty() { Vec::new() } else { others };
-        }
-        ordered
     }
 
     fn own(&self, keyspace: &str) -> Option<&'a Keyspace> {
@@ -196,12 +173,19 @@ impl<'a> Schema<'a> {
     /// Describes a keyspace and, unless `is_only` is set, its types and tables.
     fn keyspace(&self, keyspace: &str, is_only: bool) -> Result<Vec<Element>, DescribeError> {
         self.check(keyspace)?;
-        let create = keyspace_text(keyspace, self.own(keyspace));
+        let create = keyspace_text(keyspace, self.own(keyspace), &self.snapshot.value.members);
         let (name, kind) = (keyspace.to_owned(), "keyspace");
         let mut elements = vec![Element { keyspace: name.clone(), kind, name, create }];
         if !is_only {
-            elements.extend(self.types(keyspace).into_iter().map(Element::of_type));
+            let types = self.own(keyspace).map(creations).unwrap_or_default();
+            for Creation { user, fields } in &types {
+                elements.push(Element::of_type(user, type_text(user, *fields)));
+            }
             elements.extend(self.tables(keyspace).iter().map(Element::of_table));
+            for Creation { user, fields } in types.iter().rev() {
+                let added = user.fields().skip(*fields).map(|it| added_field_text(user, it));
+                elements.extend(added.map(|text| Element::of_type(user, text)));
+            }
         }
         Ok(elements)
     }
@@ -241,7 +225,8 @@ impl<'a> Schema<'a> {
     }
 
     fn find_type(&self, keyspace: &str, name: &str) -> Option<Element> {
-        self.own(keyspace)?.types.get(name).map(Element::of_type)
+        let user = self.own(keyspace)?.types.get(name)?;
+        Some(Element::of_type(user, type_text(user, user.kinds.len())))
     }
 
     fn find(&self, keyspace: &str, table: &str) -> Option<Element> {

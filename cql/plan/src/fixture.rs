@@ -73,6 +73,18 @@ impl Fixture {
         self.change(&plan.change);
     }
 
+    /// Executes a DDL statement, or returns why it was refused.
+    pub(super) fn try_define(&mut self, text: &str) -> Result<(), String> {
+        let statement = sql::parse(text).map_err(|error| error.to_string())?;
+        let plan = prepare(&statement, Some("app"), &self.snapshot)
+            .and_then(|prepared| prepared.bind(&wire::Values::default(), &self.request()));
+        let Plan::Schema(plan) = plan.map_err(|error| error.to_string())? else { return Ok(()) };
+        let value = &self.snapshot.value;
+        let next = plan.change.apply(value, ChangeId(u128::from(value.epoch)));
+        self.snapshot = Snapshot::new(next.map_err(|declined| format!("{declined:?}"))?).unwrap();
+        Ok(())
+    }
+
     /// Turns an existing table into an LWW table, as if it had been created as one.
     pub(super) fn make_lww(mut self, table: &str) -> Self {
         let tables = &mut self.snapshot.keyspaces.get_mut("app").unwrap().tables;
@@ -334,6 +346,7 @@ fn read_bytes(body: &mut Bytes) -> Option<Vec<u8>> {
 
 fn read_type(body: &mut Bytes) -> CqlType {
     let simple = match body.get_u16() {
+        0x01 => "ascii",
         0x02 => "bigint",
         0x03 => "blob",
         0x04 => "boolean",

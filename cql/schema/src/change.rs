@@ -404,7 +404,7 @@ fn create_keyspace(
     Ok(())
 }
 
-/// Checks that every data center named by `strategy` has at least one member.
+/// Checks that every data center in which `strategy` places replicas has at least one member.
 fn has_datacenters(
     next: &ClusterMetadata,
     keyspace: &str,
@@ -412,7 +412,8 @@ fn has_datacenters(
 ) -> Result<(), ChangeError> {
     let Strategy::NetworkTopology(factors) = strategy else { return Ok(()) };
     let is_known = |name: &&String| next.members.iter().any(|it| it.datacenter == **name);
-    let Some(unknown) = factors.keys().find(|name| !is_known(name)) else { return Ok(()) };
+    let mut used = factors.iter().filter(|(_, factor)| **factor > 0).map(|(name, _)| name);
+    let Some(unknown) = used.find(|name| !is_known(name)) else { return Ok(()) };
     let (keyspace, datacenter) = (keyspace.to_owned(), unknown.clone());
     Err(ChangeError::NoDatacenter { keyspace, datacenter })
 }

@@ -74,7 +74,7 @@ pub enum SizeError {
 impl SchemaLimits {
     /// The limits for CQL statements.
     pub const STATEMENT: Self =
-        Self { definition_bytes: 1 << 20, schema_bytes: 8 << 20, depth: 128 };
+        Self { definition_bytes: 1 << 20, schema_bytes: 8 << 20, depth: CqlType::DEPTH_MAX };
 
     /// The limits for restoring a backup, which may come from a release without limits. The
     /// metadata must still fit into an internode frame.

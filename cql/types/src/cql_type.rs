@@ -95,7 +95,7 @@ impl CqlType {
     }
 
     /// The maximum nesting depth of a type. `list<frozen<set<int>>>` has depth 3.
-    pub const DEPTH_MAX: usize = 32;
+    pub const DEPTH_MAX: usize = 128;
     /// The maximum number of fields in a tuple or user-defined type.
     pub const FIELDS_MAX: usize = 1_024;
 
@@ -248,7 +248,10 @@ impl Reader<'_> {
         }
         match first.as_str() {
             "list" | "set" | "map" | "frozen" | "tuple" | "vector" => {
-                self.with_parameters(&first, depth)
+                // Without parameters, the word may be the name of a user-defined type.
+                let is_bare = !self.text[self.at..].starts_with('<');
+                let user = is_bare.then(|| self.user_type(None, first.clone()).ok()).flatten();
+                user.map_or_else(|| self.with_parameters(&first, depth), Ok)
             }
             _ => simple(&first).map_or_else(|| self.user_type(None, first), Ok),
         }

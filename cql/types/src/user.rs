@@ -80,6 +80,17 @@ impl CqlType {
     }
 
     /// Returns the types that are directly nested in this one.
+    pub fn parts(&self) -> Vec<&Self> {
+        match self {
+            Self::List(of) | Self::Set(of) | Self::Frozen(of) | Self::Vector(of, _) => vec![of],
+            Self::Map(key, value) => vec![key, value],
+            Self::Tuple(of) => of.iter().collect(),
+            Self::User(user) => user.kinds.iter().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Like [`Self::parts`], for modification.
     pub fn parts_mut(&mut self) -> Vec<&mut Self> {
         match self {
             Self::List(of) | Self::Set(of) | Self::Frozen(of) | Self::Vector(of, _) => vec![of],

@@ -37,15 +37,10 @@ impl<'a> TypeResolver<'a> {
 
     /// Resolves a column type and makes every implicit `frozen` explicit.
     pub(super) fn column_type(&self, kind: &TypeName) -> Result<CqlType, PlanError> {
-        let resolved = match kind {
+        Ok(match kind {
             TypeName::Known(kind) => resolved(kind, false)?,
             TypeName::Other { text, .. } => resolved(&self.named(text)?, false)?,
-        };
-        // The added `frozen` levels may exceed the nesting limit.
-        match CqlType::parse_with(&resolved.to_string(), &|_, name| self.find(name).cloned()) {
-            Ok(_) => Ok(resolved),
-            Err(_) => Err(DefinitionError::UnknownType { kind: resolved.to_string() }.into()),
-        }
+        })
     }
 
     /// Resolves a type that the parser cannot resolve without the schema.
@@ -188,7 +183,6 @@ mod tests {
 
     #[test]
     fn unsupported_column_types_are_refused_by_name() {
-        let deep = format!("{}int{}", "tuple<".repeat(30), ">".repeat(30));
         for (written, refusal) in [
             ("counter", "type counter is not supported yet"),
             ("list<counter>", "type list<counter> is not supported yet"),
@@ -218,7 +212,6 @@ mod tests {
         ] {
             assert_eq!(of(written), Err(refusal.to_owned()), "{written}");
         }
-        assert!(of(&deep).unwrap_err().starts_with("Unknown type frozen<tuple<"), "{deep}");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use ring::Strategy;
-use schema::Keyspace;
+use schema::{Keyspace, Member};
 use sql::{Literal, Name};
 use types::{CqlType, UserType};
 
@@ -11,7 +11,7 @@ use crate::kept;
 use crate::system::DescribedTable;
 
 /// Formats CREATE KEYSPACE. For a system keyspace, the statement is wrapped in a comment.
-pub(super) fn keyspace_text(name: &str, keyspace: Option<&Keyspace>) -> String {
+pub(super) fn keyspace_text(name: &str, keyspace: Option<&Keyspace>, members: &[Member]) -> String {
     let Some(keyspace) = keyspace else {
         let create = format!(
             "CREATE KEYSPACE {name} WITH replication = {{'class': 'LocalStrategy'}}\n    \
@@ -19,7 +19,7 @@ pub(super) fn keyspace_text(name: &str, keyspace: Option<&Keyspace>) -> String {
         );
         return within_comment("Keyspace", name, &create);
     };
-    let replication = replication(&keyspace.strategy);
+    let replication = replication(&keyspace.strategy, members);
     let mut options = vec![
         format!("replication = {{{replication}}}"),
         format!("durable_writes = {}", keyspace.durable_writes),
@@ -29,7 +29,8 @@ pub(super) fn keyspace_text(name: &str, keyspace: Option<&Keyspace>) -> String {
     format!("CREATE KEYSPACE {} WITH {};", Name::new(name), options.join("\n    AND "))
 }
 
-fn replication(strategy: &Strategy) -> String {
+/// Omits data centers that hold no replicas. CREATE KEYSPACE refuses those that have no nodes.
+fn replication(strategy: &Strategy, members: &[Member]) -> String {
     let pair = |name: &str, value: &str| format!("{}: {}", literal(name), literal(value));
     match strategy {
         Strategy::Simple { replication_factor } => [
@@ -39,7 +40,9 @@ fn replication(strategy: &Strategy) -> String {
         .join(", "),
         Strategy::NetworkTopology(factors) => {
             let class = pair("class", "NetworkTopologyStrategy");
-            let factors = factors.iter().map(|(name, factor)| pair(name, &factor.to_string()));
+            let exists = |name: &str| members.iter().any(|member| member.datacenter == name);
+            let factors = factors.iter().filter(|(name, factor)| **factor > 0 && exists(name));
+            let factors = factors.map(|(name, factor)| pair(name, &factor.to_string()));
             [class].into_iter().chain(factors).collect::<Vec<_>>().join(", ")
         }
     }
@@ -53,12 +56,20 @@ pub(super) fn table_text(table: &DescribedTable<'_>) -> String {
     if table.handling.is_none() { within_comment("Table", &name, &create) } else { create }
 }
 
-/// Formats CREATE TYPE.
-pub(super) fn type_text(user: &UserType) -> String {
+/// Formats CREATE TYPE with the first `fields` fields.
+pub(super) fn type_text(user: &UserType, fields: usize) -> String {
     let field = |(name, kind): (&str, &CqlType)| format!("    {} {kind}", Name::new(name));
-    let fields: Vec<_> = user.fields().map(field).collect();
-    let (keyspace, name) = (Name::new(user.keyspace.as_str()), Name::new(user.name.as_str()));
-    format!("CREATE TYPE {keyspace}.{name} (\n{}\n);", fields.join(",\n"))
+    let fields: Vec<_> = user.fields().take(fields).map(field).collect();
+    format!("CREATE TYPE {} (\n{}\n);", type_name(user), fields.join(",\n"))
+}
+
+/// Formats the ALTER TYPE that adds a field.
+pub(super) fn added_field_text(user: &UserType, (name, kind): (&str, &CqlType)) -> String {
+    format!("ALTER TYPE {} ADD {} {kind};", type_name(user), Name::new(name))
+}
+
+fn type_name(user: &UserType) -> String {
+    format!("{}.{}", Name::new(user.keyspace.as_str()), Name::new(user.name.as_str()))
 }
 
 /// Formats the columns and the primary key, one per line.

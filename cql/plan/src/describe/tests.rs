@@ -1,5 +1,7 @@
 //! Tests the output of DESCRIBE, and that it recreates the same schema.
 
+mod replay;
+
 use proptest::prelude::*;
 use proptest::sample::select;
 use schema::{Keyspace, Table, TableId};
@@ -120,7 +122,7 @@ fn describe_schema_recreates_the_schema() {
     let mut fixture = Fixture::new();
     fixture.define(
         "CREATE KEYSPACE \"Net\" WITH replication = \
-         {'class': 'NetworkTopologyStrategy', 'dc1': 2, 'dc2': 0} \
+         {'class': 'NetworkTopologyStrategy', 'dc1': 2, 'dc2': 1} \
          AND durable_writes = false AND conflict = 'lww' AND sloppy_quorum = true",
     );
     fixture.define("CREATE TABLE \"Net\".\"T\" (\"K y\" int PRIMARY KEY)");

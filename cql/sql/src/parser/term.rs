@@ -199,26 +199,41 @@ impl Parser {
         })
     }
 
+    /// Parses a type. `frozen<…>` and the type in it count as one level of nesting. The schema adds
+    /// `frozen` to nested types, and the text that DESCRIBE shows must parse again.
     fn type_text(&mut self) -> Result<String, SyntaxError> {
         self.nested(|parser| {
-            if let Token::SingleQuotedString(class) = parser.peek() {
-                let class = Literal::Text(class.clone()).to_string();
-                parser.advance();
-                return Ok(class);
+            if !(parser.is_word(0, "FROZEN") && *parser.peek_nth(1) == Token::Lt) {
+                return parser.type_level();
             }
-            let mut text = parser.type_word()?;
-            if parser.takes(&Token::Period) {
-                text = format!("{text}.{}", parser.type_word()?);
+            parser.advance();
+            parser.advance();
+            let inner = parser.type_level()?;
+            if !parser.takes(&Token::Gt) {
+                return parser.refuse("`>`");
             }
-            if parser.takes(&Token::Lt) {
-                let arguments = parser.list(Self::type_argument)?;
-                if !parser.takes(&Token::Gt) {
-                    return parser.refuse("`,` or `>`");
-                }
-                text = format!("{text}<{}>", arguments.join(", "));
-            }
-            Ok(text)
+            Ok(format!("frozen<{inner}>"))
         })
+    }
+
+    fn type_level(&mut self) -> Result<String, SyntaxError> {
+        if let Token::SingleQuotedString(class) = self.peek() {
+            let class = Literal::Text(class.clone()).to_string();
+            self.advance();
+            return Ok(class);
+        }
+        let mut text = self.type_word()?;
+        if self.takes(&Token::Period) {
+            text = format!("{text}.{}", self.type_word()?);
+        }
+        if self.takes(&Token::Lt) {
+            let arguments = self.list(Self::type_argument)?;
+            if !self.takes(&Token::Gt) {
+                return self.refuse("`,` or `>`");
+            }
+            text = format!("{text}<{}>", arguments.join(", "));
+        }
+        Ok(text)
     }
 
     /// Parses a type name. `set` is allowed although it is reserved.
