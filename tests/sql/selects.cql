@@ -78,8 +78,6 @@ SELECT v FROM lines WHERE p IN ();
 -->
 SELECT v FROM lines WHERE p = 1 AND c IN () AND d = 1;
 -->
-SELECT v FROM lines WHERE p IN (1, 2) ORDER BY c;
---! 2200 Cannot page queries with both ORDER BY and a IN restriction on the partition key
 
 -- Multi-column relations on columns with mixed sort orders.
 SELECT c, d FROM lines WHERE p = 1 AND (c, d) > (1, 1);

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use repair::version::VersionVector;
 use schema::{RowCopy, RowKey, Secret};
 use types::key::decode_component;
+use types::{CqlType, with_all_fields};
 
 use self::evaluate::{Execution, ResultRow, RowCells, View};
 pub(super) use self::group::Group;
@@ -35,6 +36,9 @@ use super::project::{Item, Projection, ValueSource};
 use super::seal::{Purpose, seal};
 use super::total::{Aggregate, AggregateState};
 use super::writers::Writers;
+
+/// The size of the nulls for all fields of the largest user-defined type.
+const PADDING_BYTES_MAX: usize = size_of::<i32>() * CqlType::FIELDS_MAX;
 
 /// Formats the result rows of one statement execution.
 #[derive(Debug, Clone)]
@@ -259,8 +263,10 @@ impl ResultFormat {
         totals: &AggregateRow,
     ) -> Result<(), PlanError> {
         let size = self.row_budget();
-        for (item, running) in self.execution.projection.items.iter().zip(&totals.items) {
-            write_cell(out, running.finish(item, &self.execution)?.as_deref(), &size)?;
+        let Projection { items, user_types, .. } = &*self.execution.projection;
+        for ((item, running), kind) in items.iter().zip(&totals.items).zip(user_types) {
+            let value = running.finish(item, &self.execution)?;
+            write_cell(out, value.as_deref(), kind.as_ref(), &size)?;
         }
         Ok(())
     }
@@ -292,9 +298,10 @@ impl ResultFormat {
         line: &ResultRow<'_>,
         size: &Budget,
     ) -> Result<(), PlanError> {
-        for item in &self.execution.projection.items {
+        let Projection { items, user_types, .. } = &*self.execution.projection;
+        for (item, kind) in items.iter().zip(user_types) {
             if let Item::Each(shown) = item {
-                write_cell(out, line.cell(&shown.of)?.as_deref(), size)?;
+                write_cell(out, line.cell(&shown.of)?.as_deref(), kind.as_ref(), size)?;
             }
         }
         Ok(())
@@ -370,7 +377,7 @@ impl RunningItem {
         match item {
             Item::Each(_) => Self::First(None),
             Item::Aggregate(total, shown) => {
-                let kind = shown.as_ref().map_or(types::CqlType::Bigint, |it| it.kind.clone());
+                let kind = shown.as_ref().map_or(CqlType::Bigint, |it| it.kind.clone());
                 Self::Aggregate(total.begin(kind))
             }
             Item::Made(_, parts) => Self::Made(parts.iter().map(Self::new).collect()),
@@ -425,12 +432,20 @@ impl RunningItem {
     }
 }
 
-/// Appends a cell, unless it makes its row exceed `size`.
+/// Appends a cell, unless it makes its row exceed `size`. `padded_kind` is the cell's type if it
+/// contains user-defined types, whose trailing null fields are then restored.
 fn write_cell(
     out: &mut impl wire::CellWriter,
     value: Option<&[u8]>,
+    padded_kind: Option<&CqlType>,
     size: &Budget,
 ) -> Result<(), PlanError> {
+    // The stored form is valid too. It is sent if the nulls would multiply its size.
+    let padded = padded_kind.zip(value).and_then(|(kind, value)| {
+        with_all_fields(kind, value, PADDING_BYTES_MAX + 4 * value.len())
+            .filter(|padded| size.check(size_of::<i32>() + padded.len()).is_ok())
+    });
+    let value = padded.as_deref().or(value);
     size.spend(size_of::<i32>() + value.map_or(0, <[u8]>::len))?;
     out.cell(value);
     Ok(())

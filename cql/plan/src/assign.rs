@@ -44,6 +44,8 @@ enum Operation {
     },
     Take {
         at: Expression,
+        /// Whether `at` is a list index, which may be unset.
+        is_index: bool,
     },
     /// Sets a UDT field, identified by its index.
     PutField {
@@ -154,7 +156,8 @@ pub(super) fn removals(
                     CqlType::List(_) => &CqlType::Int,
                     _ => return Err(no_such(column, format!("DELETE {}[…]", column.name))),
                 };
-                Operation::Take { at: markers.expression(key, &key_name(column), of)? }
+                let is_index = matches!(column.ty, CqlType::List(_));
+                Operation::Take { at: markers.expression(key, &key_name(column), of)?, is_index }
             }
             Target::Field { field, .. } => {
                 let operation = || format!("DELETE {}.{}", column.name, field.text);
@@ -320,7 +323,8 @@ impl Operation {
                 let at = Bytes::copy_from_slice(&place.to_be_bytes());
                 Some(Edit::Put { at, value: None })
             }
-            Self::Take { at: key } => Some(Edit::Put { at: at(key)?, value: None }),
+            Self::Take { at, is_index: true } if at.bind(values)? == Bound::Unset => None,
+            Self::Take { at: key, .. } => Some(Edit::Put { at: at(key)?, value: None }),
         })
     }
 }

@@ -13,13 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use schema::Table;
 use sql::{Literal, Marker, Missing, Name, Term, TermKind, TypeName};
 use types::collection::{elements, normalise};
-use types::{CqlType, UserType, vector};
+use types::{BigInt, CqlType, UserType, vector};
 
 use super::budget::{Budget, ITEM_BYTES, type_bytes};
 use super::error::PlanError;
-use super::functions::{Calls, Function, is_assignable};
+use super::functions::{Calls, Function, is_assignable, is_compatible};
 
 use self::json::{JsonRow, ReadRow};
 
@@ -34,6 +35,8 @@ pub(super) struct Markers {
     calls: u16,
     /// The size of the plan so far.
     budget: Budget,
+    /// The table whose partition key `token()` takes.
+    table: Option<Arc<Table>>,
 }
 
 /// A typed term, with the name that error messages use for it.
@@ -64,6 +67,8 @@ enum Slot {
     Call { number: u16, function: Function, arguments: Vec<Expression> },
     /// The entry with the expression's name in the document of an INSERT JSON.
     Json(Arc<JsonRow>),
+    /// A value of another type whose bytes are [compatible](is_compatible).
+    Converted(Box<Expression>),
 }
 
 /// The values of a request, by marker.
@@ -97,7 +102,12 @@ impl Markers {
 
     /// Creates a collector for a clause that allows no markers.
     pub(super) fn none() -> Self {
-        Self { specs: Vec::new(), calls: 0, budget: Budget::of_plan() }
+        Self { specs: Vec::new(), calls: 0, budget: Budget::of_plan(), table: None }
+    }
+
+    /// Sets the table of the terms that follow.
+    pub(super) fn set_table(&mut self, table: &Arc<Table>) {
+        self.table = Some(Arc::clone(table));
     }
 
     /// Plans a clause that allows no markers. It counts towards the size of this statement's plan.
@@ -135,22 +145,27 @@ impl Markers {
             {
                 return self.expression(term, name, kind);
             }
+            (TermKind::Hinted { kind: TypeName::Known(hint), term }, wanted)
+                if is_compatible(hint, wanted) =>
+            {
+                Slot::Converted(Box::new(self.expression(term, name, hint)?))
+            }
             (TermKind::Call { function, arguments }, wanted) => {
                 let (gives, slot) = self.call(function, arguments, Some(wanted))?;
-                if !is_assignable(&gives, wanted) {
+                if !is_compatible(&gives, wanted) {
                     let given = if arguments.is_empty() { "" } else { "…" };
                     let call = format!("{function}({given})");
                     return Err(PlanError::Returns { call, gives, wanted: wanted.clone() });
                 }
-                slot
+                converted(slot, name, gives, wanted)
             }
             (TermKind::Arithmetic { .. } | TermKind::Negated(_), wanted) => {
                 let (gives, slot) = self.operation(term, name, Some(wanted))?;
-                if !is_assignable(&gives, wanted) {
+                if !is_compatible(&gives, wanted) {
                     let (term, wanted) = (term.to_string(), wanted.clone());
                     return Err(PlanError::OtherType { term, gives, wanted });
                 }
-                slot
+                converted(slot, name, gives, wanted)
             }
             (TermKind::Tuple(terms), wanted)
                 if terms.len() == 1 && !matches!(wanted, CqlType::Tuple(_)) =>
@@ -159,11 +174,11 @@ impl Markers {
             }
             (TermKind::Cast { term, kind: to }, wanted) => {
                 let (gives, slot) = self.cast(term, to, name)?;
-                if gives.thawed() != wanted {
+                if !is_compatible(&gives, wanted) {
                     let (call, wanted) = ("CAST(…)".to_owned(), wanted.clone());
                     return Err(PlanError::Returns { call, gives, wanted });
                 }
-                slot
+                converted(slot, name, gives, wanted)
             }
             (TermKind::Literal(Literal::Text(text)), CqlType::Timestamp)
                 if text.eq_ignore_ascii_case("now") =>
@@ -303,8 +318,16 @@ impl Markers {
     }
 }
 
+/// Returns the slot for a value of the type `gives` in a place of the compatible type `wanted`.
+fn converted(slot: Slot, name: &str, gives: CqlType, wanted: &CqlType) -> Slot {
+    if is_assignable(&gives, wanted) {
+        return slot;
+    }
+    Slot::Converted(Box::new(Expression { name: name.to_owned(), kind: gives, slot }))
+}
+
 fn constant(term: &Term, name: &str, kind: &CqlType) -> Result<Option<Vec<u8>>, PlanError> {
-    let refused = |source| PlanError::Constant { name: name.to_owned(), source };
+    let refused = |source| PlanError::constant(term, name, kind, source);
     let value = match &term.kind {
         TermKind::Literal(Literal::Null) => return Ok(None),
         _ => term.constant(kind).map_err(refused)?,
@@ -429,6 +452,14 @@ impl Expression {
             Slot::Fields(each) => Cow::Owned(self.tuple(each, values)?),
             Slot::Json(json) => match json.column(&self.name, &self.kind, values)? {
                 Bound::Value(value) => value,
+                absent => return Ok(absent),
+            },
+            Slot::Converted(other) => match other.bind_whole(values)? {
+                // Equal numbers must be the same partition key, so leading sign bytes are removed.
+                Bound::Value(value) if self.kind == CqlType::Varint && !value.is_empty() => {
+                    Cow::Owned(BigInt::from_signed_bytes_be(&value).to_signed_bytes_be())
+                }
+                Bound::Value(value) => Cow::Owned(self.normal(&value)?.into_owned()),
                 absent => return Ok(absent),
             },
             Slot::Vector(each) => Cow::Owned(self.vector(each, values)?),

@@ -36,15 +36,16 @@ impl DeletePlan {
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
         let table = session.stored(&delete.table)?;
+        markers.set_table(&table);
         if delete.condition.is_some() {
             return Err(PlanError::unsupported("DELETE … IF"));
         }
         let columns = assign::removals(&table, &delete.targets, markers)?;
         let using = UsingPlan::new(&delete.using, &table, Verb::Delete, markers)?;
         let columns = (!columns.is_empty()).then(|| SplitColumns::new(columns));
-        let mut key = KeyPlan::of_relations(&table, &delete.relations, false, markers)?;
+        let mut key = KeyPlan::of_relations(&table, &delete.relations, Verb::Delete, markers)?;
         if let Some(columns) = &columns {
-            key = columns.key(key, "DELETE")?;
+            key = columns.key(key, Verb::Delete)?;
         }
         let target = WriteTarget::new(table, key, using, &delete.returning, markers)?;
         Ok(Self { target, columns })

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use ring::KEY_BYTES_MAX;
 use schema::Table;
+use sql::{ConstantError, Literal, Term, TermKind};
 use types::{Consistency, CqlType};
 
 pub use budget::{OverBudget, Resource};
@@ -169,6 +170,12 @@ pub enum PlanError {
         /// The cause.
         source: JsonError,
     },
+    /// `from_json()` cannot convert its argument.
+    #[error("execution of 'system.from_json[text]' failed: {source}")]
+    FromJson {
+        /// The cause.
+        source: Box<PlanError>,
+    },
     /// SELECT DISTINCT of a column outside the partition key.
     #[error("SELECT DISTINCT queries must only request partition key columns (not {name})")]
     DistinctOther {
@@ -226,7 +233,21 @@ pub enum PlanError {
         /// The column or parameter that receives the value.
         name: String,
         /// The cause.
-        source: sql::ConstantError,
+        source: ConstantError,
+    },
+    /// A literal of a kind that the expected type does not accept.
+    #[error("Invalid {form} constant ({text}) for \"{name}\" of type {kind}: {source}")]
+    LiteralKind {
+        /// Cassandra's name for the kind of literal, such as `STRING`.
+        form: &'static str,
+        /// The literal without quotes, truncated if it is long.
+        text: String,
+        /// The column or parameter that receives the value.
+        name: String,
+        /// The expected type.
+        kind: CqlType,
+        /// The cause.
+        source: Box<ConstantError>,
     },
     /// A function or cast that returns the wrong type.
     #[error(
@@ -282,6 +303,24 @@ pub enum PlanError {
     #[error("Some clustering keys are missing: {columns}")]
     ClusteringMissing {
         /// The columns.
+        columns: String,
+    },
+    /// A DELETE of single columns addresses a range of rows.
+    #[error(
+        "Range deletions are not supported for specific columns. Some clustering keys are \
+         missing: {columns}"
+    )]
+    RangeOfColumns {
+        /// The clustering columns without `=` or IN.
+        columns: String,
+    },
+    /// An UPDATE has a range restriction on a clustering column.
+    #[error(
+        "Slice restrictions are not supported on the clustering columns in UPDATE statements. Some \
+         clustering keys are missing: {columns}"
+    )]
+    SliceInUpdate {
+        /// The clustering columns without `=` or IN.
         columns: String,
     },
     /// A clustering column is restricted, but a preceding one is not.
@@ -348,8 +387,11 @@ pub enum PlanError {
         columns: String,
     },
     /// `token()` in the WHERE clause of a write.
-    #[error("The token function cannot be used in WHERE clauses of writes")]
-    TokenInWrite,
+    #[error("The token function cannot be used in WHERE clauses for {verb} statements")]
+    TokenInWrite {
+        /// The statement's first word.
+        verb: &'static str,
+    },
     /// `token(k) IN (…)`.
     #[error("token() can only be compared with =, <, <=, > or >=")]
     TokenRelation,
@@ -705,6 +747,34 @@ impl PlanError {
         Self::StaysOut { what, instead }
     }
 
+    /// Builds the error for a term that is not a valid constant of the type `kind`.
+    pub(super) fn constant(term: &Term, name: &str, kind: &CqlType, source: ConstantError) -> Self {
+        const SHOWN_MAX: usize = 64;
+        let name = name.to_owned();
+        let (TermKind::Literal(literal), ConstantError::WrongKind { .. }) = (&term.kind, &source)
+        else {
+            return Self::Constant { name, source };
+        };
+        let form = match literal {
+            Literal::Null => "NULL",
+            Literal::Boolean(_) => "BOOLEAN",
+            Literal::Integer(_) => "INTEGER",
+            Literal::Float(_) => "FLOAT",
+            Literal::Text(_) => "STRING",
+            Literal::Blob(_) => "HEX",
+            Literal::Uuid(_) => "UUID",
+            Literal::Duration(_) => "DURATION",
+        };
+        let mut text = match literal {
+            Literal::Text(text) => text.clone(),
+            other => other.to_string(),
+        };
+        if let Some((end, _)) = text.char_indices().nth(SHOWN_MAX) {
+            text.replace_range(end.., "…");
+        }
+        Self::LiteralKind { form, text, name, kind: kind.clone(), source: Box::new(source) }
+    }
+
     pub(super) fn no_siblings(clause: &'static str, table: &Table) -> Self {
         Self::NoSiblings { clause, table: table.full_name() }
     }
@@ -719,6 +789,11 @@ impl PlanError {
                 keyspace: "system".to_owned(),
                 function: operator.to_string(),
                 argument_types: arguments.iter().map(ToString::to_string).collect(),
+            },
+            Self::FromJson { .. } => wire::ErrorKind::FunctionFailure {
+                keyspace: "system".to_owned(),
+                function: "from_json".to_owned(),
+                argument_types: vec![CqlType::Text.to_string()],
             },
             _ => wire::ErrorKind::Invalid,
         }

@@ -26,12 +26,13 @@ mod vector;
 
 use std::cell::Cell;
 
+use schema::Table;
 use sql::{FunctionId, Operator};
 use types::{CqlType, validate};
 
 pub(super) use arithmetic::beside;
 pub(super) use cast::{cast, is_castable};
-pub(super) use choose::{ArgumentInfo, is_assignable, kind_of};
+pub(super) use choose::{ArgumentInfo, is_assignable, is_compatible, kind_of};
 pub(super) use from_json::{Json, column};
 pub(super) use instant::timeuuid_at;
 
@@ -43,7 +44,8 @@ use self::instant::{
 use self::math::Math;
 use super::budget::{Budget, ITEM_BYTES, number_cost};
 use super::context::BindContext;
-use super::error::PlanError;
+use super::error::{JsonError, PlanError};
+use super::partition_key::token_of;
 
 /// A resolved function or operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,8 +61,11 @@ pub(super) enum Function {
     /// Constructs a collection or tuple of this type. For a map, the arguments alternate keys and
     /// values.
     Made(CqlType),
-    /// A slice of a collection of this type between two keys.
-    Slice { kind: CqlType, has_from: bool },
+    /// A slice of a collection of this type between two keys. A slice of a non-frozen column is
+    /// null if it has no elements, like the column itself.
+    Slice { kind: CqlType, has_from: bool, is_of_column: bool },
+    /// The second argument, of this type, unless the first is null or an empty slice.
+    IfPresent { gives: CqlType, is_slice: bool },
     /// Builds a JSON object with these column names. The arguments are already JSON.
     JsonRow(Vec<String>),
 }
@@ -76,6 +81,8 @@ pub(super) struct Calls {
     budget: Budget,
 }
 
+/// The encoding of an empty collection.
+const NO_ELEMENTS: [u8; 4] = [0; 4];
 const NANOS_PER_US: i64 = 1_000;
 /// The clock sequence and node of the least and the greatest timeuuid for a given time. These bytes
 /// compare as signed numbers.
@@ -96,6 +103,12 @@ impl Function {
         let given: Vec<_> = arguments.iter().map(ArgumentInfo::Typed).collect();
         let found = Self::choose(name, &given, None)?;
         Ok(found.map(|function| (function.clone(), function.gives())))
+    }
+
+    /// Returns `token()` for the partition key of `table`.
+    pub(super) fn token(table: &Table) -> Self {
+        let takes = table.partition_key().map(|column| column.ty.clone()).collect();
+        Self::Named { id: FunctionId::Token, takes, gives: CqlType::Bigint }
     }
 
     /// Resolves a binary operator. Returns `None` if it does not support these types.
@@ -150,6 +163,7 @@ impl Function {
             | Self::Arithmetic(_, _, kind)
             | Self::Negated(kind)
             | Self::Made(kind)
+            | Self::IfPresent { gives: kind, .. }
             | Self::Slice { kind, .. } => kind.clone(),
             Self::JsonRow(_) => CqlType::Text,
         }
@@ -185,13 +199,19 @@ impl Function {
                 arithmetic::arithmetic(*operator, [one, other], gives, [*left, *right])?
             }
             (Self::Negated(kind), Some([value])) => arithmetic::negated(kind, value)?,
-            (Self::Slice { kind, has_from }, Some([collection, keys @ ..])) => {
+            (Self::Slice { kind, has_from, is_of_column }, Some([collection, keys @ ..])) => {
                 let ends = match keys {
                     [from, to] => (Some(*from), Some(*to)),
                     [key] if *has_from => (Some(*key), None),
                     keys => (None, keys.first().copied()),
                 };
-                elements::slice(kind, collection, ends)?
+                let slice = elements::slice(kind, collection, ends)?;
+                return Ok(Some(slice).filter(|slice| !(*is_of_column && *slice == NO_ELEMENTS)));
+            }
+            (Self::IfPresent { is_slice, .. }, Some([part, value]))
+                if !(*is_slice && *part == NO_ELEMENTS) =>
+            {
+                value.to_vec()
             }
             (Self::JsonRow(names), Some(values)) => to_json::row(names, values, &calls.budget)?,
             _ => return Ok(None),
@@ -208,7 +228,8 @@ impl Function {
                     | FunctionId::MaskDefault
                     | FunctionId::MaskHash
                     | FunctionId::MaskReplace
-                    | FunctionId::ToJson,
+                    | FunctionId::ToJson
+                    | FunctionId::Token,
                 ..
             }
         );
@@ -220,7 +241,7 @@ impl Function {
     /// Returns the types of the arguments. The slice is empty if the function only rearranges them.
     fn argument_kinds(&self) -> &[CqlType] {
         match self {
-            Self::Made(_) | Self::Slice { .. } | Self::JsonRow(_) => &[],
+            Self::Made(_) | Self::Slice { .. } | Self::IfPresent { .. } | Self::JsonRow(_) => &[],
             Self::Named { takes, .. } => takes,
             Self::Arithmetic(_, kinds, _) => kinds,
             Self::Cast(kind, _) | Self::Negated(kind) => std::slice::from_ref(kind),
@@ -247,6 +268,11 @@ fn named(
         (FunctionId::CurrentTime, _) => {
             return Ok(Some(calls.nanos_of_day().to_be_bytes().to_vec()));
         }
+        (FunctionId::Token, _) => {
+            let key: Option<Vec<_>> = arguments.iter().map(Option::as_deref).collect();
+            let token = key.map(|key| token_of(&key)).transpose()?;
+            return Ok(token.map(|token| token.value().to_be_bytes().to_vec()));
+        }
         (FunctionId::MaskNull, _) => return Ok(None),
         (
             FunctionId::SimilarityCosine
@@ -270,7 +296,7 @@ fn named(
         return math.of(of, value).map(Some);
     }
     if let Some(made) = OfElements::of_id(id) {
-        return made.of(of, value);
+        return made.of(name_of(id), of, value);
     }
     let (text, budget) = (|| String::from_utf8_lossy(value), &calls.budget);
     Ok(Some(match id {
@@ -291,16 +317,29 @@ fn named(
             validate(gives, value).map_err(refused(format!("blob_as_{gives}()")))?;
             value.clone()
         }
-        FunctionId::FromJson => {
-            let source = |source| PlanError::Json { name: "from_json()".to_owned(), source };
-            let json = Json::parse(&text(), budget);
-            let value = json.and_then(|json| json.value(gives, budget)).map_err(source)?;
-            let value = value.map(|value| value.encode(gives)).transpose();
-            return value.map_err(refused("from_json()".to_owned()));
-        }
+        FunctionId::FromJson => return parse_json(&text(), gives, budget),
         // `<type>_as_blob` returns the bytes unchanged.
         _ => value.clone(),
     }))
+}
+
+/// Returns the name of a function, for error messages.
+fn name_of(id: FunctionId) -> &'static str {
+    let function = sql::FUNCTIONS.iter().find(|function| function.id == id);
+    function.map_or("function", |function| function.name)
+}
+
+/// Evaluates `from_json()`.
+fn parse_json(text: &str, kind: &CqlType, budget: &Budget) -> Result<Option<Vec<u8>>, PlanError> {
+    let name = || "from_json()".to_owned();
+    let failed = |error| PlanError::FromJson { source: Box::new(error) };
+    let value = match Json::parse(text, budget).and_then(|json| json.value(kind, budget)) {
+        Ok(value) => value,
+        Err(JsonError::OverBudget(error)) => return Err(error.into()),
+        Err(source) => return Err(failed(PlanError::Json { name: name(), source })),
+    };
+    let encoded = value.map(|value| value.encode(kind)).transpose();
+    encoded.map_err(|source| failed(PlanError::Value { name: name(), source }))
 }
 
 impl Calls {

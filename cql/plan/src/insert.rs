@@ -39,6 +39,7 @@ impl InsertPlan {
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
         let table = session.stored(&insert.table)?;
+        markers.set_table(&table);
         if insert.if_not_exists {
             return Err(PlanError::unsupported("INSERT … IF NOT EXISTS"));
         }

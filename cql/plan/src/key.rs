@@ -25,7 +25,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ring::{KeyError, Token};
+use ring::Token;
 use schema::{Column, KeyRange, PartitionPrefix, RowKey, Table, TableEpoch};
 use types::CqlType;
 use types::tuple::fields;
@@ -36,6 +36,8 @@ use super::bind::{BoundValues, Expression};
 use super::budget::ITEM_BYTES;
 use super::error::PlanError;
 use super::filter::comparable;
+use super::partition_key::serialized;
+use super::using::Verb;
 
 /// The key restrictions of a statement, before values are bound.
 #[derive(Debug, Clone)]
@@ -52,6 +54,8 @@ pub(super) struct KeyPlan {
     slice: Slice,
     /// Whether the statement addresses only the static rows of its partitions.
     is_static: bool,
+    /// Whether the statement is a SELECT.
+    is_read: bool,
 }
 
 /// An `=` or IN restriction on one or more consecutive key columns.
@@ -107,17 +111,8 @@ struct TokenSlice {
 
 #[derive(Debug, Clone)]
 struct TokenLimit {
-    value: TokenTerm,
+    value: Expression,
     is_inclusive: bool,
-}
-
-/// A token bound.
-#[derive(Debug, Clone)]
-enum TokenTerm {
-    /// A token value.
-    Number(Expression),
-    /// The token of this partition key.
-    Of(Vec<Expression>),
 }
 
 /// A contiguous range of rows.
@@ -163,6 +158,7 @@ impl KeyPlan {
             clustering: choices(clustering.collect(), &value_of, clustering_missing)?,
             slice: Slice::default(),
             is_static: false,
+            is_read: false,
         })
     }
 
@@ -208,6 +204,19 @@ impl KeyPlan {
         if self.is_row() { Ok(()) } else { Err(PlanError::NeedsRow { clause: "the statement" }) }
     }
 
+    /// Fails unless a statement that writes single columns addresses rows by full primary key.
+    pub(super) fn require_rows_for(&self, verb: Verb) -> Result<(), PlanError> {
+        self.require_rows().map_err(|error| match error {
+            PlanError::ClusteringMissing { columns } if verb == Verb::Delete => {
+                PlanError::RangeOfColumns { columns }
+            }
+            PlanError::ClusteringMissing { columns } if !self.slice.is_free() => {
+                PlanError::SliceInUpdate { columns }
+            }
+            error => error,
+        })
+    }
+
     /// Fails unless the statement addresses rows by full primary key.
     pub(super) fn require_rows(&self) -> Result<(), PlanError> {
         if self.is_static {
@@ -250,7 +259,7 @@ impl KeyPlan {
         let mut columns = self.table.clustering_key();
         for choice in &self.clustering {
             for (value, column) in choice.bind_one(values)?.iter().zip(columns.by_ref()) {
-                span::put_component(column, value, &mut clustering)?;
+                self.put_component(column, value, &mut clustering)?;
             }
         }
         Ok(partition.row(&clustering))
@@ -469,7 +478,7 @@ impl TokenSlice {
     ) -> Result<Option<RangeInclusive<Token>>, PlanError> {
         let mut first = Token::MIN;
         if let Some(limit) = &self.lower {
-            let token = limit.value.bind(values)?;
+            let token = limit.bind(values)?;
             let Some(next) = token.value().checked_add(i64::from(!limit.is_inclusive)) else {
                 return Ok(None);
             };
@@ -477,7 +486,7 @@ impl TokenSlice {
         }
         let mut last = Token::MAX;
         if let Some(limit) = &self.upper {
-            let token = limit.value.bind(values)?;
+            let token = limit.bind(values)?;
             // As the upper bound of a scan, the minimum token means the end of the ring. Drivers
             // that split the ring into ranges write the last range that way.
             if token != Token::MIN || !is_scan {
@@ -491,19 +500,10 @@ impl TokenSlice {
     }
 }
 
-impl TokenTerm {
+impl TokenLimit {
     fn bind(&self, values: &BoundValues<'_>) -> Result<Token, PlanError> {
-        match self {
-            Self::Number(number) => {
-                let bytes = number.bind_proper_value(values)?;
-                let number = bytes.as_ref().try_into().map_or(0, i64::from_be_bytes);
-                Ok(Token::new(number))
-            }
-            Self::Of(key) => {
-                let columns = key.iter().map(|value| value.bind_value(values));
-                token_of(&columns.collect::<Result<Vec<_>, _>>()?)
-            }
-        }
+        let bytes = self.value.bind_proper_value(values)?;
+        Ok(Token::new(bytes.as_ref().try_into().map_or(0, i64::from_be_bytes)))
     }
 }
 
@@ -574,24 +574,6 @@ impl RowRange {
             }
         }
     }
-}
-
-/// Returns the token of a partition key. The empty key, which no row has, gets the minimum token.
-pub(super) fn token_of<C: AsRef<[u8]>>(columns: &[C]) -> Result<Token, PlanError> {
-    match serialized(columns) {
-        Ok(key) => Ok(Token::of_key(&key)),
-        Err(PlanError::EmptyKey) => Ok(Token::MIN),
-        Err(error) => Err(error),
-    }
-}
-
-/// Serializes a partition key, and rejects an empty one.
-fn serialized<C: AsRef<[u8]>>(columns: &[C]) -> Result<Vec<u8>, PlanError> {
-    let key = ring::partition_key(columns).map_err(|error| match error {
-        KeyError::TooLong { bytes } => PlanError::KeyTooLong { len: bytes },
-        _ => PlanError::EmptyKey,
-    })?;
-    if key.is_empty() { Err(PlanError::EmptyKey) } else { Ok(key) }
 }
 
 /// Fails if `these * those` exceeds `max`.

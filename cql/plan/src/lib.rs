@@ -39,6 +39,7 @@ mod key;
 mod limit;
 mod modification;
 mod page;
+mod partition_key;
 mod plan;
 mod prepared;
 mod project;

@@ -11,11 +11,12 @@
 //! `writenode()`, and `writetime()` without arguments for a whole version.
 
 mod expression;
+mod write_time;
 
 use std::sync::Arc;
 
 use schema::{Column, ColumnKind, Conflict, Table};
-use sql::{FunctionId, Name, Qualified, Select, Selection, Selector, Term};
+use sql::{FunctionId, Name, Qualified, Select, Selection, Selector};
 use types::CqlType;
 
 use super::bind::{Bound, BoundValues, Expression, Markers};
@@ -33,6 +34,8 @@ pub(super) struct Projection {
     pub(super) columns: wire::Columns,
     /// The source of each result column.
     pub(super) items: Vec<Item>,
+    /// The type of each result column that contains user-defined types.
+    pub(super) user_types: Vec<Option<CqlType>>,
     /// The ids of the table's dropped columns.
     pub(super) dropped: Vec<u32>,
     /// The ids of the table's static columns.
@@ -74,8 +77,6 @@ pub(super) enum ValueSource {
     SiblingCount,
     /// The row's token.
     Token,
-    /// The token of another partition key.
-    OtherToken(Vec<ResolvedSelector>),
     /// The write time of the column with this id, or null if the column is null.
     WriteTime(u32),
     /// The write time of the version.
@@ -88,10 +89,10 @@ pub(super) enum ValueSource {
     ElementTime(u32, Inner),
     /// The remaining TTL of one element, in seconds.
     ElementTtl(u32, Inner),
-    /// The write times of all elements of the column with this id, or of a slice of them.
-    ElementTimes(u32, Ends),
-    /// The remaining TTLs of all elements or of a slice of them, in seconds.
-    ElementTtls(u32, Ends),
+    /// The write times of the elements of the column with this id within all of these slices.
+    ElementTimes(u32, Vec<Ends>),
+    /// The remaining TTLs of the same elements, in seconds.
+    ElementTtls(u32, Vec<Ends>),
     /// The constant or marker at this index.
     Term(usize),
     /// A function call.
@@ -211,10 +212,12 @@ impl Projection {
         };
         let columns = wire::Columns::new(&named.iter().zip(&kinds).map(spec).collect::<Vec<_>>());
         let items = named.into_iter().map(|one| one.item).collect();
+        let user_types = kinds.into_iter().map(|it| Some(it).filter(CqlType::has_user_type));
+        let user_types = user_types.collect();
         let dropped = table.dropped().map(|id| id.0).collect();
         let statics = table.statics().map(|column| column.id.0).collect();
         let (table, terms) = (Arc::clone(table), resolver.terms);
-        Ok(Self { table, columns, items, dropped, statics, terms })
+        Ok(Self { table, columns, items, user_types, dropped, statics, terms })
     }
 
     /// Whether any item is an aggregate.
@@ -284,7 +287,7 @@ impl ResolvedSelector {
     fn has(&self, is_it: &impl Fn(&ValueSource) -> bool) -> bool {
         is_it(&self.of)
             || match &self.of {
-                ValueSource::Call(_, arguments) | ValueSource::OtherToken(arguments) => {
+                ValueSource::Call(_, arguments) => {
                     arguments.iter().any(|argument| argument.has(is_it))
                 }
                 ValueSource::Cast(of, _)
@@ -378,20 +381,8 @@ impl Resolver<'_, '_> {
                 Ok(Named::each(CqlType::Bigint, ValueSource::VersionTime, "writetime()"))
             }
             Some(FunctionId::Token) => self.token(arguments),
-            Some(id @ (FunctionId::WriteTime | FunctionId::MaxWriteTime | FunctionId::Ttl))
-                if let Some((column, part)) = part_of(arguments) =>
-            {
-                self.of_part(id, name, column, part)
-            }
-            Some(FunctionId::WriteTime | FunctionId::MaxWriteTime) => self.of_regular(
-                "writetime",
-                name,
-                arguments,
-                ValueSource::WriteTime,
-                CqlType::Bigint,
-            ),
-            Some(FunctionId::Ttl) => {
-                self.of_regular("ttl", name, arguments, ValueSource::Ttl, CqlType::Int)
+            Some(id @ (FunctionId::WriteTime | FunctionId::MaxWriteTime | FunctionId::Ttl)) => {
+                self.write_time(id, name, arguments)
             }
             _ => self.of_values(name, arguments)?.ok_or_else(unknown),
         }
@@ -405,7 +396,12 @@ impl Resolver<'_, '_> {
             _ => None,
         });
         let is_own = named.eq(key.iter().map(|column| Some(&column.name)));
-        let names: Vec<_> = arguments.iter().map(ToString::to_string).collect();
+        let name_of = |argument: &Selector| match argument {
+            Selector::Column(name) => name.text.clone(),
+            Selector::Term(term) => expression::name_of(term),
+            other => other.to_string(),
+        };
+        let names: Vec<_> = arguments.iter().map(name_of).collect();
         let name = format!("system.token({})", names.join(", "));
         if is_own {
             return Ok(Named::each(CqlType::Bigint, ValueSource::Token, name));
@@ -422,7 +418,7 @@ impl Resolver<'_, '_> {
         for (argument, column) in arguments.iter().zip(&key) {
             let value = match argument {
                 Selector::Term(term) => {
-                    let at = self.bound(term, &column.name, &column.ty)?;
+                    let at = self.bound(term, "[selection]", &column.ty)?;
                     ResolvedSelector { kind: column.ty.clone(), of: ValueSource::Term(at) }
                 }
                 other => self.each(other, None)?.0,
@@ -432,137 +428,11 @@ impl Resolver<'_, '_> {
             }
             values.push(value);
         }
-        Ok(Named::each(CqlType::Bigint, ValueSource::OtherToken(values), name))
-    }
-
-    /// Resolves `writetime()` or `ttl()` of an element, field or slice of a column.
-    fn of_part(
-        &mut self,
-        id: FunctionId,
-        called: &str,
-        column: &Name,
-        part: &Selector,
-    ) -> Result<Named, PlanError> {
-        let column = column::named(self.table, column)?;
-        let is_ttl = id == FunctionId::Ttl;
-        let one = if is_ttl { ValueSource::ElementTtl } else { ValueSource::ElementTime };
-        let many = if is_ttl { ValueSource::ElementTtls } else { ValueSource::ElementTimes };
-        let kind = if is_ttl { CqlType::Int } else { CqlType::Bigint };
-        let (shown, inner) = match part {
-            Selector::Element { key, .. } => {
-                let at = self.bound(key, &column.name, key_of(column, called)?)?;
-                (format!("[{key}]"), Inner::Element(at))
-            }
-            Selector::Field { field, .. } => {
-                (format!(".{field}"), Inner::Field(place_of(column, field)?))
-            }
-            Selector::Slice { from, to, .. } if id != FunctionId::MaxWriteTime => {
-                return self.of_slice(called, column, [from.as_ref(), to.as_ref()], many, kind);
-            }
-            _ => {
-                let takes = "one column".to_owned();
-                return Err(PlanError::Arguments { function: called.to_owned(), takes });
-            }
-        };
-        let name = format!("{called}({}{shown})", column.name);
-        Ok(Named::each(kind, one(column.id.0, inner), name))
-    }
-
-    /// Resolves `writetime()` or `ttl()` of a slice. The elements must be stored as separate cells.
-    fn of_slice(
-        &mut self,
-        called: &str,
-        column: &Column,
-        ends: [Option<&Term>; 2],
-        of: fn(u32, Ends) -> ValueSource,
-        kind: CqlType,
-    ) -> Result<Named, PlanError> {
-        let by = key_of(column, called)?;
-        if self.table.conflict != Conflict::Lww || !is_collection(&column.ty) {
-            let takes = format!("no slice of {}, because it is stored as one value", column.name);
-            return Err(PlanError::Arguments { function: called.to_owned(), takes });
-        }
-        let [from, to] = ends.map(|end| end.map(ToString::to_string).unwrap_or_default());
-        let name = format!("{called}({}[{from}..{to}])", column.name);
-        let bound = |end: Option<&Term>| end.map(|end| self.bound(end, &column.name, by));
-        let [from, to] = ends.map(bound);
-        let ends = Ends { from: from.transpose()?, to: to.transpose()? };
-        Ok(Named::each(list_of(kind), of(column.id.0, ends), name))
-    }
-
-    /// Resolves `writetime()` or `ttl()` of a non-key column.
-    fn of_regular(
-        &self,
-        function: &'static str,
-        called: &str,
-        arguments: &[Selector],
-        of: fn(u32) -> ValueSource,
-        kind: CqlType,
-    ) -> Result<Named, PlanError> {
-        let [Selector::Column(name)] = arguments else {
-            let takes = "one column".to_owned();
-            return Err(PlanError::Arguments { function: called.to_owned(), takes });
-        };
-        let column = column::named(self.table, name)?;
-        if column.kind.is_key() {
-            return Err(PlanError::FunctionOfKey { function, column: column.name.clone() });
-        }
-        let name = format!("{called}({})", column.name);
-        let is_many = self.table.conflict == Conflict::Lww && is_collection(&column.ty);
-        let of_all = |of: fn(u32, Ends) -> ValueSource| of(column.id.0, Ends::default());
-        // Each element of a multi-cell column has a separate write time and TTL.
-        Ok(match function {
-            "ttl" if is_many => Named::each(list_of(kind), of_all(ValueSource::ElementTtls), name),
-            _ if is_many && called == "writetime" => {
-                Named::each(list_of(kind), of_all(ValueSource::ElementTimes), name)
-            }
-            _ => Named::each(kind, of(column.id.0), name),
-        })
-    }
-}
-
-/// Returns the key type of a map or the element type of a set. `called` names the function in
-/// errors.
-fn key_of<'c>(column: &'c Column, called: &str) -> Result<&'c CqlType, PlanError> {
-    match column.ty.thawed() {
-        CqlType::Map(key, _) => Ok(key),
-        CqlType::Set(of) => Ok(of),
-        _ => {
-            let takes = "one column, or elements of a map or a set".to_owned();
-            Err(PlanError::Arguments { function: called.to_owned(), takes })
-        }
-    }
-}
-
-fn list_of(kind: CqlType) -> CqlType {
-    CqlType::List(Box::new(kind))
-}
-
-/// Returns the index of a field in the column's UDT.
-fn place_of(column: &Column, field: &Name) -> Result<usize, PlanError> {
-    let place = match column.ty.thawed() {
-        CqlType::User(user) => user.place_of(&field.text),
-        _ => None,
-    };
-    place.ok_or_else(|| PlanError::NoField {
-        name: column.name.clone(),
-        kind: column.ty.clone(),
-        field: field.text.clone(),
-    })
-}
-
-/// Returns the column and the selector, if the only argument is an element, field or slice of a
-/// column.
-fn part_of(arguments: &[Selector]) -> Option<(&Name, &Selector)> {
-    let [part] = arguments else { return None };
-    let (Selector::Element { of, .. } | Selector::Field { of, .. } | Selector::Slice { of, .. }) =
-        part
-    else {
-        return None;
-    };
-    match of.as_ref() {
-        Selector::Column(column) => Some((column, part)),
-        _ => None,
+        Ok(Named::each(
+            CqlType::Bigint,
+            ValueSource::Call(Function::token(self.table), values),
+            name,
+        ))
     }
 }
 

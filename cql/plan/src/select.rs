@@ -48,6 +48,7 @@ impl SelectPlan {
         table: Arc<Table>,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
+        markers.set_table(&table);
         let projection = Arc::new(Projection::of(select, &table, markers)?);
         let using = UsingPlan::new(&select.using, &table, Verb::Select, markers)?;
         let (key, filter) = KeyPlan::of_select(&table, select, markers)?;

@@ -48,7 +48,6 @@ pub(super) fn is_of_partition(shown: &Projection, of: &ValueSource) -> bool {
     match of {
         ValueSource::Partition(_)
         | ValueSource::Token
-        | ValueSource::OtherToken(_)
         | ValueSource::Term(_)
         | ValueSource::Call(..)
         | ValueSource::Cast(..)

@@ -22,6 +22,7 @@ use super::changes::ChangesOp;
 use super::context::BindContext;
 use super::error::PlanError;
 use super::key::KeyPlan;
+use super::using::Verb;
 use super::write::WriteTarget;
 
 /// The columns that a statement writes, split into regular and static.
@@ -44,10 +45,10 @@ impl SplitColumns {
         self.regular.is_empty() && !self.shared.is_empty()
     }
 
-    /// Validates the key of an UPDATE or column DELETE. Error messages call the statement `verb`.
-    pub(super) fn key(&self, key: KeyPlan, verb: &'static str) -> Result<KeyPlan, PlanError> {
-        let key = if self.is_static() { key.into_static(verb)? } else { key };
-        key.require_rows()?;
+    /// Validates the key of an UPDATE or column DELETE.
+    pub(super) fn key(&self, key: KeyPlan, verb: Verb) -> Result<KeyPlan, PlanError> {
+        let key = if self.is_static() { key.into_static(verb.name())? } else { key };
+        key.require_rows_for(verb)?;
         Ok(key)
     }
 

@@ -9,6 +9,7 @@ mod expressions;
 mod filters;
 mod groups;
 mod lww;
+mod metadata;
 mod pages;
 mod reads;
 mod refusals;

@@ -28,6 +28,8 @@ pub(super) enum Aggregate {
 #[derive(Debug, Clone)]
 pub(super) struct AggregateState {
     total: Aggregate,
+    /// The function that error messages name.
+    function: &'static str,
     kind: CqlType,
     count: i64,
     /// The minimum or maximum so far, as its order-preserving encoding and its value.
@@ -40,14 +42,18 @@ pub(super) struct AggregateState {
 enum Sum {
     /// For integers of at most 64 bits. Overflow would take 2⁶⁴ values.
     Integers(i128),
-    /// For floats, with the compensation term of Kahan summation.
-    Floats { sum: f64, lost: f64 },
+    /// For floats, with the compensation term of Kahan summation. Both are multiplied by
+    /// [`SCALE_DOWN`] once the sum for a mean would overflow.
+    Floats { sum: f64, lost: f64, is_scaled: bool },
     /// For `varint` and `decimal`.
     Numbers(Decimal),
 }
 
 /// The maximum difference in scale between two summed decimals, which bounds the sum's length.
 const ZEROS_MAX: u32 = 10_000;
+
+/// 2⁻⁶⁴. Multiplying a large float by it is exact.
+const SCALE_DOWN: f64 = 1.0 / 18_446_744_073_709_551_616.0;
 
 impl Aggregate {
     /// Looks up an aggregate by name.
@@ -83,17 +89,24 @@ impl Aggregate {
     /// Returns the initial state for an argument of this type.
     pub(super) fn begin(self, kind: CqlType) -> AggregateState {
         let sum = match kind {
-            CqlType::Float | CqlType::Double => Sum::Floats { sum: 0.0, lost: 0.0 },
+            CqlType::Float | CqlType::Double => {
+                Sum::Floats { sum: 0.0, lost: 0.0, is_scaled: false }
+            }
             CqlType::Varint | CqlType::Decimal => {
                 Sum::Numbers(Decimal { unscaled: BigInt::default(), scale: 0 })
             }
             _ => Sum::Integers(0),
         };
-        AggregateState { total: self, kind, count: 0, best: None, sum }
+        AggregateState { total: self, function: self.name(), kind, count: 0, best: None, sum }
     }
 }
 
 impl AggregateState {
+    /// Sets the function that error messages name.
+    pub(super) fn named(self, function: &'static str) -> Self {
+        Self { function, ..self }
+    }
+
     /// Adds one value.
     pub(super) fn add(&mut self, value: Option<&[u8]>) -> Result<(), PlanError> {
         let Some(value) = value else { return Ok(()) };
@@ -174,14 +187,13 @@ impl AggregateState {
 
     fn sum(&mut self, value: &[u8]) -> Result<(), PlanError> {
         let value = Value::decode(&self.kind, value).map_err(|source| self.refused(source))?;
-        let added = self.sum.add(value);
+        let added = self.sum.add(value, self.total);
         added.map_err(|source| self.refused(source))
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "a sum of floats is a float")]
     fn encode(&self, sum: Sum) -> Result<Vec<u8>, PlanError> {
-        let overflow =
-            || PlanError::Overflow { function: self.total.name(), kind: self.kind.clone() };
+        let overflow = || PlanError::Overflow { function: self.function, kind: self.kind.clone() };
         let value = match (&self.kind, sum) {
             (CqlType::Float, Sum::Floats { sum, .. }) => Value::Float(sum as f32),
             (_, Sum::Floats { sum, .. }) => Value::Double(sum),
@@ -193,17 +205,20 @@ impl AggregateState {
     }
 
     fn refused(&self, source: ValueError) -> PlanError {
-        PlanError::Value { name: format!("{}()", self.total.name()), source }
+        PlanError::Value { name: format!("{}()", self.function), source }
     }
 }
 
 impl Sum {
     /// Encodes an integer sum in 16 bytes, a float sum and its compensation in 8 bytes each, and
-    /// other sums as scale and digits.
+    /// other sums as scale and digits. A scaled float sum has one more byte.
     fn encode(&self) -> Vec<u8> {
         match self {
             Self::Integers(sum) => sum.to_be_bytes().to_vec(),
-            Self::Floats { sum, lost } => [sum.to_be_bytes(), lost.to_be_bytes()].concat(),
+            Self::Floats { sum, lost, is_scaled } => {
+                let flag: &[u8] = if *is_scaled { &[1] } else { &[] };
+                [&sum.to_be_bytes(), &lost.to_be_bytes(), flag].concat()
+            }
             Self::Numbers(Decimal { unscaled, scale }) => {
                 [&scale.to_be_bytes()[..], &unscaled.to_signed_bytes_be()].concat()
             }
@@ -215,9 +230,10 @@ impl Sum {
         Some(match self {
             Self::Integers(_) => Self::Integers(i128::from_be_bytes(bytes.try_into().ok()?)),
             Self::Floats { .. } => {
-                let (sum, lost) = bytes.split_first_chunk()?;
-                let lost = f64::from_be_bytes(lost.try_into().ok()?);
-                Self::Floats { sum: f64::from_be_bytes(*sum), lost }
+                let (sum, rest) = bytes.split_first_chunk()?;
+                let (lost, flag) = rest.split_first_chunk()?;
+                let [sum, lost] = [*sum, *lost].map(f64::from_be_bytes);
+                Self::Floats { sum, lost, is_scaled: !flag.is_empty() }
             }
             Self::Numbers(_) => {
                 let (scale, digits) = bytes.split_first_chunk()?;
@@ -227,14 +243,14 @@ impl Sum {
         })
     }
 
-    fn add(&mut self, value: Value) -> Result<(), ValueError> {
+    fn add(&mut self, value: Value, total: Aggregate) -> Result<(), ValueError> {
         match (&mut *self, value) {
             (Self::Integers(sum), Value::Tinyint(number)) => *sum += i128::from(number),
             (Self::Integers(sum), Value::Smallint(number)) => *sum += i128::from(number),
             (Self::Integers(sum), Value::Int(number)) => *sum += i128::from(number),
             (Self::Integers(sum), Value::Bigint(number)) => *sum += i128::from(number),
-            (Self::Floats { .. }, Value::Float(number)) => self.add_float(number.into()),
-            (Self::Floats { .. }, Value::Double(number)) => self.add_float(number),
+            (Self::Floats { .. }, Value::Float(number)) => self.add_float(number.into(), total),
+            (Self::Floats { .. }, Value::Double(number)) => self.add_float(number, total),
             (Self::Numbers(sum), Value::Varint(number)) => sum.unscaled += number,
             (Self::Numbers(sum), Value::Decimal(number)) => add_decimal(sum, number)?,
             // The value was decoded with the aggregate's type, so no other pair occurs.
@@ -243,8 +259,12 @@ impl Sum {
         Ok(())
     }
 
-    fn add_float(&mut self, number: f64) {
-        let Self::Floats { sum, lost } = self else { return };
+    fn add_float(&mut self, number: f64, total: Aggregate) {
+        let Self::Floats { sum, lost, is_scaled } = self else { return };
+        if total == Aggregate::Avg && !*is_scaled && (*sum + number).is_infinite() {
+            (*sum, *lost, *is_scaled) = (*sum * SCALE_DOWN, *lost * SCALE_DOWN, true);
+        }
+        let number = if *is_scaled { number * SCALE_DOWN } else { number };
         let plain = *sum + number;
         // Compensation does not apply to infinities and NaN.
         if plain.is_finite() {
@@ -262,7 +282,10 @@ impl Sum {
     fn over(self, count: i64, is_decimal: bool) -> Self {
         match self {
             Self::Integers(sum) => Self::Integers(sum / i128::from(count)),
-            Self::Floats { sum, lost } => Self::Floats { sum: sum / count as f64, lost },
+            Self::Floats { sum, is_scaled, .. } => {
+                let sum = sum / count as f64 / if is_scaled { SCALE_DOWN } else { 1.0 };
+                Self::Floats { sum, lost: 0.0, is_scaled: false }
+            }
             Self::Numbers(Decimal { unscaled, scale }) => {
                 let unscaled = rounded(&unscaled, count, is_decimal);
                 Self::Numbers(Decimal { unscaled, scale })

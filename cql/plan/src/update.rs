@@ -35,14 +35,15 @@ impl UpdatePlan {
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
         let table = session.stored(&update.table)?;
+        markers.set_table(&table);
         if update.condition.is_some() {
             return Err(PlanError::unsupported("UPDATE … IF"));
         }
         let using = UsingPlan::new(&update.using, &table, Verb::Update, markers)?;
         let assignments = assign::assignments(&table, &update.assignments, markers)?;
         let assignments = SplitColumns::new(assignments);
-        let key = KeyPlan::of_relations(&table, &update.relations, false, markers)?;
-        let key = assignments.key(key, "UPDATE")?;
+        let key = KeyPlan::of_relations(&table, &update.relations, Verb::Update, markers)?;
+        let key = assignments.key(key, Verb::Update)?;
         let target = WriteTarget::new(table, key, using, &update.returning, markers)?;
         Ok(Self { target, assignments })
     }

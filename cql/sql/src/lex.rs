@@ -121,7 +121,7 @@ fn with_tag(text: &str, tag: &str) -> Token {
 
 /// Tokenizes code, splitting at `..` first. The tokenizer would read `1..2` as `1.` and `.2`.
 fn push_code(mut piece: Piece<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<(), SyntaxError> {
-    while let Some((before, behind)) = piece.text.split_once("..") {
+    while let Some((before, behind)) = split_range(piece.text) {
         push_between(Piece { text: before, ..piece }, tokens)?;
         let start = piece.at.after(before);
         let (middle, end) = (start.after("."), start.after(".."));
@@ -131,6 +131,17 @@ fn push_code(mut piece: Piece<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<()
         piece = Piece { text: behind, at: end, ..piece };
     }
     push_between(piece, tokens)
+}
+
+/// Splits text at its first `..`. As in Cassandra, `1...3` is a range from `1.` to `3`.
+fn split_range(text: &str) -> Option<(&str, &str)> {
+    let (before, behind) = text.split_once("..")?;
+    let word = before.rsplit(|char: char| !char.is_ascii_alphanumeric() && char != '.').next()?;
+    let is_integer = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit());
+    match behind.strip_prefix('.') {
+        Some(behind) if is_integer => Some((&text[..=before.len()], behind)),
+        _ => Some((before, behind)),
+    }
 }
 
 fn push_between(piece: Piece<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<(), SyntaxError> {

@@ -46,6 +46,18 @@ pub struct Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
+    /// Yields `None` for a null element instead of failing. Only computed lists have nulls, such as
+    /// the TTLs of a collection's elements.
+    pub fn nullable(mut self) -> impl Iterator<Item = Result<Option<&'a [u8]>, ValueError>> {
+        std::iter::from_fn(move || match self.rest.strip_prefix(&(-1_i32).to_be_bytes()) {
+            Some(rest) if self.left > 0 => {
+                (self.left, self.rest) = (self.left - 1, rest);
+                Some(Ok(None))
+            }
+            _ => self.next().map(|element| element.map(Some)),
+        })
+    }
+
     fn take(&mut self) -> Result<&'a [u8], ValueError> {
         let truncated = || ValueError::Truncated { kind: self.kind.clone() };
         let (len, rest) = self.rest.split_first_chunk::<4>().ok_or_else(truncated)?;

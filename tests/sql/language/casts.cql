@@ -49,7 +49,7 @@ SELECT CAST(count(*) AS int), sum(CAST(ti AS double)) FROM t;
 SELECT (int) 5, (text) 'a', (bigint) 5, (list<int>) [1, 2], (double) 1 FROM t WHERE k = 1;
 --> 5 | a | 5 | [1, 2] | 1.0
 SELECT (int) 'a' FROM t;
---! 2200 Invalid value for [selection]: a text is not an int
+--! 2200 Invalid STRING constant (a) for "[selection]" of type int: a text is not an int
 INSERT INTO t (k, b) VALUES (3, (int) 5);
 --! 2200 Invalid value for b: a value of another type is not a bigint
 INSERT INTO t (k, i) VALUES (3, (bigint) 5);

@@ -59,17 +59,17 @@ UPDATE l SET f[0] = 4 WHERE k = 1;
 --! 2200 Invalid operation (f[…] = …) for column f of type frozen<list<int>>
 UPDATE l SET f = [4] WHERE k = 1;
 INSERT INTO l (k, l) VALUES (3, [1, 'two']);
---! 2200 Invalid value for value(l): a text is not an int
+--! 2200 Invalid STRING constant (two) for "value(l)" of type int: a text is not an int
 INSERT INTO l (k, l) VALUES (3, [1, null]);
 --! 2200 Invalid null value for value(l)
 INSERT INTO l (k, l) VALUES (3, {1, 2});
 --! 2200 Invalid value for l: a set is not a list<int>; write [a, b]
 INSERT INTO l (k, l) VALUES (3, 1);
---! 2200 Invalid value for l: an integer is not a list<int>; write [a, b]
+--! 2200 Invalid INTEGER constant (1) for "l" of type list<int>: an integer is not a list<int>; write [a, b]
 INSERT INTO l (k, l) VALUES (3, (1, 2));
 --! 2200 Invalid value for l: a tuple is not a list<int>; write [a, b]
 UPDATE l SET l = l + 1 WHERE k = 1;
---! 2200 Invalid value for l: an integer is not a list<int>; write [a, b]
+--! 2200 Invalid INTEGER constant (1) for "l" of type list<int>: an integer is not a list<int>; write [a, b]
 UPDATE l SET l = t + [1] WHERE k = 1;
 --! 2000 line 1:18: expected `l`, the column that is set, found `t`
 SELECT l[0], t[0] FROM l WHERE k = 1;

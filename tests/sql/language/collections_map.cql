@@ -48,9 +48,9 @@ SELECT m FROM m WHERE k = 3;
 INSERT INTO m (k, m) VALUES (4, {'a', 'b'});
 --! 2200 Invalid value for m: a set is not a map<text, int>; write {key: value}
 INSERT INTO m (k, m) VALUES (4, {1: 1});
---! 2200 Invalid value for key(m): an integer is not a text
+--! 2200 Invalid INTEGER constant (1) for "key(m)" of type text: an integer is not a text
 INSERT INTO m (k, m) VALUES (4, {'a': 'b'});
---! 2200 Invalid value for value(m): a text is not an int
+--! 2200 Invalid STRING constant (b) for "value(m)" of type int: a text is not an int
 INSERT INTO m (k, m) VALUES (4, {'a': null});
 --! 2200 Invalid null value for value(m)
 INSERT INTO m (k, m) VALUES (4, {null: 1});
@@ -64,6 +64,6 @@ UPDATE m SET f[1] = 'uno' WHERE k = 1;
 UPDATE m SET m = {'a': 1} + m WHERE k = 1;
 --! 2200 Invalid operation (m = … + m) for column m of type map<text, int>
 SELECT m[1] FROM m WHERE k = 1;
---! 2200 Invalid value for key(m): an integer is not a text
+--! 2200 Invalid INTEGER constant (1) for "key(m)" of type text: an integer is not a text
 SELECT k['a'] FROM m WHERE k = 1;
 --! 2200 Invalid element selection: k is of type int, which is not a collection

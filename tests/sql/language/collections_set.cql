@@ -49,7 +49,7 @@ INSERT INTO s (k, s) VALUES (3, {'a': 'b'});
 INSERT INTO s (k, s) VALUES (3, {'a', null});
 --! 2200 Invalid null value for value(s)
 INSERT INTO s (k, s) VALUES (3, {'a', 1});
---! 2200 Invalid value for value(s): an integer is not a text
+--! 2200 Invalid INTEGER constant (1) for "value(s)" of type text: an integer is not a text
 UPDATE s SET f = f + {4} WHERE k = 1;
 --! 2200 Invalid operation (f = f + …) for column f of type frozen<set<int>>
 DELETE f[1] FROM s WHERE k = 1;

@@ -66,9 +66,9 @@ DELETE FROM t WHERE k = 1 AND d = 1;
 DELETE FROM t WHERE k = 1 AND v = 'a';
 --! 2200 Non PRIMARY KEY columns found in where clause: v
 DELETE v FROM t WHERE k = 1;
---! 2200 Some clustering keys are missing: c, d
+--! 2200 Range deletions are not supported for specific columns. Some clustering keys are missing: c, d
 DELETE v FROM t WHERE k = 1 AND c = 1 AND d > 1;
---! 2200 Some clustering keys are missing: d
+--! 2200 Range deletions are not supported for specific columns. Some clustering keys are missing: d
 DELETE c FROM t WHERE k = 1 AND c = 1 AND d = 1;
 --! 2200 Invalid identifier c for deletion (should not be a PRIMARY KEY part)
 DELETE nothing FROM t WHERE k = 1 AND c = 1 AND d = 1;

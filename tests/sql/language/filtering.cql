@@ -64,7 +64,7 @@ SELECT k FROM t WHERE w CONTAINS 1 ALLOW FILTERING;
 SELECT k FROM t WHERE l CONTAINS KEY 1 ALLOW FILTERING;
 --! 2200 Cannot use CONTAINS KEY on non-map column l
 SELECT k FROM t WHERE m CONTAINS 'x' ALLOW FILTERING;
---! 2200 Invalid value for value(m): a text is not an int
+--! 2200 Invalid STRING constant (x) for "value(m)" of type int: a text is not an int
 SELECT k FROM t WHERE v LIKE 'a%' ALLOW FILTERING;
 --! 2200 LIKE restriction is only supported on properly indexed columns. v LIKE 'a%' is not valid.
 SELECT k FROM t WHERE v IS NOT NULL ALLOW FILTERING;

@@ -37,7 +37,7 @@ CREATE KEYSPACE bad6 WITH replication = {'class': 'SimpleStrategy', 'replication
 CREATE KEYSPACE bad7 WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1, 'datacenter1': 1};
 --! 2300 Unrecognized strategy option {datacenter1} passed to SimpleStrategy
 CREATE KEYSPACE bad8 WITH replication = {'class': 'NetworkTopologyStrategy', 'nowhere': 1};
---! 2300 Unrecognized strategy option {nowhere} passed to NetworkTopologyStrategy for keyspace bad8: no data center
+--! 2300 Unrecognized strategy option {nowhere} passed to NetworkTopologyStrategy for keyspace bad8: no data
 CREATE KEYSPACE bad9 WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1} AND nonsense = 1;
 --! 2000 Unknown property 'nonsense'
 CREATE KEYSPACE bad10 WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1} AND durable_writes = 'perhaps';

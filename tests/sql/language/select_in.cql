@@ -86,13 +86,13 @@ SELECT v FROM t WHERE k = 1 AND (d, c) > (1, 1);
 SELECT v FROM t WHERE k = 1 AND (c, d) > (1);
 --! 2200 Expected 2 elements in value tuple, but got 1
 SELECT v FROM t WHERE k = 1 AND (c, d) = (1, 'x');
---! 2200 Invalid value for d: a text is not an int
+--! 2200 Invalid STRING constant (x) for "d" of type int: a text is not an int
 SELECT v FROM t WHERE k = 1 AND (c, v) = (1, 'x');
 --! 2200 Multi-column relations can only be applied to clustering columns but was applied to: v
 SELECT v FROM t WHERE (k, c) = (1, 1);
 --! 2200 Multi-column relations can only be applied to clustering columns but was applied to: k
 SELECT v FROM t WHERE k = 1 AND c IN (1, 'x');
---! 2200 Invalid value for c: a text is not an int
+--! 2200 Invalid STRING constant (x) for "c" of type int: a text is not an int
 SELECT v FROM t WHERE k = 1 AND c IN 1;
 --! 2000 line 1:38: expected `(` or a bind marker, found `1`
 SELECT v FROM t WHERE k = 1 AND c IN (1, null);
@@ -100,4 +100,8 @@ SELECT v FROM t WHERE k = 1 AND c IN (1, null);
 SELECT v FROM t WHERE k NOT IN (1, 2);
 --! 2000 line 1:25: expected an operator (=, !=, <, <=, >, >=, IN, CONTAINS, LIKE or IS NOT NULL), found `NOT
 SELECT v FROM t WHERE k IN (1, 2) ORDER BY c;
---! 2200 Cannot page queries with both ORDER BY and a IN restriction on the partition key; you must either re
+--> a
+--> b
+--> e
+--> c
+--> d

@@ -91,7 +91,7 @@ SELECT c FROM t WHERE k = 1 AND c > 1 AND d = 'a';
 SELECT c FROM t WHERE k = 1 AND d = 'a';
 --! 2200 PRIMARY KEY column "d" cannot be restricted as preceding column "c" is not restricted
 SELECT c FROM t WHERE k = 1 AND c = 'x';
---! 2200 Invalid value for c: a text is not an int
+--! 2200 Invalid STRING constant (x) for "c" of type int: a text is not an int
 SELECT c FROM t WHERE k = 1 AND c = null;
 --! 2200 Invalid null value for c
 SELECT c FROM t WHERE k = 1 AND nothing = 1;

@@ -46,7 +46,7 @@ SELECT token() FROM t;
 SELECT k FROM t WHERE token(v) > 0;
 --! 2200 The token function arguments must be in the partition key order: k
 SELECT k FROM t WHERE token(k) > 'x';
---! 2200 Invalid value for partition key token: a text is not a bigint
+--! 2200 Invalid STRING constant (x) for "partition key token" of type bigint: a text is not a bigint
 SELECT c FROM pair WHERE token(b, a) > 0;
 --! 2200 The token function arguments must be in the partition key order: a, b
 SELECT c FROM pair WHERE token(a) > 0;
@@ -58,7 +58,7 @@ SELECT k FROM t WHERE token(k) > 9223372036854775808;
 SELECT k FROM t WHERE 5 < token(k);
 --! 2000 line 1:23: expected a column, found `5`
 DELETE FROM t WHERE token(k) > 0;
---! 2200 The token function cannot be used in WHERE clauses of writes
+--! 2200 The token function cannot be used in WHERE clauses for DELETE statements
 SELECT system.token(k) FROM t;
 --> -4069959284402364209
 --> -3248873570005575792

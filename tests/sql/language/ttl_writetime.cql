@@ -13,7 +13,7 @@ SELECT writetime(s), maxwritetime(s), maxwritetime(v) FROM t;
 --siblings>
 --lww> [200, 200, 300] | 300 | 100
 SELECT writetime(m['x']), writetime(s[1]), writetime(s[1..2]) FROM t;
---siblings! 2200 writetime() takes no slice of s, because it is stored as one value
+--siblings>
 --lww> 300 | 200 | [200, 200]
 SELECT ttl(v), ttl(w), ttl(m['x']) FROM t;
 --siblings>

@@ -19,13 +19,13 @@ SELECT k, t FROM t WHERE k = 1;
 INSERT INTO t (k, t) VALUES (6, (1, 'a', 1.5, 'more'));
 --! 2200 Invalid value for t: tuple<int, text, double> takes 3 values, not 4
 INSERT INTO t (k, t) VALUES (6, ('a', 1, 1.5));
---! 2200 Invalid value for t[0]: a text is not an int
+--! 2200 Invalid STRING constant (a) for "t[0]" of type int: a text is not an int
 INSERT INTO t (k, t) VALUES (6, [1, 'a']);
 --! 2200 Invalid value for t: a list is not a tuple<int, text, double>; write (a, b)
 INSERT INTO t (k, t) VALUES (6, ());
 --! 2000 line 1:34: expected a value, found `)`
 INSERT INTO t (k, t) VALUES (6, 'x');
---! 2200 Invalid value for t: a text is not a tuple<int, text, double>; write (a, b)
+--! 2200 Invalid STRING constant (x) for "t" of type frozen<tuple<int, text, double>>: a text is not a tuple<
 UPDATE t SET t[0] = 1 WHERE k = 1;
 --! 2200 Invalid operation (t[…] = …) for column t of type frozen<tuple<int, text, double>>
 UPDATE t SET t = t + (1) WHERE k = 1;

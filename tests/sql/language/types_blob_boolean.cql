@@ -14,13 +14,13 @@ INSERT INTO b (k, b) VALUES (5, 0xabc);
 INSERT INTO b (k, b) VALUES (5, 0xzz);
 --! 2000 line 1:33: expected an even number of hexadecimal digits after 0x, found `0xzz`
 INSERT INTO b (k, b) VALUES (5, 'abc');
---! 2200 Invalid value for b: a text is not a blob
+--! 2200 Invalid STRING constant (abc) for "b" of type blob: a text is not a blob
 INSERT INTO b (k, b) VALUES (5, 12);
---! 2200 Invalid value for b: an integer is not a blob
+--! 2200 Invalid INTEGER constant (12) for "b" of type blob: an integer is not a blob
 INSERT INTO b (k, f) VALUES (5, 1);
---! 2200 Invalid value for f: an integer is not a boolean
+--! 2200 Invalid INTEGER constant (1) for "f" of type boolean: an integer is not a boolean
 INSERT INTO b (k, f) VALUES (5, 'true');
---! 2200 Invalid value for f: a text is not a boolean
+--! 2200 Invalid STRING constant (true) for "f" of type boolean: a text is not a boolean
 INSERT INTO b (k, f) VALUES (5, yes);
 --! 2000 line 1:33: expected a value, found `yes`
 CREATE TABLE flags (k boolean, c boolean, b blob, PRIMARY KEY (k, c, b));

@@ -26,14 +26,14 @@ SELECT k, f, d, c FROM n;
 INSERT INTO n (k, c) VALUES (20, NaN);
 --! 2200 Invalid value for c: 'NaN' is not a decimal
 INSERT INTO n (k, d) VALUES (20, '1.5');
---! 2200 Invalid value for d: a text is not a double
+--! 2200 Invalid STRING constant (1.5) for "d" of type double: a text is not a double
 INSERT INTO n (k, d) VALUES (20, .5);
 INSERT INTO n (k, d) VALUES (20, 5.);
 INSERT INTO n (k, d) VALUES (21, 1.e2);
 INSERT INTO n (k, d) VALUES (22, 1.5f);
 --! 2000 line 1:34: expected a number or a duration, found `1.5f`
 INSERT INTO n (k, d) VALUES (20, 0x3ff0000000000000);
---! 2200 Invalid value for d: a blob is not a double
+--! 2200 Invalid HEX constant (0x3ff0000000000000) for "d" of type double: a blob is not a double
 SELECT k, d FROM n WHERE k IN (20, 21, 22);
 --siblings> 20 | 5.0
 --siblings> 20 | 0.5

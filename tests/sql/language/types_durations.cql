@@ -28,13 +28,13 @@ SELECT * FROM d;
 --> 12 | 1h30m
 --> 3 | -2d12h
 INSERT INTO d (k, d) VALUES (20, '1d');
---! 2200 Invalid value for d: a text is not a duration
+--! 2200 Invalid STRING constant (1d) for "d" of type duration: a text is not a duration
 INSERT INTO d (k, d) VALUES (20, 1d1y);
 --! 2000 line 1:34: expected a number or a duration, found `1d1y`
 INSERT INTO d (k, d) VALUES (20, 1d2d);
 --! 2000 line 1:34: expected a number or a duration, found `1d2d`
 INSERT INTO d (k, d) VALUES (20, 5);
---! 2200 Invalid value for d: an integer is not a duration
+--! 2200 Invalid INTEGER constant (5) for "d" of type duration: an integer is not a duration
 INSERT INTO d (k, d) VALUES (20, 1x);
 --! 2000 line 1:34: expected a number or a duration, found `1x`
 INSERT INTO d (k, d) VALUES (20, 99999999999999999999d);

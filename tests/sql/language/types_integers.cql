@@ -22,17 +22,17 @@ INSERT INTO n (k, b) VALUES (5, 9223372036854775808);
 --! 2200 Invalid value for b: 9223372036854775808 is out of the range of bigint
 -- Other kinds of literals
 INSERT INTO n (k, i) VALUES (5, '5');
---! 2200 Invalid value for i: a text is not an int
+--! 2200 Invalid STRING constant (5) for "i" of type int: a text is not an int
 INSERT INTO n (k, i) VALUES (5, 5.0);
---! 2200 Invalid value for i: a decimal number is not an int
+--! 2200 Invalid FLOAT constant (5.0) for "i" of type int: a decimal number is not an int
 INSERT INTO n (k, i) VALUES (5, 1e3);
---! 2200 Invalid value for i: a decimal number is not an int
+--! 2200 Invalid FLOAT constant (1e3) for "i" of type int: a decimal number is not an int
 INSERT INTO n (k, i) VALUES (5, 0x05);
---! 2200 Invalid value for i: a blob is not an int
+--! 2200 Invalid HEX constant (0x05) for "i" of type int: a blob is not an int
 INSERT INTO n (k, i) VALUES (5, true);
---! 2200 Invalid value for i: a boolean is not an int
+--! 2200 Invalid BOOLEAN constant (true) for "i" of type int: a boolean is not an int
 INSERT INTO n (k, v) VALUES (5, 5.5);
---! 2200 Invalid value for v: a decimal number is not a varint
+--! 2200 Invalid FLOAT constant (5.5) for "v" of type varint: a decimal number is not a varint
 INSERT INTO n (k, i) VALUES (5, +5);
 --! 2000 line 1:33: expected a value, found `+`
 INSERT INTO n (k, i) VALUES (5, - 5);

@@ -23,17 +23,17 @@ SELECT * FROM words;
 INSERT INTO words (k, a) VALUES (10, 'Grüße');
 --! 2200 Invalid value for a: 'Grüße' is not an ascii
 INSERT INTO words (k, t) VALUES (10, 5);
---! 2200 Invalid value for t: an integer is not a text
+--! 2200 Invalid INTEGER constant (5) for "t" of type text: an integer is not a text
 INSERT INTO words (k, t) VALUES (10, 0x616263);
---! 2200 Invalid value for t: a blob is not a text
+--! 2200 Invalid HEX constant (0x616263) for "t" of type text: a blob is not a text
 INSERT INTO words (k, t) VALUES (10, true);
---! 2200 Invalid value for t: a boolean is not a text
+--! 2200 Invalid BOOLEAN constant (true) for "t" of type text: a boolean is not a text
 INSERT INTO words (k, t) VALUES (10, "double");
 --! 2000 line 1:38: expected a value, found `"double"`
 INSERT INTO words (k, t) VALUES (10, bare);
 --! 2000 line 1:38: expected a value, found `bare`
 INSERT INTO words (k, t) VALUES (10, 550e8400-e29b-41d4-a716-446655440000);
---! 2200 Invalid value for t: a uuid is not a text
+--! 2200 Invalid UUID constant (550e8400-e29b-41d4-a716-446655440000) for "t" of type text: a uuid is not a t
 SELECT t FROM words WHERE k = 10;
 -->
 CREATE TABLE sorted (k text, c text, PRIMARY KEY (k, c));

@@ -51,7 +51,7 @@ INSERT INTO t (k, at) VALUES (30, 'yesterday');
 --! 2200 Invalid value for at: 'yesterday' is not a timestamp; write 1815-12-10 08:30:00
 INSERT INTO t (k, at) VALUES (30, '');
 INSERT INTO t (k, at) VALUES (30, 1.5);
---! 2200 Invalid value for at: a decimal number is not a timestamp
+--! 2200 Invalid FLOAT constant (1.5) for "at" of type timestamp: a decimal number is not a timestamp
 INSERT INTO t (k, at) VALUES (30, 'Thu Feb 03 2011');
 --! 2200 Invalid value for at: 'Thu Feb 03 2011' is not a timestamp; write 1815-12-10 08:30:00
 INSERT INTO t (k, at) VALUES (30, '2011/02/03');

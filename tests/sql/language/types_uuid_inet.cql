@@ -21,7 +21,7 @@ SELECT * FROM u;
 INSERT INTO u (k, t) VALUES (9, 550e8400-e29b-41d4-a716-446655440000);
 --! 2200 Invalid value for t: '550e8400-e29b-41d4-a716-446655440000' is not a timeuuid
 INSERT INTO u (k, u) VALUES (10, '550e8400-e29b-41d4-a716-446655440000');
---! 2200 Invalid value for u: a text is not a uuid
+--! 2200 Invalid STRING constant (550e8400-e29b-41d4-a716-446655440000) for "u" of type uuid: a text is not a
 INSERT INTO u (k, u) VALUES (11, 550e8400e29b41d4a716446655440000);
 --! 2000 line 1:34: expected a number or a duration, found `550e8400e29b41d4a716446655440000`
 INSERT INTO u (k, u) VALUES (11, 550e8400-e29b-41d4-a716);

@@ -46,7 +46,7 @@ UPDATE t SET v = 'x' WHERE k = 1;
 UPDATE t SET v = 'x' WHERE c = 1;
 --! 2200 Some partition key parts are missing: k
 UPDATE t SET v = 'x' WHERE k = 1 AND c > 1;
---! 2200 Some clustering keys are missing: c
+--! 2200 Slice restrictions are not supported on the clustering columns in UPDATE statements. Some clustering
 UPDATE t SET v = 'x' WHERE k = 1 AND c = 1 AND w = 1;
 --! 2200 Non PRIMARY KEY columns found in where clause: w
 UPDATE t SET c = 5 WHERE k = 1 AND c = 1;

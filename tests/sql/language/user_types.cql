@@ -32,7 +32,7 @@ INSERT INTO people (name, home) VALUES ('cat', ('Fir 3', '9'));
 INSERT INTO people (name, home) VALUES ('cat', {town: 'Ulm'});
 --! 2200 Invalid value for home: Unknown field 'town' in value of user defined type address
 INSERT INTO people (name, home) VALUES ('cat', {street: 3});
---! 2200 Invalid value for home.street: an integer is not a text
+--! 2200 Invalid INTEGER constant (3) for "home.street" of type text: an integer is not a text
 UPDATE people SET work.street = 'x' WHERE name = 'ann';
 --! 2200 Invalid operation (work.street = …) for column work of type frozen<address>
 UPDATE people SET home.town = 'x' WHERE name = 'ann';

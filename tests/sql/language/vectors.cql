@@ -14,7 +14,7 @@ INSERT INTO v (k, v) VALUES (4, [1, 2, 3, 4]);
 INSERT INTO v (k, v) VALUES (4, [1, 2, null]);
 --! 2200 Invalid null value for value(v)
 INSERT INTO v (k, v) VALUES (4, [1, 2, 'x']);
---! 2200 Invalid value for value(v): a text is not a float
+--! 2200 Invalid STRING constant (x) for "value(v)" of type float: a text is not a float
 INSERT INTO v (k, v) VALUES (4, {1, 2, 3});
 --! 2200 Invalid value for v: a set is not a vector<float, 3>; write [a, b]
 INSERT INTO v (k, v) VALUES (4, null);
@@ -26,11 +26,11 @@ SELECT k, similarity_cosine(v, [1, 0, 0]), similarity_euclidean(v, [1, 0, 0]), s
 --> 1 | 0.62403476 | 0.06153846 | 1.0
 --> 3 | 1.0 | 1.0 | 1.0
 SELECT similarity_cosine(v, [1, 0]) FROM v;
---! 2200 similarity() takes two vectors of the same dimensions
+--! 2200 similarity_cosine() takes two vectors of the same dimensions
 SELECT similarity_cosine([1.0, 2.0], [2.0, 4.0]) FROM v WHERE k = 1;
 --> 1.0
 SELECT similarity_cosine(v, [0, 0, 0]) FROM v WHERE k = 3;
---! 2200 similarity() takes only non-zero vectors
+--! 2200 similarity_cosine() takes only non-zero vectors
 CREATE TABLE bad (k int PRIMARY KEY, v vector<float, 0>);
 --! 2200 vectors may only have positive dimensions; given 0
 CREATE TABLE bad (k int PRIMARY KEY, v vector<float>);

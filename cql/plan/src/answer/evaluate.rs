@@ -1,6 +1,7 @@
 //! Evaluates the selections of a statement for one result row.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use repair::cells;
@@ -14,7 +15,6 @@ use types::tuple::{fields, with_fields};
 use crate::budget::{ITEM_BYTES, number_cost};
 use crate::error::PlanError;
 use crate::functions::{Calls, cast};
-use crate::key::token_of;
 use crate::project::{Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection};
 use crate::writers::Writers;
 
@@ -173,27 +173,20 @@ impl ResultRow<'_> {
                 left.map(|left| Cow::Owned(left.to_be_bytes().to_vec()))
             }
             ValueSource::ElementTime(id, key) => {
-                let time = self.element_of(*id, *key)?.map(|(time, _)| time);
+                let time = self.element_of(*id, *key).map(|cell| cell.stamp.timestamp);
                 time.map(|time| Cow::Owned(time.to_be_bytes().to_vec()))
             }
             ValueSource::ElementTtl(id, key) => {
-                let expiry = self.element_of(*id, *key)?.map(|(_, expiry)| expiry);
+                let expiry = self.element_of(*id, *key).map(|cell| cell.expiry);
                 let left = expiry.and_then(|expiry| self.seconds_left(expiry));
                 left.map(|left| Cow::Owned(left.to_be_bytes().to_vec()))
             }
-            ValueSource::ElementTimes(id, ends) => self.of_elements(*id, *ends, |cell| {
+            ValueSource::ElementTimes(id, slices) => self.of_elements(*id, slices, |cell| {
                 Some(cell.stamp.timestamp.to_be_bytes().to_vec())
             })?,
-            ValueSource::ElementTtls(id, ends) => self.of_elements(*id, *ends, |cell| {
+            ValueSource::ElementTtls(id, slices) => self.of_elements(*id, slices, |cell| {
                 self.seconds_left(cell.expiry).map(|left| left.to_be_bytes().to_vec())
             })?,
-            ValueSource::OtherToken(key) => {
-                let values = key.iter().map(|shown| self.value(shown));
-                let Some(values) = values.collect::<Result<Option<Vec<_>>, _>>()? else {
-                    return Ok(None);
-                };
-                Some(Cow::Owned(token_of(&values)?.value().to_be_bytes().to_vec()))
-            }
             ValueSource::Term(at) => self.term(*at).map(Cow::Borrowed),
             ValueSource::Call(function, arguments) => {
                 let values = arguments.iter().map(|shown| self.value(shown));
@@ -268,12 +261,13 @@ impl ResultRow<'_> {
         }
     }
 
-    /// Applies `what` to each live element between two keys and returns the results as a list, in
-    /// element order. The list is null if there is no such element or if a bound is null.
+    /// Applies `what` to each live element within all `slices` and returns the results as a list,
+    /// in element order. The list has an entry for every field of a UDT. It is null if there is no
+    /// such element or if a bound is null.
     fn of_elements(
         &self,
         id: u32,
-        ends: Ends,
+        slices: &[Ends],
         what: impl Fn(&cells::Cell) -> Option<Vec<u8>>,
     ) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
         let (View::Cells(row), Some(kind)) = (self.view_of(id), self.kind(id)) else {
@@ -291,28 +285,35 @@ impl ResultRow<'_> {
             }
             Ok(place)
         };
-        let [from, to] = [ends.from, ends.to].map(|end| end.map(|end| self.term(end)));
-        if [from, to].contains(&Some(None)) {
-            return Ok(None);
+        let (mut from, mut to) = (None, None::<Vec<u8>>);
+        for ends in slices {
+            let ends = [ends.from, ends.to].map(|end| end.map(|end| self.term(end)));
+            if ends.contains(&Some(None)) {
+                return Ok(None);
+            }
+            let [lower, upper] = ends.map(|end| end.flatten().map(place_of).transpose());
+            (from, to) = (from.max(lower?), to.into_iter().chain(upper?).min());
         }
-        let [from, to] = [from, to].map(|end| end.flatten().map(place_of).transpose());
-        let (from, to) = (from?, to?);
-        let mut found = Vec::new();
+        let mut found = BTreeMap::new();
         for (path, cell) in row.elements(id, self.execution.now_us) {
             let place = place_of(path)?;
             if from.as_ref().is_none_or(|from| place >= *from)
                 && to.as_ref().is_none_or(|to| place <= *to)
             {
-                found.push((place, what(cell)));
+                found.insert(place, what(cell));
             }
         }
         if found.is_empty() {
             return Ok(None);
         }
-        found.sort_unstable();
+        if let CqlType::User(user) = kind {
+            for (place, _) in (0_u16..).zip(&user.kinds) {
+                found.entry(place.to_be_bytes().to_vec()).or_default();
+            }
+        }
         // A collection's element count is an `i32`, so the length fits.
         let mut list = i32::try_from(found.len()).unwrap_or(i32::MAX).to_be_bytes().to_vec();
-        for (_, value) in found {
+        for value in found.into_values() {
             let len = value.as_ref().map_or(-1, |value| i32::try_from(value.len()).unwrap_or(-1));
             list.extend_from_slice(&len.to_be_bytes());
             list.extend_from_slice(&value.unwrap_or_default());
@@ -334,34 +335,18 @@ impl ResultRow<'_> {
         }
     }
 
-    /// Returns the write time and expiry of a live element. If the column is stored as a single
-    /// value, they are those of the column.
-    fn element_of(&self, id: u32, part: Inner) -> Result<Option<(i64, Expiry)>, PlanError> {
-        let now = self.execution.now_us;
-        let Some(kind) = self.kind(id) else { return Ok(None) };
+    /// Returns the cell of a live element or field of a multi-cell column.
+    fn element_of(&self, id: u32, part: Inner) -> Option<&cells::Cell> {
+        let View::Cells(row) = self.view_of(id) else { return None };
         let place;
         let path = match part {
-            Inner::Element(key) => self.term(key),
+            Inner::Element(key) => self.term(key)?,
             Inner::Field(at) => {
-                place = u16::try_from(at).unwrap_or(u16::MAX).to_be_bytes();
-                Some(&place[..])
+                place = u16::try_from(at).ok()?.to_be_bytes();
+                &place
             }
         };
-        let Some(path) = path else { return Ok(None) };
-        if let View::Cells(row) = self.view_of(id)
-            && is_collection(kind)
-        {
-            let found = row.element(id, path, now);
-            return Ok(found.map(|(_, cell)| (cell.stamp.timestamp, cell.expiry)));
-        }
-        let Some(whole) = self.column(id) else { return Ok(None) };
-        self.spend(whole.len())?;
-        let is_there = match part {
-            Inner::Element(_) => element(kind, &whole, path)?.is_some(),
-            Inner::Field(at) => field(kind, &whole, at)?.is_some(),
-        };
-        let written = self.write_time(id).zip(self.expiry(id));
-        Ok(written.filter(|_| is_there))
+        row.element(id, path, self.execution.now_us).map(|(_, cell)| cell)
     }
 
     /// Applies `what` to the version, if this is a row of a siblings table.

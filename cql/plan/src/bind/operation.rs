@@ -3,6 +3,7 @@
 //! A constant takes the preferred type of its position if it is valid for that type. Otherwise its
 //! type follows from its syntax. Each term is visited once, however deeply it is nested.
 
+use schema::Table;
 use sql::{Literal, Operator, Qualified, Term, TermKind, TypeName};
 use types::CqlType;
 
@@ -99,6 +100,9 @@ impl Markers {
         }
         let name = function.name.text.as_str();
         let called = |place: usize| format!("arg{place}(system.{name})");
+        if let Some(table) = self.table.clone().filter(|_| name == "token") {
+            return self.token(&table, terms);
+        }
         let mut built = Vec::with_capacity(terms.len());
         for (place, term) in terms.iter().enumerate() {
             built.push(match &term.bare().kind {
@@ -125,6 +129,21 @@ impl Markers {
                 None => self.expression(term, &called(place), &function.takes()[place])?,
             });
         }
+        Ok((function.gives(), self.numbered(function, arguments)?))
+    }
+
+    /// Plans `token()` of a partition key of `table`.
+    fn token(&mut self, table: &Table, terms: &[Term]) -> Result<(CqlType, Slot), PlanError> {
+        let function = Function::token(table);
+        if function.takes().len() != terms.len() {
+            let key: Vec<_> = table.partition_key().map(|column| column.name.as_str()).collect();
+            let takes = format!("a value for each column of the partition key: {}", key.join(", "));
+            return Err(PlanError::Arguments { function: "token".to_owned(), takes });
+        }
+        let each = terms.iter().zip(function.takes()).enumerate().map(|(place, (term, kind))| {
+            self.expression(term, &format!("arg{place}(system.token)"), kind)
+        });
+        let arguments = each.collect::<Result<_, _>>()?;
         Ok((function.gives(), self.numbered(function, arguments)?))
     }
 

@@ -202,6 +202,11 @@ pub(super) fn compression(property: &Property) -> Result<String, DefinitionError
         return Err(DefinitionError::UnknownCompressor { class });
     };
     check(property, name, &given, known)?;
+    // Cassandra shows the ratio as a double, and omits its default of 0.
+    let ratio = given.remove("min_compress_ratio").and_then(|ratio| ratio.parse::<f64>().ok());
+    if let Some(ratio) = ratio.filter(|ratio| *ratio > 0.0) {
+        given.insert("min_compress_ratio".to_owned(), format!("{ratio:?}"));
+    }
     let chunk = given.entry("chunk_length_in_kb".to_owned()).or_insert_with(|| "16".to_owned());
     if !chunk.parse::<u32>().is_ok_and(u32::is_power_of_two) {
         return Err(wrong(property, "chunk_length_in_kb", chunk, "it must be a power of 2"));

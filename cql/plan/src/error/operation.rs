@@ -20,6 +20,12 @@ pub enum ArithmeticError {
         /// The duration given.
         duration: Duration,
     },
+    /// A duration that is not a whole number of milliseconds was applied to a timestamp.
+    #[error("The duration must have a millisecond precision. Was: {duration}")]
+    PartOfMillisecond {
+        /// The duration given.
+        duration: Duration,
+    },
     /// An operand is invalid for its type.
     #[error(transparent)]
     Value(#[from] ValueError),

@@ -13,7 +13,7 @@ use sql::Operator;
 use types::{BigInt, CqlType, Decimal, Duration, NUMBER_BYTES_MAX, Value, ValueError};
 
 use super::cast::Number;
-use super::instant::MS_PER_DAY;
+use super::instant::{MS_PER_DAY, has_part_of_ms};
 use crate::error::{ArithmeticError, PlanError};
 use crate::total::integer;
 
@@ -32,6 +32,7 @@ pub(crate) fn result(operator: Operator, left: &CqlType, right: &CqlType) -> Opt
         (kind @ (CqlType::Timestamp | CqlType::Date), CqlType::Duration) if is_sum => {
             Some(kind.clone())
         }
+        (CqlType::Bigint, CqlType::Duration) if is_sum => Some(CqlType::Timestamp),
         (CqlType::Ascii, CqlType::Ascii) if operator == Operator::Add => Some(CqlType::Ascii),
         (CqlType::Text | CqlType::Ascii, CqlType::Text | CqlType::Ascii)
             if operator == Operator::Add =>
@@ -88,7 +89,12 @@ pub(super) fn arithmetic(
         let right = Value::decode(kinds[1], values[1])?;
         let value = match (left, right) {
             (Value::Text(left), Value::Text(right)) => Value::Text(left + &right),
-            (Value::Timestamp(ms), Value::Duration(by)) => {
+            (Value::Timestamp(_) | Value::Bigint(_), Value::Duration(duration))
+                if has_part_of_ms(duration) =>
+            {
+                return Err(ArithmeticError::PartOfMillisecond { duration });
+            }
+            (Value::Timestamp(ms) | Value::Bigint(ms), Value::Duration(by)) => {
                 Value::Timestamp(moved(operator, ms, by, gives)?)
             }
             (Value::Date(day), Value::Duration(by)) if by.nanos() == 0 => {
@@ -228,11 +234,16 @@ fn wholes(operator: Operator, left: &BigInt, right: &BigInt) -> Result<BigInt, A
     })
 }
 
-/// Converts a number to a decimal. As in Cassandra, a fixed-size integer gets a scale of 1.
+/// Converts a number to a decimal. As in Cassandra, a fixed-size integer gets the scale with which
+/// Java prints it as a double: `3.0`, but `3.0E9` from 10⁷ up.
 fn decimal(value: Value) -> Result<Decimal, ArithmeticError> {
     let kind = CqlType::Decimal;
     if let Some(number) = small(&value) {
-        return Ok(Decimal { unscaled: BigInt::from(number * 10), scale: 1 });
+        let (mut unscaled, mut scale) = (number * 10, 1);
+        while number.abs() >= 10_000_000 && unscaled % 10 == 0 && unscaled.abs() >= 100 {
+            (unscaled, scale) = (unscaled / 10, scale - 1);
+        }
+        return Ok(Decimal { unscaled: BigInt::from(unscaled), scale });
     }
     let mismatch = || ValueError::Mismatch { kind: kind.clone(), value: "a value" };
     Ok(Number::of(value).ok_or_else(mismatch)?.decimal(&kind)?)
@@ -252,8 +263,27 @@ fn decimals(operator: Operator, left: Decimal, right: Decimal) -> Result<Decimal
                 let zeros = i64::from(scale) - i64::from(number.scale);
                 Ok::<_, ArithmeticError>(number.unscaled * power_of_ten(zeros)?)
             };
-            let unscaled = wholes(operator, &aligned(left)?, &aligned(right)?)?;
-            Ok(Decimal { unscaled, scale })
+            let surplus = i64::from(scale) - i64::from(left.scale);
+            let (left, right) = (aligned(left)?, aligned(right)?);
+            let unscaled = wholes(operator, &left, &right)?;
+            let zeros = match operator {
+                Operator::Remainder if surplus > 0 => trailing_zeros(&(left / right), surplus),
+                _ => 0,
+            };
+            let scale = i32::try_from(i64::from(scale) - zeros);
+            let scale = scale.map_err(|_| out_of_range(&CqlType::Decimal))?;
+            Ok(Decimal { unscaled: unscaled / power_of_ten(zeros)?, scale })
+        }
+    }
+}
+
+/// Counts the zeros at the end of a quotient, up to `max`. Java drops as many from the remainder.
+fn trailing_zeros(quotient: &BigInt, max: i64) -> i64 {
+    match quotient.magnitude().to_string().as_str() {
+        "0" => max,
+        digits => {
+            let zeros = digits.len() - digits.trim_end_matches('0').len();
+            i64::try_from(zeros).map_or(max, |zeros| zeros.min(max))
         }
     }
 }

@@ -57,6 +57,10 @@ pub(crate) fn cast(from: &CqlType, to: &CqlType, value: &[u8]) -> Result<Vec<u8>
         CqlType::Text | CqlType::Ascii => Value::Text(text(&decoded)),
         CqlType::Timestamp => Value::Timestamp(instant_ms(from, value)),
         CqlType::Date => Value::Date(day_of_ms(instant_ms(from, value))),
+        // A float is converted with its shortest digits, not with those of the nearest double.
+        CqlType::Decimal if *from == CqlType::Float => {
+            Value::parse(to, &text(&decoded)).map_err(|_| refused(no_number(to)))?
+        }
         to => {
             let value = "a non-numeric value";
             let mismatch = || refused(ValueError::Mismatch { kind: to.clone(), value });
@@ -121,10 +125,12 @@ impl Number {
         match self {
             Self::Integer(unscaled) => Ok(Decimal { unscaled, scale: 0 }),
             Self::Decimal(number) => Ok(number),
-            Self::Float(number) => match Value::parse(&CqlType::Decimal, &format!("{number:?}")) {
-                Ok(Value::Decimal(number)) => Ok(number),
-                _ => Err(no_number(to)),
-            },
+            Self::Float(number) => {
+                match Value::parse(&CqlType::Decimal, &text(&Value::Double(number))) {
+                    Ok(Value::Decimal(number)) => Ok(number),
+                    _ => Err(no_number(to)),
+                }
+            }
         }
     }
 

@@ -20,6 +20,9 @@ pub(crate) enum ArgumentInfo<'a> {
     Marker,
 }
 
+/// Decides whether a parameter of the second type accepts an argument of the first.
+type Accepts = fn(&CqlType, &CqlType) -> bool;
+
 impl Function {
     /// Resolves the function for these arguments. Returns `None` if the name is unknown.
     ///
@@ -32,12 +35,21 @@ impl Function {
         wanted: Option<&CqlType>,
     ) -> Result<Option<Self>, PlanError> {
         let Some(known) = sql::Function::find(name) else { return of_blob(name, given) };
-        for form in known.forms {
-            let needed = form.takes.len() - form.optional;
-            if !(needed..=form.takes.len()).contains(&given.len()) {
-                continue;
-            }
-            let Some(takes) = kinds(form.takes, given) else { continue };
+        let matching = |accepts: Accepts| {
+            known.forms.iter().filter_map(move |form| {
+                let counts = form.takes.len() - form.optional..=form.takes.len();
+                let takes =
+                    counts.contains(&given.len()).then(|| kinds(form.takes, given, accepts));
+                Some((form, takes??))
+            })
+        };
+        // An argument of a merely compatible type must leave no choice between overloads. Cassandra
+        // refuses `to_timestamp()` of a bigint, whose unit may not be milliseconds.
+        let unambiguous = || {
+            let mut found = matching(is_compatible);
+            found.next().filter(|_| found.next().is_none() && known.id != FunctionId::ToTimestamp)
+        };
+        if let Some((form, takes)) = matching(is_assignable).next().or_else(unambiguous) {
             let gives = gives(&form.gives, takes.first(), wanted);
             let gives = gives.ok_or_else(|| PlanError::Untyped { term: format!("{name}()") })?;
             return Ok(Some(Self::Named { id: known.id, takes, gives }));
@@ -54,7 +66,11 @@ impl Function {
 }
 
 /// Returns the type of each argument, or `None` if one does not match its parameter.
-fn kinds(takes: &[Parameter], given: &[ArgumentInfo<'_>]) -> Option<Vec<CqlType>> {
+fn kinds(
+    takes: &[Parameter],
+    given: &[ArgumentInfo<'_>],
+    accepts: Accepts,
+) -> Option<Vec<CqlType>> {
     let vector = given.iter().find_map(|given| match given {
         ArgumentInfo::Typed(kind) if matches!(kind.thawed(), CqlType::Vector(..)) => Some(*kind),
         _ => None,
@@ -64,7 +80,7 @@ fn kinds(takes: &[Parameter], given: &[ArgumentInfo<'_>]) -> Option<Vec<CqlType>
         kinds.push(match (parameter, given) {
             // Both vectors of a similarity function have the same type.
             (Parameter::Vector, ArgumentInfo::Marker) => vector?.clone(),
-            _ => kind(parameter, *given, kinds.first())?,
+            _ => kind(parameter, *given, kinds.first(), accepts)?,
         });
     }
     Some(kinds)
@@ -74,10 +90,12 @@ fn kind(
     parameter: &Parameter,
     given: ArgumentInfo<'_>,
     first: Option<&CqlType>,
+    accepts: Accepts,
 ) -> Option<CqlType> {
     match (parameter, given) {
         (Parameter::Of(kind), ArgumentInfo::Typed(given)) => {
-            is_assignable(given, kind).then(|| given.clone())
+            let seen_as = if is_assignable(given, kind) { given } else { kind };
+            accepts(given, kind).then(|| seen_as.clone())
         }
         (Parameter::Of(kind), ArgumentInfo::Constant(literal)) => {
             literal.value(kind).is_ok().then(|| kind.clone())
@@ -103,6 +121,19 @@ pub(crate) fn is_assignable(given: &CqlType, wanted: &CqlType) -> bool {
         || matches!(
             (given, wanted),
             (CqlType::Timeuuid, CqlType::Uuid) | (CqlType::Ascii, CqlType::Text)
+        )
+}
+
+/// Whether the bytes of a value of type `given` also mean a value of type `wanted`. Cassandra
+/// accepts these pairs, and also an `int` as a `date`.
+pub(crate) fn is_compatible(given: &CqlType, wanted: &CqlType) -> bool {
+    is_assignable(given, wanted)
+        || matches!(
+            (given, wanted),
+            (_, CqlType::Blob)
+                | (CqlType::Bigint, CqlType::Timestamp | CqlType::Time | CqlType::Varint)
+                | (CqlType::Timestamp, CqlType::Bigint | CqlType::Varint)
+                | (CqlType::Int, CqlType::Varint)
         )
 }
 
@@ -149,7 +180,7 @@ fn of_blob(name: &str, given: &[ArgumentInfo<'_>]) -> Result<Option<Function>, P
     };
     let wanted =
         || PlanError::Arguments { function: name.to_owned(), takes: format!("one {takes}") };
-    match kinds(&[Parameter::Of(takes.clone())], given) {
+    match kinds(&[Parameter::Of(takes.clone())], given, is_compatible) {
         Some(kinds) if given.len() == 1 => Ok(Some(Function::Named { id, takes: kinds, gives })),
         _ => Err(wanted()),
     }

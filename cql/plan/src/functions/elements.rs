@@ -35,8 +35,14 @@ impl OfElements {
         })
     }
 
-    pub(super) fn of(self, kind: &CqlType, bytes: &[u8]) -> Result<Option<Vec<u8>>, PlanError> {
-        let refused = |source| PlanError::Value { name: "a collection".to_owned(), source };
+    /// Evaluates the function. Error messages call it `function`.
+    pub(super) fn of(
+        self,
+        function: &'static str,
+        kind: &CqlType,
+        bytes: &[u8],
+    ) -> Result<Option<Vec<u8>>, PlanError> {
+        let refused = |source| PlanError::Value { name: format!("{function}()"), source };
         let parts: Vec<&[u8]> =
             elements(kind, bytes).map_err(refused)?.collect::<Result<_, _>>().map_err(refused)?;
         let is_map = matches!(kind.thawed(), CqlType::Map(..));
@@ -56,7 +62,7 @@ impl OfElements {
             (Self::Aggregate(total), CqlType::Set(of) | CqlType::List(of))
                 if total != Aggregate::Count =>
             {
-                let mut running = total.begin(CqlType::clone(of));
+                let mut running = total.begin(CqlType::clone(of)).named(function);
                 parts.iter().try_for_each(|part| running.add(Some(part)))?;
                 running.finish()
             }
@@ -177,7 +183,7 @@ mod tests {
             let (function, gives) =
                 Function::find(name, std::slice::from_ref(&kind)).unwrap().unwrap();
             let Function::Named { id, .. } = function else { panic!("{name}") };
-            let result = OfElements::of_id(id).unwrap().of(&kind, &collection(&kind, text));
+            let result = OfElements::of_id(id).unwrap().of("f", &kind, &collection(&kind, text));
             let shown = Value::decode(&gives, &result.unwrap().unwrap()).unwrap();
             assert_eq!(shown.plain().to_string(), wanted, "{name} of {text}");
         }

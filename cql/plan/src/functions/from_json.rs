@@ -6,6 +6,7 @@
 
 use types::{CqlType, Value};
 
+use super::text::parse_far_timestamp;
 use crate::budget::{Budget, ITEM_BYTES};
 use crate::error::JsonError;
 
@@ -81,6 +82,9 @@ impl Json {
                 | CqlType::User(_)),
             ) => return Self::parse(text, budget)?.value(kind, budget),
             (Self::Text(text), kind) if kind.is_empty_value(text.as_bytes()) => Value::EMPTY,
+            (Self::Text(text), CqlType::Timestamp) if let Some(ms) = parse_far_timestamp(text) => {
+                Value::Timestamp(ms)
+            }
             (Self::Text(text), kind) => Value::parse(kind, text)?,
             (Self::Boolean(claim), CqlType::Boolean) => Value::Boolean(*claim),
             (Self::Number(text), kind) if kind.is_number() || *kind == CqlType::Timestamp => {

@@ -63,6 +63,11 @@ pub(super) fn number(value: &[u8]) -> i64 {
     value.try_into().map_or(0, i64::from_be_bytes)
 }
 
+/// Whether a duration is more precise than a timestamp.
+pub(super) fn has_part_of_ms(duration: Duration) -> bool {
+    duration.nanos() % 1_000_000 != 0
+}
+
 /// `floor(time, duration[, start])`: rounds a time down to a multiple of the duration after
 /// `start`.
 pub(super) fn floor(
@@ -87,6 +92,9 @@ pub(super) fn floor(
     }
     if *kind == CqlType::Date && span.nanos() != 0 {
         return Err(refused(format!("whole days for a date, not {span}")));
+    }
+    if has_part_of_ms(span) {
+        return Err(refused(format!("whole milliseconds for a timestamp, not {span}")));
     }
     let floor = span.floor(instant_ms(kind, value), start);
     let floor = floor.ok_or_else(|| refused("times that a timestamp can hold".to_owned()))?;

@@ -19,8 +19,8 @@ use crate::error::PlanError;
 const TEXT: &str = "****";
 /// The default mask for a character.
 const PADDING: char = '*';
-/// The default mask for a timeuuid: the earliest version 1 UUID.
-const TIMEUUID: Uuid = Uuid::from_u128(0x1000_8000_0000_0000_0000);
+/// The default mask for a timeuuid: the least one of 1970-01-01T00:00:00Z.
+const TIMEUUID: Uuid = Uuid::from_u128(0x1381_4000_1dd2_11b2_8080_8080_8080_8080);
 
 /// Returns the default mask for a type.
 pub(super) fn default(kind: &CqlType) -> Result<Vec<u8>, ValueError> {
@@ -156,7 +156,7 @@ mod tests {
         for (kind, shown) in [
             ("text", "'****'"),
             ("int", "0"),
-            ("timeuuid", "00000000-0000-1000-8000-000000000000"),
+            ("timeuuid", "13814000-1dd2-11b2-8080-808080808080"),
             ("list<int>", "[]"),
             ("tuple<int, frozen<set<text>>>", "(0, {})"),
             ("inet", "'0.0.0.0'"),

@@ -31,13 +31,28 @@ impl Math {
         })
     }
 
+    fn name(self) -> &'static str {
+        match self {
+            Self::Abs => "abs",
+            Self::Exp => "exp",
+            Self::Log => "log",
+            Self::Log10 => "log10",
+            Self::Round => "round",
+        }
+    }
+
+    fn invalid(self, source: ValueError) -> PlanError {
+        PlanError::Value { name: format!("{}()", self.name()), source }
+    }
+
     pub(super) fn of(self, kind: &CqlType, number: &[u8]) -> Result<Vec<u8>, PlanError> {
-        let refused = |source: ValueError| PlanError::Value { name: "a number".to_owned(), source };
+        let refused = |source| self.invalid(source);
         let value = match (self, Value::decode(kind, number).map_err(refused)?) {
             (Self::Exp | Self::Log | Self::Log10, Value::Varint(unscaled)) => {
                 let result = self.precise(&Decimal { unscaled, scale: 0 }, kind)?;
                 let result = Value::Decimal(result).encode(&CqlType::Decimal).map_err(refused)?;
-                return cast(&CqlType::Decimal, kind, &result);
+                let overflow = PlanError::Overflow { function: self.name(), kind: kind.clone() };
+                return cast(&CqlType::Decimal, kind, &result).map_err(|_| overflow);
             }
             (Self::Exp | Self::Log | Self::Log10, Value::Decimal(number)) => {
                 Value::Decimal(self.precise(&number, kind)?)
@@ -64,7 +79,8 @@ impl Math {
                     // large numbers.
                     Self::Round => {
                         let below = double.floor();
-                        if double - below >= 0.5 { below + 1.0 } else { below }
+                        // Adding 0.0 turns -0.0 into 0.0.
+                        below + if double - below >= 0.5 { 1.0 } else { 0.0 }
                     }
                 };
                 return cast(&CqlType::Double, kind, &result.to_be_bytes());
@@ -77,7 +93,7 @@ impl Math {
     /// Computes the exponential or a logarithm of an arbitrary-precision number.
     fn precise(self, number: &Decimal, kind: &CqlType) -> Result<Decimal, PlanError> {
         if self != Self::Exp && number.unscaled <= BigInt::default() {
-            let (function, takes) = ("log".to_owned(), format!("one {kind} above zero"));
+            let (function, takes) = (self.name().to_owned(), format!("one {kind} above zero"));
             return Err(PlanError::Arguments { function, takes });
         }
         let result = match self {
@@ -86,10 +102,8 @@ impl Math {
             _ => exp(number),
         };
         result.map_err(|error| match error {
-            ArithmeticError::Value(source) => {
-                PlanError::Value { name: "a number".to_owned(), source }
-            }
-            _ => PlanError::Overflow { function: "exp", kind: kind.clone() },
+            ArithmeticError::Value(source) => self.invalid(source),
+            _ => PlanError::Overflow { function: self.name(), kind: kind.clone() },
         })
     }
 }

@@ -24,6 +24,9 @@ const HALVINGS: u32 = 8;
 
 /// e to the power of a number.
 pub(super) fn exp(number: &Decimal) -> Result<Decimal, ArithmeticError> {
+    if number.unscaled == BigInt::default() {
+        return Ok(Decimal { unscaled: BigInt::from(1), scale: 0 });
+    }
     let (x, ln_10) = (fixed(number)?, ln_10());
     let tens = rounded(&x, &ln_10);
     let power = exp_fixed(&(x - &tens * &ln_10))?;
@@ -40,15 +43,24 @@ pub(super) fn ln(number: &Decimal) -> Result<Decimal, ArithmeticError> {
     };
     // This close to 1, ln(x) equals x - 1 within the result's precision.
     if fixed(&behind_one)?.magnitude() < power_of_ten(PLACES / 2)?.magnitude() {
-        return significant(behind_one.unscaled, behind_one.scale.into());
+        return significant(behind_one.unscaled, behind_one.scale.into()).and_then(shortest);
     }
     significant(ln_fixed(number)?, PLACES)
 }
 
 /// The base-10 logarithm of a positive number.
 pub(super) fn log10(number: &Decimal) -> Result<Decimal, ArithmeticError> {
+    let Decimal { unscaled, scale } = shortest(number.clone())?;
+    if unscaled == BigInt::from(1) {
+        return shortest(Decimal { unscaled: -BigInt::from(scale), scale: 0 });
+    }
     let quotient = rounded(&(ln_fixed(number)? * power_of_ten(PLACES)?), &ln_10());
     significant(quotient, PLACES)
+}
+
+/// Strips the trailing zeros of an exact result.
+fn shortest(number: Decimal) -> Result<Decimal, ArithmeticError> {
+    without_zeros(number.unscaled, number.scale.into()).ok_or_else(out_of_range)
 }
 
 fn out_of_range() -> ArithmeticError {
@@ -116,7 +128,7 @@ fn significant(unscaled: BigInt, scale: i64) -> Result<Decimal, ArithmeticError>
     } else {
         (unscaled, scale)
     };
-    without_zeros(unscaled, scale).ok_or_else(out_of_range)
+    Ok(Decimal { unscaled, scale: scale.try_into().map_err(|_| out_of_range())? })
 }
 
 #[cfg(test)]
@@ -139,7 +151,7 @@ mod tests {
             ("0", "1"),
             ("1", "2.7182818284590452353602874713527"),
             ("-1", "0.36787944117144232159552377016146"),
-            ("1e-40", "1"),
+            ("1e-40", "1.0000000000000000000000000000000"),
         ] {
             assert_eq!(exp(&decimal(number)).unwrap().to_string(), power);
         }

@@ -11,7 +11,7 @@ use types::collection::elements;
 use types::tuple::fields;
 use types::{CqlType, Value, ValueError, vector};
 
-use super::text::text;
+use super::text::{text, timestamp};
 use crate::budget::{Budget, number_cost};
 use crate::error::PlanError;
 
@@ -52,9 +52,11 @@ impl Writer<'_> {
         let Some(value) = value else { return self.put(b"null") };
         match kind.thawed() {
             CqlType::List(of) | CqlType::Set(of) => {
-                self.list(of, elements(kind, value).map_err(invalid)?)
+                self.list(of, elements(kind, value).map_err(invalid)?.nullable())
             }
-            CqlType::Vector(of, _) => self.list(of, vector::elements(kind, value)),
+            CqlType::Vector(of, _) => {
+                self.list(of, vector::elements(kind, value).map(|it| it.map(Some)))
+            }
             CqlType::Map(key, of) => {
                 let mut each = elements(kind, value).map_err(invalid)?;
                 let pairs = std::iter::from_fn(|| Some((each.next()?, each.next())));
@@ -95,9 +97,7 @@ impl Writer<'_> {
             | Value::Decimal(_)
             | Value::Float(_)
             | Value::Double(_) => self.put(text(value).as_bytes()),
-            Value::Timestamp(_) => {
-                self.quoted(value.plain().to_string().replace("+0000", "Z").as_bytes())
-            }
+            Value::Timestamp(ms) => self.quoted(timestamp(*ms).as_bytes()),
             other => self.quoted(text(other).as_bytes()),
         }
     }
@@ -105,9 +105,9 @@ impl Writer<'_> {
     fn list<'v>(
         &mut self,
         of: &CqlType,
-        each: impl Iterator<Item = Result<&'v [u8], ValueError>>,
+        each: impl Iterator<Item = Result<Option<&'v [u8]>, ValueError>>,
     ) -> Result<(), PlanError> {
-        self.separated(*b"[]", each, |writer, it| writer.value(of, Some(it.map_err(invalid)?)))
+        self.separated(*b"[]", each, |writer, it| writer.value(of, it.map_err(invalid)?))
     }
 
     /// Writes items between brackets, separated by commas.

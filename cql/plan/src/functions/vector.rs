@@ -12,6 +12,7 @@ use sql::FunctionId;
 use types::{CqlType, Value};
 
 use super::cast::Number;
+use super::name_of;
 use crate::error::PlanError;
 
 pub(super) fn similarity(
@@ -20,7 +21,7 @@ pub(super) fn similarity(
     arguments: &[Option<Vec<u8>>],
 ) -> Result<Option<Vec<u8>>, PlanError> {
     let refused = |takes: &str| {
-        let (function, takes) = ("similarity".to_owned(), takes.to_owned());
+        let (function, takes) = (name_of(id).to_owned(), takes.to_owned());
         PlanError::Arguments { function, takes }
     };
     let ([one, other], [Some(left), Some(right)]) = (kinds, arguments) else { return Ok(None) };

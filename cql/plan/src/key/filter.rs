@@ -22,6 +22,7 @@ use crate::error::{FilterError, PlanError};
 use crate::filter::{Filter, Predicate, RowTest, comparable};
 use crate::key::KeyPlan;
 use crate::project::{Projection, ResolvedSelector, ValueSource};
+use crate::using::Verb;
 
 /// The relations that are not key restrictions, before values are bound.
 #[derive(Debug, Clone, Default)]
@@ -101,7 +102,8 @@ impl KeyPlan {
             let all = restricted.iter().zip(&names_key);
             all.filter(move |(_, is_named)| **is_named == wanted).map(|(restricted, _)| restricted)
         };
-        let key = Self::of_relations(table, part(true).map(|it| it.relation), true, markers)?;
+        let key =
+            Self::of_relations(table, part(true).map(|it| it.relation), Verb::Select, markers)?;
         let filter = FilterPlan::new(table, part(false), markers)?;
         if filter.is_empty() || select.allow_filtering {
             Ok((key, filter))
@@ -304,7 +306,7 @@ impl TestPlan {
             }
             (columns, _, test) => {
                 columns.iter().try_for_each(|column| check_comparison(column, test))?;
-                match Reader::new(table, true, markers).kind(columns, relation)? {
+                match Reader::new(table, Verb::Select, markers).kind(columns, relation)? {
                     Kind::Choice(allowed) => {
                         PredicatePlan::Choice(Choice { width: columns.len(), allowed })
                     }

@@ -8,16 +8,17 @@ use schema::{Column, ColumnKind, Table};
 use sql::{Comparison, InList, Name, Relation, Subject, Term, TermKind, Test};
 use types::CqlType;
 
-use super::{Allowed, Choice, Limit, Slice, TokenLimit, TokenSlice, TokenTerm, Tuple};
+use super::{Allowed, Choice, Limit, Slice, TokenLimit, TokenSlice, Tuple};
 use crate::bind::{Expression, Markers};
 use crate::column;
 use crate::error::{FilterError, PlanError};
 use crate::key::KeyPlan;
+use crate::using::Verb;
 
 /// Accumulates key restrictions while the relations are parsed.
 pub(super) struct Reader<'t, 'm> {
     table: &'t Table,
-    is_read: bool,
+    verb: Verb,
     markers: &'m mut Markers,
     /// Indexed by partition key column.
     partition: Vec<Option<Choice>>,
@@ -46,10 +47,10 @@ impl KeyPlan {
     pub(crate) fn of_relations<'r>(
         table: &Arc<Table>,
         relations: impl IntoIterator<Item = &'r Relation>,
-        is_read: bool,
+        verb: Verb,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
-        let mut reader = Reader::new(table, is_read, markers);
+        let mut reader = Reader::new(table, verb, markers);
         for relation in relations {
             reader.read(relation)?;
         }
@@ -59,16 +60,20 @@ impl KeyPlan {
             return Err(FilterError::Needed.into());
         }
         let tokens = reader.tokens;
-        let is_static = false;
-        Ok(Self { table: Arc::clone(table), partition, tokens, clustering, slice, is_static })
+        let (table, is_static, is_read) = (Arc::clone(table), false, verb == Verb::Select);
+        Ok(Self { table, partition, tokens, clustering, slice, is_static, is_read })
     }
 }
 
 impl<'t, 'm> Reader<'t, 'm> {
-    pub(super) fn new(table: &'t Table, is_read: bool, markers: &'m mut Markers) -> Self {
+    pub(super) fn new(table: &'t Table, verb: Verb, markers: &'m mut Markers) -> Self {
         let partition = vec![None; table.partition_key().count()];
         let tokens = TokenSlice::default();
-        Self { table, is_read, markers, partition, tokens, clustering: Vec::new() }
+        Self { table, verb, markers, partition, tokens, clustering: Vec::new() }
+    }
+
+    fn is_read(&self) -> bool {
+        self.verb == Verb::Select
     }
 
     fn read(&mut self, relation: &Relation) -> Result<(), PlanError> {
@@ -81,7 +86,9 @@ impl<'t, 'm> Reader<'t, 'm> {
                     ColumnKind::Clustering(at, _) => {
                         self.of_clustering(at.into(), &[column], relation)
                     }
-                    ColumnKind::Static | ColumnKind::Regular => Err(not_key(&column, self.is_read)),
+                    ColumnKind::Static | ColumnKind::Regular => {
+                        Err(not_key(&column, self.is_read()))
+                    }
                 }
             }
             Subject::Tuple(names) => self.of_tuple(names, relation),
@@ -104,7 +111,7 @@ impl<'t, 'm> Reader<'t, 'm> {
             Test::Compare(Comparison::Equal, term) => {
                 Allowed::Equal(Tuple::one(self.value(column, term)?))
             }
-            Test::Compare(..) if self.is_read => {
+            Test::Compare(..) if self.is_read() => {
                 return Err(FilterError::Needed.into());
             }
             Test::Compare(..) => {
@@ -173,8 +180,8 @@ impl<'t, 'm> Reader<'t, 'm> {
 
     /// Parses `token(a, b) …`, which must name the full partition key in order.
     fn of_token(&mut self, names: &[Name], relation: &Relation) -> Result<(), PlanError> {
-        if !self.is_read {
-            return Err(PlanError::TokenInWrite);
+        if !self.is_read() {
+            return Err(PlanError::TokenInWrite { verb: self.verb.name() });
         }
         let key: Vec<_> = self.table.partition_key().map(|column| column.name.as_str()).collect();
         if !names.iter().map(|name| name.text.as_str()).eq(key.iter().copied()) {
@@ -183,10 +190,10 @@ impl<'t, 'm> Reader<'t, 'm> {
         let Test::Compare(comparison, term) = &relation.test else {
             return Err(PlanError::TokenRelation);
         };
-        let limit = |value: &TokenTerm, is_inclusive| {
+        let limit = |value: &Expression, is_inclusive| {
             Some(TokenLimit { value: value.clone(), is_inclusive })
         };
-        let value = self.token(term)?;
+        let value = self.markers.expression(term, "partition key token", &CqlType::Bigint)?;
         let mut asked = TokenSlice::default();
         match comparison {
             Comparison::NotEqual => return Err(not_equal("token()")),
@@ -209,29 +216,6 @@ impl<'t, 'm> Reader<'t, 'm> {
         Ok(())
     }
 
-    /// Parses the right side of a token relation: a number, or `token(…)` of values.
-    fn token(&mut self, term: &Term) -> Result<TokenTerm, PlanError> {
-        let arguments = match &term.kind {
-            TermKind::Call { function, arguments }
-                if function.name.text == "token"
-                    && function.keyspace.as_ref().is_none_or(|name| name.text == "system") =>
-            {
-                arguments
-            }
-            _ => {
-                let number = self.markers.expression(term, "partition key token", &CqlType::Bigint);
-                return number.map(TokenTerm::Number);
-            }
-        };
-        let key: Vec<Column> = self.table.partition_key().cloned().collect();
-        if key.len() != arguments.len() {
-            let takes = format!("a value for each column of the partition key: {}", names_of(&key));
-            return Err(PlanError::Arguments { function: "token".to_owned(), takes });
-        }
-        let values = key.iter().zip(arguments).map(|(column, term)| self.value(column, term));
-        Ok(TokenTerm::Of(values.collect::<Result<_, _>>()?))
-    }
-
     fn value(&mut self, column: &Column, term: &Term) -> Result<Expression, PlanError> {
         self.markers.expression(term, &column.name, &column.ty)
     }
@@ -248,6 +232,14 @@ impl<'t, 'm> Reader<'t, 'm> {
         let holds_tuple =
             matches!(columns, [column] if matches!(column.ty.thawed(), CqlType::Tuple(_)));
         let terms = match &term.kind {
+            // In `(c) = (?)`, the marker stands for the whole value of `c`.
+            TermKind::Tuple(terms)
+                if holds_tuple
+                    && is_tuple
+                    && matches!(&terms[..], [one] if one.marker().is_some()) =>
+            {
+                terms.as_slice()
+            }
             // For a tuple-typed column, `(1)` may be the value itself or a list of one value.
             TermKind::Tuple(terms)
                 if holds_tuple
@@ -306,7 +298,7 @@ impl<'t, 'm> Reader<'t, 'm> {
             return Ok(Some(std::mem::take(&mut self.partition).into_iter().flatten().collect()));
         }
         let lacking = lacking.join(", ");
-        if !self.is_read {
+        if !self.is_read() {
             return Err(super::partition_key_missing(lacking));
         }
         if self.partition.iter().any(Option::is_some) {

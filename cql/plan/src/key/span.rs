@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ring::KEY_BYTES_MAX;
 use schema::{Column, KeyRange};
-use types::Order;
 use types::key::encode_component;
+use types::{CqlType, Order};
 
 use super::{Limit, check_product};
 use crate::bind::BoundValues;
@@ -75,7 +75,7 @@ impl KeyPlan {
                 for tuple in &chosen {
                     let mut encoded = prefix.clone();
                     for (column, value) in columns.iter().zip(tuple) {
-                        put_component(column, value, &mut encoded)?;
+                        self.put_component(column, value, &mut encoded)?;
                     }
                     bytes += encoded.len();
                     if bytes > COMBINATIONS_BYTES_MAX {
@@ -100,6 +100,23 @@ impl KeyPlan {
             .map(move |choice| (columns.by_ref().take(choice.width).collect(), choice))
     }
 
+    /// Appends a component of the clustering key.
+    pub(super) fn put_component(
+        &self,
+        column: &Column,
+        value: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), PlanError> {
+        let is_bytes = matches!(column.ty, CqlType::Text | CqlType::Ascii | CqlType::Blob);
+        if value.len() > KEY_BYTES_MAX && !(self.is_read && is_bytes) {
+            return Err(PlanError::KeyTooLong { len: value.len() });
+        }
+        // No row has a longer value, so one excess byte decides every comparison.
+        let value = &value[..value.len().min(KEY_BYTES_MAX + 1)];
+        encode_component(&column.ty, value, order_of(column), out)
+            .map_err(|source| PlanError::Value { name: column.name.clone(), source })
+    }
+
     fn bind_limit<'t>(
         &'t self,
         limit: Option<&'t Limit>,
@@ -109,12 +126,13 @@ impl KeyPlan {
         let columns = self.table.clustering_key().skip(self.chosen());
         let each = limit.values.bind(limit.width, values)?.into_iter().map(Cow::into_owned);
         let values = columns.zip(each).collect();
-        Ok(Some(BoundLimit { values, is_inclusive: limit.is_inclusive }))
+        Ok(Some(BoundLimit { key: self, values, is_inclusive: limit.is_inclusive }))
     }
 }
 
 /// A slice bound with the values of its columns.
 struct BoundLimit<'t> {
+    key: &'t KeyPlan,
     values: Vec<(&'t Column, Vec<u8>)>,
     is_inclusive: bool,
 }
@@ -137,7 +155,7 @@ impl BoundLimit<'_> {
             }
             let is_last = at + 1 == self.values.len();
             let mut encoded = outer.clone();
-            put_component(column, value, &mut encoded)?;
+            self.key.put_component(column, value, &mut encoded)?;
             values.spend(2 * encoded.len())?;
             let is_behind = (side == Side::Above) == (order_of(column) == Order::Ascending);
             pieces.push(beside(outer, &encoded, is_behind, is_last && self.is_inclusive));
@@ -202,17 +220,4 @@ fn common(these: &[KeyRange], those: &[KeyRange]) -> Vec<KeyRange> {
 /// Returns the size of a range's bounds.
 pub(crate) fn span_bytes(range: &KeyRange) -> usize {
     range.start().len() + range.end().map_or(0, Bytes::len)
-}
-
-/// Appends a component of the clustering key.
-pub(super) fn put_component(
-    column: &Column,
-    value: &[u8],
-    out: &mut Vec<u8>,
-) -> Result<(), PlanError> {
-    if value.len() > KEY_BYTES_MAX {
-        return Err(PlanError::KeyTooLong { len: value.len() });
-    }
-    encode_component(&column.ty, value, order_of(column), out)
-        .map_err(|source| PlanError::Value { name: column.name.clone(), source })
 }

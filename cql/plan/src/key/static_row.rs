@@ -35,6 +35,7 @@ impl KeyPlan {
             clustering: Vec::new(),
             slice: Slice::default(),
             is_static: true,
+            is_read: false,
         })
     }
 

@@ -11,7 +11,7 @@ use types::CqlType;
 use super::{Item, Named, ResolvedSelector, Resolver, ValueSource};
 use crate::bind::{constant_kind, operands};
 use crate::error::PlanError;
-use crate::functions::{ArgumentInfo, Function, beside, is_assignable, is_castable};
+use crate::functions::{ArgumentInfo, Function, beside, is_assignable, is_castable, is_compatible};
 use crate::total::Aggregate;
 
 /// A resolved selector and its name.
@@ -141,7 +141,7 @@ impl Resolver<'_, '_> {
     pub(super) fn element(&mut self, of: &Selector, key: &Term) -> Result<Named, PlanError> {
         let (shown, name) = self.each(of, None)?;
         let (by, gives) = elements_of(&shown.kind, &name)?;
-        let text = format!("{name}[{key}]");
+        let text = format!("{name}[{}]", name_of(key));
         let key = self.bound(key, &marked(&shown.kind, &name), &by)?;
         Ok(Named::each(gives, ValueSource::Element(Box::new(shown), key), text))
     }
@@ -155,10 +155,16 @@ impl Resolver<'_, '_> {
     ) -> Result<Named, PlanError> {
         let (shown, name) = self.each(of, None)?;
         let (by, _) = elements_of(&shown.kind, &name)?;
-        let end = |end: Option<&Term>| end.map(ToString::to_string).unwrap_or_default();
+        let end = |end: Option<&Term>| end.map(name_of).unwrap_or_default();
         let text = format!("{name}[{}..{}]", end(from), end(to));
         let marked = marked(&shown.kind, &name);
-        let function = Function::Slice { kind: shown.kind.clone(), has_from: from.is_some() };
+        let is_of_column = match &shown.of {
+            ValueSource::Regular(_) => shown.kind.is_unfrozen_collection(),
+            ValueSource::Call(Function::Slice { is_of_column, .. }, _) => *is_of_column,
+            _ => false,
+        };
+        let (kind, has_from) = (shown.kind.clone(), from.is_some());
+        let function = Function::Slice { kind, has_from, is_of_column };
         let mut arguments = vec![shown];
         for end in from.into_iter().chain(to) {
             let of = ValueSource::Term(self.bound(end, &marked, &by)?);
@@ -197,7 +203,13 @@ impl Resolver<'_, '_> {
                 (called(function, vec![shown]), format!("-{name}"))
             }
             (Selector::Arithmetic { left, operator, right }, _) => {
-                let [(one, left), (other, right)] = self.sides((left, right), preferred)?;
+                let is_ascii = [left, right].map(|of| is_ascii_literal(of));
+                let [(mut one, left), (mut other, right)] = self.sides((left, right), preferred)?;
+                match (&one.kind, &other.kind, is_ascii) {
+                    (CqlType::Ascii, CqlType::Text, [_, true]) => other.kind = CqlType::Ascii,
+                    (CqlType::Text, CqlType::Ascii, [true, _]) => one.kind = CqlType::Ascii,
+                    _ => {}
+                }
                 let function = Function::between(*operator, &one.kind, &other.kind);
                 let refused = || operands(*operator, (&left, &one.kind), (&right, &other.kind));
                 let function = function.ok_or_else(refused)?;
@@ -260,7 +272,9 @@ impl Resolver<'_, '_> {
             return Ok(Named::each(wanted.clone(), ValueSource::Term(at), name));
         }
         let (shown, name) = self.each(selector, Some(wanted))?;
-        if !is_assignable(&shown.kind, wanted) {
+        // A selected value is not validated, and not every bigint is a time of day.
+        let accepts = if *wanted == CqlType::Time { is_assignable } else { is_compatible };
+        if !accepts(&shown.kind, wanted) {
             let (gives, wanted) = (shown.kind, wanted.clone());
             return Err(PlanError::OtherType { term: name, gives, wanted });
         }
@@ -373,14 +387,14 @@ fn marked(kind: &CqlType, name: &str) -> String {
 }
 
 /// Builds the selector for a function call.
-fn called(function: Function, arguments: Vec<ResolvedSelector>) -> ResolvedSelector {
+pub(super) fn called(function: Function, arguments: Vec<ResolvedSelector>) -> ResolvedSelector {
     ResolvedSelector { kind: function.gives(), of: ValueSource::Call(function, arguments) }
 }
 
 /// Moves per-row values into `parts`, because no row is available when the aggregates are finished.
 fn lift(shown: &mut ResolvedSelector, parts: &mut Vec<Item>) {
     match &mut shown.of {
-        ValueSource::Call(_, of) | ValueSource::OtherToken(of) => {
+        ValueSource::Call(_, of) => {
             for of in of {
                 lift(of, parts);
             }
@@ -404,10 +418,17 @@ fn bare(selector: &Selector) -> &Selector {
     }
 }
 
+fn is_ascii_literal(selector: &Selector) -> bool {
+    let Selector::Term(term) = bare(selector) else { return false };
+    matches!(&term.kind, TermKind::Literal(Literal::Text(text)) if text.is_ascii())
+}
+
 /// Returns the column name for a constant or marker.
-fn name_of(term: &Term) -> String {
+pub(super) fn name_of(term: &Term) -> String {
     match &term.kind {
         TermKind::Literal(Literal::Null) => "NULL".to_owned(),
+        // Cassandra does not escape quotes in a column name.
+        TermKind::Literal(Literal::Text(text)) => format!("'{text}'"),
         _ => term.to_string(),
     }
 }

@@ -96,7 +96,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "SELECT v FROM t WHERE k = 'one'",
         ErrorCode::Invalid,
-        "Invalid value for k: a text is not an int",
+        "Invalid STRING constant (one) for \"k\" of type int: a text is not an int",
     ),
     (
         "INSERT INTO t (v) VALUES ('x')",
@@ -203,7 +203,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "INSERT INTO t (k, v) VALUES (1, 2)",
         ErrorCode::Invalid,
-        "Invalid value for v: an integer is not a text",
+        "Invalid INTEGER constant (2) for \"v\" of type text: an integer is not a text",
     ),
     ("INSERT INTO t (k, tags) VALUES (1, {'a', 2})", ErrorCode::Invalid, "value(tags)"),
     (
@@ -348,9 +348,9 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "\"d\" cannot be restricted as preceding column \"c\"",
     ),
     (
-        "SELECT v FROM lines WHERE p IN (1, 2) ORDER BY c",
+        "SELECT DISTINCT p FROM lines WHERE p IN (1, 2) ORDER BY c",
         ErrorCode::Invalid,
-        "Cannot page queries with both ORDER BY and a IN restriction on the partition key",
+        "SELECT DISTINCT queries must only request partition key columns (not c)",
     ),
     (
         "SELECT v FROM lines ORDER BY c",
@@ -382,7 +382,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "DELETE FROM lines WHERE token(p) > 1",
         ErrorCode::Invalid,
-        "The token function cannot be used in WHERE clauses of writes",
+        "The token function cannot be used in WHERE clauses for DELETE statements",
     ),
     (
         "DELETE FROM lines WHERE p > 1",
@@ -396,7 +396,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "SELECT DISTINCT queries must only request partition key columns",
     ),
     (
-        "SELECT DISTINCT count(*) FROM lines",
+        "SELECT DISTINCT p, count(v) FROM lines",
         ErrorCode::Invalid,
         "SELECT DISTINCT queries must only request partition key columns",
     ),

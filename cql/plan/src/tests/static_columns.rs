@@ -127,10 +127,11 @@ fn errors_match_cassandra() {
         "INSERT INTO shared (p, s, v) VALUES (1, 'x', 'y')",
         "INSERT INTO shared (p) VALUES (1)",
         "UPDATE shared SET v = 'x', s = 'y' WHERE p = 1",
-        "DELETE v, s FROM shared WHERE p = 1",
     ] {
         assert_eq!(refused(text), missing, "{text}");
     }
+    let range = PlanError::RangeOfColumns { columns: "c".to_owned() };
+    assert_eq!(refused("DELETE v, s FROM shared WHERE p = 1"), range);
     for (text, verb) in [
         ("UPDATE shared SET s = 'x' WHERE p = 1 AND c = 2", "UPDATE"),
         ("DELETE s FROM shared WHERE p = 1 AND c = 2", "DELETE"),

@@ -5,7 +5,7 @@
 //! --> 1 | a                            a row, with its columns in order
 //! --@ c                                sets $c to the first column of the first row
 //! INSERT INTO t (k) VALUES ('x');
-//! --! 2200 Invalid value for k         an error: its code and a part of its message
+//! --! 2200 Invalid STRING constant     an error: its code and a part of its message
 //! SELECT v FROM t;
 //! --lww> b                             a row for one kind of table, if the kinds differ
 //! --siblings> a
