@@ -20,7 +20,13 @@ pub(super) fn events(before: &View, after: &View, me: HostId) -> Vec<Event> {
     let (old_open, new_open) = (open_nodes(&before.snapshot, me), open_nodes(&after.snapshot, me));
     let told = |change| move |node| Event::Topology { change, node };
     // Clients identify nodes by address, so a node whose address changes is removed and added.
-    events.extend(missing_from(&new_open, &old_open).map(told(TopologyChange::RemovedNode)));
+    // An address that another known node has taken over is not removed.
+    let mut staying = new.clone();
+    staying.retain(|host, node| old.get(host) == Some(node));
+    staying.extend(after.snapshot.member(me).map(|member| (me, member.cql)));
+    let is_unused = |node: &SocketAddr| !staying.values().any(|it| it == node);
+    let removed = missing_from(&new_open, &old_open).filter(is_unused);
+    events.extend(removed.map(told(TopologyChange::RemovedNode)));
     events.extend(missing_from(&old, &new).map(told(TopologyChange::NewNode)));
     for (host, node) in &new {
         let was_up = before.up.contains(host) && old.get(host) == Some(node);

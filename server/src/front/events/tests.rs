@@ -267,6 +267,17 @@ fn a_node_with_a_new_address_is_removed_and_added_again() {
 }
 
 #[test]
+fn an_address_that_another_node_has_taken_over_is_not_removed() {
+    let mut world = World::new();
+    let successor = Member { cql: cql(2), internode: member(2).internode, ..member(3) };
+    world.skip_to(&[MetadataChange::Join(member(2)), MetadataChange::Join(successor)]);
+    world.told();
+    let moved = Member { cql: cql(4), internode: member(4).internode, ..member(2) };
+    world.skip_to(&[MetadataChange::Join(moved)]);
+    assert_eq!(world.told(), [topology(TopologyChange::NewNode, 4)]);
+}
+
+#[test]
 fn a_client_gets_an_event_kind_only_after_registering_for_it() {
     let mut world = World::new();
     world.client = Subscription::new(&world.cluster).unwrap();
