@@ -471,7 +471,7 @@ impl ServerErrorKind {
     }
 
     /// Formats the replica counts, if the error has any.
-    fn counts(&self) -> Option<String> {
+    pub(crate) fn counts(&self) -> Option<String> {
         Some(match self {
             Self::Unavailable { level, required, alive } => {
                 format!("{level}: {alive} of {required} replicas alive")

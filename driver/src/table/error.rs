@@ -103,9 +103,9 @@ pub enum TableError {
     },
 }
 
-/// Returns the "may have been applied" suffix. Server errors are left to add it themselves.
+/// Returns the "may have been applied" suffix, unless the text of `source` already has it.
 fn lives_on(source: &ExecuteError) -> &'static str {
-    let says_so = matches!(source, ExecuteError::Server(_));
+    let says_so = matches!(source, ExecuteError::Server(error) if error.kind.counts().is_some());
     if source.may_have_applied() && !says_so { "; the write may have been applied" } else { "" }
 }
 
@@ -182,6 +182,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::{ServerError, ServerErrorKind};
 
     fn silent() -> ExecuteError {
         ExecuteError::Silent { node: None, waited: Duration::from_secs(3) }
@@ -198,6 +199,23 @@ mod tests {
         let read = TableError::Read { table: "k.t".to_owned(), source: silent() };
         assert_eq!(read.to_string(), "reading k.t: no response within 3s");
         assert!(!read.may_have_applied() && read.is_retry_safe() && read.is_passing());
+    }
+
+    #[test]
+    fn a_server_error_says_once_whether_the_write_may_have_been_applied() {
+        let level = types::Consistency::Quorum;
+        for (kind, times) in [
+            (ServerErrorKind::Server, 1),
+            (ServerErrorKind::Truncate, 1),
+            (ServerErrorKind::WriteTimeout { level, required: 2, received: 1 }, 1),
+            (ServerErrorKind::Unavailable { level, required: 2, alive: 1 }, 0),
+            (ServerErrorKind::Invalid, 0),
+        ] {
+            let error = ServerError { node: None, kind, message: "no".to_owned() };
+            let source = ExecuteError::Server(Box::new(error));
+            let text = TableError::Write { table: "k.t".to_owned(), source }.to_string();
+            assert_eq!(text.matches("the write may have been applied").count(), times, "{text}");
+        }
     }
 
     #[test]
