@@ -2,6 +2,8 @@
 //!
 //! There are no leap seconds. A timestamp without a zone is in UTC.
 
+mod zone;
+
 use std::fmt;
 
 use crate::calendar::{civil, days_to};
@@ -14,15 +16,15 @@ const MS_PER_DAY: i64 = 24 * MS_PER_HOUR;
 /// Parses `YYYY-MM-DD[( |T)HH:MM[:SS[.f…]]][[ ]zone]` as milliseconds since 1970-01-01T00:00:00Z.
 ///
 /// Month, day and time fields may have one digit, and hour 24 means midnight at the end of the day.
-/// The zone is `Z`, `UTC`, `GMT`, `±HH`, `±HHMM` or `±HH:MM`. A fraction has up to nine digits and
-/// is truncated to three.
+/// A fraction has up to nine digits and is truncated to three. The zone is a [name](zone), or one
+/// of the offsets `±HH`, `±HHMM`, `±HH:MM` and `±HH:MM:SS`, which may follow `UTC`, `GMT` or `UT`.
 pub(crate) fn parse(text: &str) -> Option<i64> {
     let mut reader = Reader(text.as_bytes());
     let mut ms = reader.date()?.checked_mul(MS_PER_DAY)?;
     if reader.takes(b'T') || reader.begins_time() {
         ms += reader.time()?;
     }
-    ms -= reader.zone()?;
+    ms -= reader.zone(ms)?;
     reader.0.is_empty().then_some(ms)
 }
 
@@ -83,28 +85,31 @@ impl Reader<'_> {
         Some(nanos * 10_i64.pow(9 - u32::try_from(len).ok()?) / 1_000_000)
     }
 
-    /// How far the zone is ahead of UTC, in milliseconds.
-    fn zone(&mut self) -> Option<i64> {
+    /// How far the zone is ahead of UTC at the local time `local_ms`, in milliseconds.
+    fn zone(&mut self, local_ms: i64) -> Option<i64> {
         let has_space = self.takes(b' ');
         if self.0.is_empty() {
             return (!has_space).then_some(0);
         }
-        for name in ["Z", "UTC", "GMT"] {
-            if self.0.eq_ignore_ascii_case(name.as_bytes()) {
-                self.0 = &[];
-                return Some(0);
-            }
+        let mut prefixes = [&b"UTC"[..], b"GMT", b"UT", b""].into_iter();
+        let signed =
+            |prefix| self.0.strip_prefix(prefix).filter(|it| matches!(it, [b'+' | b'-', ..]));
+        if let Some(offset) = prefixes.find_map(signed) {
+            self.0 = offset;
+            return self.offset();
         }
+        zone::offset_ms(str::from_utf8(std::mem::take(&mut self.0)).ok()?, local_ms)
+    }
+
+    /// Parses a signed offset as milliseconds.
+    fn offset(&mut self) -> Option<i64> {
         let sign = if self.takes(b'-') { -1 } else { i64::from(self.takes(b'+')) };
         let hours = self.digits(2)?;
-        let minutes = if self.0.is_empty() {
-            0
-        } else {
-            self.takes(b':');
-            self.digits(2)?
-        };
-        let exists = sign != 0 && hours < 24 && minutes < 60;
-        exists.then_some(sign * (hours * MS_PER_HOUR + minutes * MS_PER_MINUTE))
+        let has_colons = self.takes(b':');
+        let minutes = if has_colons || !self.0.is_empty() { self.digits(2)? } else { 0 };
+        let seconds = if has_colons && self.takes(b':') { self.digits(2)? } else { 0 };
+        let ms = hours * MS_PER_HOUR + minutes * MS_PER_MINUTE + seconds * MS_PER_SECOND;
+        (hours < 24 && minutes < 60 && seconds < 60).then_some(sign * ms)
     }
 
     /// One digit or two after `sign`.
@@ -168,6 +173,50 @@ mod tests {
     }
 
     #[test]
+    fn zones_have_the_offsets_that_cassandra_gives_them() {
+        let seconds = |local: &str, zone: &str| {
+            let there = parse(&format!("{local} {zone}"))?;
+            Some((parse(local)? - there) / MS_PER_SECOND)
+        };
+        for (zone, january_minutes, july_minutes) in [
+            ("UT", 0, 0),
+            ("Zulu", 0, 0),
+            ("Etc/UTC", 0, 0),
+            ("Coordinated Universal Time", 0, 0),
+            ("UTC+01:00", 60, 60),
+            ("GMT-01:30", -90, -90),
+            ("UT+01:00", 60, 60),
+            ("PST", -480, -420),
+            ("PDT", -480, -420),
+            ("EST", -300, -240),
+            ("EST5EDT", -300, -240),
+            ("CET", 60, 120),
+            ("AEST", 660, 600),
+            ("JST", 540, 540),
+            ("Europe/Paris", 60, 120),
+            ("US/Pacific", -480, -420),
+            ("Asia/Kolkata", 330, 330),
+            ("Central Time", -360, -300),
+            ("Central European Summer Time", 60, 120),
+        ] {
+            assert_eq!(seconds("2020-01-15 12:00", zone), Some(january_minutes * 60), "{zone}");
+            assert_eq!(seconds("2020-07-15", zone), Some(july_minutes * 60), "{zone}");
+        }
+        for (local, zone, offset) in [
+            ("2020-01-15 12:00:00.123", "+01:00:30", 3_630),
+            ("1800-01-01 00:00", "Europe/Paris", 561),
+            ("2200-07-01 00:00", "Europe/Paris", 7_200),
+            ("9999-12-31 24:00", "Europe/Paris", 3_600),
+            ("2020-03-29 02:30", "Europe/Paris", 3_600), // This time was skipped.
+            ("2020-10-25 02:30", "Europe/Paris", 7_200), // This time occurred twice.
+            ("2020-10-25 02:30", "CEST", 7_200),
+            ("2020-10-25 02:30", "CET", 3_600), // Cassandra reads this as CEST.
+        ] {
+            assert_eq!(seconds(local, zone), Some(offset), "{local} {zone}");
+        }
+    }
+
+    #[test]
     fn invalid_timestamps_are_refused() {
         for text in [
             "",
@@ -188,7 +237,13 @@ mod tests {
             "2011-02-03 04:05+1",
             "2011-02-03 04:05+01:",
             "now",
-            "2011-02-03 04:05 CET",
+            "2011-02-03 04:05 BST",
+            "2011-02-03 04:05 IST",
+            "2011-02-03 04:05 Europe/Atlantis",
+            "2011-02-03 04:05 Etc/Unknown",
+            "2011-02-03 04:05 +0100 CET",
+            "2011-02-03 04:05 GMT+1",
+            "2011-02-03 04:05 +0100:30",
             "12011-02-03",
             "2011-02-03 04:05+01000",
             "1900-02-29",
