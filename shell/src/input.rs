@@ -2,8 +2,10 @@
 //!
 //! A statement ends at a semicolon, anywhere in a line. A command ends at the end of its line. The
 //! CQL grammar's [`split`] decides which semicolons count.
+//!
+//! A line ends with LF, CRLF or CR. Inside quotes, a CR without LF is part of the value.
 
-use std::io::{self, BufRead, Read as _};
+use std::io::{self, BufRead};
 
 use sql::{LineScanner, STATEMENT_BYTES_MAX, split_at_most};
 
@@ -12,6 +14,9 @@ use crate::copy::is_copy;
 
 /// The maximum number of statements that end in one line.
 const LINE_STATEMENTS_MAX: usize = 1_000_000;
+
+/// Some editors write this before the first line.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The text of one command or statement, without its semicolon.
 pub(crate) type Item = String;
@@ -22,6 +27,8 @@ pub(crate) struct Pending {
     text: String,
     /// Has scanned `text`.
     scanner: LineScanner,
+    /// Whether the last line of `text` ended with a CR alone.
+    ends_in_cr: bool,
 }
 
 /// The input exceeds a limit.
@@ -42,7 +49,7 @@ pub(crate) enum TooLong {
 }
 
 /// Returns the lines of a script, like [`BufRead::lines`]. It stops reading at the first error,
-/// which may be a line that is longer than any statement.
+/// which may be a line that is longer than any statement. A line that ends with a CR alone keeps it.
 pub(crate) fn lines(reader: impl BufRead) -> impl Iterator<Item = io::Result<String>> {
     let mut reader = Some(reader);
     (1..).map_while(move |number| {
@@ -54,18 +61,43 @@ pub(crate) fn lines(reader: impl BufRead) -> impl Iterator<Item = io::Result<Str
 
 fn read_line(reader: &mut impl BufRead, number: u64) -> io::Result<Option<String>> {
     let mut line = Vec::new();
-    let with_ending = (STATEMENT_BYTES_MAX + "\r\n".len()) as u64;
-    if reader.take(with_ending).read_until(b'\n', &mut line)? == 0 {
-        return Ok(None);
+    let mut end = None;
+    while end.is_none() {
+        let buffer = buffered(reader)?;
+        if buffer.is_empty() {
+            break;
+        }
+        let len = buffer.iter().take_while(|byte| !matches!(byte, b'\n' | b'\r')).count();
+        if line.len() + len > STATEMENT_BYTES_MAX {
+            return Err(io::Error::other(TooLong::Line { number }));
+        }
+        line.extend_from_slice(&buffer[..len]);
+        end = buffer.get(len).copied();
+        reader.consume(len + usize::from(end.is_some()));
     }
-    if line.pop_if(|last| *last == b'\n').is_some() {
-        line.pop_if(|last| *last == b'\r');
+    match end {
+        None if line.is_empty() => return Ok(None),
+        Some(b'\r') if buffered(reader)?.starts_with(b"\n") => reader.consume(1),
+        Some(b'\r') => line.push(b'\r'),
+        _ => {}
     }
-    if line.len() > STATEMENT_BYTES_MAX {
-        return Err(io::Error::other(TooLong::Line { number }));
+    if number == 1 && line.starts_with(BYTE_ORDER_MARK) {
+        line.drain(..BYTE_ORDER_MARK.len());
     }
     let invalid = |_| io::Error::other(format!("line {number} is not valid UTF-8"));
     String::from_utf8(line).map(Some).map_err(invalid)
+}
+
+/// Like [`BufRead::fill_buf`], but retries a read that a signal interrupted.
+fn buffered(reader: &mut impl BufRead) -> io::Result<&[u8]> {
+    loop {
+        match reader.fill_buf() {
+            Ok([]) => return Ok(&[]),
+            Ok(_) => return reader.fill_buf(),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
 }
 
 impl Pending {
@@ -73,8 +105,15 @@ impl Pending {
     pub(crate) fn push(&mut self, lines: &str) -> Result<Vec<Item>, TooLong> {
         let mut items = Vec::new();
         // Process lines separately, because a command ends at the end of its line.
-        for line in lines.split('\n') {
-            items.append(&mut self.push_line(line)?);
+        let mut rest = Some(lines);
+        while let Some(text) = rest {
+            let is_end =
+                |(at, end): &(usize, &str)| *end == "\n" || !text[at + 1..].starts_with('\n');
+            let end = text.match_indices(['\n', '\r']).find(is_end);
+            items.append(&mut self.push_line(end.map_or(text, |(at, _)| &text[..at]))?);
+            self.ends_in_cr = matches!(end, Some((_, "\r")));
+            rest = end.map(|(at, _)| &text[at + 1..]);
+            rest.take_if(|rest| rest.is_empty() && self.ends_in_cr);
         }
         Ok(items)
     }
@@ -85,7 +124,7 @@ impl Pending {
             return Ok(vec![line.trim().to_owned()]); // As in psql, the statement stays open.
         }
         if is_begun {
-            self.text.push('\n');
+            self.text.push(if self.ends_in_cr && !self.scanner.is_in_code() { '\r' } else { '\n' });
         }
         self.text.push_str(line);
         if is_begun && !self.scanner.ends_in(line) && self.text.len() <= STATEMENT_BYTES_MAX {
@@ -130,6 +169,8 @@ fn is_command(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+
     use super::*;
 
     /// Returns the items produced by these lines, and the remaining text.
@@ -169,6 +210,30 @@ mod tests {
         let lines = ["CONSISTENCY ALL -- for once", "SELECT *", "FROM t; causal on", "SELECT 1"];
         assert_eq!(cut(&[&lines.join("\n")]), cut(&lines));
         assert_eq!(cut(&lines).0[1..], ["SELECT *\nFROM t", "causal on"]);
+    }
+
+    #[test]
+    fn every_line_ending_ends_comments_and_commands() {
+        for end in ["\n", "\r\n", "\r"] {
+            let script = ["\u{feff}-- a", "CAUSAL ON", "SELECT 1 // b", "FROM t;", "EXIT", ""];
+            let script = script.join(end);
+            let read: Vec<_> = lines(script.as_bytes()).map(Result::unwrap).collect();
+            assert_eq!(read.len(), 5, "{end:?}");
+            let items = ["CAUSAL ON", "SELECT 1 // b\nFROM t", "EXIT"].map(str::to_owned).to_vec();
+            let read: Vec<_> = read.iter().map(String::as_str).collect();
+            assert_eq!(cut(&read), (items, String::new()), "{end:?}");
+        }
+        assert_eq!(cut(&["-- a\rCAUSAL ON\rUSE k;"]).0, ["CAUSAL ON", "USE k"]);
+    }
+
+    #[test]
+    fn a_carriage_return_inside_quotes_is_part_of_the_value() {
+        let script = "SELECT 'a\rb\r\rc\nd';\r";
+        let reader = io::BufReader::with_capacity(1, script.as_bytes());
+        let read: Vec<_> = lines(reader).map(Result::unwrap).collect();
+        let read: Vec<_> = read.iter().map(String::as_str).collect();
+        assert_eq!(cut(&read).0, ["SELECT 'a\rb\r\rc\nd'"]);
+        assert_eq!(cut(&["SELECT 'a\rb\r\nc';"]).0, ["SELECT 'a\rb\r\nc'"]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::Position;
 pub(crate) enum PieceKind {
     /// White space.
     Space,
-    /// `-- …` and `// …` up to the end of the line, or `/* … */`.
+    /// `-- …` and `// …` up to the next LF or CR, or `/* … */`.
     Comment,
     /// `'…'`.
     Text,
@@ -76,7 +76,7 @@ impl<'a> Iterator for Pieces<'a> {
             (b'$', Some(b'$')) => (PieceKind::Dollar, end_after(self.rest, "$$")),
             (b'/', Some(b'*')) => (PieceKind::Comment, end_after(self.rest, "*/")),
             (b'-', Some(b'-')) | (b'/', Some(b'/')) => {
-                let len = self.rest.find('\n').unwrap_or(self.rest.len());
+                let len = self.rest.find(['\n', '\r']).unwrap_or(self.rest.len());
                 (PieceKind::Comment, Some(len))
             }
             _ if is_space(first) => {
@@ -194,6 +194,7 @@ mod tests {
         assert_eq!(cut("\"Q\"\"n\".x"), [(Name, "\"Q\"\"n\""), (Code, ".x")]);
         assert_eq!(cut("$$ ; ' $$;"), [(Dollar, "$$ ; ' $$"), (Semicolon, ";")]);
         assert_eq!(cut("1--2\n3"), [(Code, "1"), (Comment, "--2"), (Space, "\n"), (Code, "3")]);
+        assert_eq!(cut("--2\r3"), [(Comment, "--2"), (Space, "\r"), (Code, "3")]);
         assert_eq!(cut("//;'\n"), [(Comment, "//;'"), (Space, "\n")]);
         assert_eq!(cut("a/*;*/b"), [(Code, "a"), (Comment, "/*;*/"), (Code, "b")]);
         assert_eq!(cut(&format!("({uuid},")), [(Code, "("), (Uuid, uuid), (Code, ",")]);
