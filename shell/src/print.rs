@@ -2,8 +2,9 @@
 //!
 //! A [`Printer`] is fed page by page and never holds more than one.
 //!
-//! Invariant: in table and vertical output, values cannot inject terminal escape sequences. Control
-//! characters are escaped, and only the printer emits colors.
+//! Invariant: values cannot inject terminal escape sequences, and only the printer emits colors.
+//! Table and vertical output always escape control characters. JSON and CSV output escape them on a
+//! terminal, and are exact otherwise.
 
 mod csv;
 mod ink;
@@ -54,6 +55,8 @@ pub(crate) enum Expand {
 /// Display settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DisplayOptions {
+    /// Whether the output goes to a terminal.
+    pub(crate) is_terminal: bool,
     /// The screen width in characters, if there is a screen.
     pub(crate) width: Option<usize>,
     /// Whether values are colored by type.
@@ -65,7 +68,8 @@ pub(crate) struct DisplayOptions {
 #[cfg(test)]
 impl DisplayOptions {
     /// The settings for non-terminal output.
-    pub(crate) const PLAIN: Self = Self { width: None, has_colours: false, expand: Expand::Auto };
+    pub(crate) const PLAIN: Self =
+        Self { is_terminal: false, width: None, has_colours: false, expand: Expand::Auto };
 }
 
 /// Rows that are to be printed.
@@ -196,20 +200,33 @@ fn listed(tuple: &Value) -> String {
 
 /// Escapes control characters, such as a line feed as `\n` and ESC as `\u{1b}`.
 fn harmless(text: &str) -> Cow<'_, str> {
-    spelt(text, char::is_control)
+    spelt(text, char::is_control, escaped)
 }
 
 /// Escapes control characters other than line feeds and tabs.
 pub(crate) fn harmless_lines(text: &str) -> Cow<'_, str> {
-    spelt(text, |char| char.is_control() && !matches!(char, '\n' | '\t'))
+    spelt(text, |char| char.is_control() && !matches!(char, '\n' | '\t'), escaped)
 }
 
-fn spelt(text: &str, is_spelt: impl Fn(char) -> bool) -> Cow<'_, str> {
+/// Escapes the control characters that JSON allows inside strings: DEL and the C1 controls.
+pub(crate) fn harmless_json(lines: &str) -> Cow<'_, str> {
+    spelt(
+        lines,
+        |char| char.is_control() && char != '\n',
+        |char| format!("\\u{:04x}", u32::from(char)),
+    )
+}
+
+fn escaped(char: char) -> String {
+    char.escape_default().to_string()
+}
+
+fn spelt(text: &str, is_spelt: impl Fn(char) -> bool, escape: fn(char) -> String) -> Cow<'_, str> {
     if !text.contains(&is_spelt) {
         return Cow::Borrowed(text);
     }
     let spell = |char: char| {
-        if is_spelt(char) { char.escape_default().to_string() } else { char.to_string() }
+        if is_spelt(char) { escape(char) } else { char.to_string() }
     };
     Cow::Owned(text.chars().map(spell).collect())
 }
@@ -242,7 +259,11 @@ impl Printer {
     pub(crate) fn page(&mut self, page: &Page) -> String {
         let text = match self.format {
             Format::Table => self.table(page),
+            Format::Json if self.look.is_terminal => harmless_json(&json::lines(page)).into_owned(),
             Format::Json => json::lines(page),
+            Format::Csv if self.look.is_terminal => {
+                harmless_lines(&csv::lines(page, self.pages == 0)).into_owned()
+            }
             Format::Csv => csv::lines(page, self.pages == 0),
             Format::Vertical => vertical::lines(page, self.rows, self.look.has_colours),
         };

@@ -113,7 +113,7 @@ pub(crate) fn ended(outcome: Result<(), ShellError>) -> Exit {
         Ok(()) => Exit::Done,
         Err(error) => {
             if !error.is_end_of_output() {
-                note(&error.to_string());
+                note(&harmless_lines(&error.to_string()));
             }
             error.exit()
         }
@@ -300,7 +300,7 @@ impl<'a> Repl<'a> {
                 Ok(_) => {}
                 Err(error) if error.is_end_of_output() => return Err(error),
                 Err(error) => {
-                    note(&error.to_string());
+                    note(&harmless_lines(&error.to_string()));
                     match items.len() {
                         0 => {}
                         1 => note("the statement after it was not run"),

@@ -281,6 +281,7 @@ impl Shell {
         let screen = self.output.screen;
         let is_watched = self.output.is_watched();
         DisplayOptions {
+            is_terminal: is_watched,
             width: screen.width().filter(|_| is_watched),
             has_colours: screen.has_colours() && is_watched,
             expand: self.expand,

@@ -117,6 +117,16 @@ fn csv_quotes_what_would_be_misread() {
 }
 
 #[test]
+fn csv_and_json_escape_control_characters_only_on_a_terminal() {
+    let page = page(vec![vec![number(1), text("\u{1b}[2J\r\u{9b}")]]);
+    let terminal = DisplayOptions { is_terminal: true, ..DisplayOptions::PLAIN };
+    let shown = |format| Printer::new(format, terminal).page(&page);
+    assert_eq!(shown(Format::Csv), "k,name\n1,\"\\u{1b}[2J\\r\\u{9b}\"\n");
+    assert_eq!(shown(Format::Json), "{\"k\":1,\"name\":\"\\u001b[2J\\r\\u009b\"}\n");
+    assert_eq!(printed(Format::Csv, &page), "k,name\n1,\"\u{1b}[2J\r\u{9b}\"\n");
+}
+
+#[test]
 fn values_cannot_inject_terminal_escapes() {
     let page = page(vec![vec![number(1), text("\u{1b}[2J\n\u{9b}")]]);
     for format in [Format::Table, Format::Vertical] {
@@ -167,7 +177,7 @@ fn an_empty_result_prints_a_header_in_a_table_and_nothing_in_json() {
 
 /// What is printed on a screen of this width.
 fn on_screen(width: usize, expand: Expand, page: &Page) -> String {
-    let look = DisplayOptions { width: Some(width), has_colours: false, expand };
+    let look = DisplayOptions { width: Some(width), expand, ..DisplayOptions::PLAIN };
     Printer::new(Format::Table, look).page(page)
 }
 
@@ -187,7 +197,7 @@ fn a_table_fits_the_screen_or_switches_to_expanded_output() {
 
 #[test]
 fn pages_after_a_wide_one_are_printed_like_it() {
-    let look = DisplayOptions { width: Some(20), has_colours: false, expand: Expand::Auto };
+    let look = DisplayOptions { width: Some(20), ..DisplayOptions::PLAIN };
     let mut printer = Printer::new(Format::Table, look);
     let wide = page(vec![vec![number(1), text(&"x".repeat(99))]]);
     assert!(printer.page(&wide).starts_with("@ row 1\n"));
@@ -196,7 +206,7 @@ fn pages_after_a_wide_one_are_printed_like_it() {
 
 #[test]
 fn colours_change_nothing_but_colours() {
-    let look = DisplayOptions { width: None, has_colours: true, expand: Expand::Auto };
+    let look = DisplayOptions { has_colours: true, ..DisplayOptions::PLAIN };
     for (format, page) in [
         (Format::Table, with_siblings()),
         (Format::Vertical, with_siblings()),
