@@ -49,7 +49,8 @@ pub(crate) enum TooLong {
 }
 
 /// Returns the lines of a script, like [`BufRead::lines`]. It stops reading at the first error,
-/// which may be a line that is longer than any statement. A line that ends with a CR alone keeps it.
+/// which may be a line that is longer than any statement. A line that ends with a CR alone keeps
+/// it.
 pub(crate) fn lines(reader: impl BufRead) -> impl Iterator<Item = io::Result<String>> {
     let mut reader = Some(reader);
     (1..).map_while(move |number| {
