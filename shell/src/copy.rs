@@ -15,12 +15,16 @@
 //!   the conflicts.
 
 mod csv;
+mod detect;
+mod dialect;
 mod dump;
 mod encoding;
 mod error;
+mod escapes;
 mod export;
 mod failures;
 mod feed;
+mod files;
 mod form;
 #[cfg(test)]
 mod forms;
@@ -36,12 +40,15 @@ mod options;
 mod progress;
 mod ranges;
 mod record;
+mod records;
 mod retry;
 mod spelling;
 mod state;
+mod statics;
 mod table;
 mod target;
 mod value;
+mod writer;
 
 use std::fmt::Write as _;
 
@@ -50,9 +57,7 @@ use driver::Session;
 pub(crate) use error::CopyError;
 pub(crate) use form::{CopyCommand, FormError, is_copy};
 
-use crate::screen::note;
 use form::Direction;
-use import::Imported;
 use options::Options;
 use record::Layout;
 use retry::Retries;
@@ -74,6 +79,7 @@ impl CopyCommand {
         let (from, to) = (self.options.begin_token, self.options.end_token);
         let (skip, max) = (self.options.skip_rows, self.options.rows_max);
         let (way, skipped) = (self.way.word(), &self.options.skip_columns);
+        let dialect = dialect.identity();
         let mut more = String::new();
         if self.options.spelling != Spelling::default() {
             write!(more, ", {:?}", self.options.spelling).expect("writing to a String cannot fail");
@@ -83,7 +89,7 @@ impl CopyCommand {
         }
         let (table, id, columns) = (table.shown(), table.id, layout.names().collect::<Vec<_>>());
         format!(
-            "{way} {table} ({id}) {columns:?} as {format:?} of {dialect:?}, header {has_header}, \
+            "{way} {table} ({id}) {columns:?} as {format:?} of {dialect}, header {has_header}, \
              siblings {siblings}, tokens {from} to {to}, rows {skip} to {max} without \
              {skipped:?}{more}"
         )
@@ -106,34 +112,9 @@ impl Copier<'_> {
         }
         match copy.way {
             Direction::To => Ok(export::export(self.session, copy, &table).await?.to_string()),
-            Direction::From => {
-                said(&import::import(self.session, copy, &table).await?, copy, &table)
-            }
+            Direction::From => files::import_all(self.session, copy, &table).await,
         }
     }
-}
-
-fn said(imported: &Imported, copy: &CopyCommand, table: &Table) -> Result<String, CopyError> {
-    let Imported { rate, outcome, error_file, first_failure } = imported;
-    let failed = outcome.malformed + outcome.failed;
-    let parts = [
-        (outcome.there, "already present"),
-        (outcome.beside, "keys now have siblings, because their contexts were rejected"),
-        (outcome.doubled, "duplicated, because an unacknowledged write was applied late"),
-        (outcome.again, "rewritten after an unacknowledged write: they may be duplicated"),
-        (failed, "failed"),
-    ];
-    let mut text = rate.to_string();
-    for (count, what) in parts.iter().filter(|(count, _)| *count > 0) {
-        write!(text, "; {count} {what}").expect("writing to a String cannot fail");
-    }
-    if failed == 0 {
-        return Ok(text);
-    }
-    note(&text);
-    let (file, first) = (error_file.clone(), first_failure.clone());
-    let options = copy.options.again.clone();
-    Err(CopyError::SomeFailed { failed, file, options, table: table.shown(), first })
 }
 
 #[cfg(test)]
@@ -141,6 +122,19 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+
+    #[test]
+    fn the_identity_in_state_files_is_stable() {
+        let copy = CopyCommand::parse("COPY k.t FROM 'f'").unwrap().unwrap();
+        let table = table::example::table();
+        assert_eq!(
+            copy.identity(&table, &Layout::new(&copy.options, table.columns.clone())),
+            "FROM k.t (00000000-0000-0000-0000-000000000000) [\"a\", \"b\", \"V w\"] as Csv of \
+             Dialect { delimiter: 44, quote: 34, escape: 92, null: \"\", booleans: [\"True\", \
+             \"False\"] }, header false, siblings false, tokens -9223372036854775808 to \
+             9223372036854775807, rows 0 to 18446744073709551615 without []"
+        );
+    }
 
     #[test]
     fn a_copy_resumes_only_with_the_same_table_and_columns() {

@@ -1,4 +1,4 @@
-//! Reads and writes CSV in cqlsh's dialect.
+//! Splits CSV into records and fields, and writes fields, in any [`Dialect`].
 //!
 //! ```text
 //! 1,"it, too",a\"b,      4 fields: the escape character makes a special character literal
@@ -6,42 +6,19 @@
 //! 2,"",x,                "" is an empty string; an empty field (or the NULL marker) is null
 //! ```
 //!
-//! No existing crate reads this dialect. Python's `csv` module, which cqlsh uses, also escapes
-//! outside quotes, and only quotes distinguish an empty string from null.
+//! The `csv-core` crate cannot do this, for three reasons:
 //!
-//! cqlsh can read the files written here, and its files can be read here. However, cqlsh escapes
-//! backslashes and line breaks twice, so such text is imported the same way as cqlsh imports it.
-//! Spreadsheets write paths with single backslashes, which cqlsh drops and this module keeps.
+//! - It applies the escape character only inside quotes. cqlsh and COPY TO escape outside too.
+//! - It does not report whether a field was quoted. Only quotes distinguish an empty string from
+//!   null.
+//! - It accepts any input silently. COPY must reject an unclosed quote or text after a closing
+//!   quote, and [detects the dialect](super::detect) from irregular fields.
+
+use super::dialect::{Dialect, Style};
 
 /// The maximum number of fields in a record. The rest of a longer record becomes one more field,
 /// because an empty field takes 32 times its size in memory.
 pub(super) const FIELDS_MAX: usize = 1 << 16;
-
-/// The special characters and markers of a CSV file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Dialect {
-    pub(super) delimiter: u8,
-    pub(super) quote: u8,
-    /// The escape character. If it equals `quote`, quotes are escaped by doubling.
-    pub(super) escape: u8,
-    /// The unquoted marker for null.
-    pub(super) null: String,
-    /// The spellings of true and false.
-    pub(super) booleans: [String; 2],
-}
-
-impl Default for Dialect {
-    /// cqlsh's defaults.
-    fn default() -> Self {
-        Self {
-            delimiter: b',',
-            quote: b'"',
-            escape: b'\\',
-            null: String::new(),
-            booleans: ["True".to_owned(), "False".to_owned()],
-        }
-    }
-}
 
 /// One unescaped field.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -49,8 +26,32 @@ pub(super) struct Field {
     pub(super) bytes: Vec<u8>,
     /// Whether the field was quoted, which distinguishes it from null.
     pub(super) is_quoted: bool,
-    /// Whether the file ends inside the field, because a quote or escape is unterminated.
-    pub(super) is_open: bool,
+    pub(super) form: FieldForm,
+}
+
+/// How well a field conforms to its dialect, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(super) enum FieldForm {
+    #[default]
+    Regular,
+    /// The field can be read, but the dialect's own program would have written it differently.
+    Irregular,
+    /// Text follows the closing quote.
+    Trailing,
+    /// The file ends inside the field, because a quote or escape is unterminated.
+    Open,
+}
+
+impl Field {
+    fn mark(&mut self, form: FieldForm) {
+        self.form = self.form.max(form);
+    }
+
+    fn mark_irregular_if(&mut self, is_irregular: bool) {
+        if is_irregular {
+            self.mark(FieldForm::Irregular);
+        }
+    }
 }
 
 /// The result of scanning for one record.
@@ -88,21 +89,23 @@ impl Dialect {
                 }
                 if next == Some(self.quote) {
                     field.bytes.push(self.quote);
+                    field.mark_irregular_if(self.escape != self.quote);
                     place += 1;
                 } else {
                     at = At::Closed;
                 }
-            } else if byte == self.escape && next.is_none_or(|next| self.is_escaped(next)) {
+            } else if self.is_escape(byte, at) && next.is_none_or(|next| self.is_escaped(next)) {
                 let Some(escaped) = next else {
-                    field.is_open = true;
+                    field.mark(FieldForm::Open);
                     break;
                 };
-                field.bytes.push(escaped);
+                let may_be_quote = at == At::Quoted || self.style == Style::Cqlsh;
+                let is_usual = escaped == self.escape || (escaped == self.quote && may_be_quote);
+                field.mark_irregular_if(!is_usual);
+                at = Self::push(&mut field, escaped, at);
                 place += 1;
-                if at == At::Start {
-                    at = At::Plain;
-                }
             } else if at == At::Quoted {
+                field.mark_irregular_if(self.is_escape(byte, at));
                 field.bytes.push(byte);
             } else if byte == self.delimiter {
                 if fields.len() < FIELDS_MAX {
@@ -120,27 +123,51 @@ impl Dialect {
                 field.is_quoted = true;
                 at = At::Quoted;
             } else {
-                field.bytes.push(byte);
-                if at == At::Start {
-                    at = At::Plain;
-                }
+                // DSBulk leaves quotes bare. After an escape character, they point to cqlsh.
+                let may_be_bare =
+                    self.style == Style::Dsbulk && field.bytes.last() != Some(&self.escape);
+                field.mark_irregular_if(
+                    self.is_escape(byte, at) || (byte == self.quote && !may_be_bare),
+                );
+                at = Self::push(&mut field, byte, at);
             }
         }
         if is_end && !bytes.is_empty() {
-            field.is_open |= at == At::Quoted;
+            if at == At::Quoted {
+                field.mark(FieldForm::Open);
+            }
             return Self::record(fields, field, bytes.len());
         }
         Scan::Incomplete
     }
 
+    /// Whether `byte` is the escape character, in a place where the dialect has escapes.
+    fn is_escape(&self, byte: u8, at: At) -> bool {
+        let has_escapes = at == At::Quoted || self.style != Style::Dsbulk;
+        byte == self.escape && self.escape != self.quote && has_escapes
+    }
+
     /// Whether the escape character applies to `next`.
     fn is_escaped(&self, next: u8) -> bool {
-        let is_sign = [self.delimiter, self.quote, self.escape].contains(&next);
-        self.escape != self.quote && (is_sign || matches!(next, b'\n' | b'\r'))
+        let is_end = next == self.delimiter || matches!(next, b'\n' | b'\r');
+        next == self.quote || next == self.escape || (is_end && self.style != Style::Dsbulk)
+    }
+
+    /// Adds a byte of the value to a field, and returns the next state.
+    fn push(field: &mut Field, byte: u8, at: At) -> At {
+        field.bytes.push(byte);
+        if at == At::Closed && !byte.is_ascii_whitespace() {
+            field.mark(FieldForm::Trailing);
+        }
+        if at == At::Start { At::Plain } else { at }
     }
 
     fn record(mut fields: Vec<Field>, field: Field, len: usize) -> Scan {
-        if !fields.is_empty() || !field.bytes.is_empty() || field.is_quoted || field.is_open {
+        if !fields.is_empty()
+            || !field.bytes.is_empty()
+            || field.is_quoted
+            || field.form == FieldForm::Open
+        {
             fields.push(field);
         }
         Scan::Record { fields, len }
@@ -150,7 +177,7 @@ impl Dialect {
     /// that field.
     pub(super) fn is_open(&self, record: &[u8]) -> bool {
         let Scan::Record { fields, .. } = self.scan(record, true) else { return false };
-        fields.last().is_some_and(|field| field.is_open)
+        fields.last().is_some_and(|field| field.form == FieldForm::Open)
     }
 
     /// Writes one field (`None` for null), preceded by a delimiter unless it is the first.
@@ -179,7 +206,11 @@ impl Dialect {
     fn needs_quotes(&self, text: &str) -> bool {
         let is_special =
             |byte| byte == self.delimiter || byte == self.quote || matches!(byte, b'\n' | b'\r');
-        text.is_empty() || text == self.null || text.bytes().any(is_special)
+        text.is_empty()
+            || text == self.null
+            || text.bytes().any(is_special)
+            || text.starts_with('\u{feff}') // It could be taken for a byte order mark.
+            || (self.style == Style::Dsbulk && text.as_bytes().contains(&self.escape))
     }
 }
 
@@ -212,7 +243,6 @@ mod tests {
         assert_eq!(fields("a\\\"b,c\\,d"), [plain("a\"b"), plain("c,d")]);
         assert_eq!(fields("\"a,\nb\",\"x\\\"y\""), [quoted("a,\nb"), quoted("x\"y")]);
         assert_eq!(fields("a\"b,"), [plain("a\"b"), plain("")]);
-        assert_eq!(fields("\"ab\"c"), [quoted("abc")]);
     }
 
     #[test]
@@ -263,13 +293,11 @@ mod tests {
     fn dialects() -> impl Strategy<Value = Dialect> {
         let sign = |signs: &'static [u8]| prop::sample::select(signs);
         let null = prop::sample::select(vec!["", "NULL", "-"]);
-        (sign(b",;|\t"), sign(b"\"'"), sign(b"\\\"'^"), null).prop_map(
-            |(delimiter, quote, escape, null)| Dialect {
-                delimiter,
-                quote,
-                escape,
-                null: null.to_owned(),
-                ..Dialect::default()
+        let style = prop::sample::select(&Style::ALL[..]);
+        (sign(b",;|\t"), sign(b"\"'"), sign(b"\\\"'^"), null, style).prop_map(
+            |(delimiter, quote, escape, null, style)| {
+                let null = null.to_owned();
+                Dialect { delimiter, quote, escape, null, ..Dialect::default() }.styled(style)
             },
         )
     }
@@ -292,6 +320,7 @@ mod tests {
                 return Err(TestCaseError::fail("no record"));
             };
             prop_assert_eq!(read, len);
+            prop_assert!(fields.iter().all(|field| field.form == FieldForm::Regular));
             let read: Vec<_> = fields
                 .into_iter()
                 .map(|it| (it.is_quoted || it.bytes != dialect.null.as_bytes()).then_some(it.bytes))

@@ -1,20 +1,22 @@
 //! The output file of `COPY TO`, and its checkpoints.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::io::{self, IsTerminal as _, Seek as _, SeekFrom, Write as _};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use driver::Row;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::CopyError;
 use super::error::of_file;
 use super::form::CopyCommand;
+use super::options::FileFormat;
 use super::progress::now;
 use super::record::Layout;
 use super::state::StateFile;
 use super::table::Table;
+use crate::print::{harmless_json, harmless_lines};
 use crate::screen::note;
 
 /// How often the checkpoint is saved.
@@ -34,6 +36,9 @@ struct Checkpoint {
 #[derive(Debug)]
 pub(super) struct Dump {
     layout: Layout,
+    format: FileFormat,
+    /// Whether the next text that looks like a formula causes a warning.
+    warns_of_formulas: bool,
     out: Out,
     buffer: Vec<u8>,
     /// The number of bytes and rows written, including those still in the buffer.
@@ -72,8 +77,11 @@ impl Dump {
                 Self::open_file(path.clone(), state, copy, begin)?
             }
         };
+        let format = copy.options.format;
         let mut dump = Self {
             layout,
+            format,
+            warns_of_formulas: format == FileFormat::Csv && !copy.options.is_given("DIALECT"),
             out,
             buffer: Vec::new(),
             bytes: mark.bytes,
@@ -81,8 +89,8 @@ impl Dump {
             mark,
             saved: (now(), mark),
         };
-        if mark.bytes == 0 && copy.options.has_header {
-            dump.layout.put_header(&mut dump.buffer);
+        if mark.bytes == 0 {
+            dump.layout.put_start(copy.options.has_header, &mut dump.buffer);
             dump.bytes = dump.buffer.len() as u64;
         }
         Ok(dump)
@@ -127,18 +135,22 @@ impl Dump {
         self.rows
     }
 
-    /// Writes rows.
-    pub(super) fn put(&mut self, rows: &[Row]) -> Result<(), CopyError> {
-        for row in rows {
-            let before = self.buffer.len();
-            self.layout.put_row(row, &mut self.buffer)?;
-            self.bytes += (self.buffer.len() - before) as u64;
-            self.rows += 1;
-            if self.buffer.len() >= BUFFER {
-                self.flush()?;
-            }
+    /// Writes a row that has a cell for each column of the file.
+    pub(super) fn put(&mut self, row: &[Option<&Bytes>]) -> Result<(), CopyError> {
+        if self.warns_of_formulas
+            && let Some(column) = self.layout.formula_column(row)
+        {
+            self.warns_of_formulas = false;
+            note(&harmless_lines(&format!(
+                "warning: column {column} has text that begins with =, +, - or @, which a \
+                 spreadsheet runs as a formula: use WITH DIALECT = 'spreadsheet' to keep it as text"
+            )));
         }
-        Ok(())
+        let before = self.buffer.len();
+        self.layout.put_row(row, &mut self.buffer)?;
+        self.bytes += (self.buffer.len() - before) as u64;
+        self.rows += 1;
+        if self.buffer.len() >= BUFFER { self.flush() } else { Ok(()) }
     }
 
     /// Records that all rows up to `token` are written.
@@ -162,6 +174,12 @@ impl Dump {
         match &mut self.out {
             Out::Standard => {
                 let mut stdout = io::stdout().lock();
+                if stdout.is_terminal() {
+                    let text = String::from_utf8_lossy(&self.buffer).replace("\r\n", "\n");
+                    let is_csv = self.format == FileFormat::Csv;
+                    let text = if is_csv { harmless_lines(&text) } else { harmless_json(&text) };
+                    self.buffer = text.into_owned().into_bytes();
+                }
                 let written = stdout.write_all(&self.buffer).and_then(|()| stdout.flush());
                 written.map_err(CopyError::Output)?;
             }

@@ -18,13 +18,33 @@ pub(super) fn named(name: &str) -> Option<&'static Encoding> {
     .filter(|found| *found != REPLACEMENT)
 }
 
-/// Detects the encoding from a BOM, or from zero bytes, which occur only in UTF-16 text.
+/// Detects the encoding from a BOM, or from the zero bytes of UTF-16 text.
 pub(super) fn told_by(bytes: &[u8]) -> Option<&'static Encoding> {
-    Encoding::for_bom(bytes).map(|(encoding, _)| encoding).or(match bytes {
-        [0, low, ..] if *low != 0 => Some(UTF_16BE),
-        [low, 0, ..] if *low != 0 => Some(UTF_16LE),
+    if let Some((encoding, _)) = Encoding::for_bom(bytes) {
+        return Some(encoding);
+    }
+    let (encoding, ends) = match bytes {
+        [0, low, ..] if *low != 0 => (UTF_16BE, [*b"\0\n", *b"\0\r"]),
+        [low, 0, ..] if *low != 0 => (UTF_16LE, [*b"\n\0", *b"\r\0"]),
+        _ => return None,
+    };
+    // UTF-8 text may begin with a NUL character too, but its line feeds have only one byte.
+    let is_end = |unit: &[u8; 2]| ends.contains(unit);
+    let is_utf8 = bytes.contains(&b'\n') && !bytes.as_chunks::<2>().0.iter().any(is_end);
+    (!is_utf8).then_some(encoding)
+}
+
+/// Recognizes files that are often mistaken for CSV, and describes them.
+pub(super) fn binary_format(bytes: &[u8]) -> Option<&'static str> {
+    match bytes {
+        [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] => {
+            Some("compressed: decompress it, or pipe it into COPY FROM STDIN")
+        }
+        [b'P', b'K', 3, 4, _, 0, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+            Some("a workbook or an archive: save the data as CSV")
+        }
         _ => None,
-    })
+    }
 }
 
 /// An incremental decoder to UTF-8.
@@ -76,6 +96,12 @@ mod tests {
             assert_eq!(named(name).map(Encoding::name), Some(encoding), "{name}");
         }
         assert_eq!((named("klingon"), named("hz-gb-2312")), (None, None));
+    }
+
+    #[test]
+    fn utf8_that_begins_with_a_nul_character_is_not_utf16() {
+        assert_eq!(told_by(b"a\0,1\nb,2\n"), None);
+        assert_eq!(told_by(b"a\0,\x001\0\n\0"), Some(UTF_16LE));
     }
 
     #[test]

@@ -74,6 +74,27 @@ pub(crate) enum CopyError {
         /// The columns that it has.
         columns: String,
     },
+    /// The file is not text.
+    #[error("{file} is {format}")]
+    Binary { file: String, format: &'static str },
+    /// Several dialects fit the file, and they read it differently.
+    #[error("{file}: the backslashes in line {line} are ambiguous: use WITH {advice}")]
+    Dialect { file: String, line: u64, advice: String },
+    /// A later record of a pipe showed that earlier ones were read in the wrong dialect.
+    #[error(
+        "{file}: the backslashes from line {line} on were read in the wrong dialect: delete the \
+         imported rows, and import them again WITH {advice}"
+    )]
+    Misread { file: String, line: u64, advice: String },
+    /// A name or pattern matches no file.
+    #[error("{pattern}: no file matches{why}")]
+    NoMatch { pattern: String, why: String },
+    /// The names and patterns match too many files.
+    #[error("more than {max} files match: import them in parts")]
+    TooManyFiles { max: usize },
+    /// Some rows of a list of files were not imported.
+    #[error("{} failed: see {file}.N for the rows of the Nth file", count_of_rows(*failed))]
+    SomeOfListFailed { failed: u64, file: String },
     /// The shell is already reading statements from standard input.
     #[error(
         "cannot COPY FROM STDIN while the shell reads its statements from it: pass them with -e \

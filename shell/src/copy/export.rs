@@ -3,25 +3,28 @@
 //! Several token ranges are read concurrently but written in order, so a single token describes the
 //! progress. Each waiting range buffers only a few pages.
 
+mod scan;
+mod static_siblings;
+
 use std::cell::RefCell;
 use std::iter;
 use std::pin::pin;
 
-use driver::{Answer, ExecuteError, Pages, Prepared, Session};
+use bytes::Bytes;
+use driver::{Prepared, Row, Session};
 use futures::stream::{self, StreamExt as _};
-use types::Value;
 
 use super::CopyError;
 use super::dump::Dump;
 use super::form::CopyCommand;
+use super::options::Options;
 use super::progress::{Progress, Rate};
 use super::ranges::{TokenRange, TokenRanges};
 use super::record::Layout;
-use super::retry::{Attempts, Retries};
-use super::table::Table;
+use super::table::{Scope, Table};
+use scan::Scan;
+use static_siblings::{StaticQuery, StaticSiblings};
 
-/// How many pages of a range are prefetched while it waits to be written.
-const PAGES_AHEAD: usize = 4;
 /// The target number of pages per range.
 const PAGES_WANTED: u64 = 2;
 /// The resolution of the progress bar.
@@ -35,14 +38,13 @@ pub(super) async fn export(
 ) -> Result<Rate, CopyError> {
     let options = &copy.options;
     let columns = table.named(&copy.columns)?;
-    let text = table.select_range(&columns, options.siblings);
+    let context = options.siblings.then_some("context()");
+    let statics = StaticQuery::new(session, table, &columns, context).await?;
+    let token = statics.as_ref().map(|_| table.token());
+    let more: Vec<&str> = context.into_iter().chain(token.as_deref()).collect();
+    let select = session.prepare(&table.select_range(&columns, &more, Scope::Rows)).await?.routed();
+    let source = Source { session, select, statics, options };
     let layout = Layout::new(options, columns);
-    let source = Source {
-        session,
-        select: session.prepare(&text).await?.routed(),
-        page_rows: options.page_rows,
-        retries: Retries::new(options.attempts_max),
-    };
     let mut dump = Dump::open(copy, table, layout)?;
     let whole = TokenRange { after: options.begin_token, last: options.end_token };
     let rest = TokenRange { after: dump.token(), last: options.end_token };
@@ -56,9 +58,14 @@ pub(super) async fn export(
     while let Some(part) = parts.next().await {
         let mut part = part?;
         let mut rows = 0;
-        while let Some(page) = part.next().await? {
+        while let Some(page) = part.rows.next().await? {
             rows += page.rows.len() as u64;
-            dump.put(&page.rows)?;
+            for row in &page.rows {
+                match &mut part.statics {
+                    Some(statics) => statics.put_with(&cells(row), &mut dump).await?,
+                    None => dump.put(&cells(row))?,
+                }
+            }
             progress.at(share(whole, dump.token()), dump.rows() - rows_before);
         }
         ranges.borrow_mut().learn(part.range.width(), rows);
@@ -81,68 +88,38 @@ fn share(whole: TokenRange, token: i64) -> u64 {
 struct Source<'a> {
     session: &'a Session,
     select: Prepared,
-    page_rows: std::num::NonZeroU16,
-    retries: Retries,
+    /// The query for the versions of static columns, if the export needs it.
+    statics: Option<StaticQuery>,
+    options: &'a Options,
 }
 
 /// A range whose first pages have been prefetched.
 struct Part<'a> {
     range: TokenRange,
-    /// The prefetched pages, in order.
-    ahead: std::vec::IntoIter<Answer>,
-    /// The remaining pages, if there may be more.
-    rest: Option<Pages<'a>>,
-    retries: Retries,
+    rows: Scan<'a>,
+    statics: Option<StaticSiblings<'a>>,
 }
 
-impl<'a> Source<'a> {
+impl Source<'_> {
     /// Reads the first pages of a range.
     async fn begin(
         &self,
         range: TokenRange,
         ranges: &RefCell<TokenRanges>,
-    ) -> Result<Part<'a>, CopyError> {
-        let bounds = [range.after, range.last].map(|token| Some(Value::Bigint(token)));
-        let request = self.select.bind(&bounds)?.page_rows(self.page_rows).idempotent();
-        let mut pages = self.session.pages(request);
-        let mut ahead = Vec::new();
-        let mut is_whole = false;
-        while ahead.len() < PAGES_AHEAD && !is_whole {
-            match next_page(&mut pages, self.retries.begin()).await? {
-                Some(page) => ahead.push(page),
-                None => is_whole = true,
-            }
-        }
+    ) -> Result<Part<'_>, CopyError> {
+        let scan = |select| Scan::begin(self.session, select, range, self.options);
+        let rows = scan(&self.select).await?;
         // Adjust the range width now, so that later ranges need not wait until this one is written.
-        let rows = ahead.iter().map(|page| page.rows.len() as u64).sum();
-        ranges.borrow_mut().learn(range.width(), rows);
-        let rest = (!is_whole).then_some(pages);
-        Ok(Part { range, ahead: ahead.into_iter(), rest, retries: self.retries })
+        ranges.borrow_mut().learn(range.width(), rows.rows_ahead());
+        let statics = match &self.statics {
+            Some(query) => Some(StaticSiblings::new(query, scan(&query.select).await?)),
+            None => None,
+        };
+        Ok(Part { range, rows, statics })
     }
 }
 
-impl Part<'_> {
-    async fn next(&mut self) -> Result<Option<Answer>, CopyError> {
-        if let Some(page) = self.ahead.next() {
-            return Ok(Some(page));
-        }
-        match &mut self.rest {
-            Some(pages) => Ok(next_page(pages, self.retries.begin()).await?),
-            None => Ok(None),
-        }
-    }
-}
-
-/// Fetches the next page, retrying transient errors. A failed fetch does not advance the paging
-/// state.
-async fn next_page(
-    pages: &mut Pages<'_>,
-    mut attempts: Attempts,
-) -> Result<Option<Answer>, ExecuteError> {
-    loop {
-        match pages.next().await {
-            Err(error) if attempts.again(&error).await => {}
-            outcome => return outcome,
-        }
-    }
+/// Returns the cells of a row.
+fn cells(row: &Row) -> Vec<Option<&Bytes>> {
+    (0..row.columns().len()).map(|place| row.raw(place)).collect()
 }

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 
 use super::CopyError;
 use super::error::of_file;
+use super::options::Options;
 use super::record::Layout;
+use super::table::Table;
 
 /// How much of a reason is shown on screen. The error file has the full text.
 const REASON_CHARS_MAX: usize = 200;
@@ -97,6 +99,12 @@ impl Failures {
     }
 }
 
+/// Returns the value of ERRFILE, or its default.
+pub(super) fn wanted(options: &Options, table: &Table) -> PathBuf {
+    let default = || format!("import_{}_{}.err", table.keyspace, table.name).into();
+    options.error_file.clone().unwrap_or_else(default)
+}
+
 /// Chooses the name of the error file. It is `wanted`, unless that is the input file, as happens
 /// when an error file is imported.
 pub(super) fn name(wanted: PathBuf, copied: Option<&Path>) -> PathBuf {
@@ -105,7 +113,7 @@ pub(super) fn name(wanted: PathBuf, copied: Option<&Path>) -> PathBuf {
     if is_copied { longer(&wanted, ".again") } else { wanted }
 }
 
-fn longer(path: &Path, end: &str) -> PathBuf {
+pub(super) fn longer(path: &Path, end: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(end);
     name.into()
@@ -115,7 +123,6 @@ fn longer(path: &Path, end: &str) -> PathBuf {
 mod tests {
     use super::*;
     use crate::copy::form::Direction;
-    use crate::copy::options::Options;
     use crate::copy::table::example;
 
     fn layout() -> Layout {

@@ -13,9 +13,10 @@ use bytes::Bytes;
 
 use super::CopyError;
 use super::frontier::FilePosition;
-use super::input::{Input, Record, line_ends};
+use super::input::{Record, line_ends};
 use super::options::Options;
-use super::record::{Decoded, Layout};
+use super::record::Decoded;
+use super::records::Records;
 
 /// The maximum number of rows in a unit. No table row has this many versions.
 const UNIT_ROWS_MAX: usize = 10_000;
@@ -78,8 +79,7 @@ pub(super) enum Content {
 /// Reads units from a file.
 #[derive(Debug)]
 pub(super) struct Feed {
-    input: Input,
-    layout: Layout,
+    records: Records,
     /// The indexes of the primary key columns in the layout, or `None` if each row is a unit.
     key: Option<Vec<usize>>,
     skip_rows: u64,
@@ -92,17 +92,20 @@ pub(super) struct Feed {
 impl Feed {
     /// Creates a feed that starts at the position in `begin`.
     pub(super) fn new(
-        mut input: Input,
-        layout: Layout,
+        mut records: Records,
         key: Option<Vec<usize>>,
         options: &Options,
         begin: Begin,
     ) -> Result<Self, CopyError> {
-        if begin.spot != input.spot() {
-            input.go_to(begin.spot)?;
+        if begin.spot != records.input.spot() {
+            records.input.go_to(begin.spot)?;
         }
         let (skip_rows, rows_max) = (options.skip_rows, options.rows_max);
-        Ok(Self { input, layout, key, skip_rows, rows_max, begin, open: None })
+        Ok(Self { records, key, skip_rows, rows_max, begin, open: None })
+    }
+
+    pub(super) fn records(&self) -> &Records {
+        &self.records
     }
 
     /// Returns the next unit, or `None` after the last one. This method is cancel-safe.
@@ -121,11 +124,11 @@ impl Feed {
 
     /// Reads the next record as a single-row unit.
     async fn one(&mut self) -> Result<Option<Unit>, CopyError> {
-        let first = self.input.spot().rows;
+        let first = self.records.input.spot().rows;
         if first >= self.rows_max {
             return Ok(None);
         }
-        let Some(record) = self.input.next(&self.layout).await? else { return Ok(None) };
+        let Some(record) = self.records.next().await? else { return Ok(None) };
         let end = record.end;
         let is_skipped = first < self.skip_rows || self.begin.settled.contains(&first);
         let content = if is_skipped { Content::Skipped } else { self.content(first, record) };
@@ -134,7 +137,7 @@ impl Feed {
 
     fn content(&self, row: u64, record: Record) -> Content {
         let Record { text, fields, end } = record;
-        match self.layout.decode(&text, fields) {
+        match self.records.layout.decode(&text, fields) {
             Ok(Decoded { values, context, was_refused }) => {
                 let time_us = self.begin.time_us.saturating_add_unsigned(row);
                 let line = Line { text, values, context, was_refused, time_us };
@@ -177,6 +180,8 @@ mod tests {
 
     use super::*;
     use crate::copy::form::Direction;
+    use crate::copy::input::Input;
+    use crate::copy::record::Layout;
     use crate::copy::table::example;
 
     async fn units(text: &str, given: &[(&str, &str)], begin: Begin) -> Vec<Unit> {
@@ -196,7 +201,8 @@ mod tests {
         let options = Options::new(Direction::From, Some(&path), given.collect()).unwrap();
         let layout = Layout::new(&options, example::table().columns);
         let input = Input::of_file(&path).unwrap();
-        let mut feed = Feed::new(input, layout, key, &options, begin).unwrap();
+        let records = Records::new(input, layout, &options).await.unwrap();
+        let mut feed = Feed::new(records, key, &options, begin).unwrap();
         let mut units = Vec::new();
         while let Some(unit) = feed.next().await.unwrap() {
             units.push(unit);

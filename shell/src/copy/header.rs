@@ -1,11 +1,13 @@
 //! Determines the columns of an input file, from the COPY command or else from the header line.
 
 use super::CopyError;
+use super::csv::Field;
 use super::form::CopyCommand;
 use super::input::Input;
 use super::options::{FileFormat, Options};
 use super::record::Layout;
 use super::table::Table;
+use crate::screen::note;
 
 /// Common field delimiters.
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
@@ -26,7 +28,19 @@ pub(super) async fn layout(
     let has_header = options.has_header && options.format == FileFormat::Csv;
     let skipped = options.skip_rows;
     if !has_header {
-        return Ok((named(&options, copy, table)?, skipped));
+        let layout = named(&options, copy, table)?;
+        // Only a regular file can be read ahead without waiting.
+        let may_have = options.format == FileFormat::Csv && !options.is_given("HEADER");
+        if may_have && skipped == 0 && input.len().is_some() {
+            let first = input.peek(&layout).await?.unwrap_or_default().1;
+            if is_permutation(&meant(&first, table, &options), &layout) {
+                note(
+                    "warning: the first line has the column names, but is read as a row: use \
+                     WITH HEADER = true",
+                );
+            }
+        }
+        return Ok((layout, skipped));
     }
     let mut header = input.header(&Layout::new(&options, Vec::new())).await?;
     if let Some(delimiter) = declared(&header.text) {
@@ -34,13 +48,19 @@ pub(super) async fn layout(
         header = input.header(&Layout::new(&options, Vec::new())).await?;
     }
     if !copy.columns.is_empty() {
-        return Ok((named(&options, copy, table)?, skipped));
+        let (layout, names) =
+            (named(&options, copy, table)?, meant(&header.fields, table, &options));
+        if is_permutation(&names, &layout) && !layout.names().eq(&names) {
+            note(
+                "warning: the header has the columns in another order than the command, whose \
+                 order is used: omit the column list to use the header",
+            );
+        }
+        return Ok((layout, skipped));
     }
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut first_error = None;
     for above in 0..=skipped {
-        let names: Vec<String> =
-            header.fields.iter().map(|it| table.meant(&text(&it.bytes))).collect();
+        let names = meant(&header.fields, table, &options);
         match Layout::of_names(&options, table, &names) {
             Ok(layout) => return Ok((layout, if above == 0 { skipped } else { 0 })),
             Err(CopyError::NoColumn { column, .. }) => {
@@ -57,6 +77,20 @@ pub(super) async fn layout(
         }
     }
     Err(first_error.expect("the first line was looked at"))
+}
+
+/// Returns the column names that the fields of a header mean.
+fn meant(fields: &[Field], table: &Table, options: &Options) -> Vec<String> {
+    let name = |field: &Field| {
+        let text = String::from_utf8_lossy(&field.bytes);
+        table.meant(options.dialect.unwrapped(&text).as_deref().unwrap_or(&text))
+    };
+    fields.iter().map(name).collect()
+}
+
+/// Whether these are the names of the layout's columns, in any order.
+fn is_permutation(names: &[String], layout: &Layout) -> bool {
+    names.len() == layout.width() && layout.names().all(|name| names.iter().any(|it| it == name))
 }
 
 /// Builds the error for a first line that contains the unknown name `column`.

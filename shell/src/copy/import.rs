@@ -8,6 +8,8 @@
 //! out of order. The ledger tracks the completed prefix, and limits how far beyond the saved
 //! checkpoint a row may be sent.
 
+use std::fmt::Write as _;
+
 use driver::Session;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
@@ -21,9 +23,12 @@ use super::late::DuplicateCheck;
 use super::ledger::{Ledger, Outcome};
 use super::options::Options;
 use super::progress::{Progress, Rate};
+use super::records::Records;
 use super::retry::Retries;
 use super::table::Table;
-use super::target::{PriorWrites, Target, UnitOutcome};
+use super::target::Target;
+use super::writer::{PriorWrites, UnitOutcome};
+use crate::screen::note;
 
 /// How long to wait when the rate limit is reached or the input stalls.
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
@@ -37,48 +42,91 @@ const RATE_MAX: u32 = 1_000_000;
 pub(super) struct Imported {
     /// The rows that were read.
     pub(super) rate: Rate,
-    pub(super) outcome: Outcome,
+    outcome: Outcome,
+    /// The timestamp after that of the last row.
+    pub(super) next_us: i64,
     /// The file that contains the failed rows.
-    pub(super) error_file: String,
+    error_file: String,
+    /// The options that are needed to import that file.
+    error_options: String,
     /// The reason for the first failure.
-    pub(super) first_failure: Option<String>,
+    first_failure: Option<String>,
 }
 
-/// Imports the file.
+/// Imports one file. In a last-write-wins table, its first row gets the timestamp `start_us`.
 pub(super) async fn import(
     session: &Session,
     copy: &CopyCommand,
     table: &Table,
+    start_us: i64,
 ) -> Result<Imported, CopyError> {
-    let options = &copy.options;
+    let mut copy = copy.clone();
     let mut input = match &copy.file {
         Some(path) => Input::of_file(path)?,
         None => Input::standard()?,
     };
     let file_len = input.len();
-    input.begin(options.encoding).await?;
-    let (layout, skip_rows) = header::layout(copy, table, &mut input).await?;
-    let options = &Options { skip_rows, ..options.clone() };
-    let target = Target::new(session, table, &layout, options).await?;
+    input.begin(copy.options.encoding).await?;
+    if let Some(path) = &copy.file {
+        copy.options.detect_format(path, input.ahead(usize::MAX));
+    }
+    let (layout, skip_rows) = header::layout(&copy, table, &mut input).await?;
+    let mut options = copy.options.clone();
+    options.skip_rows = skip_rows;
+    let target = Target::new(session, table, &layout, &options).await?;
+    let records = Records::new(input, layout, &options).await?;
     let retries = Retries::new(options.attempts_max);
     let is_empty = !table.keeps_siblings || table.is_empty(session, retries).await?;
-    let mut ledger = Ledger::open(copy, table, layout.clone(), input.spot(), file_len, is_empty)?;
-    let begin = ledger.begin();
+    let extent = (records.input.spot(), file_len);
+    let mut ledger =
+        Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;
     let key = table.keeps_siblings.then(|| target.key().to_vec());
-    let feed = Feed::new(input, layout, key, options, begin)?;
+    let mut feed = Feed::new(records, key, &options, ledger.begin())?;
     let progress = Progress::new(file_len);
-    let (rows, late) = run(&target, feed, &mut ledger, options, &progress).await?;
+    let (rows, late) = run(&target, &mut feed, &mut ledger, &options, &progress).await?;
     let rate = Rate { rows, took: progress.took() };
     drop(progress);
     late.look(&target, &mut ledger.outcome).await;
-    let (error_file, first_failure) = (ledger.error_file(), ledger.first_failure());
-    Ok(Imported { rate, outcome: ledger.finish()?, error_file, first_failure })
+    Ok(Imported {
+        rate,
+        next_us: ledger.begin().time_us.saturating_add_unsigned(ledger.spot().rows),
+        error_file: ledger.error_file(),
+        error_options: options.again(feed.records().detected),
+        first_failure: ledger.first_failure(),
+        outcome: ledger.finish()?,
+    })
+}
+
+impl Imported {
+    /// Returns the summary. If rows failed, prints it and returns the error instead.
+    pub(super) fn summary(&self, table: &Table) -> Result<String, CopyError> {
+        let outcome = &self.outcome;
+        let failed = outcome.malformed + outcome.failed;
+        let parts = [
+            (outcome.there, "already present"),
+            (outcome.beside, "keys now have siblings, because their contexts were rejected"),
+            (outcome.doubled, "duplicated, because an unacknowledged write was applied late"),
+            (outcome.again, "rewritten after an unacknowledged write: they may be duplicated"),
+            (failed, "failed"),
+        ];
+        let mut text = self.rate.to_string();
+        for (count, what) in parts.iter().filter(|(count, _)| *count > 0) {
+            write!(text, "; {count} {what}").expect("writing to a String cannot fail");
+        }
+        if failed == 0 {
+            return Ok(text);
+        }
+        note(&text);
+        let (file, first) = (self.error_file.clone(), self.first_failure.clone());
+        let options = self.error_options.clone();
+        Err(CopyError::SomeFailed { failed, file, options, table: table.shown(), first })
+    }
 }
 
 /// Writes all units of the feed. Returns the row count and the rows to check for duplicates.
 async fn run(
     target: &Target<'_>,
-    mut feed: Feed,
+    feed: &mut Feed,
     ledger: &mut Ledger,
     options: &Options,
     progress: &Progress,
@@ -105,6 +153,7 @@ async fn run(
                 unit = feed.next(), if may_feed => if let Some(unit) = unit? {
                     rows += unit.end.rows - unit.first;
                     fed = unit.end.rows;
+                    ledger.follow(&feed.records().layout);
                     take(target, ledger, &mut gather, unit)?
                 } else {
                     is_fed = true;

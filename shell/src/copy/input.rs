@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,15 +96,23 @@ impl Input {
         while self.buffer.len() < MARK.len() && !self.is_end {
             self.fill().await?;
         }
+        if let Some(format) = encoding::binary_format(&self.buffer) {
+            return Err(CopyError::Binary { file: self.name(), format });
+        }
         let encoding = encoding::told_by(&self.buffer).or(said).unwrap_or(UTF_8);
         if encoding != UTF_8 {
             let bytes = std::mem::take(&mut self.buffer);
             self.reading = Some(Reading::new(encoding));
             self.decode(&bytes)?;
         } else if self.buffer.starts_with(MARK) {
-            self.take(MARK.len());
+            self.skip(MARK.len());
         }
         Ok(())
+    }
+
+    /// The name of the input, for messages.
+    pub(super) fn name(&self) -> String {
+        self.name.clone()
     }
 
     /// Returns the length of a regular file. Other inputs cannot be resumed and return `None`.
@@ -146,18 +155,25 @@ impl Input {
 
     /// The next record, `None` after the last one.
     pub(super) async fn next(&mut self, layout: &Layout) -> Result<Option<Record>, CopyError> {
+        let Some((len, fields)) = self.peek(layout).await? else { return Ok(None) };
+        let text = self.ahead(len).to_vec();
+        self.skip(len);
+        self.spot.rows += 1;
+        Ok(Some(Record { text, fields, end: self.spot }))
+    }
+
+    /// Returns the length and the fields of the next record, without consuming it.
+    pub(super) async fn peek(
+        &mut self,
+        layout: &Layout,
+    ) -> Result<Option<(usize, Vec<Field>)>, CopyError> {
         loop {
             match layout.scan(&self.buffer[self.at..], self.is_end) {
-                Found::Blank { len } => {
-                    self.take(len);
-                }
+                Found::Blank { len } => self.skip(len),
                 Found::Record { len, fields } => {
-                    let text = self.take(len);
-                    if matches!(self.from, From::Standard(_)) && text.trim_ascii() == END {
-                        return Ok(None);
-                    }
-                    self.spot.rows += 1;
-                    return Ok(Some(Record { text, fields, end: self.spot }));
+                    let is_standard = matches!(self.from, From::Standard(_));
+                    let is_end = is_standard && self.ahead(len).trim_ascii() == END;
+                    return Ok((!is_end).then_some((len, fields)));
                 }
                 Found::Incomplete if self.is_end => return Ok(None),
                 Found::Incomplete => self.extend().await?,
@@ -165,16 +181,35 @@ impl Input {
         }
     }
 
-    fn take(&mut self, len: usize) -> Vec<u8> {
-        let text = self.buffer[self.at..self.at + len].to_vec();
-        self.at += len;
-        self.spot.bytes += len as u64;
-        self.spot.lines += line_ends(&text);
-        text
+    /// Returns the next buffered bytes, at most `len` of them.
+    pub(super) fn ahead(&self, len: usize) -> &[u8] {
+        let rest = &self.buffer[self.at..];
+        &rest[..len.min(rest.len())]
     }
 
-    /// Reads more of an incomplete record. A pipe delivers small chunks, so a long record is doubled
-    /// before it is scanned again, unless the input pauses.
+    /// Consumes buffered bytes.
+    pub(super) fn skip(&mut self, len: usize) {
+        self.spot.lines += line_ends(self.ahead(len));
+        self.spot.bytes += len as u64;
+        self.at += len;
+    }
+
+    /// Whether a byte occurs anywhere in a regular file, before decoding.
+    pub(super) async fn contains(&self, byte: u8) -> Result<bool, CopyError> {
+        let From::File(file) = &self.from else { return Ok(false) };
+        let (mut chunk, mut offset) = (vec![0; CHUNK], 0);
+        loop {
+            let len = file.read_at(&mut chunk, offset).map_err(of_file(Path::new(&self.name)))?;
+            if len == 0 || chunk[..len].contains(&byte) {
+                return Ok(len > 0);
+            }
+            offset += len as u64;
+            tokio::task::yield_now().await; // Lets Ctrl-C through.
+        }
+    }
+
+    /// Reads more of an incomplete record. A pipe delivers small chunks, so a long record is
+    /// doubled before it is scanned again, unless the input pauses.
     async fn extend(&mut self) -> Result<(), CopyError> {
         let scanned = self.buffer.len() - self.at;
         self.fill().await?;

@@ -6,6 +6,7 @@
 use serde_json::{Map, Value as Json};
 use types::{CqlType, Value};
 
+use super::dialect::Dialect;
 use super::value::{self, FieldError};
 
 /// Why a JSON value is invalid for a column.
@@ -29,13 +30,13 @@ pub(super) enum JsonError {
 pub(super) fn read(
     kind: &CqlType,
     json: &Json,
-    booleans: &[String; 2],
+    dialect: &Dialect,
 ) -> Result<Option<Value>, JsonError> {
     let kind = kind.thawed();
     let mismatch = |found| JsonError::Mismatch { kind: kind.clone(), found };
     let element = |of: &CqlType, json: &Json| {
         let null = || JsonError::NullElement { kind: kind.clone() };
-        read(of, json, booleans)?.ok_or_else(null)
+        read(of, json, dialect)?.ok_or_else(null)
     };
     let all = |of: &CqlType, items: &[Json]| {
         items.iter().map(|item| element(of, item)).collect::<Result<Vec<_>, _>>()
@@ -43,7 +44,7 @@ pub(super) fn read(
     Ok(Some(match (kind, json) {
         (_, Json::Null) => return Ok(None),
         (_, Json::String(text)) if kind.is_empty_value(text.as_bytes()) => Value::EMPTY,
-        (_, Json::String(text)) => value::read(kind, text, booleans)?,
+        (_, Json::String(text)) => value::read(kind, text, dialect)?,
         (CqlType::Boolean, Json::Bool(claim)) => Value::Boolean(*claim),
         (_, Json::Bool(_)) => return Err(mismatch("a boolean")),
         (CqlType::Text | CqlType::Ascii | CqlType::Boolean, Json::Number(_)) => {
@@ -53,13 +54,13 @@ pub(super) fn read(
         (CqlType::Decimal | CqlType::Varint, Json::Number(number)) if number.is_f64() => {
             return Err(JsonError::Digits { kind: kind.clone() });
         }
-        (_, Json::Number(number)) => value::read(kind, &number.to_string(), booleans)?,
+        (_, Json::Number(number)) => value::read(kind, &number.to_string(), dialect)?,
         (CqlType::List(of) | CqlType::Vector(of, _), Json::Array(items)) => {
             Value::List(all(of, items)?)
         }
         (CqlType::Set(of), Json::Array(items)) => Value::Set(all(of, items)?),
         (CqlType::Tuple(of), Json::Array(items)) if items.len() <= of.len() => {
-            let fields = of.iter().zip(items).map(|(of, item)| read(of, item, booleans));
+            let fields = of.iter().zip(items).map(|(of, item)| read(of, item, dialect));
             let mut fields = fields.collect::<Result<Vec<_>, _>>()?;
             fields.resize(of.len(), None);
             Value::Tuple(fields)
@@ -69,13 +70,13 @@ pub(super) fn read(
                 let Some(place) = user.place_of(name) else {
                     return Err(mismatch("another field"));
                 };
-                Ok((name.clone(), read(&user.kinds[place], item, booleans)?))
+                Ok((name.clone(), read(&user.kinds[place], item, dialect)?))
             };
             Value::User(pairs.iter().map(field).collect::<Result<_, _>>()?)
         }
         (CqlType::Map(key, of), Json::Object(pairs)) => {
             let pair = |(name, item): (&String, &Json)| {
-                Ok::<_, JsonError>((value::read(key, name, booleans)?, element(of, item)?))
+                Ok::<_, JsonError>((value::read(key, name, dialect)?, element(of, item)?))
             };
             Value::Map(pairs.iter().map(pair).collect::<Result<_, _>>()?)
         }
@@ -115,11 +116,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::copy::csv::Dialect;
     use crate::copy::value::strategy;
 
     fn read_as(kind: &str, json: &Json) -> Result<Option<String>, String> {
-        let value = read(&kind.parse().unwrap(), json, &Dialect::default().booleans);
+        let value = read(&kind.parse().unwrap(), json, &Dialect::default());
         let shown = |value: Option<Value>| value.map(|it| it.to_string());
         value.map(shown).map_err(|error| error.to_string())
     }
@@ -160,7 +160,7 @@ mod tests {
         fn every_value_round_trips((kind, value) in strategy::typed()) {
             let text = value.to_json().to_string();
             let json: Json = serde_json::from_str(&text).unwrap();
-            let again = read(&kind, &json, &Dialect::default().booleans);
+            let again = read(&kind, &json, &Dialect::default());
             let again = again.unwrap_or_else(|error| panic!("{text}: {error}")).unwrap();
             // Keys with the same text collapse in a JSON object. The last one wins, as in a map.
             prop_assert_eq!(again.encode(&kind).unwrap(), value.encode(&kind).unwrap(), "{}", text);

@@ -12,7 +12,6 @@
 //! them that have failed.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -23,11 +22,11 @@ use super::feed::Begin;
 use super::form::CopyCommand;
 use super::frontier::{FilePosition, Frontier};
 use super::gather::Rows;
-use super::progress::{now, wall_us};
+use super::progress::now;
 use super::record::Layout;
 use super::state::StateFile;
 use super::table::Table;
-use super::target::{PriorWrites, UnitOutcome};
+use super::writer::{PriorWrites, UnitOutcome};
 use crate::screen::note;
 
 /// The longest time between checkpoints while the import makes progress.
@@ -93,24 +92,22 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Starts a new import or resumes an interrupted one. `first` is the position of the first row.
+    /// Starts a new import or resumes an interrupted one. `first` is the position of the first row,
+    /// and `start_us` is its timestamp unless the import is resumed.
     pub(super) fn open(
         copy: &CopyCommand,
         table: &Table,
         layout: Layout,
-        first: FilePosition,
-        file_len: Option<u64>,
+        (first, file_len): (FilePosition, Option<u64>),
         is_empty: bool,
+        start_us: i64,
     ) -> Result<Self, CopyError> {
         let options = &copy.options;
         let state = copy.file.as_ref().filter(|_| file_len.is_some());
         let state = state.map(|file| StateFile::beside(file, copy.identity(table, &layout)));
         let file_bytes = file_len.unwrap_or(0);
         let mark = earlier(state.as_ref(), options.resume, file_bytes)?;
-        let path = options.error_file.clone().unwrap_or_else(|| {
-            PathBuf::from(format!("import_{}_{}.err", table.keyspace, table.name))
-        });
-        let path = failures::name(path, copy.file.as_deref());
+        let path = failures::name(failures::wanted(options, table), copy.file.as_deref());
         let failures = match &mark {
             Some(mark) => Failures::resume(path, mark.error_bytes)?,
             None => Failures::new(path),
@@ -124,7 +121,7 @@ impl Ledger {
             layout,
             frontier: Frontier::at(spot),
             outcome: mark.as_ref().map_or_else(Outcome::default, |mark| mark.outcome),
-            began_us: mark.as_ref().map_or_else(wall_us, |mark| mark.began_us),
+            began_us: mark.as_ref().map_or(start_us, |mark| mark.began_us),
             was_empty: mark.as_ref().map_or(is_empty, |mark| mark.was_empty),
             beyond_failed: mark.map(|mark| mark.failed).unwrap_or_default(),
             failures,
@@ -140,6 +137,13 @@ impl Ledger {
             // Before sending any row, record on disk that rows may have been sent.
             ledger.save().map(|()| ledger)
         })
+    }
+
+    /// Makes the error file use the dialect that the input turned out to have.
+    pub(super) fn follow(&mut self, layout: &Layout) {
+        if self.layout.dialect().style != layout.dialect().style {
+            self.layout = layout.clone();
+        }
     }
 
     /// Returns the position to start from.
@@ -288,17 +292,10 @@ fn earlier(
     file_bytes: u64,
 ) -> Result<Option<Checkpoint>, CopyError> {
     let Some(state) = state else { return Ok(None) };
-    match resume {
-        None if state.exists() => Err(CopyError::Begun { state: state.shown() }),
-        None | Some(false) => state.remove().map(|()| None),
-        Some(true) => {
-            let mark: Option<Checkpoint> = state.load()?;
-            match mark {
-                Some(mark) if mark.file_bytes != file_bytes => {
-                    Err(state.other("the file's length has changed".to_owned()))
-                }
-                mark => Ok(mark),
-            }
+    match state.resume::<Checkpoint>(resume)? {
+        Some(mark) if mark.file_bytes != file_bytes => {
+            Err(state.other("the file's length has changed".to_owned()))
         }
+        mark => Ok(mark),
     }
 }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use encoding_rs::{Encoding, UTF_8};
 
-use super::csv::Dialect;
+use super::dialect::{Dialect, Literals, Style};
 use super::encoding;
 use super::form::Direction;
 use super::spelling::Spelling;
@@ -64,8 +64,8 @@ pub(super) struct Options {
     pub(super) batch_rows: NonZeroUsize,
     /// The TTL of written rows, in seconds.
     pub(super) ttl: Option<u32>,
-    /// ` AND option = 'value'` for each given option that is also needed to import the error file.
-    pub(super) again: String,
+    /// The names and values of the options that the command has.
+    pub(super) given: Vec<(String, String)>,
 }
 
 /// Why an option is invalid.
@@ -107,8 +107,9 @@ pub(crate) enum OptionError {
 }
 
 /// Options for both directions.
-const COMMON: [&str; 17] = [
+const COMMON: [&str; 18] = [
     "FORMAT",
+    "DIALECT",
     "SIBLINGS",
     "RESUME",
     "HEADER",
@@ -127,7 +128,8 @@ const COMMON: [&str; 17] = [
     "REPORTFREQUENCY",
 ];
 const OF_TO: [&str; 4] = ["PAGESIZE", "PAGETIMEOUT", "BEGINTOKEN", "ENDTOKEN"];
-const OF_FROM: [&str; 12] = [
+const OF_FROM: [&str; 13] = [
+    "COLLECTIONS",
     "CHUNKSIZE",
     "INGESTRATE",
     "MAXROWS",
@@ -143,7 +145,9 @@ const OF_FROM: [&str; 12] = [
 ];
 /// Options that affect how rows are interpreted, and so also apply to the error file. FORMAT and
 /// ENCODING are handled separately.
-const OF_ROWS: [&str; 11] = [
+const OF_ROWS: [&str; 13] = [
+    "DIALECT",
+    "COLLECTIONS",
     "SIBLINGS",
     "DELIMITER",
     "QUOTE",
@@ -189,35 +193,61 @@ impl Options {
         given: Vec<(String, String)>,
     ) -> Result<Self, OptionError> {
         let mut options = Self::defaults(way, file);
-        let mut seen: Vec<String> = Vec::new();
         for (name, value) in given {
             if !known(way.word()).contains(&&*name) {
                 return Err(OptionError::Unknown { name, way: way.word() });
             }
-            if seen.contains(&name) {
+            if options.is_given(&name) {
                 return Err(OptionError::Twice { name });
             }
             options.set(&RawOption { name: &name, value: &value })?;
-            if OF_ROWS.contains(&&*name) {
-                let value = value.replace('\'', "''");
-                write!(options.again, " AND {name} = '{value}'")
-                    .expect("writing to a String cannot fail");
-            }
-            seen.push(name);
+            options.given.push((name, value));
         }
-        // The name of the error file does not imply the format.
-        if options.format == FileFormat::Jsonl {
-            options.again.push_str(" AND FORMAT = 'jsonl'");
-        }
-        options.check(file)?;
-        if way == Direction::To && options.encoding.is_some() {
-            return Err(OptionError::Together { why: "COPY TO writes UTF-8 only" });
-        }
+        options.dialect = options.dialect.styled(options.dialect.style);
+        options.check(way, file)?;
         Ok(options)
     }
 
+    /// Whether the command leaves open how a CSV file escapes its text.
+    pub(super) fn is_dialect_open(&self) -> bool {
+        let is_given = self.is_given("DIALECT") || self.is_given("ESCAPE");
+        self.format == FileFormat::Csv && !is_given && self.dialect.escape != self.dialect.quote
+    }
+
+    /// Sets the format of an input file from its name and its first bytes, unless FORMAT is given.
+    ///
+    /// Only `.jsonl` decides alone. COPY TO has written CSV under the other names.
+    pub(super) fn detect_format(&mut self, file: &Path, start: &[u8]) {
+        let signs = start.iter().filter(|byte| !byte.is_ascii_whitespace()).take(3);
+        let signs: Vec<u8> = signs.copied().collect();
+        let is_json = signs.starts_with(b"{\"") || signs == b"[{\"";
+        let is_jsonl = file.extension().is_some_and(|it| it == "jsonl")
+            || (is_json && has_extension(file, &["jsonl", "ndjson", "json"]));
+        if !self.is_given("FORMAT") {
+            self.format = if is_jsonl { FileFormat::Jsonl } else { FileFormat::Csv };
+        }
+    }
+
+    /// Returns ` AND option = 'value'` for each option that is needed to import the error file.
+    pub(super) fn again(&self, detected: Option<Style>) -> String {
+        let given = self.given.iter().map(|(name, value)| (&**name, &**value));
+        let given = given.filter(|(name, _)| OF_ROWS.contains(name));
+        // The name of the error file does not imply the format.
+        let format = (self.format == FileFormat::Jsonl).then_some(("FORMAT", "jsonl"));
+        let mut text = String::new();
+        for (name, value) in given.chain(format).chain(detected.map(|it| ("DIALECT", it.name()))) {
+            write!(text, " AND {name} = '{}'", value.replace('\'', "''"))
+                .expect("writing to a String cannot fail");
+        }
+        text
+    }
+
+    pub(super) fn is_given(&self, name: &str) -> bool {
+        self.given.iter().any(|(given, _)| given == name)
+    }
+
     fn defaults(way: Direction, file: Option<&Path>) -> Self {
-        let is_jsonl = file.and_then(Path::extension).is_some_and(|it| it == "jsonl");
+        let is_jsonl = file.is_some_and(|file| has_extension(file, &["jsonl"]));
         Self {
             format: if is_jsonl { FileFormat::Jsonl } else { FileFormat::Csv },
             dialect: Dialect::default(),
@@ -241,13 +271,15 @@ impl Options {
             chunk_rows: CHUNK_ROWS,
             batch_rows: BATCH_ROWS,
             ttl: None,
-            again: String::new(),
+            given: Vec::new(),
         }
     }
 
     fn set(&mut self, given: &RawOption<'_>) -> Result<(), OptionError> {
         match given.name {
             "FORMAT" => self.format = given.format()?,
+            "DIALECT" => self.dialect.style = given.style()?,
+            "COLLECTIONS" => self.dialect.literals = Some(given.literals()?),
             "SIBLINGS" => self.siblings = given.boolean()?,
             "RESUME" => self.resume = Some(given.boolean()?),
             "HEADER" => self.has_header = given.boolean()?,
@@ -290,8 +322,8 @@ impl Options {
         Ok(())
     }
 
-    fn check(&self, file: Option<&Path>) -> Result<(), OptionError> {
-        let Dialect { delimiter, quote, escape, null, .. } = &self.dialect;
+    fn check(&self, way: Direction, file: Option<&Path>) -> Result<(), OptionError> {
+        let Dialect { style, delimiter, quote, escape, null, .. } = &self.dialect;
         let is_special = |char: char| {
             [delimiter, quote, escape].iter().any(|sign| char::from(**sign) == char)
                 || matches!(char, '\n' | '\r')
@@ -304,6 +336,14 @@ impl Options {
             "THOUSANDSSEP must differ from DECIMALSEP"
         } else if self.begin_token >= self.end_token {
             "BEGINTOKEN must be less than ENDTOKEN"
+        } else if style.doubles_quotes() && self.is_given("ESCAPE") {
+            "this DIALECT doubles quotes and has no ESCAPE"
+        } else if way == Direction::To && !matches!(style, Style::Starling | Style::Spreadsheet) {
+            "COPY TO writes DIALECT = 'starling' or 'spreadsheet'"
+        } else if *style == Style::Spreadsheet && self.format == FileFormat::Jsonl {
+            "DIALECT = 'spreadsheet' needs FORMAT = 'csv'"
+        } else if way == Direction::To && self.encoding.is_some() {
+            "COPY TO writes UTF-8 only"
         } else if file.is_none() && self.resume == Some(true) {
             "RESUME needs a file"
         } else {
@@ -311,6 +351,10 @@ impl Options {
         };
         Err(OptionError::Together { why })
     }
+}
+
+fn has_extension(file: &Path, extensions: &[&str]) -> bool {
+    file.extension().is_some_and(|found| extensions.iter().any(|it| found.eq_ignore_ascii_case(it)))
 }
 
 /// An option's name and unparsed value.
@@ -339,6 +383,20 @@ impl RawOption<'_> {
             "csv" => Ok(FileFormat::Csv),
             "jsonl" => Ok(FileFormat::Jsonl),
             _ => Err(self.wanted("'csv' or 'jsonl'")),
+        }
+    }
+
+    fn style(&self) -> Result<Style, OptionError> {
+        let style = Style::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(self.value));
+        style
+            .ok_or_else(|| self.wanted("'starling', 'rfc4180', 'spreadsheet', 'cqlsh' or 'dsbulk'"))
+    }
+
+    fn literals(&self) -> Result<Literals, OptionError> {
+        match &*self.value.to_ascii_lowercase() {
+            "cql" => Ok(Literals::Cql),
+            "python" => Ok(Literals::Python),
+            _ => Err(self.wanted("'cql' or 'python'")),
         }
     }
 
@@ -408,99 +466,4 @@ impl RawOption<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn options(way: Direction, given: &[(&str, &str)]) -> Result<Options, OptionError> {
-        let given = given.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        Options::new(way, Some(Path::new("f.csv")), given.collect())
-    }
-
-    #[test]
-    fn an_unknown_option_lists_the_valid_ones() {
-        let error = options(Direction::To, &[("TTL", "1")]).unwrap_err().to_string();
-        assert!(
-            error.starts_with("COPY TO has no option TTL; valid options are FORMAT, "),
-            "{error}"
-        );
-        assert!(error.contains("ENDTOKEN") && !error.contains("ERRFILE"), "{error}");
-        let error = options(Direction::From, &[("PAGESIZE", "1")]).unwrap_err().to_string();
-        assert!(error.contains("ERRFILE") && !error.contains("ENDTOKEN"), "{error}");
-    }
-
-    #[test]
-    fn every_option_that_is_known_can_be_set() {
-        for way in [Direction::To, Direction::From] {
-            for name in known(way.word()) {
-                let value = match name {
-                    "FORMAT" => "jsonl",
-                    "SIBLINGS" | "RESUME" | "HEADER" | "PREPAREDSTATEMENTS" => "True",
-                    "DELIMITER" => "|",
-                    "QUOTE" => "'",
-                    "ESCAPE" => "^",
-                    "BOOLSTYLE" => "yes, no",
-                    "ENCODING" => "UTF-8",
-                    "DATETIMEFORMAT" => "%d.%m.%Y",
-                    "DECIMALSEP" | "THOUSANDSSEP" => ",",
-                    _ => "7",
-                };
-                options(way, &[(name, value)]).unwrap_or_else(|error| panic!("{name}: {error}"));
-            }
-        }
-    }
-
-    #[test]
-    fn importing_the_error_file_repeats_the_options_that_affect_parsing() {
-        let again = |given: &[(&str, &str)]| options(Direction::From, given).unwrap().again;
-        assert_eq!(again(&[("HEADER", "true"), ("SKIPROWS", "2"), ("ENCODING", "cp1252")]), "");
-        assert_eq!(
-            again(&[("DELIMITER", ";"), ("FORMAT", "csv"), ("THOUSANDSSEP", "'"), ("TTL", "5")]),
-            " AND DELIMITER = ';' AND THOUSANDSSEP = '''' AND TTL = '5'"
-        );
-        assert_eq!(again(&[("FORMAT", "jsonl")]), " AND FORMAT = 'jsonl'");
-    }
-
-    #[test]
-    fn invalid_values_list_the_valid_ones() {
-        for (name, value, error) in [
-            ("HEADER", "maybe", "HEADER must be true or false, not 'maybe'"),
-            ("DELIMITER", "||", "DELIMITER must be one ASCII character, not '||'"),
-            ("FORMAT", "xml", "FORMAT must be 'csv' or 'jsonl', not 'xml'"),
-            ("MAXREQUESTS", "0", "MAXREQUESTS must be a number from 1 to 4096, not '0'"),
-            (
-                "ENCODING",
-                "klingon",
-                "ENCODING must be 'utf8', 'cp1252', 'utf16' or another known encoding, not \
-                 'klingon'",
-            ),
-            ("THOUSANDSSEP", ".", "THOUSANDSSEP must differ from DECIMALSEP"),
-            ("DECIMALSEP", "5", "DECIMALSEP must be one separator character, such as ',', not '5'"),
-            (
-                "DATETIMEFORMAT",
-                "%Q",
-                "DATETIMEFORMAT must be a format such as '%d.%m.%Y %H:%M%z', not '%Q'",
-            ),
-            ("DELIMITER", "\"", "DELIMITER must differ from QUOTE and ESCAPE"),
-            ("NULL", "a,b", "NULL must not contain DELIMITER, QUOTE, ESCAPE or a line break"),
-        ] {
-            assert_eq!(options(Direction::From, &[(name, value)]).unwrap_err().to_string(), error);
-        }
-        let twice = options(Direction::From, &[("TTL", "1"), ("TTL", "2")]).unwrap_err();
-        assert_eq!(twice.to_string(), "TTL is given twice");
-    }
-
-    #[test]
-    fn the_file_name_selects_the_json_format() {
-        let of =
-            |file: &str| Options::new(Direction::To, Some(Path::new(file)), vec![]).unwrap().format;
-        assert_eq!(of("a.jsonl"), FileFormat::Jsonl);
-        assert_eq!(of("a.json.csv"), FileFormat::Csv);
-    }
-
-    #[test]
-    fn standard_output_cannot_be_resumed() {
-        let resume = vec![("RESUME".to_owned(), "true".to_owned())];
-        let error = Options::new(Direction::To, None, resume).unwrap_err();
-        assert_eq!(error, OptionError::Together { why: "RESUME needs a file" });
-    }
-}
+mod tests;

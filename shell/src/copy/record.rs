@@ -4,22 +4,24 @@
 //! versions of a row and, in an error file, the reason why the row failed.
 
 use bytes::Bytes;
-use driver::Row;
 use serde_json::{Map, Value as Json};
 use types::{CqlType, Value, ValueError};
 
 use super::CopyError;
-use super::csv::{Dialect, FIELDS_MAX, Field, Scan};
+use super::csv::{FIELDS_MAX, Field, FieldForm, Scan};
+use super::dialect::{Dialect, FORMULA_SIGNS, Style, needs_apostrophe};
 use super::jsonl::{self, JsonError};
 use super::options::{FileFormat, Options};
-use super::spelling::Spelling;
-use super::table::{Column, Table};
+use super::spelling::{Spelling, is_numeric};
+use super::table::{Column, Role, Table};
 use super::value::{FieldError, VALUES_MAX};
 
 /// The name of the context column.
 const CONTEXT: &str = "context()";
 /// The name of the reason column in an error file.
 const REASON: &str = "error()";
+
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The role of a file column.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,10 +56,20 @@ pub(super) enum RecordError {
     Count { wanted: usize, found: usize },
     #[error("more than {FIELDS_MAX} fields instead of {wanted}")]
     TooManyFields { wanted: usize },
-    #[error("field {place} has a value, but the header has no name for it")]
+    #[error(
+        "field {place} has a value, but the header has no name for it: SKIPCOLS = '' skips unnamed \
+         columns, such as the index of pandas"
+    )]
     Unnamed { place: usize },
     #[error("the file ends inside this record: a quote is not closed")]
     Open,
+    #[error(
+        "field {place} has text after its closing quote: escape the quotes inside it, or set \
+         DIALECT or QUOTE"
+    )]
+    Trailing { place: usize },
+    #[error("{column}: the field has a backslash that cqlsh would have escaped: check DIALECT")]
+    Escape { column: String },
     #[error("{column}: the field is not UTF-8: set ENCODING, for example to 'cp1252'")]
     NotUtf8 { column: String },
     #[error("{column}: {source}")]
@@ -132,7 +144,7 @@ impl Layout {
         };
         for name in names {
             let is_own = [CONTEXT, REASON].contains(&&**name);
-            layout.slots.push(if name.is_empty() {
+            layout.slots.push(if name.is_empty() && !is_skipped(name) {
                 Slot::Unnamed
             } else if is_skipped(name) || name == REASON {
                 Slot::Skipped(name.clone())
@@ -152,6 +164,20 @@ impl Layout {
         Ok(layout)
     }
 
+    /// Returns this layout with another style of CSV.
+    pub(super) fn styled(&self, style: Style) -> Self {
+        Self { dialect: self.dialect.styled(style), ..self.clone() }
+    }
+
+    pub(super) fn dialect(&self) -> &Dialect {
+        &self.dialect
+    }
+
+    /// The number of columns of the file.
+    pub(super) fn width(&self) -> usize {
+        self.slots.len()
+    }
+
     /// The names of the columns of the file.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.slots.iter().map(|slot| match slot {
@@ -162,39 +188,82 @@ impl Layout {
         })
     }
 
-    /// Writes the header line, if the format has one.
-    pub(super) fn put_header(&self, out: &mut Vec<u8>) {
-        self.put_names(self.names(), out);
+    /// Writes what precedes the first row of an export.
+    pub(super) fn put_start(&self, has_header: bool, out: &mut Vec<u8>) {
+        if self.dialect.style == Style::Spreadsheet {
+            out.extend_from_slice(BYTE_ORDER_MARK); // Without it, Excel assumes a code page.
+        }
+        if has_header {
+            self.put_names(self.names(), out);
+        }
     }
 
     fn put_names<'a>(&self, names: impl Iterator<Item = &'a str>, out: &mut Vec<u8>) {
         if self.format == FileFormat::Csv {
             for (place, name) in names.enumerate() {
-                self.dialect.put(Some(name), place == 0, out);
+                self.put_text(name, place == 0, out);
             }
-            out.push(b'\n');
+            self.put_end(out);
         }
     }
 
-    /// Writes a row that has a value for each slot.
-    pub(super) fn put_row(&self, row: &Row, out: &mut Vec<u8>) -> Result<(), RecordError> {
+    /// Writes a field that a spreadsheet must not evaluate.
+    fn put_text(&self, text: &str, is_first: bool, out: &mut Vec<u8>) {
+        if self.dialect.style == Style::Spreadsheet && needs_apostrophe(text) {
+            self.dialect.put(Some(&format!("'{text}")), is_first, out);
+        } else {
+            self.dialect.put(Some(text), is_first, out);
+        }
+    }
+
+    fn put_end(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(if self.dialect.style == Style::Spreadsheet {
+            b"\r\n"
+        } else {
+            b"\n"
+        });
+    }
+
+    /// Writes a row that has a cell for each slot.
+    pub(super) fn put_row(
+        &self,
+        row: &[Option<&Bytes>],
+        out: &mut Vec<u8>,
+    ) -> Result<(), RecordError> {
         match self.format {
             FileFormat::Csv => self.put_fields(row, out),
             FileFormat::Jsonl => self.put_object(row, out),
         }
     }
 
-    fn put_fields(&self, row: &Row, out: &mut Vec<u8>) -> Result<(), RecordError> {
+    /// Returns the first column whose text a spreadsheet would evaluate as a formula.
+    pub(super) fn formula_column(&self, row: &[Option<&Bytes>]) -> Option<&str> {
+        self.columns.iter().zip(row).find_map(|(column, cell)| {
+            let first = char::from(*(*cell)?.first()?);
+            let is_text = matches!(column.kind, CqlType::Text | CqlType::Ascii);
+            (is_text && FORMULA_SIGNS.contains(&first)).then_some(&*column.name)
+        })
+    }
+
+    fn put_fields(&self, row: &[Option<&Bytes>], out: &mut Vec<u8>) -> Result<(), RecordError> {
         for place in 0..self.slots.len() {
-            let value = self.value(row, place)?;
-            let text = value.map(|value| self.spelling.shown(&value, &self.dialect.booleans));
-            self.dialect.put(text.as_deref(), place == 0, out);
+            let Some(value) = self.value(row, place)? else {
+                self.dialect.put(None, place == 0, out);
+                continue;
+            };
+            let text = self.spelling.shown(&value, &self.dialect);
+            // A negative number stays a number, but `-Infinity` would be a formula.
+            if is_numeric(&value) && text.ends_with(|last: char| last.is_ascii_digit()) {
+                self.dialect.put(Some(&text), place == 0, out);
+            } else {
+                self.put_text(&text, place == 0, out);
+            }
         }
-        out.push(b'\n');
+        self.put_end(out);
         Ok(())
     }
 
-    fn put_object(&self, row: &Row, out: &mut Vec<u8>) -> Result<(), RecordError> {
+    fn put_object(&self, row: &[Option<&Bytes>], out: &mut Vec<u8>) -> Result<(), RecordError> {
         let mut object = Map::new();
         for (place, name) in self.names().enumerate() {
             let value = self.value(row, place)?;
@@ -204,10 +273,10 @@ impl Layout {
         Ok(())
     }
 
-    fn value(&self, row: &Row, place: usize) -> Result<Option<Value>, RecordError> {
+    fn value(&self, row: &[Option<&Bytes>], place: usize) -> Result<Option<Value>, RecordError> {
         let kind = self.kind(&self.slots[place]);
         let wrong = |source| RecordError::Value { column: self.name(place), source };
-        row.raw(place).map(|bytes| Value::decode(kind, bytes)).transpose().map_err(wrong)
+        row[place].map(|bytes| Value::decode(kind, bytes)).transpose().map_err(wrong)
     }
 
     fn kind(&self, slot: &Slot) -> &CqlType {
@@ -262,16 +331,31 @@ impl Layout {
             FileFormat::Csv => self.decode_fields(fields, &mut decoded)?,
             FileFormat::Jsonl => self.decode_object(text, &mut decoded)?,
         }
-        let keys = self.columns.iter().zip(&decoded.values).filter(|(column, _)| column.is_key);
-        if let Some((column, _)) = keys.into_iter().find(|(_, value)| value.is_none()) {
-            return Err(RecordError::NullKey { column: column.name.clone() });
-        }
+        self.check_key(&decoded.values)?;
         Ok(decoded)
     }
 
+    /// Checks that a row has its whole key. A row with only static values needs no clustering key.
+    fn check_key(&self, values: &[Option<Bytes>]) -> Result<(), RecordError> {
+        let cells = || self.columns.iter().zip(values);
+        let has = |role| cells().any(|(column, value)| column.role == role && value.is_some());
+        let is_needed = |role| match role {
+            Role::Partition => true,
+            Role::Clustering => !has(Role::Static) || has(Role::Clustering) || has(Role::Regular),
+            Role::Static | Role::Regular => false,
+        };
+        match cells().find(|(column, value)| value.is_none() && is_needed(column.role)) {
+            Some((column, _)) => Err(RecordError::NullKey { column: column.name.clone() }),
+            None => Ok(()),
+        }
+    }
+
     fn decode_fields(&self, fields: Vec<Field>, to: &mut Decoded) -> Result<(), RecordError> {
-        if fields.last().is_some_and(|field| field.is_open) {
+        if fields.last().is_some_and(|field| field.form == FieldForm::Open) {
             return Err(RecordError::Open);
+        }
+        if let Some(place) = fields.iter().position(|field| field.form == FieldForm::Trailing) {
+            return Err(RecordError::Trailing { place: place + 1 });
         }
         if fields.len() > FIELDS_MAX {
             return Err(RecordError::TooManyFields { wanted: self.slots.len() });
@@ -295,8 +379,9 @@ impl Layout {
             let not_utf8 = |_| RecordError::NotUtf8 { column: self.name(place) };
             let text = String::from_utf8(field.bytes).map_err(not_utf8)?;
             // Programs that quote every field write null as "". Read that as null for non-text
-            // types.
-            let is_text = matches!(kind.thawed(), CqlType::Text | CqlType::Ascii);
+            // types. Base64 of an empty blob is also "".
+            let is_text = matches!(kind.thawed(), CqlType::Text | CqlType::Ascii)
+                || (*kind == CqlType::Blob && self.dialect.style == Style::Dsbulk);
             let is_null = if field.is_quoted {
                 text.is_empty() && !is_text
             } else {
@@ -306,8 +391,9 @@ impl Layout {
                 continue;
             }
             let wrong = |source| RecordError::Field { column: self.name(place), source };
-            let booleans = &self.dialect.booleans;
-            let value = self.spelling.read(kind, &text, booleans).map_err(wrong)?;
+            let text = self.dialect.unwrapped(&text);
+            let text = text.ok_or_else(|| RecordError::Escape { column: self.name(place) })?;
+            let value = self.spelling.read(kind, &text, &self.dialect).map_err(wrong)?;
             self.take(slot, &value, to)?;
         }
         Ok(())
@@ -325,9 +411,7 @@ impl Layout {
             let wrong = |source| RecordError::Json { column: name.clone(), source };
             let value = match slot {
                 Slot::Skipped(_) | Slot::Unnamed => None,
-                slot => {
-                    jsonl::read(self.kind(slot), json, &self.dialect.booleans).map_err(wrong)?
-                }
+                slot => jsonl::read(self.kind(slot), json, &self.dialect).map_err(wrong)?,
             };
             if let Some(value) = value {
                 self.take(slot, &value, to)?;
@@ -360,7 +444,7 @@ impl Layout {
     /// Writes the header of an error file. The file needs column names so that it can be imported.
     pub(super) fn put_error_header(&self, out: &mut Vec<u8>) {
         if self.was_decoded {
-            out.extend_from_slice("\u{feff}".as_bytes()); // Overrides the next COPY's ENCODING.
+            out.extend_from_slice(BYTE_ORDER_MARK); // Overrides the next COPY's ENCODING.
         }
         self.put_names(self.names().chain([REASON]), out);
     }

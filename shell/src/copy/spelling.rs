@@ -13,6 +13,7 @@ use chrono::format::{Fixed, Item, Parsed, StrftimeItems, parse};
 use chrono::{DateTime, Datelike as _, NaiveDateTime, NaiveTime};
 use types::{CqlType, LiteralError, Value};
 
+use super::dialect::Dialect;
 use super::value::{self, FieldError};
 
 /// The number and time formats of a file.
@@ -44,10 +45,9 @@ impl Spelling {
         &self,
         kind: &CqlType,
         text: &str,
-        booleans: &[String; 2],
+        dialect: &Dialect,
     ) -> Result<Value, FieldError> {
-        let plain =
-            |text: &str| value::read(kind, text, booleans).map_err(|it| explained(it, text));
+        let plain = |text: &str| value::read(kind, text, dialect).map_err(|it| explained(it, text));
         match (kind.thawed(), &self.times) {
             (kind, None) if is_doubtful(kind, text.trim()) => {
                 Err(FieldError::DoubtfulTime { text: text.trim().to_owned() })
@@ -93,8 +93,8 @@ impl Spelling {
     }
 
     /// Formats a value as a field.
-    pub(super) fn shown(&self, value: &Value, booleans: &[String; 2]) -> String {
-        let text = value::shown(value, booleans);
+    pub(super) fn shown(&self, value: &Value, dialect: &Dialect) -> String {
+        let text = value::shown(value, dialect);
         match (value, &self.times) {
             // Python always writes six fractional digits.
             (Value::Timestamp(millis), Some(format)) => DateTime::from_timestamp_millis(*millis)
@@ -144,6 +144,9 @@ fn explained(error: FieldError, text: &str) -> FieldError {
     let options = match kind {
         CqlType::Timestamp | CqlType::Date if has_digits => "DATETIMEFORMAT sets the time format",
         CqlType::Boolean => "BOOLSTYLE sets the words for true and false",
+        CqlType::Blob if !text.starts_with("0x") => {
+            "write 0x00ff, or use DIALECT = 'dsbulk' for base64"
+        }
         kind if kind.is_number()
             && has_digits
             && text.contains([',', '.', ' ', '\'', '\u{a0}']) =>
@@ -158,7 +161,7 @@ fn explained(error: FieldError, text: &str) -> FieldError {
     }
 }
 
-fn is_numeric(value: &Value) -> bool {
+pub(super) fn is_numeric(value: &Value) -> bool {
     use Value::{Bigint, Decimal, Double, Float, Int, Smallint, Tinyint, Varint};
     matches!(
         value,
@@ -217,7 +220,6 @@ fn wrong_time(text: &str, format: &str) -> FieldError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::copy::csv::Dialect;
 
     fn spelling(times: &str, decimal: &str, thousands: &str) -> Spelling {
         let (decimal, thousands) = (decimal.chars().next(), thousands.chars().next());
@@ -227,7 +229,7 @@ mod tests {
     }
 
     fn read(spelling: &Spelling, kind: &str, text: &str) -> Result<String, String> {
-        let value = spelling.read(&kind.parse().unwrap(), text, &Dialect::default().booleans);
+        let value = spelling.read(&kind.parse().unwrap(), text, &Dialect::default());
         value.map(|it| it.to_string()).map_err(|error| error.to_string())
     }
 
@@ -324,7 +326,7 @@ mod tests {
     #[test]
     fn formatted_values_round_trip() {
         let spelling = spelling("%d.%m.%Y %H:%M:%S.%f %z", ",", ".");
-        let booleans = Dialect::default().booleans;
+        let dialect = Dialect::default();
         for (kind, text, shown) in [
             ("int", "-1234567", "-1.234.567"),
             ("int", "-123", "-123"),
@@ -337,9 +339,9 @@ mod tests {
             ("list<double>", "[1.5]", "[1.5]"),
         ] {
             let kind: CqlType = kind.parse().unwrap();
-            let value = value::read(&kind, text, &booleans).unwrap();
-            assert_eq!(spelling.shown(&value, &booleans), shown);
-            assert_eq!(spelling.read(&kind, shown, &booleans).as_ref(), Ok(&value), "{shown}");
+            let value = value::read(&kind, text, &dialect).unwrap();
+            assert_eq!(spelling.shown(&value, &dialect), shown);
+            assert_eq!(spelling.read(&kind, shown, &dialect).as_ref(), Ok(&value), "{shown}");
         }
     }
 }

@@ -17,6 +17,17 @@ use super::error::of_file;
 /// The format version.
 const VERSION: u32 = 2;
 
+/// The ending of a state file's name.
+const SUFFIX: &str = ".copystate";
+/// The further ending of a state file that is being written.
+const NEXT_SUFFIX: &str = ".next";
+
+/// Whether a file has the name of a state file.
+pub(super) fn is_state_file(path: &Path) -> bool {
+    let name = path.to_string_lossy();
+    name.strip_suffix(NEXT_SUFFIX).unwrap_or(&name).ends_with(SUFFIX)
+}
+
 /// The path of a state file, and the COPY that it belongs to.
 #[derive(Debug, Clone)]
 pub(super) struct StateFile {
@@ -37,7 +48,7 @@ impl StateFile {
     /// Returns the state file for a COPY of `file`.
     pub(super) fn beside(file: &Path, copy: String) -> Self {
         let mut path = file.as_os_str().to_owned();
-        path.push(".copystate");
+        path.push(SUFFIX);
         Self { path: path.into(), copy }
     }
 
@@ -59,8 +70,20 @@ impl StateFile {
         Ok(Some(state.mark))
     }
 
+    /// Loads or discards the checkpoint of an import, as the RESUME option says.
+    pub(super) fn resume<M: DeserializeOwned>(
+        &self,
+        resume: Option<bool>,
+    ) -> Result<Option<M>, CopyError> {
+        match resume {
+            None if self.exists() => Err(CopyError::Begun { state: self.shown() }),
+            None | Some(false) => self.remove().map(|()| None),
+            Some(true) => self.load(),
+        }
+    }
+
     /// Whether some COPY of the file was interrupted.
-    pub(super) fn exists(&self) -> bool {
+    fn exists(&self) -> bool {
         self.path.exists()
     }
 
@@ -73,7 +96,7 @@ impl StateFile {
 
     fn replace(&self, text: &[u8]) -> io::Result<()> {
         let mut next = self.path.clone().into_os_string();
-        next.push(".next");
+        next.push(NEXT_SUFFIX);
         let mut file = File::create(&next)?;
         file.write_all(text)?;
         file.sync_data()?;

@@ -1,13 +1,11 @@
 //! The schema of the copied table, and the statements that read and write it.
 
-use std::fmt::Write as _;
-
-use driver::{Answer, ExecuteError, Prepared, ServerErrorKind, Session};
+use driver::{ExecuteError, Prepared, Request, Row, ServerErrorKind, Session};
 use types::{Consistency, CqlType, Value};
 use uuid::Uuid;
 
 use super::CopyError;
-use super::retry::Retries;
+use super::retry::{Retries, may_pass};
 
 /// A table as the server describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,10 +16,6 @@ pub(super) struct Table {
     pub(super) id: Uuid,
     /// All columns in cqlsh's order: the partition key, the clustering key, the others by name.
     pub(super) columns: Vec<Column>,
-    /// How many of the first columns are the partition key.
-    partition_len: usize,
-    /// How many of the first columns are the primary key.
-    key_len: usize,
     pub(super) keeps_siblings: bool,
 }
 
@@ -30,7 +24,46 @@ pub(super) struct Table {
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) kind: CqlType,
-    pub(super) is_key: bool,
+    pub(super) role: Role,
+}
+
+/// The role of a column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    Partition,
+    Clustering,
+    Static,
+    Regular,
+}
+
+impl Role {
+    pub(super) fn is_key(self) -> bool {
+        self <= Self::Clustering
+    }
+
+    /// Whether all rows of a CQL partition have the same value.
+    pub(super) fn is_shared(self) -> bool {
+        matches!(self, Self::Partition | Self::Static)
+    }
+}
+
+/// What a statement reads or writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Rows,
+    /// The static columns of CQL partitions. In a siblings table they have their own versions.
+    Statics,
+}
+
+impl Scope {
+    /// The last role that belongs to the key.
+    pub(super) fn key(self) -> Role {
+        if self == Self::Rows { Role::Clustering } else { Role::Partition }
+    }
+
+    fn select(self) -> &'static str {
+        if self == Self::Rows { "SELECT" } else { "SELECT DISTINCT" }
+    }
 }
 
 const COLUMNS: &str = "SELECT column_name, kind, position, type FROM system_schema.columns \
@@ -48,7 +81,7 @@ impl Table {
     ) -> Result<Self, CopyError> {
         let names = [&keyspace, &name].map(|it| Some(Value::Text(it.clone())));
         let ask = |text| ask(session, text, &names, retries);
-        let mut found = described(&ask(COLUMNS).await?, &format!("{keyspace}.{name}"))?;
+        let found = described(&ask(COLUMNS).await?, &format!("{keyspace}.{name}"))?;
         let Some(Value::Uuid(id)) = first(&ask(ID).await?) else {
             return Err(CopyError::NoTable { table: format!("{keyspace}.{name}") });
         };
@@ -61,16 +94,40 @@ impl Table {
             }
             answer => first(&answer?) == Some(Value::Text("siblings".to_owned())),
         };
-        found.sort_by(|a, b| (a.role, a.position, &a.name).cmp(&(b.role, b.position, &b.name)));
-        let up_to = |role| found.iter().filter(|it| it.role <= role).count();
-        let (partition_len, key_len) = (up_to(Role::Partition), up_to(Role::Clustering));
-        let column = |it: Described| Column {
-            is_key: it.role <= Role::Clustering,
-            name: it.name,
-            kind: it.kind,
+        let mut table = Self { keyspace, name, id, columns: Vec::new(), keeps_siblings };
+        table.columns = table.typed(session, found).await?;
+        Ok(table)
+    }
+
+    /// Determines the types of the columns.
+    ///
+    /// `system_schema` has only the names of user-defined types, and omits their quotes for this
+    /// driver. The markers of a prepared INSERT have the complete types, except for `frozen`.
+    async fn typed(
+        &self,
+        session: &Session,
+        found: Vec<Described>,
+    ) -> Result<Vec<Column>, CopyError> {
+        let untyped =
+            |it: &Described| Column { name: it.name.clone(), kind: CqlType::Blob, role: it.role };
+        let insert = self.insert(&found.iter().map(untyped).collect::<Vec<_>>(), None, None);
+        let markers = match session.prepare(&insert).await {
+            Ok(prepared) => prepared.markers().to_vec(),
+            // Some tables refuse an INSERT, such as the views and counter tables of Cassandra.
+            Err(error @ ExecuteError::Server(_)) if !may_pass(&error) => Vec::new(),
+            Err(error) => return Err(error.into()),
         };
-        let columns = found.into_iter().map(column).collect();
-        Ok(Self { keyspace, name, id, columns, partition_len, key_len, keeps_siblings })
+        let column = |(place, Described { name, role, kind, .. }): (usize, Described)| {
+            let known = match markers.get(place).and_then(|marker| marker.kind.as_ref()) {
+                Some(of) if kind.starts_with("frozen<") => {
+                    CqlType::Frozen(of.thawed().clone().into())
+                }
+                Some(of) => of.clone(),
+                None => kind.parse().map_err(|_| CopyError::Kind { column: name.clone(), kind })?,
+            };
+            Ok(Column { name, kind: known, role })
+        };
+        found.into_iter().enumerate().map(column).collect()
     }
 
     /// Returns the columns with these names, or all columns if `names` is empty.
@@ -105,8 +162,9 @@ impl Table {
         CopyError::NoColumn { column: name.to_owned(), table: self.shown() }
     }
 
-    pub(super) fn key(&self) -> &[Column] {
-        &self.columns[..self.key_len]
+    /// Returns the columns with a role up to `last`, which is a role of the primary key.
+    pub(super) fn key(&self, last: Role) -> &[Column] {
+        &self.columns[..self.columns.iter().take_while(|column| column.role <= last).count()]
     }
 
     /// The qualified name, for messages.
@@ -119,27 +177,28 @@ impl Table {
         format!("{}.{}", quoted(&self.keyspace), quoted(&self.name))
     }
 
-    /// Builds a SELECT for a token range. Its markers are the exclusive start and the inclusive
-    /// end.
-    pub(super) fn select_range(&self, columns: &[Column], with_contexts: bool) -> String {
-        let contexts = if with_contexts { ", context()" } else { "" };
-        let key = list(&self.columns[..self.partition_len]);
+    /// The expression for a row's token.
+    pub(super) fn token(&self) -> String {
+        format!("token({})", list(self.key(Role::Partition)))
+    }
+
+    /// Builds a SELECT of columns and further expressions for a token range. Its markers are the
+    /// exclusive start and the inclusive end.
+    pub(super) fn select_range(&self, columns: &[Column], more: &[&str], scope: Scope) -> String {
+        let (columns, token) = (list(columns), self.token());
+        let selected = [&[&*columns], more].concat().join(", ");
         format!(
-            "SELECT {}{contexts} FROM {} WHERE token({key}) > ? AND token({key}) <= ?",
-            list(columns),
+            "{} {selected} FROM {} WHERE {token} > ? AND {token} <= ?",
+            scope.select(),
             self.path()
         )
     }
 
-    /// Builds a SELECT for the versions of one row. Its markers are the primary key.
-    pub(super) fn select_row(&self, columns: &[Column]) -> String {
-        let mut text = format!("SELECT {} FROM {} WHERE ", list(columns), self.path());
-        for (place, column) in self.key().iter().enumerate() {
-            let and = if place > 0 { " AND " } else { "" };
-            write!(text, "{and}{} = ?", quoted(&column.name))
-                .expect("writing to a String cannot fail");
-        }
-        text
+    /// Builds a SELECT for the versions of one row or static row. Its markers are the key.
+    pub(super) fn select_row(&self, columns: &[Column], scope: Scope) -> String {
+        let key = self.key(scope.key()).iter().map(|it| format!("{} = ?", quoted(&it.name)));
+        let key = key.collect::<Vec<_>>().join(" AND ");
+        format!("{} {} FROM {} WHERE {key}", scope.select(), list(columns), self.path())
     }
 
     /// Builds an INSERT of these columns. If `attribute` is given, the last marker is its value.
@@ -169,7 +228,8 @@ impl Table {
         session: &Session,
         retries: Retries,
     ) -> Result<bool, CopyError> {
-        let text = format!("SELECT {} FROM {} LIMIT 1", list(self.key()), self.path());
+        let text =
+            format!("SELECT {} FROM {} LIMIT 1", list(self.key(Role::Clustering)), self.path());
         let any: Prepared = session.prepare(&text).await?;
         let request = any.bind(&[])?.idempotent().at(seeing(session.consistency()));
         Ok(retries.of(|| session.execute(request.clone())).await?.rows.is_empty())
@@ -193,14 +253,23 @@ async fn ask(
     text: &str,
     values: &[Option<Value>],
     retries: Retries,
-) -> Result<Answer, CopyError> {
+) -> Result<Vec<Row>, CopyError> {
     let request = session.prepare(text).await?.bind(values)?.idempotent();
-    Ok(retries.of(|| session.execute(request.clone())).await?)
+    Ok(retries.of(|| all_pages(session, request.clone())).await?)
+}
+
+/// Reads all rows of a result. A table may have more columns than fit in one page.
+async fn all_pages(session: &Session, request: Request) -> Result<Vec<Row>, ExecuteError> {
+    let (mut pages, mut rows) = (session.pages(request), Vec::new());
+    while let Some(page) = pages.next().await? {
+        rows.extend(page.rows);
+    }
+    Ok(rows)
 }
 
 /// The first value of the first row.
-fn first(answer: &Answer) -> Option<Value> {
-    answer.rows.first()?.value(0).ok()?
+fn first(rows: &[Row]) -> Option<Value> {
+    rows.first()?.value(0).ok()?
 }
 
 fn list(columns: &[Column]) -> String {
@@ -211,39 +280,36 @@ fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// The role of a column. The variants are in column order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
-    Partition,
-    Clustering,
-    Other,
-}
-
+/// A row of `system_schema.columns`.
 struct Described {
     name: String,
     role: Role,
     position: i32,
-    kind: CqlType,
+    kind: String,
 }
 
-fn described(answer: &Answer, table: &str) -> Result<Vec<Described>, CopyError> {
+/// Parses the rows of `system_schema.columns`, and sorts them as [`Table::columns`] says.
+fn described(rows: &[Row], table: &str) -> Result<Vec<Described>, CopyError> {
     let unreadable = || CopyError::Schema { table: table.to_owned() };
     let text = |value| match value {
         Ok(Some(Value::Text(text))) => Ok(text),
         _ => Err(unreadable()),
     };
-    let column = |row: &driver::Row| {
+    let mut columns = Vec::new();
+    for row in rows {
         let role = match &*text(row.value(1))? {
             "partition_key" => Role::Partition,
             "clustering" => Role::Clustering,
-            _ => Role::Other,
+            "static" => Role::Static,
+            _ => Role::Regular,
         };
         let Ok(Some(Value::Int(position))) = row.value(2) else { return Err(unreadable()) };
         let (name, kind) = (text(row.value(0))?, text(row.value(3))?);
-        let kind = kind.parse().map_err(|_| CopyError::Kind { column: name.clone(), kind })?;
-        Ok(Described { name, role, position, kind })
-    };
-    answer.rows.iter().map(column).collect()
+        columns.push(Described { name, role, position, kind });
+    }
+    // Files without a header depend on this order: static columns sort among the regular ones.
+    columns.sort_by_cached_key(|it| (it.role.min(Role::Static), it.position, it.name.clone()));
+    Ok(columns)
 }
 
 #[cfg(test)]
@@ -255,26 +321,24 @@ pub(super) mod example {
         let column = |(place, (name, kind)): (usize, &(String, &str))| Column {
             name: name.clone(),
             kind: kind.parse().unwrap(),
-            is_key: place == 0,
+            role: if place == 0 { Role::Partition } else { Role::Regular },
         };
         let columns = columns.iter().enumerate().map(column).collect();
-        Table { columns, partition_len: 1, key_len: 1, keeps_siblings: false, ..table() }
+        Table { columns, keeps_siblings: false, ..table() }
     }
 
     /// `k.t (a int, b text, "V w" text, PRIMARY KEY (a, b))`.
     pub(in crate::copy) fn table() -> Table {
-        let column = |name: &str, kind, is_key| Column { name: name.to_owned(), kind, is_key };
+        let column = |name: &str, kind, role| Column { name: name.to_owned(), kind, role };
         Table {
             keyspace: "k".to_owned(),
             name: "t".to_owned(),
             id: Uuid::nil(),
             columns: vec![
-                column("a", CqlType::Int, true),
-                column("b", CqlType::Text, true),
-                column("V w", CqlType::Text, false),
+                column("a", CqlType::Int, Role::Partition),
+                column("b", CqlType::Text, Role::Clustering),
+                column("V w", CqlType::Text, Role::Regular),
             ],
-            partition_len: 1,
-            key_len: 2,
             keeps_siblings: true,
         }
     }
@@ -289,12 +353,12 @@ mod tests {
         let table = example::table();
         let columns = table.named(&[]).unwrap();
         assert_eq!(
-            table.select_range(&columns[2..], true),
+            table.select_range(&columns[2..], &["context()"], Scope::Rows),
             "SELECT \"V w\", context() FROM \"k\".\"t\" \
              WHERE token(\"a\") > ? AND token(\"a\") <= ?"
         );
         assert_eq!(
-            table.select_row(&columns),
+            table.select_row(&columns, Scope::Rows),
             "SELECT \"a\", \"b\", \"V w\" FROM \"k\".\"t\" WHERE \"a\" = ? AND \"b\" = ?"
         );
         assert_eq!(
@@ -302,7 +366,7 @@ mod tests {
             "INSERT INTO \"k\".\"t\" (\"a\", \"b\") VALUES (?, ?) USING TTL 7 AND CONTEXT ?"
         );
         for statement in [
-            table.select_range(&columns, true),
+            table.select_range(&columns, &[&table.token()], Scope::Statics),
             table.insert(&columns, None, Some("CONTEXT")),
             table.insert(&columns, Some(7), Some("TIMESTAMP")),
         ] {

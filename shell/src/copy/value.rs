@@ -1,9 +1,16 @@
 //! Converts between values and CSV fields, in cqlsh's format.
 //!
 //! Text is written as is, but quoted inside a collection. Everything else uses CQL syntax, except
-//! for `True` and `False`. Numbers keep all their digits, so that values round-trip.
+//! for `True` and `False`. Numbers keep all their digits, so that values round-trip. The forms that
+//! Python, pandas and DSBulk write are read as well.
 
-use types::{CqlType, LiteralError, UserType, Value};
+mod nested;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use types::{CqlType, LiteralError, Value};
+
+use super::dialect::{Dialect, Style};
+use super::escapes;
 
 /// The maximum number of values in a field or JSON line. A default request frame cannot hold more.
 pub(super) const VALUES_MAX: usize = 1 << 22;
@@ -26,6 +33,15 @@ pub(super) enum FieldError {
     /// A collection or tuple has a syntax error.
     #[error("{kind}: expected {wanted} at character {at}")]
     Form { kind: CqlType, wanted: &'static str, at: usize },
+    /// A string inside a collection has different values in CQL and in Python.
+    #[error(
+        "the backslashes in the string at character {at} are ambiguous: use COLLECTIONS = 'python' \
+         if they are escapes, or COLLECTIONS = 'cql' if they are part of the text"
+    )]
+    DoubtfulString { at: usize },
+    /// An integer was written as a float that is too large to be exact.
+    #[error("'{text}' was written as a float and may have lost digits: export it as an integer")]
+    Rounded { text: String },
     /// A collection would take too much memory.
     #[error("more than {VALUES_MAX} elements and fields: split the collection")]
     TooManyValues,
@@ -37,237 +53,74 @@ pub(super) enum FieldError {
     Time { text: String, format: String },
 }
 
-/// Formats a value as a field, with the given spellings of true and false.
-pub(super) fn shown(value: &Value, [yes, no]: &[String; 2]) -> String {
+/// Formats a value as a field, with the dialect's spellings of true and false.
+pub(super) fn shown(value: &Value, dialect: &Dialect) -> String {
     match value {
-        Value::Boolean(true) => yes.clone(),
-        Value::Boolean(false) => no.clone(),
+        Value::Boolean(claim) => dialect.booleans[usize::from(!claim)].clone(),
         value => value.plain().to_string(),
     }
 }
 
 /// Parses a field as a value of `kind`.
-pub(super) fn read(
-    kind: &CqlType,
-    text: &str,
-    booleans: &[String; 2],
-) -> Result<Value, FieldError> {
-    let kind = kind.thawed();
-    match kind {
-        CqlType::Text | CqlType::Ascii => Ok(Value::parse(kind, text)?),
-        CqlType::List(_)
-        | CqlType::Set(_)
-        | CqlType::Map(..)
-        | CqlType::Tuple(_)
-        | CqlType::User(_)
-        | CqlType::Vector(..) => Nested { text, at: 0, values: 0, booleans }.whole(kind),
-        kind => scalar(kind, text.trim(), booleans),
-    }
-}
-
-fn scalar(kind: &CqlType, text: &str, [yes, no]: &[String; 2]) -> Result<Value, FieldError> {
+pub(super) fn read(kind: &CqlType, text: &str, dialect: &Dialect) -> Result<Value, FieldError> {
     match kind.thawed() {
-        CqlType::Boolean if text.eq_ignore_ascii_case(yes) => Ok(Value::Boolean(true)),
-        CqlType::Boolean if text.eq_ignore_ascii_case(no) => Ok(Value::Boolean(false)),
-        kind => Ok(Value::parse(kind, text)?),
+        kind @ (CqlType::Text | CqlType::Ascii) => Ok(Value::parse(kind, text)?),
+        kind if kind.native().is_some() => scalar(kind, text.trim(), dialect),
+        kind => nested::read(kind, text, dialect),
     }
 }
 
-/// A parser for collections and tuples.
-struct Nested<'a> {
-    text: &'a str,
-    /// The offset of the next byte.
-    at: usize,
-    /// The number of values so far, including omitted fields.
-    values: usize,
-    booleans: &'a [String; 2],
+/// Parses a value of a native type: as a CQL constant, or else as other programs write it.
+fn scalar(kind: &CqlType, text: &str, dialect: &Dialect) -> Result<Value, FieldError> {
+    if *kind == CqlType::Boolean {
+        let words = dialect.booleans.iter().map(String::as_str).chain(["1", "0"]);
+        if let Some(place) = words.into_iter().position(|word| text.eq_ignore_ascii_case(word)) {
+            return Ok(Value::Boolean(place % 2 == 0));
+        }
+    }
+    let error = match Value::parse(kind, text) {
+        Err(error @ LiteralError::Malformed { .. }) => error,
+        parsed => return Ok(parsed?),
+    };
+    let value = match (kind, text) {
+        (CqlType::Blob, _) => blob(text, dialect).map(|bytes| Value::Blob(bytes.into())),
+        (CqlType::Float | CqlType::Double, "inf" | "-inf") => {
+            Value::parse(kind, &text.replace("inf", "Infinity")).ok()
+        }
+        _ if kind.is_number() => match whole_part(text) {
+            Some(whole) if is_exact(whole) => Some(Value::parse(kind, whole)?),
+            Some(_) => return Err(FieldError::Rounded { text: text.chars().take(64).collect() }),
+            None => None,
+        },
+        _ => None,
+    };
+    value.ok_or(FieldError::Literal(error))
 }
 
-impl Nested<'_> {
-    fn whole(mut self, kind: &CqlType) -> Result<Value, FieldError> {
-        let value = self.value(kind, &[])?;
-        self.space();
-        if self.rest().is_empty() { Ok(value) } else { Err(self.wanted(kind, "the end")) }
-    }
+/// Returns `5` for `5.0`, which pandas writes for the integers of a column that has nulls. `5.000`
+/// is not accepted, because it may mean five thousand.
+fn whole_part(text: &str) -> Option<&str> {
+    let (whole, zeros) = text.split_once('.')?;
+    let digits = whole.strip_prefix('-').unwrap_or(whole);
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let is_whole = !matches!(zeros.len(), 0 | 3) && zeros.bytes().all(|byte| byte == b'0');
+    (is_number && is_whole).then_some(whole)
+}
 
-    /// Parses a value. Unless it is quoted or bracketed, it ends before one of `ends`.
-    fn value(&mut self, kind: &CqlType, ends: &[char]) -> Result<Value, FieldError> {
-        self.space();
-        let kind = kind.thawed();
-        self.values += match kind {
-            CqlType::Tuple(of) => 1 + of.len(),
-            // Each field has a copy of its name.
-            CqlType::User(user) => 1 + user.names.iter().map(|it| 2 + it.len() / 32).sum::<usize>(),
-            _ => 1,
-        };
-        if self.values > VALUES_MAX {
-            return Err(FieldError::TooManyValues);
+/// Whether no other integer rounds to the same 64-bit float as this one.
+fn is_exact(integer: &str) -> bool {
+    integer.parse::<i64>().is_ok_and(|number| number.unsigned_abs() < 1 << f64::MANTISSA_DIGITS)
+}
+
+/// Parses Python's `b'…'`, or DSBulk's base64.
+fn blob(text: &str, dialect: &Dialect) -> Option<Vec<u8>> {
+    let python = text.strip_prefix('b').and_then(|it| escapes::string(it, escapes::OF_PYTHON));
+    match python {
+        Some((bytes, len)) if len + 1 == text.len() && text.is_ascii() => {
+            bytes.chars().map(|char| u8::try_from(char).ok()).collect()
         }
-        match kind {
-            CqlType::List(of) | CqlType::Vector(of, _) => {
-                Ok(Value::List(self.elements(kind, of, '[', ']')?))
-            }
-            CqlType::Set(of) => Ok(Value::Set(self.elements(kind, of, '{', '}')?)),
-            CqlType::Map(key, value) => self.pairs(kind, key, value),
-            CqlType::Tuple(of) => self.fields(kind, of),
-            CqlType::User(user) => self.named_fields(kind, user),
-            _ => self.constant(kind, ends),
-        }
-    }
-
-    fn elements(
-        &mut self,
-        kind: &CqlType,
-        of: &CqlType,
-        open: char,
-        close: char,
-    ) -> Result<Vec<Value>, FieldError> {
-        let mut values = Vec::new();
-        self.open(kind, open)?;
-        while !self.takes(close) {
-            self.separator(kind, values.is_empty())?;
-            values.push(self.value(of, &[',', close])?);
-        }
-        Ok(values)
-    }
-
-    fn pairs(
-        &mut self,
-        kind: &CqlType,
-        key: &CqlType,
-        value: &CqlType,
-    ) -> Result<Value, FieldError> {
-        let mut pairs = Vec::new();
-        self.open(kind, '{')?;
-        while !self.takes('}') {
-            self.separator(kind, pairs.is_empty())?;
-            let first = self.value(key, &[':'])?;
-            if !self.takes(':') {
-                return Err(self.wanted(kind, "a colon"));
-            }
-            pairs.push((first, self.value(value, &[',', '}'])?));
-        }
-        Ok(Value::Map(pairs))
-    }
-
-    fn fields(&mut self, kind: &CqlType, of: &[CqlType]) -> Result<Value, FieldError> {
-        let mut values = Vec::new();
-        self.open(kind, '(')?;
-        while !self.takes(')') {
-            self.separator(kind, values.is_empty())?;
-            let Some(of) = of.get(values.len()) else { return Err(self.wanted(kind, ")")) };
-            let is_null = ["null", "None", "NULL"].into_iter().any(|word| self.takes_word(word));
-            values.push(if is_null { None } else { Some(self.value(of, &[',', ')'])?) });
-        }
-        values.resize(of.len(), None);
-        Ok(Value::Tuple(values))
-    }
-
-    /// `{street: 'Elm 1', "Zip": null}`; fields that are left out are null.
-    fn named_fields(&mut self, kind: &CqlType, user: &UserType) -> Result<Value, FieldError> {
-        let mut values: Vec<_> = user.names.iter().map(|name| (name.clone(), None)).collect();
-        self.open(kind, '{')?;
-        let mut is_first = true;
-        while !self.takes('}') {
-            self.separator(kind, is_first)?;
-            is_first = false;
-            let Some(len) = self.rest().find(':') else { return Err(self.wanted(kind, "a colon")) };
-            let written = self.rest()[..len].trim();
-            let name = written.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
-            let name = name.map_or_else(|| written.to_owned(), |name| name.replace("\"\"", "\""));
-            let Some(place) = user.place_of(&name) else {
-                return Err(self.wanted(kind, "the name of a field"));
-            };
-            self.at += len + 1;
-            self.space();
-            let is_null = ["null", "None", "NULL"].into_iter().any(|word| self.takes_word(word));
-            if !is_null {
-                values[place].1 = Some(self.value(&user.kinds[place], &[',', '}'])?);
-            }
-        }
-        Ok(Value::User(values))
-    }
-
-    /// A constant with or without quotes.
-    fn constant(&mut self, kind: &CqlType, ends: &[char]) -> Result<Value, FieldError> {
-        if self.rest().starts_with('\'') {
-            let text = self.quoted(kind)?;
-            let is_empty = kind.is_empty_value(text.as_bytes());
-            return if is_empty { Ok(Value::EMPTY) } else { scalar(kind, &text, self.booleans) };
-        }
-        // cqlsh writes times without quotes. As a map key, a time ends at a colon and a space.
-        let has_colons = matches!(kind, CqlType::Time | CqlType::Timestamp | CqlType::Inet);
-        let is_end = |(place, char): &(usize, char)| {
-            let may_be_inside = *char == ':' && has_colons;
-            let ends_key = || self.rest()[place + 1..].starts_with(' ');
-            ends.contains(char) && (!may_be_inside || ends_key())
-        };
-        let len = self.rest().char_indices().find(is_end).map_or(self.rest().len(), |(len, _)| len);
-        let value = scalar(kind, self.rest()[..len].trim_end(), self.booleans);
-        self.at += len;
-        value
-    }
-
-    /// Parses `'…'`, in which a doubled quote is a literal one.
-    fn quoted(&mut self, kind: &CqlType) -> Result<String, FieldError> {
-        self.at += 1;
-        let mut text = String::new();
-        loop {
-            let Some(len) = self.rest().find('\'') else { return Err(self.wanted(kind, "'")) };
-            text.push_str(&self.rest()[..len]);
-            self.at += len + 1;
-            if !self.rest().starts_with('\'') {
-                return Ok(text);
-            }
-            text.push('\'');
-            self.at += 1;
-        }
-    }
-
-    fn open(&mut self, kind: &CqlType, sign: char) -> Result<(), FieldError> {
-        let wanted = match sign {
-            '[' => "[",
-            '{' => "{",
-            _ => "(",
-        };
-        if self.takes(sign) { Ok(()) } else { Err(self.wanted(kind, wanted)) }
-    }
-
-    fn separator(&mut self, kind: &CqlType, is_first: bool) -> Result<(), FieldError> {
-        if is_first || self.takes(',') {
-            self.space();
-            Ok(())
-        } else {
-            Err(self.wanted(kind, "a comma"))
-        }
-    }
-
-    fn takes(&mut self, sign: char) -> bool {
-        self.space();
-        let is_next = self.rest().starts_with(sign);
-        self.at += if is_next { sign.len_utf8() } else { 0 };
-        is_next
-    }
-
-    /// Consumes `word` if a comma or a closing bracket follows it.
-    fn takes_word(&mut self, word: &str) -> bool {
-        let after = self.rest().strip_prefix(word).map(str::trim_start);
-        let is_next = after.is_some_and(|after| after.starts_with([',', ')', '}']));
-        self.at += if is_next { word.len() } else { 0 };
-        is_next
-    }
-
-    fn space(&mut self) {
-        self.at += self.rest().len() - self.rest().trim_start().len();
-    }
-
-    fn rest(&self) -> &str {
-        &self.text[self.at..]
-    }
-
-    fn wanted(&self, kind: &CqlType, wanted: &'static str) -> FieldError {
-        let at = self.text[..self.at].chars().count() + 1;
-        FieldError::Form { kind: kind.clone(), wanted, at }
+        _ if dialect.style == Style::Dsbulk => BASE64_STANDARD.decode(text).ok(),
+        _ => None,
     }
 }
 

@@ -1,10 +1,13 @@
 //! COPY on real processes: round trips, interruptions, rejected rows and cqlsh compatibility.
 
 mod cqlsh;
+mod files;
 mod interrupted;
 mod over;
+mod random;
 mod refused;
 mod round_trip;
+mod statics;
 mod types;
 
 use std::collections::BTreeMap;
@@ -33,10 +36,18 @@ impl Place {
         Self::of(Cluster::builder(name).start()?, name, tables)
     }
 
+    /// Starts one node, for tests in which replication plays no part.
+    fn single(name: &str, tables: &[&str]) -> Result<Self> {
+        Self::of(Cluster::builder(name).nodes(1).start()?, name, tables)
+    }
+
     fn of(cluster: Cluster, name: &str, tables: &[&str]) -> Result<Self> {
-        let keyspace = "CREATE KEYSPACE app WITH replication = \
-                        {'class': 'SimpleStrategy', 'replication_factor': 3}";
-        cluster.define(&[&[keyspace], tables].concat())?;
+        let keyspace = format!(
+            "CREATE KEYSPACE app WITH replication = \
+             {{'class': 'SimpleStrategy', 'replication_factor': {}}}",
+            cluster.nodes().len()
+        );
+        cluster.define(&[&[&*keyspace], tables].concat())?;
         Ok(Self { cluster, directory: place::scratch(&format!("{name}-files"))? })
     }
 
@@ -91,6 +102,13 @@ impl Place {
         let file = format!("{table}.content");
         self.run(&format!("COPY app.{table} TO '{file}'"))?;
         Ok(counted(&self.read(&file)?))
+    }
+
+    /// Returns the sorted rows of a query as text.
+    fn rows(&self, select: &str) -> Result<Vec<String>> {
+        let mut rows = self.cluster.nodes()[0].client()?.rows(select)?.shown()?;
+        rows.sort_unstable();
+        Ok(rows)
     }
 
     /// Waits until all nodes report the same digests.

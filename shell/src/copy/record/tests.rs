@@ -50,6 +50,12 @@ fn an_invalid_record_reports_the_cause() {
     for (layout, text, error) in [
         (&csv, "1,x", "2 fields instead of 3"),
         (&csv, "1,x,\"y\n2,x,y\n", "the file ends inside this record: a quote is not closed"),
+        (
+            &csv,
+            "1,\"x\" y,z",
+            "field 2 has text after its closing quote: escape the quotes inside it, or set DIALECT \
+             or QUOTE",
+        ),
         (&csv, "y,x,", "a: 'y' is not an int"),
         (&csv, "1,,y", "b belongs to the primary key and must not be null"),
         (&json, "{\"a\": 1}", "b belongs to the primary key and must not be null"),
@@ -67,8 +73,37 @@ fn contexts_are_the_last_column() {
     let context = Some(Bytes::from_static(&[0xab]));
     assert_eq!(decoded(&csv, "1,x,,0xab"), Ok(Decoded { context, ..row("1", "x", None) }));
     let mut header = Vec::new();
-    csv.put_header(&mut header);
+    csv.put_start(true, &mut header);
     assert_eq!(header, b"a,b,V w,context()\n");
+}
+
+#[test]
+fn the_spreadsheet_dialect_keeps_formulas_as_text_and_is_read_back() {
+    let csv = layout(&[("DIALECT", "spreadsheet")]);
+    for (b, w, line) in [
+        ("=1+1", "@a", "-1,'=1+1,'@a\r\n"),
+        ("'+1", "'a", "-1,''+1,'a\r\n"),
+        ("-a,b", "say \"hi\\\"", "-1,\"'-a,b\",\"say \"\"hi\\\"\"\"\r\n"),
+    ] {
+        let (row, mut out) = (row("-1", b, Some(w)), Vec::new());
+        csv.put_row(&row.values.iter().map(Option::as_ref).collect::<Vec<_>>(), &mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), line);
+        assert_eq!(decoded(&csv, line), Ok(row));
+    }
+}
+
+#[test]
+fn only_a_row_of_static_values_may_lack_its_clustering_key() {
+    let mut columns = example::table().columns;
+    columns.push(Column { name: "s".to_owned(), kind: CqlType::Int, role: Role::Static });
+    let csv = Layout::new(&options(&[]), columns);
+    assert!(decoded(&csv, "1,,,7").is_ok());
+    for (text, column) in [("1,,w,7", "b"), ("1,,,", "b"), (",,,7", "a")] {
+        assert!(
+            decoded(&csv, text).unwrap_err().starts_with(&format!("{column} belongs")),
+            "{text}"
+        );
+    }
 }
 
 #[test]
@@ -82,6 +117,8 @@ fn a_header_says_which_columns_there_are() {
     assert_eq!(decoded(&layout, "x,0xab,1,no").unwrap().values.len(), 2);
     let layout = of(&[("SKIPCOLS", "c, V w")], &["a", "b", "c", "V w"]).unwrap();
     assert_eq!(decoded(&layout, "1,x,?,?").unwrap().values.len(), 2);
+    let layout = of(&[("SKIPCOLS", "")], &["", "a", "b"]).unwrap();
+    assert_eq!(decoded(&layout, "0,1,x").unwrap().values.len(), 2);
     assert_eq!(of(&[], &["A"]).unwrap_err(), "k.t has no column A");
     assert!(of(&[("SIBLINGS", "true")], &["a", "b"]).unwrap_err().contains("context()"));
 }

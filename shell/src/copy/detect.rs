@@ -1,0 +1,280 @@
+//! Detects the [dialect](super::dialect) of a CSV file, if the command names none.
+//!
+//! Each record is read in every candidate dialect. A candidate is dropped if a record is malformed
+//! only in its reading. It is demoted if its own program would have written a record differently.
+//! The best remaining candidates decide:
+//!
+//! - If they all read the same values, the file is imported.
+//! - If they differ and COPY TO could have written the file byte for byte, it is read as an export,
+//!   with a warning. Exports have no marker, and must be readable without options.
+//! - Otherwise the file is refused, and the error names the option for each candidate.
+//!
+//! A regular file is examined completely before its first row is written. A pipe can be read only
+//! once, so there each record is judged by the records up to it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use super::CopyError;
+use super::csv::{Field, FieldForm};
+use super::dialect::Style;
+use super::input::Input;
+use super::record::Layout;
+
+/// The detectable dialects, in order of preference.
+const STYLES: [Style; 4] = [Style::Starling, Style::Rfc4180, Style::Cqlsh, Style::Dsbulk];
+/// How many records are examined between checks for Ctrl-C.
+const YIELD_EVERY: u64 = 4_096;
+
+/// The evidence from the records so far.
+#[derive(Debug)]
+pub(super) struct Detector {
+    /// The dialects that remain possible. There is always at least one.
+    candidates: Vec<Candidate>,
+    /// The dialects that remain possible, but are no longer followed, because they end some record
+    /// at another place than the candidates do.
+    diverged: Vec<Style>,
+    has_backslash: bool,
+    /// Whether all records are well-formed and none ends with a CR, as in an export.
+    is_like_export: bool,
+    /// The first line that two dialects read differently, for each ordered pair.
+    disputes: BTreeMap<(Style, Style), u64>,
+    /// The digest of the readings that a pipe's records were imported with.
+    imported: u64,
+}
+
+/// The result of a detection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Detected {
+    pub(super) style: Style,
+    /// What the user should know about the choice.
+    pub(super) remark: Option<String>,
+}
+
+#[derive(Debug)]
+struct Candidate {
+    layout: Layout,
+    is_irregular: bool,
+    /// A digest of the values of all records that have a backslash.
+    digest: u64,
+    /// A digest of the values of the latest record, if it has a backslash.
+    latest: Option<u64>,
+}
+
+/// One candidate's reading of a record.
+struct Reading {
+    style: Style,
+    len: usize,
+    fit: Fit,
+    /// A digest of the values.
+    values: u64,
+}
+
+/// How well a record fits a dialect, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    Regular,
+    Irregular,
+    Malformed,
+}
+
+/// Examines the rest of a regular file, and returns to the current position. Returns `None` if the
+/// file has no backslash, because all dialects then read it alike.
+pub(super) async fn of_file(
+    input: &mut Input,
+    layout: &Layout,
+) -> Result<Option<Detected>, CopyError> {
+    if !input.contains(b'\\').await? {
+        return Ok(None);
+    }
+    let (start, mut detector) = (input.spot(), Detector::new(layout));
+    for count in 1_u64.. {
+        let Some(len) = detector.observe(input).await? else { break };
+        input.skip(len);
+        if detector.has_backslash && detector.candidates.len() + detector.diverged.len() == 1 {
+            break;
+        }
+        if count.is_multiple_of(YIELD_EVERY) {
+            tokio::task::yield_now().await;
+        }
+    }
+    input.go_to(start)?;
+    detector.has_backslash.then(|| detector.choose(input).map(|(_, found)| found)).transpose()
+}
+
+impl Detector {
+    pub(super) fn new(layout: &Layout) -> Self {
+        let candidate = |style| Candidate {
+            layout: layout.styled(style),
+            is_irregular: false,
+            digest: 0,
+            latest: None,
+        };
+        let candidates = STYLES.into_iter().map(candidate).collect();
+        let (diverged, disputes) = (Vec::new(), BTreeMap::new());
+        Self {
+            candidates,
+            diverged,
+            has_backslash: false,
+            is_like_export: true,
+            disputes,
+            imported: 0,
+        }
+    }
+
+    /// Chooses the dialect for the next record of a pipe. Returns `None` if the choice does not
+    /// matter for that record. This method is cancel-safe.
+    pub(super) async fn of_next(
+        &mut self,
+        input: &mut Input,
+    ) -> Result<Option<Detected>, CopyError> {
+        if self.observe(input).await?.is_none() || self.candidates[0].latest.is_none() {
+            return Ok(None);
+        }
+        let (chosen, detected) = self.choose(input)?;
+        let imported = digest(&(self.imported, chosen.latest));
+        if imported != chosen.digest {
+            let line = self.disputed_line(chosen.style(), &STYLES);
+            return Err(CopyError::Misread {
+                file: input.name(),
+                line,
+                advice: detected.style.advice(),
+            });
+        }
+        self.imported = imported;
+        Ok(Some(detected))
+    }
+
+    /// Reads the next record in each dialect without consuming it, and returns its length.
+    async fn observe(&mut self, input: &mut Input) -> Result<Option<usize>, CopyError> {
+        let mut readings = Vec::new();
+        for candidate in &self.candidates {
+            let (len, fields) = match input.peek(&candidate.layout).await {
+                Ok(Some(record)) => record,
+                Ok(None) => return Ok(None),
+                // In the wrong dialect, a quote may seem unclosed.
+                Err(CopyError::TooLong { .. }) => (usize::MAX, Vec::new()),
+                Err(error) => return Err(error),
+            };
+            let reading = candidate.reading(len, &fields);
+            let is_plain = reading.fit == Fit::Regular && !input.ahead(len).contains(&b'\\');
+            readings.push(reading);
+            if is_plain && candidate.style() == Style::Starling {
+                break; // All dialects read this record alike, and all could have written it.
+            }
+        }
+        // A malformed record is skipped by its longest reading, so that no text is scanned often.
+        let rank = |it: &&Reading| (it.fit, Reverse((it.fit == Fit::Malformed).then_some(it.len)));
+        let best = readings.iter().filter(|it| it.len != usize::MAX).min_by_key(rank);
+        let Some(best) = best else { return Ok(None) };
+        let text = input.ahead(best.len);
+        let has_cr = text.ends_with(b"\r\n") || text.ends_with(b"\r");
+        self.is_like_export &= !has_cr && best.fit != Fit::Malformed;
+        let has_backslash = text.contains(&b'\\');
+        self.has_backslash |= has_backslash;
+        for one in readings.iter().filter(|_| has_backslash && best.fit != Fit::Malformed) {
+            for other in readings.iter().filter(|other| other.values != one.values) {
+                self.disputes.entry((one.style, other.style)).or_insert(input.spot().lines + 1);
+            }
+        }
+        self.weigh(&readings, best, has_backslash);
+        Ok(Some(best.len))
+    }
+
+    /// Drops and demotes candidates by their readings of one record.
+    fn weigh(&mut self, readings: &[Reading], best: &Reading, has_backslash: bool) {
+        let mut readings = readings.iter();
+        self.candidates.retain_mut(|candidate| {
+            candidate.latest = None;
+            let Some(reading) = readings.next().filter(|_| best.fit != Fit::Malformed) else {
+                return true;
+            };
+            if has_backslash {
+                candidate.latest = Some(reading.values);
+                candidate.digest = digest(&(candidate.digest, candidate.latest));
+            }
+            candidate.is_irregular |= reading.fit == Fit::Irregular;
+            if reading.len != best.len && reading.fit == Fit::Regular && !candidate.is_irregular {
+                self.diverged.push(reading.style);
+            }
+            reading.len == best.len && reading.fit != Fit::Malformed
+        });
+        // Handwritten files are irregular, but they do not imitate cqlsh or DSBulk.
+        let is_plausible = |it: &Candidate| {
+            !it.is_irregular || matches!(it.style(), Style::Starling | Style::Rfc4180)
+        };
+        if self.candidates.iter().any(is_plausible) {
+            self.candidates.retain(is_plausible);
+        }
+    }
+
+    fn choose(&self, input: &Input) -> Result<(&Candidate, Detected), CopyError> {
+        let has_regular = self.candidates.iter().any(|it| !it.is_irregular);
+        let best = || self.candidates.iter().filter(|it| !(has_regular && it.is_irregular));
+        let mut chosen = best().next().expect("a candidate always remains");
+        let file = input.name();
+        if !self.diverged.is_empty() || best().any(|it| it.digest != chosen.digest) {
+            let rivals: Vec<_> =
+                best().map(Candidate::style).chain(self.diverged.clone()).collect();
+            let line = self.disputed_line(chosen.style(), &rivals);
+            let advice = rivals.iter().map(|it| it.advice()).collect::<Vec<_>>().join(", or ");
+            if chosen.style() != Style::Starling || chosen.is_irregular || !self.is_like_export {
+                return Err(CopyError::Dialect { file, line, advice });
+            }
+            let remark = format!(
+                "warning: {file}: the backslashes in line {line} are read as escapes, but other \
+                 programs mean something else by them: use WITH {advice}"
+            );
+            return Ok((chosen, Detected { style: Style::Starling, remark: Some(remark) }));
+        }
+        // DSBulk's dialect also changes how blobs are read, so it is the last resort.
+        if chosen.style() == Style::Dsbulk {
+            chosen = self.candidates.iter().find(|it| it.digest == chosen.digest).unwrap_or(chosen);
+        }
+        let first = &self.candidates[0];
+        let is_as_default = first.style() == Style::Starling && first.digest == chosen.digest;
+        let style = chosen.style();
+        let remark = (!is_as_default).then(|| format!("{file}: using {}", style.advice()));
+        Ok((chosen, Detected { style, remark }))
+    }
+
+    /// Returns the first line that `style` reads differently from one of its rivals.
+    fn disputed_line(&self, style: Style, rivals: &[Style]) -> u64 {
+        let lines = rivals.iter().filter_map(|rival| self.disputes.get(&(style, *rival)));
+        lines.min().copied().unwrap_or(1)
+    }
+}
+
+impl Candidate {
+    fn style(&self) -> Style {
+        self.layout.dialect().style
+    }
+
+    fn reading(&self, len: usize, fields: &[Field]) -> Reading {
+        let mut fit = match fields.iter().map(|field| field.form).max() {
+            _ if fields.len() != self.layout.width() => Fit::Malformed,
+            Some(FieldForm::Regular) => Fit::Regular,
+            Some(FieldForm::Irregular) => Fit::Irregular,
+            _ => Fit::Malformed,
+        };
+        let mut values = DefaultHasher::new();
+        for field in fields {
+            let text = String::from_utf8_lossy(&field.bytes);
+            match self.layout.dialect().unwrapped(&text) {
+                Some(value) => value.hash(&mut values),
+                None => fit = Fit::Malformed,
+            }
+        }
+        Reading { style: self.style(), len, fit, values: values.finish() }
+    }
+}
+
+fn digest(value: &impl std::hash::Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,143 @@
+//! The CSV dialects of the programs that write files for COPY.
+//!
+//! They agree on delimiters and quotes, but not on backslashes. The same three values:
+//!
+//! ```text
+//!            C:\a      say "hi"         a line feed
+//! starling   C:\\a     "say \"hi\""     as is, in quotes
+//! rfc4180    C:\a      "say ""hi"""     as is, in quotes    Python's csv, pandas, spreadsheets
+//! cqlsh      C:\\\\a   say \"hi\"       \\n
+//! dsbulk     C:\a      say "hi"         as is, in quotes    inside quotes it escapes like starling
+//! ```
+
+use std::borrow::Cow;
+
+use super::escapes;
+
+/// The first characters that make a spreadsheet evaluate a cell as a formula.
+pub(super) const FORMULA_SIGNS: [char; 4] = ['=', '+', '-', '@'];
+
+/// The special characters and markers of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Dialect {
+    pub(super) style: Style,
+    pub(super) delimiter: u8,
+    pub(super) quote: u8,
+    /// The escape character. If it equals `quote`, quotes are escaped by doubling.
+    pub(super) escape: u8,
+    /// The unquoted marker for null.
+    pub(super) null: String,
+    /// The spellings of true and false.
+    pub(super) booleans: [String; 2],
+    /// The value of the COLLECTIONS option.
+    pub(super) literals: Option<Literals>,
+}
+
+/// A value of the DIALECT option.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Style {
+    Starling,
+    Rfc4180,
+    /// RFC 4180, with an apostrophe before each cell that would be a formula.
+    Spreadsheet,
+    Cqlsh,
+    Dsbulk,
+}
+
+/// The language of single-quoted strings inside collections. Only Python has backslash escapes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Literals {
+    Cql,
+    Python,
+}
+
+impl Style {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Starling, Self::Rfc4180, Self::Spreadsheet, Self::Cqlsh, Self::Dsbulk];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Starling => "starling",
+            Self::Rfc4180 => "rfc4180",
+            Self::Spreadsheet => "spreadsheet",
+            Self::Cqlsh => "cqlsh",
+            Self::Dsbulk => "dsbulk",
+        }
+    }
+
+    /// The option that selects this dialect, and the programs that write it.
+    pub(super) fn advice(self) -> String {
+        let writers = match self {
+            Self::Starling | Self::Spreadsheet => "Starling's COPY TO",
+            Self::Rfc4180 => "Python, pandas or a spreadsheet",
+            Self::Cqlsh => "cqlsh",
+            Self::Dsbulk => "DSBulk",
+        };
+        format!("DIALECT = '{}' for a file from {writers}", self.name())
+    }
+
+    /// Whether the dialect doubles quotes and has no escape character.
+    pub(super) fn doubles_quotes(self) -> bool {
+        matches!(self, Self::Rfc4180 | Self::Spreadsheet)
+    }
+}
+
+impl Default for Dialect {
+    /// The default characters and markers are those of cqlsh.
+    fn default() -> Self {
+        Self {
+            style: Style::Starling,
+            delimiter: b',',
+            quote: b'"',
+            escape: b'\\',
+            null: String::new(),
+            booleans: ["True".to_owned(), "False".to_owned()],
+            literals: None,
+        }
+    }
+}
+
+impl Dialect {
+    /// Returns this dialect in another style.
+    pub(super) fn styled(&self, style: Style) -> Self {
+        let escape = if style.doubles_quotes() { self.quote } else { self.escape };
+        Self { style, escape, ..self.clone() }
+    }
+
+    /// Returns the language of strings inside collections, or `None` if it may be either.
+    pub(super) fn literals(&self) -> Option<Literals> {
+        self.literals.or((self.style != Style::Rfc4180).then_some(Literals::Cql))
+    }
+
+    /// Undoes what the dialect does to a value before it becomes a CSV field. Returns `None` if the
+    /// field has an escape that the dialect does not write.
+    pub(super) fn unwrapped<'a>(&self, field: &'a str) -> Option<Cow<'a, str>> {
+        match self.style {
+            Style::Cqlsh => escapes::resolve(field, escapes::OF_CQLSH),
+            Style::Spreadsheet if needs_apostrophe(field) => {
+                Some(field.strip_prefix('\'').unwrap_or(field).into())
+            }
+            _ => Some(field.into()),
+        }
+    }
+
+    /// Describes the dialect for a state file. Earlier releases wrote the same text, so their
+    /// interrupted commands can be resumed.
+    pub(super) fn identity(&self) -> String {
+        let Self { style, delimiter, quote, escape, null, booleans, literals } = self;
+        let is_default = *style == Style::Starling && literals.is_none();
+        let more = if is_default { String::new() } else { format!(" {style:?} {literals:?}") };
+        format!(
+            "Dialect {{ delimiter: {delimiter}, quote: {quote}, escape: {escape}, null: {null:?}, \
+             booleans: {booleans:?} }}{more}"
+        )
+    }
+}
+
+/// Whether the spreadsheet dialect writes an apostrophe before this text. A spreadsheet may skip a
+/// leading tab or CR. Text that already has such apostrophes gets one more, so that an import can
+/// always remove one.
+pub(super) fn needs_apostrophe(text: &str) -> bool {
+    let text = text.trim_start_matches('\'');
+    text.starts_with(FORMULA_SIGNS) || text.starts_with(['\t', '\r'])
+}

@@ -1,0 +1,164 @@
+//! `COPY t FROM 'a.csv, part*.csv'`: imports a list of files, one after another.
+//!
+//! Each file has its own header, dialect, checkpoint and error file. One more checkpoint, next to
+//! the first file, counts the finished files. Write timestamps continue from file to file, so a
+//! row of a later file wins.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use driver::Session;
+use serde::{Deserialize, Serialize};
+
+use super::CopyError;
+use super::failures::{self, longer};
+use super::form::CopyCommand;
+use super::import::import;
+use super::progress::{Rate, now, wall_us};
+use super::state::{self, StateFile};
+use super::table::Table;
+use crate::print::harmless_lines;
+use crate::screen::note;
+
+/// The maximum number of files in one COPY.
+const FILES_MAX: usize = 100_000;
+
+/// The progress through a list.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Checkpoint {
+    /// How many files are finished.
+    done: usize,
+    /// The name of the last finished file.
+    last: String,
+    /// How many of their rows failed.
+    failed: u64,
+    /// The timestamp for the first row of the next file.
+    next_us: i64,
+}
+
+/// Imports the files that the command names, and returns the summary.
+pub(super) async fn import_all(
+    session: &Session,
+    copy: &CopyCommand,
+    table: &Table,
+) -> Result<String, CopyError> {
+    let error_file = failures::wanted(&copy.options, table);
+    let mut files = copy.file.as_ref().map_or(Ok(Vec::new()), |list| expand(list, &error_file))?;
+    let mut one = copy.clone();
+    if files.len() <= 1 {
+        one.file = files.pop();
+        return import(session, &one, table, wall_us()).await?.summary(table);
+    }
+    let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
+    let state = StateFile::beside(&longer(&files[0], ".list"), identity);
+    let mut mark = match state.resume::<Checkpoint>(copy.options.resume)? {
+        None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
+        Some(mark)
+            if files.get(mark.done.wrapping_sub(1)).is_some_and(|it| shown(it) == mark.last) =>
+        {
+            note(&format!("continuing after {}", mark.last));
+            mark
+        }
+        Some(_) => return Err(state.other("the list of files has changed".to_owned())),
+    };
+    let (began, mut rows, count) = (now(), 0, files.len() - mark.done);
+    for file in files.into_iter().skip(mark.done) {
+        (mark.done, mark.last) = (mark.done + 1, shown(&file));
+        note(&harmless_lines(&format!("importing {}", mark.last)));
+        one.file = Some(file);
+        one.options.error_file = Some(longer(&error_file, &format!(".{}", mark.done)));
+        let imported = import(session, &one, table, mark.next_us).await?;
+        match imported.summary(table) {
+            Ok(summary) => note(&summary),
+            Err(error @ CopyError::SomeFailed { failed, .. }) => {
+                mark.failed += failed;
+                note(&harmless_lines(&error.to_string()));
+            }
+            Err(error) => return Err(error),
+        }
+        (rows, mark.next_us) = (rows + imported.rate.rows, imported.next_us);
+        state.save(&mark)?;
+    }
+    state.remove()?;
+    if mark.failed > 0 {
+        return Err(CopyError::SomeOfListFailed { failed: mark.failed, file: shown(&error_file) });
+    }
+    Ok(format!("{} from {count} files", Rate { rows, took: began.elapsed() }))
+}
+
+/// Returns the files of a comma-separated list of names and patterns, each file once.
+///
+/// The name of an existing file is never split or matched. A pattern's files are sorted by name,
+/// and exclude the state files and error files that COPY itself creates.
+fn expand(list: &Path, error_file: &Path) -> Result<Vec<PathBuf>, CopyError> {
+    let text = list.to_string_lossy();
+    if list.exists() || !text.contains([',', '*', '?', '[']) {
+        return Ok(vec![list.to_owned()]);
+    }
+    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let error_name = name(error_file);
+    let is_data = |path: &Path| {
+        let after_error_name = name(path).strip_prefix(&error_name).map(|it| it.chars().next());
+        let is_error_file = matches!(after_error_name, Some(None | Some('.')));
+        !path.is_dir() && !state::is_state_file(path) && !is_error_file
+    };
+    let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        let found =
+            if Path::new(part).exists() { vec![part.into()] } else { matching(part, is_data)? };
+        files.extend(found.into_iter().filter(|file| seen.insert(file.clone())));
+        if files.len() > FILES_MAX {
+            return Err(CopyError::TooManyFiles { max: FILES_MAX });
+        }
+    }
+    if files.is_empty() {
+        return Err(CopyError::NoMatch { pattern: text.into_owned(), why: String::new() });
+    }
+    Ok(files)
+}
+
+/// Returns the files that match a pattern. It stops after the first file beyond the limit.
+fn matching(pattern: &str, is_data: impl Fn(&Path) -> bool) -> Result<Vec<PathBuf>, CopyError> {
+    let no_match = |why| CopyError::NoMatch { pattern: pattern.to_owned(), why };
+    // As in a Unix shell, `*` does not match hidden files.
+    let options =
+        glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
+    let paths =
+        glob::glob_with(pattern, options).map_err(|error| no_match(format!(": {}", error.msg)))?;
+    let paths = paths.filter(|path| path.as_ref().map_or(true, |path| is_data(path)));
+    let files = paths.take(FILES_MAX + 1).collect::<Result<Vec<_>, _>>();
+    let files =
+        files.map_err(|it| CopyError::File { path: it.path().to_owned(), error: it.into() })?;
+    if files.is_empty() { Err(no_match(String::new())) } else { Ok(files) }
+}
+
+fn shown(path: &Path) -> String {
+    path.display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_and_patterns_expand_to_data_files_in_order() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in
+            ["b.csv", "a.csv", "a.csv.copystate", ".hidden", "t.err", "t.err.2", "x,[1].csv"]
+        {
+            std::fs::write(directory.path().join(name), "").unwrap();
+        }
+        std::fs::create_dir(directory.path().join("folder")).unwrap();
+        let root = format!("{}/", directory.path().display());
+        let expanded = |list: &str| {
+            let files = expand(Path::new(&list.replace('@', &root)), Path::new("t.err"));
+            let names = |files: Vec<PathBuf>| files.iter().map(|it| shown(it)).collect::<Vec<_>>();
+            files.map_or_else(|it| it.to_string(), |it| names(it).join(" ")).replace(&root, "")
+        };
+        assert_eq!(expanded("@*"), "a.csv b.csv x,[1].csv");
+        assert_eq!(expanded("@b.csv, @?.csv, @t.err.2"), "b.csv a.csv t.err.2");
+        assert_eq!(expanded("@x,[1].csv"), "x,[1].csv");
+        assert_eq!(expanded("@a.csv, @c*.csv"), "c*.csv: no file matches");
+        assert!(expanded("@[").starts_with("[: no file matches: "));
+    }
+}

@@ -1,0 +1,63 @@
+//! The records of an input file, read in the dialect that the command names or the file has.
+
+use super::CopyError;
+use super::detect::{self, Detected, Detector};
+use super::dialect::Style;
+use super::input::{Input, Record};
+use super::options::Options;
+use super::record::Layout;
+use crate::screen::note;
+
+/// An input whose header has been read.
+#[derive(Debug)]
+pub(super) struct Records {
+    pub(super) input: Input,
+    /// The layout of the latest record.
+    pub(super) layout: Layout,
+    /// The dialect, if it was detected and matters for some record.
+    pub(super) detected: Option<Style>,
+    /// The detector of a pipe, and the layout without a detected dialect.
+    pipe: Option<(Detector, Layout)>,
+    has_remarked: bool,
+}
+
+impl Records {
+    /// Detects the dialect of a regular file, unless the options name one.
+    pub(super) async fn new(
+        input: Input,
+        layout: Layout,
+        options: &Options,
+    ) -> Result<Self, CopyError> {
+        let mut records = Self { input, layout, detected: None, pipe: None, has_remarked: false };
+        if !options.is_dialect_open() {
+            return Ok(records);
+        }
+        if records.input.len().is_none() {
+            records.pipe = Some((Detector::new(&records.layout), records.layout.clone()));
+        } else if let Some(detected) = detect::of_file(&mut records.input, &records.layout).await? {
+            records.adopt(detected);
+        }
+        Ok(records)
+    }
+
+    /// Returns the next record, or `None` after the last one. This method is cancel-safe.
+    pub(super) async fn next(&mut self) -> Result<Option<Record>, CopyError> {
+        // After the detector has seen a record, that record is buffered and `next` does not wait.
+        if let Some((detector, _)) = &mut self.pipe
+            && let Some(detected) = detector.of_next(&mut self.input).await?
+        {
+            self.adopt(detected);
+        }
+        self.input.next(&self.layout).await
+    }
+
+    fn adopt(&mut self, Detected { style, remark }: Detected) {
+        if self.detected.replace(style) != Some(style) {
+            self.layout = self.pipe.as_ref().map_or(&self.layout, |(_, plain)| plain).styled(style);
+        }
+        if let Some(remark) = remark.filter(|_| !self.has_remarked) {
+            self.has_remarked = true;
+            note(&remark);
+        }
+    }
+}

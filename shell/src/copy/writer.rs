@@ -1,0 +1,383 @@
+//! Writes the rows of one unit to the table: either their own columns, or their static columns.
+//!
+//! On a last-write-wins table, rows have explicit timestamps, so order and retries do not matter
+//! and rows are batched. On a siblings table, a write that is applied twice creates a duplicate
+//! sibling.
+//!
+//! Invariant (siblings tables): afterwards every row of the unit is a live version, and a row that
+//! was already live is not written again. If a row may already exist, its live versions are read
+//! first. That is the case if the table was not empty, an earlier COPY was interrupted, or a write
+//! got no response. A unit can therefore be written any number of times.
+//!
+//! With SIBLINGS = true, the first write carries the context from the file and replaces the
+//! versions that it covers. Newer versions remain as siblings. If the context is no longer valid or
+//! comes from another cluster, it is omitted, and all existing versions remain.
+
+use bytes::Bytes;
+use driver::{BindError, ExecuteError, Prepared, Request, Row, ServerErrorKind, Session};
+use types::{Consistency, Value};
+use uuid::Uuid;
+
+use super::CopyError;
+use super::feed::Line;
+use super::options::Options;
+use super::record::Layout;
+use super::retry::{Retries, may_pass};
+use super::table::{Column, Role, Scope, Table, seeing};
+
+/// Writes some columns of the file to the table.
+pub(super) struct Writer<'a> {
+    session: &'a Session,
+    /// The keyspace and the table.
+    name: (&'a str, &'a str),
+    insert: Prepared,
+    /// The statements that only siblings tables need.
+    siblings: Option<Siblings>,
+    /// The written columns, each with its index in a row of the file.
+    columns: Vec<(usize, Column)>,
+    /// The indexes of the key columns in a row of the file.
+    key: Vec<usize>,
+    scope: Scope,
+    retries: Retries,
+}
+
+struct Siblings {
+    insert_with_context: Prepared,
+    select: Prepared,
+}
+
+/// Whether rows may already be in the table before they are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum PriorWrites {
+    /// They are not.
+    None,
+    /// They may be, from acknowledged writes.
+    Old,
+    /// They may be, from a COPY write that got no response.
+    Unanswered,
+}
+
+/// The outcome of writing a unit.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct UnitOutcome {
+    /// How many rows were written.
+    pub(super) rows: usize,
+    /// How many were already in the table.
+    pub(super) there: usize,
+    /// Whether the rows became siblings of existing versions because their context was rejected.
+    pub(super) is_beside: bool,
+    /// Whether rows were written after a write that got no response and may still be applied.
+    pub(super) is_again: bool,
+    /// The index in the unit and the reason for each failed row.
+    pub(super) failed: Vec<(usize, String)>,
+}
+
+impl UnitOutcome {
+    /// The outcome of a unit whose rows all failed for one reason.
+    pub(super) fn failure(rows: usize, why: &str) -> Self {
+        Self { failed: (0..rows).map(|row| (row, why.to_owned())).collect(), ..Self::default() }
+    }
+}
+
+/// Why writing a unit stopped early.
+enum Halt {
+    /// A request failed. The remaining rows may succeed on a retry.
+    Later(ExecuteError),
+    /// Versions were replaced, so the live versions must be read again.
+    Look,
+}
+
+impl<'a> Writer<'a> {
+    /// Prepares the statements for the columns of a layout that belong to `scope`.
+    pub(super) async fn new(
+        session: &'a Session,
+        table: &'a Table,
+        layout: &Layout,
+        options: &Options,
+        scope: Scope,
+    ) -> Result<Self, CopyError> {
+        let name = (&*table.keyspace, &*table.name);
+        let place = |name: &str| layout.columns.iter().position(|it| it.name == name);
+        let place_of = |name: &str| place(name).ok_or(CopyError::NoKey { column: name.to_owned() });
+        let key = table.key(scope.key()).iter().map(|column| place_of(&column.name));
+        let key = key.collect::<Result<Vec<_>, _>>()?;
+        let is_written = |role: Role| match scope {
+            // In a siblings table, each write of a static value would add a version.
+            Scope::Rows => role != Role::Static || !table.keeps_siblings,
+            Scope::Statics => role.is_shared(),
+        };
+        let columns = layout.columns.iter().cloned().enumerate();
+        let columns: Vec<_> = columns.filter(|(_, column)| is_written(column.role)).collect();
+        let written: Vec<Column> = columns.iter().map(|(_, column)| column.clone()).collect();
+        let insert = |attribute| table.insert(&written, options.ttl, attribute);
+        let siblings = if table.keeps_siblings {
+            Some(Siblings {
+                insert_with_context: session.prepare(&insert(Some("CONTEXT"))).await?.routed(),
+                select: session.prepare(&table.select_row(&written, scope)).await?.routed(),
+            })
+        } else {
+            None
+        };
+        let time = (!table.keeps_siblings).then_some("TIMESTAMP");
+        let insert = session.prepare(&insert(time)).await?.routed();
+        let retries = Retries::new(options.attempts_max);
+        Ok(Self { session, name, insert, siblings, columns, key, scope, retries })
+    }
+
+    /// Returns the indexes of the key columns in a row.
+    pub(super) fn key(&self) -> &[usize] {
+        &self.key
+    }
+
+    /// Returns the replicas of a row.
+    pub(super) fn replicas(&self, row: &Line) -> Vec<Uuid> {
+        self.session.replicas_of(self.name, &self.insert, &self.values(row))
+    }
+
+    /// Returns the bind values of a row's INSERT.
+    fn values(&self, row: &Line) -> Vec<Option<Bytes>> {
+        let mut values: Vec<_> =
+            self.columns.iter().map(|(place, _)| row.values[*place].clone()).collect();
+        if self.siblings.is_none() {
+            values.push(Some(Bytes::copy_from_slice(&row.time_us.to_be_bytes())));
+        }
+        values
+    }
+
+    /// Writes units as one batch. If the batch is rejected, writes them one by one.
+    pub(super) async fn write_all(&self, units: &[&[Line]]) -> Vec<UnitOutcome> {
+        let sent = self.retries.of(|| {
+            let rows = units.iter().flat_map(|rows| *rows).map(|row| self.values(row));
+            self.session.execute_rows(&self.insert, rows.collect())
+        });
+        let error = match sent.await {
+            Ok(()) => None,
+            Err(error) if may_pass(&error) => Some(error.to_string()),
+            Err(_) => return self.write_each(units).await,
+        };
+        let outcome = |rows: &&[Line]| match &error {
+            None => UnitOutcome { rows: rows.len(), ..UnitOutcome::default() },
+            Some(why) => UnitOutcome::failure(rows.len(), why),
+        };
+        units.iter().map(outcome).collect()
+    }
+
+    async fn write_each(&self, units: &[&[Line]]) -> Vec<UnitOutcome> {
+        let mut written = Vec::new();
+        for rows in units {
+            written.push(self.write(rows, PriorWrites::None).await);
+        }
+        written
+    }
+
+    /// Writes those rows of a unit that are not yet in the table.
+    pub(super) async fn write(&self, rows: &[Line], doubt: PriorWrites) -> UnitOutcome {
+        let mut work = Work::new(self, rows, doubt);
+        work.run().await;
+        let UnitOutcome { rows: written, failed, .. } = &work.written;
+        let there = (rows.len() - failed.len()).saturating_sub(*written);
+        UnitOutcome { there, ..work.written }
+    }
+
+    /// Reads the live versions of a row, with the file's columns.
+    ///
+    /// A write that got no response may have reached any single replica. In that case the read uses
+    /// ALL, and fails while a replica is down.
+    async fn living(
+        &self,
+        siblings: &Siblings,
+        row: &Line,
+        doubt: PriorWrites,
+    ) -> Result<Vec<Row>, ExecuteError> {
+        let key = self.key.iter().map(|place| row.values[*place].clone()).collect();
+        let request = siblings.select.bind_raw(key).map_err(|error| unsent(&error))?.idempotent();
+        let request = match doubt {
+            PriorWrites::Unanswered => request.at(Consistency::All),
+            PriorWrites::Old | PriorWrites::None => request.at(seeing(self.session.consistency())),
+        };
+        let mut versions = self.session.execute(request).await?.rows;
+        if self.scope == Scope::Statics {
+            // A CQL partition without static values is returned with nulls.
+            let is_value = |version: &Row, at: usize| {
+                self.columns[at].1.role == Role::Static && version.raw(at).is_some()
+            };
+            versions.retain(|version| (0..self.columns.len()).any(|at| is_value(version, at)));
+        }
+        Ok(versions)
+    }
+
+    /// Matches rows of a unit one-to-one with equal live versions. Returns the unmatched rows and
+    /// the unmatched versions.
+    fn pair<'r>(
+        &self,
+        rows: &[Line],
+        places: impl Iterator<Item = usize>,
+        living: &'r [Row],
+    ) -> (Vec<usize>, Vec<&'r Row>) {
+        let mut left: Vec<&Row> = living.iter().collect();
+        let mut missing = Vec::new();
+        for place in places {
+            match left.iter().position(|version| self.is_equal(version, &rows[place])) {
+                Some(found) => _ = left.swap_remove(found),
+                None => missing.push(place),
+            }
+        }
+        (missing, left)
+    }
+
+    /// Whether a version equals the row. Keys are not compared, because the table may have 1.5
+    /// where the file has 1.50, which is the same key.
+    fn is_equal(&self, version: &Row, row: &Line) -> bool {
+        self.columns.iter().enumerate().all(|(at, (place, column))| {
+            column.role.is_key() || is_same(column, version.raw(at), row.values[*place].as_ref())
+        })
+    }
+
+    /// Whether some row of a unit has more live copies than the file has.
+    pub(super) async fn is_doubled(&self, rows: &[Line]) -> Result<bool, ExecuteError> {
+        let Some(siblings) = &self.siblings else { return Ok(false) };
+        let ask = || self.living(siblings, &rows[0], PriorWrites::Unanswered);
+        let living = self.retries.of(ask).await?;
+        let (_, left) = self.pair(rows, 0..rows.len(), &living);
+        Ok(left.iter().any(|version| rows.iter().any(|row| self.is_equal(version, row))))
+    }
+
+    fn request(&self, row: &Line, context: Option<&Bytes>) -> Result<Request, ExecuteError> {
+        let mut values = self.values(row);
+        let request = match (&self.siblings, context) {
+            (Some(siblings), Some(context)) => {
+                values.push(Some(context.clone()));
+                siblings.insert_with_context.bind_raw(values)
+            }
+            (Some(_), None) => self.insert.bind_raw(values),
+            (None, _) => self.insert.bind_raw(values).map(Request::idempotent),
+        };
+        request.map_err(|error| unsent(&error))
+    }
+}
+
+/// Whether a stored value equals one from the file. Their bytes differ if the stored one omits
+/// trailing null fields, as it does after `ALTER TYPE … ADD`.
+fn is_same(column: &Column, stored: Option<&Bytes>, given: Option<&Bytes>) -> bool {
+    let (Some(stored), Some(given)) = (stored, given) else { return stored == given };
+    let again = || Value::decode(&column.kind, stored)?.encode(&column.kind);
+    stored == given || (column.kind.native().is_none() && again().is_ok_and(|it| it == *given))
+}
+
+fn unsent(error: &BindError) -> ExecuteError {
+    ExecuteError::Unsent { why: error.to_string() }
+}
+
+/// A unit that is being written.
+struct Work<'a> {
+    writer: &'a Writer<'a>,
+    rows: &'a [Line],
+    /// The indexes of the rows that remain to be written. The next one is last.
+    missing: Vec<usize>,
+    /// Whether the table may have rows of this unit that have not been looked up.
+    doubt: PriorWrites,
+    /// The context that the next write carries.
+    context: Option<Bytes>,
+    /// Whether a write got no response and may still be applied.
+    may_come_late: bool,
+    written: UnitOutcome,
+}
+
+impl<'a> Work<'a> {
+    fn new(writer: &'a Writer<'a>, rows: &'a [Line], doubt: PriorWrites) -> Self {
+        // SELECT lists the newest version first, so writing in reverse preserves the order.
+        let missing = (0..rows.len()).collect();
+        let context = rows[0].context.clone().filter(|_| doubt > PriorWrites::None);
+        let written = UnitOutcome::default();
+        Self { writer, rows, missing, doubt, context, may_come_late: false, written }
+    }
+
+    async fn run(&mut self) {
+        let mut attempts = self.writer.retries.begin();
+        loop {
+            let outcome = match self.look().await {
+                Ok(()) => self.write_missing().await,
+                Err(error) => Err(Halt::Later(error)),
+            };
+            match outcome {
+                Ok(()) => return,
+                Err(Halt::Look) => {}
+                Err(Halt::Later(error)) if attempts.again(&error).await => {}
+                Err(Halt::Later(error)) => return self.give_up(&error),
+            }
+        }
+    }
+
+    fn give_up(&mut self, error: &ExecuteError) {
+        let unknown = match self.doubt {
+            PriorWrites::Unanswered => " (the row may have been written)",
+            PriorWrites::Old | PriorWrites::None => "",
+        };
+        let why = format!("{error}{unknown}");
+        self.written.failed.extend(self.missing.drain(..).map(|row| (row, why.clone())));
+    }
+
+    /// Reads the live versions and recomputes which rows are missing.
+    async fn look(&mut self) -> Result<(), ExecuteError> {
+        let Some(siblings) = &self.writer.siblings else { return Ok(()) };
+        if self.doubt == PriorWrites::None {
+            return Ok(());
+        }
+        let living = self.writer.living(siblings, &self.rows[0], self.doubt).await?;
+        let open = (0..self.rows.len()).filter(|row| self.is_open(*row));
+        self.missing = self.writer.pair(self.rows, open, &living).0;
+        if living.is_empty() {
+            self.context = None; // There is nothing to replace.
+        }
+        self.doubt = PriorWrites::None;
+        Ok(())
+    }
+
+    /// Whether a row should still be written, that is, the server has not rejected it.
+    fn is_open(&self, row: usize) -> bool {
+        !self.written.failed.iter().any(|(failed, _)| *failed == row)
+    }
+
+    async fn write_missing(&mut self) -> Result<(), Halt> {
+        while let Some(&place) = self.missing.last() {
+            let context = self.context.take();
+            let sent = self.writer.request(&self.rows[place], context.as_ref());
+            let done = match sent {
+                Ok(request) => self.writer.session.execute(request).await,
+                Err(error) => Err(error),
+            };
+            match done {
+                Ok(_) => {
+                    self.missing.pop();
+                    self.written.rows += 1;
+                    self.written.is_again |= self.may_come_late;
+                    if context.is_some() {
+                        self.doubt = PriorWrites::Old;
+                        return Err(Halt::Look);
+                    }
+                }
+                // Retry without the context. If the row itself is invalid, the retry fails too.
+                Err(error) if context.is_some() && is_refused(&error) => {
+                    self.written.is_beside = true;
+                }
+                Err(error) if may_pass(&error) => {
+                    self.context = context;
+                    if error.may_have_applied() {
+                        self.doubt = PriorWrites::Unanswered;
+                        self.may_come_late = true;
+                    }
+                    return Err(Halt::Later(error));
+                }
+                Err(error) => {
+                    self.missing.pop();
+                    self.written.failed.push((place, error.to_string()));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_refused(error: &ExecuteError) -> bool {
+    matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
+}
