@@ -321,8 +321,9 @@ impl<'a> Reader<'a> {
             }
             0x31 => {
                 let fields = (0..self.short()?).map(|_| self.column_type(found));
-                let fields = fields.collect::<Result<Option<_>>>()?;
-                fields.map(CqlType::Tuple)
+                // All fields must be consumed, even after one of an unknown type.
+                let fields = fields.collect::<Result<Vec<_>>>()?;
+                fields.into_iter().collect::<Option<_>>().map(CqlType::Tuple)
             }
             code => NATIVES.iter().find(|it| it.code == code).map(|native| native.kind.clone()),
         })
