@@ -9,6 +9,8 @@ use std::fs::File;
 use std::io::{self, BufWriter, Cursor, IsTerminal as _, Read, Write};
 use std::mem::ManuallyDrop;
 use std::os::fd::AsFd as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
@@ -21,10 +23,14 @@ use super::super::http::{AdminError, Answer, Connection, retry};
 use super::super::{AdminArgs, ended, warn};
 use super::{FilesRequest, LIMIT};
 use crate::Exit;
+use crate::clock;
 use crate::screen::note;
 
 /// How often the lease is renewed. It lasts one minute.
 const RENEW_EVERY: Duration = Duration::from_secs(10);
+
+/// How long the output may accept nothing. Meanwhile, the nodes keep obsolete files for the export.
+const STALL_MAX: Duration = Duration::from_hours(1);
 
 /// How long a node may be unreachable before the command gives up.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -67,6 +73,12 @@ struct RemoteFile<'a> {
     chunk: Cursor<Vec<u8>>,
 }
 
+/// An output that sets a flag whenever it has accepted bytes.
+struct WatchedOutput {
+    file: File,
+    has_moved: Arc<AtomicBool>,
+}
+
 /// Exports an existing backup, or a new one if the request names no directory.
 pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
     if io::stdout().is_terminal() {
@@ -79,7 +91,8 @@ pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
         Err(error) => return ended(Err(error)),
     };
     warn(&export.warnings);
-    let Err(error) = export.leased(admin, || export.write_to_stdout(admin)) else {
+    let export = Arc::new(export);
+    let Err(error) = export.write_to_stdout(admin) else {
         let files = export.parts.iter().flat_map(|part| &part.files);
         let (nodes, bytes) = (export.parts.len(), files.map(|(_, bytes)| bytes).sum::<u64>());
         let summary = format!("wrote {bytes} bytes from {nodes} node(s)");
@@ -90,33 +103,62 @@ pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
     error.downcast::<AdminError>().map_or(Exit::Failed, |error| error.exit())
 }
 
+/// Runs `work` on its own thread, because the output may block, and calls `renew` at each `interval`.
+/// Fails if the output accepts nothing for `stall_max`. That thread then ends with the process.
+fn write_watched(
+    file: File,
+    work: impl FnOnce(WatchedOutput) -> io::Result<()> + Send + 'static,
+    mut renew: impl FnMut(),
+    interval: Duration,
+    stall_max: Duration,
+) -> io::Result<()> {
+    let has_moved = Arc::new(AtomicBool::new(false));
+    let output = WatchedOutput { file, has_moved: Arc::clone(&has_moved) };
+    let (done, outcome) = mpsc::channel();
+    thread::Builder::new().spawn(move || drop(done.send(work(output))))?;
+    let mut moved_at = clock::now();
+    loop {
+        match outcome.recv_timeout(interval) {
+            Ok(outcome) => return outcome,
+            Err(RecvTimeoutError::Disconnected) => {
+                return Err(io::Error::other("the writer panicked"));
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+        if has_moved.swap(false, Ordering::Relaxed) {
+            moved_at = clock::now();
+        } else if moved_at.elapsed() >= stall_max {
+            let minutes = stall_max.as_secs() / 60;
+            let why = format!("standard output has accepted nothing for {minutes} minutes");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+        }
+        renew();
+    }
+}
+
 impl Export {
-    /// Holds the lease while `work` runs. A thread renews it, because the output may block.
-    fn leased(&self, admin: &AdminArgs, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    /// Writes the archive, and holds the lease meanwhile.
+    fn write_to_stdout(self: &Arc<Self>, admin: &AdminArgs) -> io::Result<()> {
         let hosts: Vec<_> = self.parts.iter().map(|part| &part.node.host).collect();
         let lease = &json!({ "export": self.id, "hosts": hosts });
-        let (done, is_done) = mpsc::channel::<()>();
-        let outcome = thread::scope(|scope| {
-            scope.spawn(move || {
-                while is_done.recv_timeout(RENEW_EVERY) == Err(RecvTimeoutError::Timeout) {
-                    // A lease that is lost fails the next read.
-                    let _ = Answer::post(admin, "/api/backup/export/renew", lease);
-                }
-            });
-            let _done = done;
-            work()
-        });
+        // A lease that is lost fails the next read.
+        let renew = || drop(Answer::post(admin, "/api/backup/export/renew", lease));
+        let (export, reader) = (Arc::clone(self), admin.clone());
+        let work = move |output| export.write_synced(&reader, output);
+        let stdout = io::stdout().as_fd().try_clone_to_owned();
+        let outcome =
+            stdout.and_then(|it| write_watched(it.into(), work, renew, RENEW_EVERY, STALL_MAX));
         // If this fails, the lease expires.
         let _ = Answer::post(admin, "/api/backup/export/release", lease);
         outcome
     }
 
-    fn write_to_stdout(&self, admin: &AdminArgs) -> io::Result<()> {
-        let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &output);
+    fn write_synced(&self, admin: &AdminArgs, output: WatchedOutput) -> io::Result<()> {
+        let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, output);
         self.write(&Connection::new(admin), &mut buffered)?;
         buffered.flush()?;
-        if output.metadata()?.is_file() { output.sync_all() } else { Ok(()) }
+        let file = &buffered.get_ref().file;
+        if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
     }
 
     fn write(&self, connection: &Connection, output: &mut dyn Write) -> io::Result<()> {
@@ -134,6 +176,18 @@ impl Export {
             }
         }
         archive.finish()
+    }
+}
+
+impl Write for WatchedOutput {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
+        self.has_moved.store(true, Ordering::Relaxed);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }
 
@@ -163,5 +217,31 @@ impl Read for RemoteFile<'_> {
             self.chunk = Cursor::new(chunk);
         }
         self.chunk.read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+
+    #[test]
+    fn writing_stops_only_when_the_reader_takes_nothing() {
+        let (mut reader, writer) = io::pipe().unwrap();
+        let endless =
+            |mut output: WatchedOutput| io::copy(&mut io::repeat(0), &mut output).map(drop);
+        let (interval, stall_max) = (Duration::from_millis(10), Duration::from_millis(500));
+        // The reader is slow for longer than the limit, and then hangs.
+        let mut reads_left = 60;
+        let read = || {
+            if reads_left > 0 {
+                reads_left -= 1;
+                reader.read_exact(&mut [0; 8_192]).unwrap();
+            }
+        };
+        let outcome =
+            write_watched(OwnedFd::from(writer).into(), endless, read, interval, stall_max);
+        assert_eq!((outcome.unwrap_err().kind(), reads_left), (io::ErrorKind::TimedOut, 0));
     }
 }
