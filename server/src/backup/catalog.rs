@@ -6,6 +6,7 @@
 
 use std::fs::{self, DirEntry};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,9 @@ use uuid::Uuid;
 
 use super::error::BackupError;
 use super::exports::export_in;
-use super::manifest::{Manifest, PartError, ROWS, failed, host_in, is_file_of_part, places};
+use super::manifest::{
+    Manifest, PartError, ROWS, failed, host_in, is_file_of_part, is_progress_file, places,
+};
 
 /// The maximum number of entries in a directory that is searched for backups.
 const ENTRIES_MAX: usize = 10_000;
@@ -30,6 +33,9 @@ pub struct StoredPart {
     /// The time of the copy in microseconds since the Unix epoch, or `None` if the part is
     /// unfinished or its manifest is unreadable.
     pub taken_us: Option<i64>,
+    /// The inode and the change time of its directory. They are equal for nodes that see the same
+    /// directory, and differ for a copy.
+    pub directory_id: String,
 }
 
 /// Returns the parts of the backup in `folder`, and of the backups in its subdirectories.
@@ -40,9 +46,11 @@ pub(super) fn list(folder: &Path) -> Result<Vec<StoredPart>, PartError> {
     Ok(parts_in(folder)?.into_iter().chain(inner).map(|(_, part)| part).collect())
 }
 
-/// Deletes all parts in `folder`, and then the directory itself if it is empty. Returns the parts.
-pub(super) fn delete(folder: &Path) -> Result<Vec<StoredPart>, BackupError> {
+/// Deletes the parts in `folder`, and then the directory itself if it is empty. With a `host`, only
+/// the parts that it wrote are deleted. Returns the deleted parts.
+pub(super) fn delete(folder: &Path, host: Option<&str>) -> Result<Vec<StoredPart>, BackupError> {
     let mut parts = parts_in(folder)?;
+    parts.retain(|(_, part)| host.is_none_or(|host| part.host == host));
     for (part, _) in &parts {
         let mut entries = entries_of(part)?.into_iter();
         if let Some(foreign) = entries.find(|entry| !is_file_of_part(&entry.file_name())) {
@@ -57,6 +65,12 @@ pub(super) fn delete(folder: &Path) -> Result<Vec<StoredPart>, BackupError> {
         fs::remove_dir_all(&partial).map_err(failed("remove", &partial))?;
     }
     if !parts.is_empty() {
+        let left = entries_of(folder)?;
+        if left.iter().all(|entry| is_progress_file(&entry.file_name())) {
+            for path in left.iter().map(DirEntry::path) {
+                fs::remove_file(&path).map_err(failed("remove", &path))?;
+            }
+        }
         // This fails, as intended, if the directory has other files.
         let _ = fs::remove_dir(folder);
     }
@@ -72,7 +86,10 @@ fn parts_in(folder: &Path) -> Result<Vec<(PathBuf, StoredPart)>, PartError> {
         let manifest = Manifest::read_unverified(&path).ok().filter(|_| path == finished);
         let (backup, taken_us) = (folder.display().to_string(), manifest.map(|it| it.taken_us));
         let bytes = bytes_in(&path) + bytes_in(&path.join(ROWS));
-        Some((path, StoredPart { backup, host, bytes, taken_us }))
+        let identify =
+            |it: fs::Metadata| format!("{}-{}.{}", it.ino(), it.ctime(), it.ctime_nsec());
+        let directory_id = fs::metadata(&path).map(identify).unwrap_or_default();
+        Some((path, StoredPart { backup, host, bytes, taken_us, directory_id }))
     };
     Ok(directories_in(folder)?.into_iter().filter_map(describe).collect())
 }
@@ -134,13 +151,32 @@ mod tests {
         assert_eq!(list(&backup).unwrap(), listed);
 
         fs::write(part.join("identity"), "a data directory").unwrap();
-        let refused = delete(&backup).unwrap_err().to_string();
+        let refused = delete(&backup, None).unwrap_err().to_string();
         assert!(refused.contains("identity is not a file of a backup"), "{refused}");
         assert_eq!(list(&backup).unwrap().len(), 2, "a refusal deletes nothing");
         fs::remove_file(part.join("identity")).unwrap();
-        assert_eq!(delete(&backup).unwrap().len(), 2);
+        assert_eq!(delete(&backup, None).unwrap().len(), 2);
         assert_eq!([&part, &partial].map(|it| it.exists()), [false; 2]);
         assert!([&other, &link].iter().all(|it| it.join("rows/7.sst").exists()));
-        assert_eq!(delete(&backup).unwrap(), []);
+        assert_eq!(delete(&backup, None).unwrap(), []);
+    }
+
+    #[test]
+    fn one_host_is_deleted_alone_and_progress_files_go_with_the_backup() {
+        let home = tempfile::tempdir().unwrap();
+        let backup = home.path().join("monday");
+        let hosts = [1, 2].map(|id| Uuid::from_u128(id).to_string());
+        let [[own, _], [other, _]] = hosts.each_ref().map(|host| places(&backup, host));
+        for folder in [&own, &other, &backup] {
+            fs::create_dir_all(folder).unwrap();
+            for name in ["restored-all.json", "restored-app.t-into-copy.new"] {
+                fs::write(folder.join(name), "{}").unwrap();
+            }
+        }
+        assert_eq!(delete(&backup, Some(&hosts[0])).unwrap().len(), 1);
+        assert_eq!([&own, &other].map(|it| it.exists()), [false, true]);
+        assert!(backup.join("restored-all.json").exists());
+        assert_eq!(delete(&backup, None).unwrap().len(), 1);
+        assert!(!backup.exists());
     }
 }

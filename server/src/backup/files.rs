@@ -1,6 +1,7 @@
 //! Lists, deletes and exports the backup files of all nodes, through the node that the operator has
 //! contacted. That node keeps no state: [`super::exports`] has the leases on each node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,7 +88,7 @@ enum FileOrder {
     /// `Vec<StoredPart>`.
     List { folder: Option<String> },
     /// `Vec<StoredPart>`.
-    Delete { folder: String },
+    Delete { folder: String, only_own: bool },
 }
 
 impl Backups {
@@ -146,7 +147,8 @@ impl Backups {
         self.find(&request, FileOrder::List { folder: request.folder.clone() }).await
     }
 
-    /// Deletes the parts in a directory on the machines of the members.
+    /// Deletes the parts in a directory on the machines of the members. A request for this node
+    /// alone deletes only the parts that it wrote.
     ///
     /// # Errors
     /// [`BackupError`] if the request is invalid or no node has such a backup. The failures of
@@ -154,7 +156,8 @@ impl Backups {
     pub async fn delete(&self, request: FilesRequest) -> Result<FoundParts, BackupError> {
         let folder = request.folder.clone().unwrap_or_default();
         checked(&folder)?;
-        let found = self.find(&request, FileOrder::Delete { folder: folder.clone() }).await?;
+        let order = FileOrder::Delete { folder: folder.clone(), only_own: request.this_node };
+        let found = self.find(&request, order).await?;
         if found == FoundParts::default() {
             Err(BackupError::NoBackup { folder })
         } else {
@@ -216,20 +219,20 @@ impl Backups {
         if !request.accept_missing {
             found.failures.extend(down.iter().map(|it| format!("{} is down", it.internode)));
         }
+        let mut seen = Vec::new();
         for member in live {
-            let node = member.internode.to_string();
-            let is_listed_by_other = |part: &StoredPart| {
-                let is_writer =
-                    |it: &Member| it.host != member.host && it.host.to_string() == part.host;
-                matches!(order, FileOrder::List { .. })
-                    && snapshot.value.members.iter().any(is_writer)
-            };
             match self.ask::<Vec<StoredPart>>(member, &order, PART_MAX).await {
-                Ok(parts) => {
-                    let parts = parts.into_iter().filter(|part| !is_listed_by_other(part));
-                    found.parts.extend(parts.map(|part| FoundPart { node: node.clone(), part }));
-                }
+                Ok(parts) => seen.extend(parts.into_iter().map(|part| (member, part))),
                 Err(error) => found.failures.push(error.to_string()),
+            }
+        }
+        // A directory that several nodes see is reported once, preferably for the node that wrote it.
+        seen.sort_by_cached_key(|(member, part)| member.host.to_string() != part.host);
+        let mut reported = BTreeSet::new();
+        for (member, part) in seen {
+            if reported.insert((part.backup.clone(), part.host.clone(), part.directory_id.clone()))
+            {
+                found.parts.push(FoundPart { node: member.internode.to_string(), part });
             }
         }
         found.parts.sort_by_key(|it| (it.part.backup.clone(), it.node.clone()));
@@ -284,9 +287,10 @@ impl Backups {
             FileOrder::List { folder } => {
                 respond(path(folder).and_then(|it| Ok(catalog::list(&it.unwrap_or(data_dir))?)))
             }
-            FileOrder::Delete { folder } => {
+            FileOrder::Delete { folder, only_own } => {
                 tracing::info!(folder, "deleting a backup");
-                respond(checked(&folder).and_then(|folder| catalog::delete(&folder)))
+                let host = only_own.then_some(host.as_str());
+                respond(checked(&folder).and_then(|folder| catalog::delete(&folder, host)))
             }
         });
         executed.await.unwrap_or_else(|_| respond::<()>(Err(BackupError::Stopping)))
@@ -310,7 +314,7 @@ mod tests {
             (FileOrder::Renew { export: 7 }, &[2, 7]),
             (FileOrder::Release { export: 7 }, &[3, 7]),
             (FileOrder::List { folder: None }, &[4, 0]),
-            (FileOrder::Delete { folder: "/".into() }, b"\x05\x01/"),
+            (FileOrder::Delete { folder: "/".into(), only_own: true }, b"\x05\x01/\x01"),
         ];
         for (order, bytes) in orders {
             assert_eq!(encode(&order), bytes, "{order:?}");
@@ -319,9 +323,14 @@ mod tests {
         let (name, files) = ("n".into(), vec![("f".into(), 3)]);
         let exported = ExportedPart { node, members: Vec::new(), taken_us: 4, name, files };
         assert_eq!(respond(Ok(Some(exported))), b"\0\x01\x01h\x01a\0\x08\x01n\x01\x01f\x03"[..]);
-        let stored =
-            StoredPart { backup: "/".into(), host: "h".into(), bytes: 2, taken_us: Some(4) };
-        assert_eq!(respond(Ok(vec![stored])), b"\0\x01\x01/\x01h\x02\x01\x08"[..]);
+        let stored = StoredPart {
+            backup: "/".into(),
+            host: "h".into(),
+            bytes: 2,
+            taken_us: Some(4),
+            directory_id: "d".into(),
+        };
+        assert_eq!(respond(Ok(vec![stored])), b"\0\x01\x01/\x01h\x02\x01\x08\x01d"[..]);
         assert_eq!(respond(Ok(Bytes::from("ab"))), b"\0\x02ab"[..]);
     }
 }

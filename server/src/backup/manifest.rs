@@ -182,6 +182,13 @@ pub(super) fn host_in(name: &str) -> Option<&str> {
 /// leaves `rows.link` or `rows.tmp`.
 pub(super) fn is_file_of_part(name: &OsStr) -> bool {
     [MANIFEST, METADATA, BATCHES, ROWS, "rows.link", "rows.tmp"].iter().any(|own| name == *own)
+        || is_progress_file(name)
+}
+
+/// Whether an interrupted `starling restore` leaves a file with this name in its source directory.
+pub(super) fn is_progress_file(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b"restored-")
+        && Path::new(name).extension().is_some_and(|it| it == "json" || it == "new")
 }
 
 /// Returns the finished parts in `folder`, or `folder` itself if it is a part.

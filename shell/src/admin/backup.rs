@@ -28,7 +28,7 @@ pub struct BackupArgs {
     /// as a tar archive instead.
     #[arg(value_name = "DIR", required_unless_present = "list")]
     folder: Option<String>,
-    /// Use only the contacted node.
+    /// Use only the contacted node. With --delete, the snapshots of other nodes stay.
     #[arg(long)]
     this_node: bool,
     /// Continue even if nodes are down. Writes that only those nodes have will be missing.

@@ -101,6 +101,18 @@ fn an_archive_is_restored_only_if_it_is_whole() -> Result<()> {
         let counts = done(node, &["restore", &source, "--work-dir", &home, "--dry-run"])?;
         assert_eq!(count_of(&counts, "app.log")?, ROWS);
     }
+
+    // Both nodes see the collected snapshots. Each is listed once, and deleted only if it is meant.
+    let collected = format!("{home}/monday");
+    let listed = |words: &[&str]| -> Result<usize> {
+        Ok(done(node, &[&["backup"], words].concat())?.matches(&collected).count())
+    };
+    assert_eq!(listed(&["--list"])?, 2);
+    assert_eq!(listed(&["--list", &collected])?, 2);
+    assert_eq!(listed(&["--list", &collected, "--this-node"])?, 2);
+    assert_eq!(listed(&["--delete", &collected, "--this-node"])?, 1);
+    assert_eq!(listed(&["--list"])?, 1);
+    assert_eq!(listed(&["--delete", &collected])?, 1);
     expect_no_temporary(&cluster)?;
     cluster.finish()
 }
