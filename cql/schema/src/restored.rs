@@ -42,7 +42,7 @@ pub enum SchemaMismatch {
 }
 
 /// The id in an existing table for each column id in the rows of a backup. Values with other ids
-/// belong to dropped columns.
+/// belong to dropped columns, and are left out.
 pub type ColumnIds = BTreeMap<u32, u32>;
 
 impl Table {
@@ -84,6 +84,9 @@ impl Table {
         let is_same = ids.iter().all(|(stored, own)| stored == own)
             && self.statics().chain(self.regular()).all(|column| !dropped.contains(&column.id))
             && self.next_column >= stored.next_column;
+        // An earlier restore without renumbering has kept the leftovers. They must stay where they
+        // are invisible, or an unchanged row would get a second version with the same dot.
+        ids.extend(self.dropped().filter(|id| dropped.contains(id)).map(|id| (id.0, id.0)));
         Ok((!is_same).then_some(ids))
     }
 
@@ -227,5 +230,15 @@ mod tests {
         assert_eq!(matched(&[b], &dropped), Some(vec![(2, 2)]));
         assert_eq!(matched(&dropped, &[]), None);
         assert_eq!(matched(&[drop("v"), add("v", CqlType::Text)], &[]), Some(vec![(2, 3)]));
+    }
+
+    #[test]
+    fn renumbering_keeps_the_leftovers_that_a_first_restore_has_kept() {
+        let first = [add("a", CqlType::Int), drop("a")];
+        let stored = cluster(&first);
+        assert_eq!(table(&stored).match_columns(table(&stored)), Ok(None));
+        let later = cluster(&[&first[..], &[add("b", CqlType::Int), drop("b")]].concat());
+        let ids = table(&stored).match_columns(table(&later));
+        assert_eq!(ids, Ok(Some(ColumnIds::from([(2, 2), (3, 3)]))));
     }
 }

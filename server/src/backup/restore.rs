@@ -17,14 +17,15 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use repair::cells::{Kind, kind_of};
 use repair::is_sound;
-use ring::Token;
+use ring::{Strategy, Token};
 use schema::{
-    ClusterMetadata, ColumnIds, Conflict, MetadataChange, RowKey, SchemaMismatch, Snapshot, Table,
-    TableEpoch, TableId,
+    ClusterMetadata, Column, ColumnIds, Conflict, MetadataChange, RowKey, SchemaMismatch, Snapshot,
+    Table, TableEpoch, TableId,
 };
 use serde::Serialize;
 use tokio::sync::Mutex;
 
+use super::replication::adapt;
 use super::selection::{KEYSPACE_BYTES_MAX, SchemaChanges, Selection, TABLE_BYTES_MAX};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -90,7 +91,7 @@ pub struct RestoreTarget {
 pub struct RestorePlan {
     /// The target of each selected table.
     pub tables: Vec<RestoreTarget>,
-    /// The differences between the created keyspaces and those in the backup.
+    /// How the restored keyspaces and tables differ from those in the backup.
     pub warnings: Vec<String>,
 }
 
@@ -186,7 +187,9 @@ impl Restore {
     }
 
     /// Ensures that the target tables of a restore exist. `stored` is the cluster metadata in the
-    /// backup. `can_renumber` tells whether the sender obeys [`RestoreTarget::columns`].
+    /// backup. `can_renumber` tells whether the sender obeys [`RestoreTarget::columns`]. A sender
+    /// that does not also ignores the warnings, so the node logs them and keeps the replication of
+    /// the backup.
     ///
     /// # Errors
     /// [`RestoreError`]. If an existing table is incompatible, nothing has been created.
@@ -200,25 +203,32 @@ impl Restore {
         let wanted = selection.tables(stored, self.parts.is_reserved)?;
         let target_in = |now: &Snapshot, (table, into): &(Table, Table)| {
             let Some(there) = now.table(&into.keyspace, &into.name) else { return Ok(None) };
-            let target = target(now, stored, table, there)?;
+            let target = target(now, stored, table, there, can_renumber)?;
             if target.lives_on {
                 self.refuse_old(there, taken_us)?;
             }
-            if target.columns.is_some() && !can_renumber {
-                return Err(RestoreError::CannotRenumber { into: target.into });
-            }
-            Ok(Some(target))
+            let warning = lost_columns(table, there).filter(|_| target.columns.is_none());
+            Ok::<_, RestoreError>(Some((target, warning)))
         };
         let now = self.snapshot()?;
         wanted.iter().try_for_each(|tables| target_in(&now, tables).map(drop))?;
-        let SchemaChanges { changes, warnings } =
-            selection.schema_changes(stored, &wanted, &now, self.parts.cluster.me())?;
+        let me = self.parts.cluster.me();
+        let replication = |strategy: &Strategy| {
+            if can_renumber { adapt(strategy, &now.value, me) } else { strategy.clone() }
+        };
+        let SchemaChanges { changes, mut warnings } =
+            selection.schema_changes(stored, &wanted, &now, replication)?;
+        log(&warnings);
         for (change, what) in changes {
             self.propose(change, what).await?;
         }
         let now = self.snapshot()?;
         let tables = wanted.iter().map(|it| target_in(&now, it)?.ok_or(RestoreError::Ended));
-        Ok(RestorePlan { tables: tables.collect::<Result<_, _>>()?, warnings })
+        let (tables, lost): (Vec<_>, Vec<_>) = tables.collect::<Result<_, _>>()?;
+        let lost: Vec<_> = lost.into_iter().flatten().collect();
+        log(&lost);
+        warnings.extend(lost);
+        Ok(RestorePlan { tables, warnings })
     }
 
     fn snapshot(&self) -> Result<Arc<Snapshot>, RestoreError> {
@@ -283,20 +293,51 @@ fn target(
     stored: &ClusterMetadata,
     table: &Table,
     there: &Table,
+    can_renumber: bool,
 ) -> Result<RestoreTarget, RestoreError> {
     let into = there.full_name();
-    // A table never reuses a column id, so it always accepts its own rows.
     let is_same = now.value.cluster_id == stored.cluster_id && there.id == table.id;
-    let columns = if is_same { Ok(None) } else { there.match_columns(table) };
+    let lives_on = is_same && there.epoch == table.epoch;
+    // A table never reuses a column id, so it always accepts its own rows as they are. Until it is
+    // truncated, it has the same versions, and renumbered ones would appear beside them.
+    let columns = match there.match_columns(table) {
+        Ok(columns) if is_same => columns.filter(|_| can_renumber && !lives_on),
+        Err(_) if is_same => None,
+        Ok(Some(_)) if !can_renumber => return Err(RestoreError::CannotRenumber { into }),
+        Ok(columns) => columns,
+        Err(why) => return Err(RestoreError::SchemaMismatch { into, why }),
+    };
+    let (keyspace, name) = (table.keyspace.clone(), table.name.clone());
     Ok(RestoreTarget {
-        keyspace: table.keyspace.clone(),
-        name: table.name.clone(),
-        columns: columns.map_err(|why| RestoreError::SchemaMismatch { into: into.clone(), why })?,
+        keyspace,
+        name,
         into,
         table: there.id.0,
         epoch: there.epoch,
-        lives_on: is_same && there.epoch == table.epoch,
+        lives_on,
+        columns,
     })
+}
+
+/// Returns a warning if rows of `table` that are not renumbered have columns that `there` lacks.
+fn lost_columns(table: &Table, there: &Table) -> Option<String> {
+    let is_lost = |column: &&Column| there.columns.iter().all(|own| own.id != column.id);
+    let lost = table.statics().chain(table.regular()).filter(is_lost);
+    let names: Vec<_> = lost.map(|column| column.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "these columns of table {} were dropped after the backup, and are not restored: {}. \
+             To get their values, restore into another table with --into",
+            there.full_name(),
+            names.join(", ")
+        )
+    })
+}
+
+fn log(warnings: &[String]) {
+    for warning in warnings {
+        tracing::info!(warning, "a restore differs from its backup");
+    }
 }
 
 /// Decodes a piece and prefixes its keys for `table`. Returns `None` if any row is invalid.
@@ -340,9 +381,10 @@ fn groups(snapshot: &Snapshot, rows: Vec<(RowKey, Bytes)>) -> Vec<Group> {
 #[cfg(test)]
 pub(super) mod tests {
     use repair::cells::{Ranges, Row};
-    use ring::Strategy;
     use ring::register::ChangeId;
-    use schema::testing::{create_table, founded, keyspace};
+    use schema::testing::{after, create_table, founded, keyspace};
+    use schema::{Alteration, ColumnKind};
+    use types::CqlType;
 
     use super::*;
 
@@ -376,5 +418,35 @@ pub(super) mod tests {
         assert_eq!(read(&siblings, piece(token, b"k", b"", &row)), None, "wrong kind of table");
         assert_eq!(read(&lww, piece(Token::new(1), b"k", b"", &row)), None, "wrong token");
         assert_eq!(read(&lww, piece(token, b"k", b"", &row[1..])), None, "damaged");
+    }
+
+    #[test]
+    fn a_column_that_was_added_again_is_restored_only_into_a_truncated_table() {
+        let alter = |alteration| MetadataChange::AlterTable {
+            keyspace: "app".to_owned(),
+            name: "t".to_owned(),
+            alteration,
+            if_exists: false,
+        };
+        let (stored, v) = (stored(), "v".to_owned());
+        let table = &stored.schema.keyspaces["app"].tables["t"];
+        for (ty, epoch, can_renumber, columns) in [
+            (CqlType::Text, 1, true, Some(ColumnIds::from([(2, 3)]))),
+            (CqlType::Text, 1, false, None),
+            (CqlType::Text, 0, true, None),
+            (CqlType::Int, 1, true, None),
+        ] {
+            let added = vec![(v.clone(), ColumnKind::Regular, ty)];
+            let changes = [
+                alter(Alteration::Drop { columns: vec![v.clone()], if_exists: false }),
+                alter(Alteration::Add { columns: added, if_not_exists: false }),
+            ];
+            let now = Snapshot::new(after(stored.clone(), &changes)).unwrap();
+            let there = Table { epoch, ..now.value.schema.keyspaces["app"].tables["t"].clone() };
+            let target = target(&now, &stored, table, &there, can_renumber).unwrap();
+            assert_eq!(target.columns, columns);
+            assert!(lost_columns(table, &there).unwrap().contains("not restored: v."));
+        }
+        assert_eq!(lost_columns(table, table), None);
     }
 }

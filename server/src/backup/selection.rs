@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ring::HostId;
+use ring::Strategy;
 use schema::{ClusterMetadata, Keyspace, MetadataChange, Snapshot, Table};
 use types::UserType;
 
-use super::replication::{adapt, as_cql};
+use super::replication::as_cql;
 use super::restore::RestoreError;
 
 /// The maximum length of a keyspace name, as in CREATE KEYSPACE.
@@ -30,7 +30,7 @@ pub struct Selection {
 pub(super) struct SchemaChanges {
     /// Each change and the name of what it creates, in the order in which they must be made.
     pub(super) changes: Vec<(MetadataChange, String)>,
-    /// The differences between the new keyspaces and those in the backup.
+    /// How the target keyspaces and tables differ from those in the backup.
     pub(super) warnings: Vec<String>,
 }
 
@@ -69,23 +69,31 @@ impl Selection {
     }
 
     /// Plans the keyspaces, types and tables that the cluster `now` lacks. `tables` is the result
-    /// of [`Self::tables`], and `me` is the node that runs the restore.
+    /// of [`Self::tables`], and `replication` maps a strategy of the backup to that of a new
+    /// keyspace.
     pub(super) fn schema_changes(
         &self,
         stored: &ClusterMetadata,
         tables: &[(Table, Table)],
         now: &Snapshot,
-        me: HostId,
+        replication: impl Fn(&Strategy) -> Strategy,
     ) -> Result<SchemaChanges, RestoreError> {
         let lacks = |(_, into): &&(Table, Table)| now.table(&into.keyspace, &into.name).is_none();
         let lacking: Vec<_> = tables.iter().filter(lacks).collect();
-        let mut planned = SchemaChanges::default();
+        let mut planned = SchemaChanges { changes: Vec::new(), warnings: merged_tables(tables) };
+        let mut sources: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for keyspace in self.keyspaces(stored) {
+            sources.entry(self.target_of(&keyspace.name).0).or_default().push(keyspace);
+        }
+        for (into, sources) in sources {
+            match now.value.schema.keyspaces.get(into) {
+                Some(there) => planned.warnings.extend(lower_replication(&sources, there)),
+                None => planned.create_keyspace(&sources, into, &replication),
+            }
+        }
         for keyspace in self.keyspaces(stored) {
             let into = self.target_of(&keyspace.name).0;
             let there = now.value.schema.keyspaces.get(into);
-            if there.is_none() {
-                planned.create_keyspace(keyspace, into, &now.value, me);
-            }
             if there.is_none() || lacking.iter().any(|(table, _)| table.keyspace == keyspace.name) {
                 let table = self.table.as_ref().and_then(|name| keyspace.tables.get(name));
                 planned.create_types(keyspace, table, into, there)?;
@@ -99,7 +107,10 @@ impl Selection {
     }
 
     fn keyspaces<'a>(&self, stored: &'a ClusterMetadata) -> impl Iterator<Item = &'a Keyspace> {
-        let is_meant = |it: &&Keyspace| self.keyspace.as_ref().is_none_or(|name| *name == it.name);
+        let is_meant = |it: &&Keyspace| match &self.keyspace {
+            Some(name) => *name == it.name,
+            None => self.into.is_none() || !it.tables.is_empty(),
+        };
         stored.schema.keyspaces.values().filter(is_meant)
     }
 
@@ -115,14 +126,26 @@ impl Selection {
 }
 
 impl SchemaChanges {
+    /// Adds a keyspace for the keyspaces `sources` of the backup, with their highest replication.
     fn create_keyspace(
         &mut self,
-        stored: &Keyspace,
+        sources: &[&Keyspace],
         into: &str,
-        now: &ClusterMetadata,
-        me: HostId,
+        replication: impl Fn(&Strategy) -> Strategy,
     ) {
-        let strategy = adapt(&stored.strategy, now, me);
+        // Among equals, the first by name is chosen.
+        let choices = sources.iter().rev().map(|it| (*it, replication(&it.strategy)));
+        let highest = choices.max_by_key(|(it, strategy)| {
+            (strategy.replication_factor(), it.strategy.replication_factor())
+        });
+        let Some((stored, strategy)) = highest else { return };
+        if sources.iter().any(|it| it.strategy != stored.strategy) {
+            self.warnings.push(format!(
+                "keyspace {into} gets the tables of keyspaces with different replication, and \
+                 takes that of {}, which is the highest",
+                stored.name
+            ));
+        }
         if strategy != stored.strategy {
             self.warnings.push(format!(
                 "keyspace {into} is created with replication = {}, because this cluster lacks the \
@@ -132,7 +155,7 @@ impl SchemaChanges {
             ));
         }
         let (name, tables, types) = (into.to_owned(), BTreeMap::new(), BTreeMap::new());
-        let keyspace = Keyspace { name, strategy, tables, types, ..stored.clone() };
+        let keyspace = Keyspace { name, strategy, tables, types, ..sources[0].clone() };
         let change = MetadataChange::CreateKeyspace { keyspace, if_not_exists: true };
         self.changes.push((change, format!("keyspace {into}")));
     }
@@ -167,6 +190,36 @@ impl SchemaChanges {
     }
 }
 
+/// Returns a warning if an existing keyspace has fewer replicas than one of its `sources`.
+fn lower_replication(sources: &[&Keyspace], there: &Keyspace) -> Option<String> {
+    let stored = sources.iter().max_by_key(|it| it.strategy.replication_factor())?;
+    (there.strategy.replication_factor() < stored.strategy.replication_factor()).then(|| {
+        format!(
+            "keyspace {} has replication = {}, which is lower than {} in the backup. Use ALTER \
+             KEYSPACE to change it",
+            there.name,
+            as_cql(&there.strategy),
+            as_cql(&stored.strategy)
+        )
+    })
+}
+
+/// Returns a warning for each target table that gets the rows of several tables.
+fn merged_tables(tables: &[(Table, Table)]) -> Vec<String> {
+    let mut sources: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (table, into) in tables {
+        sources.entry(into.full_name()).or_default().push(table.full_name());
+    }
+    let warning = |(into, sources): (String, Vec<String>)| {
+        format!(
+            "the tables {} are merged into {into}. To keep them apart, restore each keyspace \
+             with --keyspace",
+            sources.join(", ")
+        )
+    };
+    sources.into_iter().filter(|(_, sources)| sources.len() > 1).map(warning).collect()
+}
+
 fn check_name(name: &str, bytes_max: usize) -> Result<(), RestoreError> {
     let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     let is_valid = (1..=bytes_max).contains(&name.len()) && name.bytes().all(is_word);
@@ -175,6 +228,8 @@ fn check_name(name: &str, bytes_max: usize) -> Result<(), RestoreError> {
 
 #[cfg(test)]
 mod tests {
+    use schema::testing::{founded, keyspace};
+
     use super::super::restore::tests::stored;
     use super::*;
 
@@ -206,5 +261,54 @@ mod tests {
             let refused = renamed(words).unwrap_err();
             assert!(refused.contains(why), "{words:?}: {refused}");
         }
+    }
+
+    fn simple(replication_factor: u8) -> Strategy {
+        Strategy::Simple { replication_factor }
+    }
+
+    /// Plans `--into` for keyspaces with a name, a replication factor and perhaps the table `t`.
+    /// Returns the strategies of the new keyspaces, and the warnings.
+    fn planned(
+        keyspaces: &[(&str, u8, bool)],
+        into: &str,
+        now: ClusterMetadata,
+    ) -> (Vec<Strategy>, String) {
+        let table = stored().schema.keyspaces["app"].tables["t"].clone();
+        let mut stored = founded(1);
+        let mut schema = schema::Schema::clone(&stored.schema);
+        for &(name, factor, has_table) in keyspaces {
+            let mut keyspace = keyspace(name, simple(factor));
+            let table = Table { keyspace: name.to_owned(), ..table.clone() };
+            keyspace.tables.extend(has_table.then(|| ("t".to_owned(), table)));
+            schema.keyspaces.insert(name.to_owned(), keyspace);
+        }
+        stored.schema = schema.into();
+        let selection = Selection { into: Some(into.to_owned()), ..Selection::default() };
+        let tables = selection.tables(&stored, |_| false).unwrap();
+        let now = Snapshot::new(now).unwrap();
+        let planned = selection.schema_changes(&stored, &tables, &now, Strategy::clone).unwrap();
+        let created = planned.changes.into_iter().filter_map(|(change, _)| match change {
+            MetadataChange::CreateKeyspace { keyspace, .. } => Some(keyspace.strategy),
+            _ => None,
+        });
+        (created.collect(), planned.warnings.join("\n"))
+    }
+
+    #[test]
+    fn a_target_keyspace_takes_the_highest_replication_of_the_keyspaces_with_tables() {
+        let one = planned(&[("a", 1, false), ("b", 3, true), ("c", 5, false)], "x", founded(1));
+        assert_eq!(one, (vec![simple(3)], String::new()));
+        let (created, warnings) = planned(&[("a", 1, true), ("b", 3, true)], "x", founded(1));
+        assert_eq!(created, [simple(3)]);
+        assert!(warnings.contains("takes that of b,"), "{warnings}");
+        assert!(warnings.contains("the tables a.t, b.t are merged into x.t"), "{warnings}");
+    }
+
+    #[test]
+    fn an_existing_keyspace_with_fewer_replicas_is_reported() {
+        assert_eq!(planned(&[("a", 1, true)], "app", stored()), (vec![], String::new()));
+        let (_, warnings) = planned(&[("a", 3, true)], "app", stored());
+        assert!(warnings.contains("'replication_factor': 1}, which is lower than"), "{warnings}");
     }
 }

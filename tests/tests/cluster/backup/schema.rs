@@ -60,7 +60,19 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     for_each_table(&source.nodes()[0], ALTERED)?;
     let before = for_each_table(&source.nodes()[0], &select)?;
     ensure!(before.len() == 5, "{before:?}");
-    done(&source.nodes()[0], &["backup", folder])?;
+    let later = &format!("{folder}-later");
+    let node = &source.nodes()[0];
+    done(node, &["backup", folder])?;
+    // With one more dropped column, the rows of the later backup must be renumbered.
+    for_each_table(node, &["ALTER TABLE app.$name ADD x int", "ALTER TABLE app.$name DROP x"])?;
+    done(node, &["backup", later])?;
+
+    for_each_table(node, &["ALTER TABLE app.$name DROP name", "TRUNCATE app.$name"])?;
+    let restored = run(node, &["restore", folder])?;
+    ensure!(restored.stderr.matches("are not restored: name.").count() == 2, "{restored:?}");
+    for_each_table(node, &["ALTER TABLE app.$name ADD name text", "TRUNCATE app.$name"])?;
+    done(node, &["restore", folder])?;
+    assert_eq!(for_each_table(node, &select)?, before);
     source.finish()?;
 
     let target = Cluster::builder("recreated").nodes(1).set("node.datacenter=west").start()?;
@@ -69,6 +81,10 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     let warning = "is created with replication = {'class': 'NetworkTopologyStrategy', 'west': 1}";
     ensure!(restored.stderr.matches(warning).count() == 2, "{restored:?}");
     assert_eq!(for_each_table(node, &select)?, before);
+    let restored = run(node, &["restore", later])?;
+    let warning = "keyspace system_x has replication = ";
+    ensure!(restored.status.success() && restored.stderr.contains(warning), "{restored:?}");
+    assert_eq!(for_each_table(node, &select)?, before, "an unchanged row has a second version");
     node.client()?.run("CREATE TABLE system_x.t (k int PRIMARY KEY, at point)")?;
 
     for_each_table(node, &["DROP TABLE app.$name", &RECREATED.replace("age int", "age text")])?;
