@@ -33,3 +33,8 @@ SELECT keyspace_name FROM system_schema.keyspaces WHERE keyspace_name = 'definit
 -->
 CREATE TABLE definitions_2.t (k int PRIMARY KEY);
 --! 2200 definitions_2
+
+-- An exception to a common replication factor must name an existing data center.
+CREATE KEYSPACE misspelled
+    WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 1, 'DC2': 0};
+--! 2300 Unrecognized strategy option {DC2}

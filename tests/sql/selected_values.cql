@@ -18,6 +18,8 @@ SELECT s[1...3.0] FROM t;
 -- Write times of parts of a column.
 SELECT writetime(u), ttl(u), maxwritetime(u), toJson(writetime(u)) FROM t;
 --> [null, 7, null] | [null, null, null] | 7 | [null, 7, null]
+SELECT collection_max(writetime(u)), collection_count(writetime(u)) FROM t;
+--> 7 | 1
 SELECT writetime(f[1..]), writetime(f[7..]), writetime(f[1..][1]), writetime(f[7]) FROM t;
 --> 7 | null | 7 | null
 SELECT writetime(m[1..][2]), writetime(m[2..][1]), writetime(m[1..][2..]), writetime(m[..1][..2]) FROM t;

@@ -277,7 +277,8 @@ impl PageOp {
             }
         }
         self.guard.check_deleted(self.deleted)?;
-        if let Some(limit) = &mut self.of_partition {
+        // An aggregate returns no rows from which to learn a round size.
+        if let (Some(limit), None) = (&mut self.of_partition, &self.totals) {
             limit.learn(count - deleted - passed, self.shown - shown, self.round_rows_max);
         }
         let idle =

@@ -51,6 +51,12 @@ impl Replication {
         if let (Class::Simple, Some(option)) = (class, options.keys().next().cloned()) {
             return Err(DefinitionError::StrategyOption { option, strategy: SIMPLE });
         }
+        // A misspelled exception to a common factor would leave replicas where none are wanted.
+        let is_unknown =
+            |name: &&String| !metadata.members.iter().any(|it| it.datacenter == **name);
+        if let (Some(_), Some(option)) = (&everywhere, options.keys().find(is_unknown).cloned()) {
+            return Err(DefinitionError::StrategyOption { option, strategy: NETWORK_TOPOLOGY });
+        }
         let mut strategy = match everywhere {
             Some(given) => class.with_factor(parse_factor(&given)?, metadata),
             None => Strategy::NetworkTopology(BTreeMap::new()),

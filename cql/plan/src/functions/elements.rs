@@ -43,8 +43,10 @@ impl OfElements {
         bytes: &[u8],
     ) -> Result<Option<Vec<u8>>, PlanError> {
         let refused = |source| PlanError::Value { name: format!("{function}()"), source };
-        let parts: Vec<&[u8]> =
-            elements(kind, bytes).map_err(refused)?.collect::<Result<_, _>>().map_err(refused)?;
+        // The write times and TTLs of a column's parts can be null, which does not count.
+        let parts =
+            elements(kind, bytes).map_err(refused)?.nullable().filter_map(Result::transpose);
+        let parts: Vec<&[u8]> = parts.collect::<Result<_, _>>().map_err(refused)?;
         let is_map = matches!(kind.thawed(), CqlType::Map(..));
         let count = if is_map { parts.len() / 2 } else { parts.len() };
         let joined = |first: usize| {
