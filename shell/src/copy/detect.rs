@@ -150,6 +150,12 @@ impl Detector {
     async fn observe(&mut self, input: &mut Input) -> Result<Option<usize>, CopyError> {
         let mut readings = Vec::new();
         for candidate in &self.candidates {
+            // A quote that only this dialect leaves open must not swallow the end of the data.
+            let has_fit = readings.iter().any(|it: &Reading| it.fit == Fit::Regular);
+            if has_fit && input.is_cut_off(&candidate.layout).await {
+                readings.push(candidate.reading(usize::MAX, &[]));
+                continue;
+            }
             let (len, fields) = match input.peek(&candidate.layout).await {
                 Ok(Some(record)) => record,
                 Ok(None) => return Ok(None),

@@ -95,12 +95,8 @@ fn expand(list: &Path, error_file: &Path) -> Result<Vec<PathBuf>, CopyError> {
     if list.exists() || !text.contains([',', '*', '?', '[']) {
         return Ok(vec![list.to_owned()]);
     }
-    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let error_name = name(error_file);
     let is_data = |path: &Path| {
-        let after_error_name = name(path).strip_prefix(&error_name).map(|it| it.chars().next());
-        let is_error_file = matches!(after_error_name, Some(None | Some('.')));
-        !path.is_dir() && !state::is_state_file(path) && !is_error_file
+        !path.is_dir() && !state::is_state_file(path) && !is_error_file(path, error_file)
     };
     let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
@@ -117,15 +113,38 @@ fn expand(list: &Path, error_file: &Path) -> Result<Vec<PathBuf>, CopyError> {
     Ok(files)
 }
 
+/// Whether `path` is the error file, or one of the numbered or renamed files that derive from it.
+fn is_error_file(path: &Path, error_file: &Path) -> bool {
+    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let directory = |path: &Path| Path::new(".").join(path).parent()?.canonicalize().ok();
+    let is_own = |suffix: &str| {
+        let word = suffix.trim_end_matches(|it: char| it.is_ascii_digit());
+        matches!(word, "" | "old" | "again")
+    };
+    let is_named = name(path).strip_prefix(&name(error_file)).is_some_and(|suffixes| {
+        let mut suffixes = suffixes.split('.');
+        suffixes.next() == Some("") && suffixes.all(is_own)
+    });
+    is_named && directory(path) == directory(error_file)
+}
+
+/// Whether a path has a hidden file or directory whose leading dot the pattern does not spell out.
+/// `glob` has an option for this, but it panics on file names that are not UTF-8.
+fn is_hidden(path: &Path, pattern: &str) -> bool {
+    let names = path.iter().map(|name| name.to_string_lossy());
+    names.filter(|name| name.starts_with('.') && name != "." && name != "..").any(|name| {
+        let mut dotted = pattern.split('/').filter(|part| part.starts_with('.'));
+        !dotted.any(|part| glob::Pattern::new(part).is_ok_and(|part| part.matches(&name)))
+    })
+}
+
 /// Returns the files that match a pattern. It stops after the first file beyond the limit.
 fn matching(pattern: &str, is_data: impl Fn(&Path) -> bool) -> Result<Vec<PathBuf>, CopyError> {
     let no_match = |why| CopyError::NoMatch { pattern: pattern.to_owned(), why };
+    let paths = glob::glob(pattern).map_err(|error| no_match(format!(": {}", error.msg)))?;
     // As in a Unix shell, `*` does not match hidden files.
-    let options =
-        glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
-    let paths =
-        glob::glob_with(pattern, options).map_err(|error| no_match(format!(": {}", error.msg)))?;
-    let paths = paths.filter(|path| path.as_ref().map_or(true, |path| is_data(path)));
+    let is_wanted = |path: &PathBuf| is_data(path) && !is_hidden(path, pattern);
+    let paths = paths.filter(|path| path.as_ref().map_or(true, is_wanted));
     let files = paths.take(FILES_MAX + 1).collect::<Result<Vec<_>, _>>();
     let files =
         files.map_err(|it| CopyError::File { path: it.path().to_owned(), error: it.into() })?;
@@ -138,6 +157,8 @@ fn shown(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::ffi::OsStrExt as _;
+
     use super::*;
 
     #[test]
@@ -149,13 +170,21 @@ mod tests {
             std::fs::write(directory.path().join(name), "").unwrap();
         }
         std::fs::create_dir(directory.path().join("folder")).unwrap();
+        for name in ["t.err", "t.err.csv"] {
+            std::fs::write(directory.path().join("folder").join(name), "").unwrap();
+        }
+        let latin1 = std::ffi::OsStr::from_bytes(b"caf\xe9.txt");
+        std::fs::write(directory.path().join(latin1), "").unwrap();
         let root = format!("{}/", directory.path().display());
         let expanded = |list: &str| {
-            let files = expand(Path::new(&list.replace('@', &root)), Path::new("t.err"));
+            let files =
+                expand(Path::new(&list.replace('@', &root)), &directory.path().join("t.err"));
             let names = |files: Vec<PathBuf>| files.iter().map(|it| shown(it)).collect::<Vec<_>>();
             files.map_or_else(|it| it.to_string(), |it| names(it).join(" ")).replace(&root, "")
         };
         assert_eq!(expanded("@*"), "a.csv b.csv x,[1].csv");
+        assert_eq!(expanded("@folder/*"), "folder/t.err folder/t.err.csv");
+        assert_eq!(expanded("@.h*"), ".hidden");
         assert_eq!(expanded("@b.csv, @?.csv, @t.err.2"), "b.csv a.csv t.err.2");
         assert_eq!(expanded("@x,[1].csv"), "x,[1].csv");
         assert_eq!(expanded("@a.csv, @c*.csv"), "c*.csv: no file matches");

@@ -181,6 +181,23 @@ impl Input {
         }
     }
 
+    /// Whether the next record of standard input is still incomplete at the line that ends the data.
+    pub(super) async fn is_cut_off(&mut self, layout: &Layout) -> bool {
+        while matches!(self.from, From::Standard(_))
+            && !self.is_end
+            && matches!(layout.scan(&self.buffer[self.at..], false), Found::Incomplete)
+        {
+            let mut lines = self.buffer[self.at..].split_inclusive(|byte| *byte == b'\n');
+            if lines.any(|line| line.ends_with(b"\n") && line.trim_ascii() == END) {
+                return true;
+            }
+            if self.extend().await.is_err() {
+                break; // `peek` reports the error.
+            }
+        }
+        false
+    }
+
     /// Returns the next buffered bytes, at most `len` of them.
     pub(super) fn ahead(&self, len: usize) -> &[u8] {
         let rest = &self.buffer[self.at..];

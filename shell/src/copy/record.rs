@@ -388,6 +388,13 @@ impl Layout {
                 text == self.dialect.null
             };
             if is_null {
+                // COPY TO writes a key of zero bytes like this. It is no line without a row.
+                let is_empty_key = field.is_quoted
+                    && self.dialect.style == Style::Starling
+                    && matches!(slot, Slot::Column(at) if self.columns[*at].role == Role::Clustering);
+                if is_empty_key {
+                    return Err(RecordError::NullKey { column: self.name(place) });
+                }
                 continue;
             }
             let wrong = |source| RecordError::Field { column: self.name(place), source };

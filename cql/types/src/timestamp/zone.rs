@@ -94,8 +94,9 @@ pub(super) fn offset_ms(name: &str, local_ms: i64) -> Option<i64> {
 fn region(name: &str) -> Option<(&'static str, bool)> {
     REGIONS.iter().find_map(|(region, standard, others, long)| {
         let ending = name.strip_prefix(long).filter(|_| !long.is_empty());
-        let is_standard = (name == *standard && !name.is_empty()) || ending == Some(ENDINGS[0]);
-        let is_other = others.contains(&name) || ending.is_some_and(|it| ENDINGS.contains(&it));
+        let is_name = |it: &&str| !it.is_empty() && it.eq_ignore_ascii_case(name);
+        let is_standard = is_name(standard) || ending == Some(ENDINGS[0]);
+        let is_other = others.iter().any(is_name) || ending.is_some_and(|it| ENDINGS.contains(&it));
         (is_standard || is_other).then_some((*region, is_standard))
     })
 }
@@ -103,6 +104,12 @@ fn region(name: &str) -> Option<(&'static str, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_case_of_an_abbreviation_does_not_change_its_offset() {
+        let july_1970 = 195 * MS_PER_DAY;
+        assert_eq!(["EST", "est"].map(|it| offset_ms(it, july_1970)), [Some(-14_400_000); 2]);
+    }
 
     #[test]
     fn every_region_is_in_the_database() {

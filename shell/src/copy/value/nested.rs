@@ -204,7 +204,10 @@ impl<'a> Parser<'a> {
         }
         // Text may lack quotes, unless it looks like code, such as `u'a'` or `np.str_('a')`.
         let is_text = matches!(kind, CqlType::Text | CqlType::Ascii);
-        if is_text && (text.is_empty() || text.contains(['\'', '"', '[', '{'])) {
+        let is_code = ["u'", "b'"].iter().any(|prefix| text.starts_with(prefix))
+            || text.contains("('")
+            || text.contains(['"', '[', '{']);
+        if is_text && (text.is_empty() || is_code) {
             return Err(self.wanted(kind, "a string in quotes"));
         }
         self.at += len;
