@@ -19,7 +19,7 @@ const REASON_CHARS_MAX: usize = 300;
 /// How long a refusal is reported. A node that keeps running tries again sooner.
 const REPORTED_FOR: Duration = Duration::from_secs(30);
 
-/// Who refuses whom.
+/// The direction and cause of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefusalKind {
     /// This node refused the other node's handshake.

@@ -258,7 +258,7 @@ impl Membership {
     }
 
     /// Returns an error message if the other members refuse this node because its `cluster.name`
-    /// has changed. A new name on all nodes is no error.
+    /// has changed. Renaming the cluster on all nodes is allowed.
     fn wrong_name(&self) -> Option<String> {
         let (snapshot, now) = (self.cluster.snapshot()?, self.clock.now());
         let (was, is) = (&snapshot.value.name, &self.terms.name);

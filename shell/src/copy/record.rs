@@ -388,7 +388,7 @@ impl Layout {
                 text == self.dialect.null
             };
             if is_null {
-                // COPY TO writes a key of zero bytes like this. It is no line without a row.
+                // COPY TO writes a key of zero bytes like this. Null would drop the row silently.
                 let is_empty_key = field.is_quoted
                     && self.dialect.style == Style::Starling
                     && matches!(slot, Slot::Column(at) if self.columns[*at].role == Role::Clustering);
