@@ -161,9 +161,11 @@ impl ReadError {
 }
 
 impl WriteError {
-    /// Returns a timeout with the counts of `tally`.
+    /// Returns a timeout with the counts of `tally`. A tally of an outdated replica set can be met,
+    /// but a timeout never reports enough acknowledgements.
     pub(super) fn timeout(tally: &Tally) -> Self {
-        let (level, received, required) = (tally.level(), tally.received(), tally.required());
+        let (level, required) = (tally.level(), tally.required());
+        let received = tally.received().min(required.saturating_sub(1));
         Self::Timeout { level, received, required }
     }
 

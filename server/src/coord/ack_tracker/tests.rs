@@ -54,6 +54,15 @@ fn a_stand_in_replaces_its_replica_and_stores_its_hint() {
 }
 
 #[test]
+fn a_timeout_after_a_replica_set_change_reports_too_few_acknowledgements() {
+    let level = Consistency::One;
+    let mut sends = AckTracker::new(&targets(level, &[], &[]), host(1)).waiting_for(host(1));
+    assert_eq!(sends.on_acknowledged(host(2)), None);
+    let timeout = WriteError::Timeout { level, received: 0, required: 1 };
+    assert_eq!(sends.on_outdated(host(1)), Some(Err(timeout)));
+}
+
+#[test]
 fn the_keeper_stores_hints_for_down_replicas_without_a_stand_in() {
     let targets = targets(Consistency::One, &[1, 2], &[]);
     let keeps = SendTo { missed: [1, 2].map(host).into_iter().collect(), ..send(3) };
