@@ -13,13 +13,14 @@ const OURS: &[(&str, &[&str])] = &[
     ("repair", &["ring", "types"]),
     ("cql/schema", &["repair", "ring", "types"]),
     ("cql/plan", &["repair", "ring", "schema", "sql", "types", "wire"]),
-    ("server", &["plan", "repair", "ring", "schema", "sql", "types", "wire"]),
+    ("security", &[]),
+    ("server", &["plan", "repair", "ring", "schema", "security", "sql", "types", "wire"]),
     ("driver", &["types"]),
-    ("shell", &["driver", "sql", "types"]),
-    ("starling", &["schema", "server", "shell"]),
-    ("tests", &["driver", "repair", "ring", "sql", "types", "wire"]),
+    ("shell", &["driver", "security", "sql", "types"]),
+    ("starling", &["schema", "security", "server", "shell"]),
+    ("tests", &["driver", "repair", "ring", "security", "sql", "types", "wire"]),
     ("tests/driver-api", &["driver"]),
-    ("tests/sim", &["ring", "schema", "server", "tests", "types"]),
+    ("tests/sim", &["ring", "schema", "security", "server", "tests", "types"]),
 ];
 
 /// Third-party crates that only the listed crates may depend on.

@@ -21,6 +21,7 @@ const CRATES: &[&str] = &[
     "repair",
     "cql/schema",
     "cql/plan",
+    "security",
     "server",
     "driver",
     "shell",

@@ -1,0 +1,36 @@
+//! The cluster secret, everything that is derived from it, and password hashes.
+//!
+//! ```text
+//! secret file -- Secret --+-- node CA ----- each node's certificate for mutual TLS
+//!                         +-- client CA --- each node's certificate for clients
+//!                         +-- the admin token, and the first password of `admin`
+//! ```
+//!
+//! Every node has the secret and issues its own certificates, so nobody distributes or renews them.
+//!
+//! Invariant: no `Debug` output and no error shows a secret, a key, a password or a hash.
+//!
+//! The crate reads files, but has no async code and no clock.
+
+mod authority;
+mod client_tls;
+mod explain;
+mod node_tls;
+pub mod password;
+mod secret;
+
+pub use authority::CertificateError;
+pub use client_tls::{ClientTls, OwnCertificate, trust_cluster};
+pub use explain::explain;
+pub use node_tls::NodeTls;
+pub use secret::{Secret, SecretError, SecretFile, SecretId};
+
+/// The name in every derived certificate. A client that asks for it (SNI) always gets the derived
+/// certificate, so it can verify any node at any address.
+pub const NODE_NAME: &str = "node.starling.invalid";
+
+/// The first byte of every TLS connection. No other protocol of a node begins with it.
+pub const TLS_FIRST_BYTE: u8 = 0x16;
+
+#[cfg(test)]
+mod tests;
