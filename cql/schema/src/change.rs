@@ -12,6 +12,7 @@ use types::UserType;
 use uuid::Uuid;
 
 pub use self::error::ChangeError;
+use super::access::{self, Actor, RoleChange, SecureStep};
 use super::alter::{Alteration, truncate};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::size::{SchemaLimits, SizeError};
@@ -174,6 +175,17 @@ pub enum MetadataChange {
         /// The member.
         host: HostId,
     },
+    /// A step of `starling secure`.
+    Secure(SecureStep),
+    /// A statement on roles or grants.
+    Role(RoleChange),
+    /// A client's change, which is made only if the client still has the rights for it.
+    OnBehalfOf {
+        /// The client.
+        actor: Actor,
+        /// What it has asked for.
+        change: Box<MetadataChange>,
+    },
 }
 
 /// The default weight of a member.
@@ -235,6 +247,7 @@ impl InitialMetadata {
             leaving: BTreeMap::new(),
             schema: Arc::default(),
             secrets: self.secrets.clone(),
+            access: Arc::default(),
             changes: Changes::default(),
         }
     }
@@ -263,6 +276,7 @@ impl MetadataChange {
     ) -> Result<ClusterMetadata, ChangeDeclined> {
         let mut next = current.clone();
         self.change(&mut next)?;
+        access::remove_dangling_grants(&mut next);
         if self.may_grow_schema() {
             limits.check(&current.schema, &next.schema).map_err(ChangeError::from)?;
         }
@@ -304,11 +318,14 @@ impl MetadataChange {
             | Self::Withdraw { .. }
             | Self::Left { .. }
             | Self::DropType { .. }
-            | Self::LeaveWithoutRebalance { .. } => false,
+            | Self::LeaveWithoutRebalance { .. }
+            | Self::Secure(_)
+            | Self::Role(_) => false,
+            Self::OnBehalfOf { change, .. } => change.may_grow_schema(),
         }
     }
 
-    fn change(&self, next: &mut ClusterMetadata) -> Result<(), ChangeError> {
+    pub(crate) fn change(&self, next: &mut ClusterMetadata) -> Result<(), ChangeError> {
         match self {
             Self::Join(member) => moves::join(next, member),
             Self::CreateKeyspace { keyspace, if_not_exists } => {
@@ -383,6 +400,9 @@ impl MetadataChange {
                 Err(_) if *if_exists => Ok(()),
                 keyspace => user_types::drop(keyspace?, name, *if_exists),
             },
+            Self::Secure(step) => Ok(step.apply(next)?),
+            Self::Role(change) => Ok(change.apply(next)?),
+            Self::OnBehalfOf { actor, change } => access::apply_as(actor, change, next),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Cluster metadata (members, ring ownership, keyspaces, tables, secrets), and the types with which
-//! rows are requested and stored.
+//! Cluster metadata (members, ring ownership, keyspaces, tables, roles, secrets), and the types
+//! with which rows are requested and stored.
 //!
 //! The metadata is a single value with a single epoch, kept in a CASPaxos register
 //! ([`ring::register`]):
@@ -22,6 +22,7 @@
 //! The crate is pure: it has no async code, clock, randomness or I/O. Callers pass in ids and
 //! secrets.
 
+pub mod access;
 mod alter;
 mod change;
 mod copy_change;

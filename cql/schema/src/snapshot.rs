@@ -7,6 +7,7 @@ use ring::register::{RegisterValue as _, Version};
 use ring::{HostId, PartitionId, Placement, Ring, RingError};
 use uuid::Uuid;
 
+use super::access::RightsByRole;
 use super::layout::KeyspacePlacements;
 use super::stored_third::SchemaV3;
 use super::tables::{Keyspace, Table, TableId};
@@ -37,6 +38,8 @@ pub struct Snapshot {
     pub keyspaces: BTreeMap<String, KeyspaceEntry>,
     /// The version that drivers compare: equal on all nodes that have the same schema.
     pub schema_version: Uuid,
+    /// What each client may do.
+    pub rights: RightsByRole,
     tables: BTreeMap<TableId, Arc<Table>>,
 }
 
@@ -100,7 +103,8 @@ impl Snapshot {
         let schema_version = schema_version(&value);
         let [ring, goal] = [rings.first(), rings.last()].map(|ring| ring.map(Arc::clone));
         let (ring, goal) = ring.zip(goal).expect("there is always a layout");
-        Ok(Self { value, ring, goal, keyspaces, schema_version, tables })
+        let rights = RightsByRole::new(Arc::clone(&value.access));
+        Ok(Self { value, ring, goal, keyspaces, schema_version, rights, tables })
     }
 
     /// The epoch of the metadata.

@@ -10,10 +10,11 @@
 //! 3  adds sloppy_quorum to keyspaces and tables, and speculative_retry to tables
 //! 4  adds layouts, member weights, leaving members, user-defined types, static columns,
 //!    default TTLs and Cassandra's table options
+//! 5  adds roles, grants and the security stage, after the fields of version 4
 //! ```
 //!
-//! Metadata that version 3 can represent is written as version 3. Nodes that only read up to
-//! version 3 can therefore run alongside newer ones until a newer feature is used.
+//! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
+//! releases can therefore run alongside newer ones until a newer feature is used.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use ring::{HostId, Strategy};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
+use super::access::{Access, Stage};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::speculative::SpeculativeRetry;
 use super::stored_third::SchemaV3;
@@ -31,7 +33,10 @@ use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
 
 /// The newest format version.
-pub const FORMAT: u8 = 4;
+pub const FORMAT: u8 = 5;
+
+/// The newest format version without roles.
+const WITHOUT_ROLES: u8 = 4;
 
 /// The format version in which each ring partition has a single owner.
 const ONE_LAYOUT: u8 = 3;
@@ -58,18 +63,22 @@ impl ClusterMetadata {
     pub fn encode(&self) -> Bytes {
         let third =
             self.only_owners().and_then(|owners| Some((owners, SchemaV3::of(&self.schema)?)));
-        let bytes = if let Some((owners, schema)) = third {
+        let fourth = || self.stored(self.schema.as_ref(), Plans::of(self));
+        let bytes = if self.access.stage != Stage::Open {
+            postcard::to_stdvec(&(FORMAT, fourth(), self.access.as_ref()))
+        } else if let Some((owners, schema)) = third {
             postcard::to_stdvec(&(ONE_LAYOUT, self.stored(schema, owners)))
         } else {
-            let stored = self.stored(self.schema.as_ref(), Plans::of(self));
-            postcard::to_stdvec(&(FORMAT, stored))
+            postcard::to_stdvec(&(WITHOUT_ROLES, fourth()))
         };
         bytes.expect("serializing to a Vec cannot fail").into()
     }
 
     /// Returns whether releases that predate layouts can decode this metadata.
     pub fn is_readable_by_all(&self) -> bool {
-        self.only_owners().is_some() && SchemaV3::can_represent(&self.schema)
+        self.access.stage == Stage::Open
+            && self.only_owners().is_some()
+            && SchemaV3::can_represent(&self.schema)
     }
 
     /// Returns the owner of each ring partition, if that list fully describes ownership.
@@ -107,7 +116,12 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            FORMAT => whole::<Stored<Schema, Plans>>(rest).map(Self::from).filter(Self::is_sound),
+            FORMAT => whole::<(Stored<Schema, Plans>, Access)>(rest)
+                .map(|(stored, access)| Self { access: Arc::new(access), ..stored.into() })
+                .filter(Self::is_sound),
+            WITHOUT_ROLES => {
+                whole::<Stored<Schema, Plans>>(rest).map(Self::from).filter(Self::is_sound)
+            }
             ONE_LAYOUT => whole::<Stored<SchemaV3>>(rest).map(Self::from),
             2 => whole::<Stored<EarlierSchema<TableV2>>>(rest).map(Self::from),
             1 => whole::<MetadataV1>(rest).map(Self::from),
@@ -227,6 +241,7 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
             leaving,
             schema: Arc::new(stored.schema.into()),
             secrets: stored.secrets,
+            access: Arc::default(),
             changes: stored.changes,
         }
     }

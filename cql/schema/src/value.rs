@@ -9,6 +9,7 @@ use ring::{HostId, Node, StoreId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::access::Access;
 use super::change::ChangeDeclined;
 use super::layout::{Layout, Leaving, PartitionState};
 use super::tables::Schema;
@@ -38,12 +39,18 @@ impl Member {
 }
 
 /// A MAC key that authenticates causal contexts and paging states.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {
     /// The key id, which is included in everything that the key signs.
     pub id: u8,
     /// The key material.
     pub key: [u8; 32],
+}
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Secret").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// The current secret and, during a key rotation, the previous one.
@@ -87,6 +94,8 @@ pub struct ClusterMetadata {
     pub schema: Arc<Schema>,
     /// The keys that authenticate causal contexts and paging states.
     pub secrets: Secrets,
+    /// Roles, grants, and how far the cluster is secured. Clones of the metadata share them.
+    pub access: Arc<Access>,
     /// The ids of the most recent changes.
     pub changes: Changes,
 }
@@ -147,11 +156,12 @@ impl ClusterMetadata {
         self.layouts[0].owned_by(host)
     }
 
-    /// Returns a copy with the secrets zeroed, for recipients that are not members.
+    /// Returns a copy without keys and password hashes, for recipients that are not members.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
         let current = Secret { id: 0, key: [0; 32] };
-        Self { secrets: Secrets { current, previous: None }, ..self.clone() }
+        let access = Arc::new(self.access.without_hashes());
+        Self { secrets: Secrets { current, previous: None }, access, ..self.clone() }
     }
 
     /// Returns whether any replica set has changed since the metadata epoch `epoch`. If so, a

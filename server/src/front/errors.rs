@@ -212,6 +212,7 @@ fn of_change(refused: &ChangeError) -> ErrorKind {
         }
         ChangeError::NotFormed { .. } => ErrorKind::IsBootstrapping,
         ChangeError::NoDatacenter { .. } => ErrorKind::Config,
+        ChangeError::Access(error) if error.is_unauthorized() => ErrorKind::Unauthorized,
         _ => ErrorKind::Invalid,
     }
 }

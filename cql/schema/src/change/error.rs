@@ -3,6 +3,7 @@
 use ring::{HostId, StoreId};
 use serde::{Deserialize, Serialize};
 
+use crate::access::AccessError;
 use crate::size::SizeError;
 
 /// Why a metadata change was rejected. The metadata is unchanged.
@@ -285,6 +286,9 @@ pub enum ChangeError {
         /// The table name.
         table: String,
     },
+    /// The client lacks a right, or a change of roles is invalid.
+    #[error(transparent)]
+    Access(#[from] AccessError),
 }
 
 impl ChangeError {

@@ -1,0 +1,102 @@
+//! Errors of permission checks and of changes to roles. They are sent between nodes, so add new
+//! variants at the end.
+
+use serde::{Deserialize, Serialize};
+
+use super::{GRANTS_MAX, Permission, ROLE_NAME_BYTES_MAX, ROLES_MAX, Resource};
+
+/// Why a statement or a change of roles was refused. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum AccessError {
+    /// The role lacks a permission.
+    #[error("User {user} has no {permission} permission on {resource} or any of its parents")]
+    NoPermission {
+        /// The role that the client has logged in as.
+        user: String,
+        /// What it lacks.
+        permission: Permission,
+        /// Where it lacks it.
+        resource: Resource,
+    },
+    /// No permission would allow this role to do it.
+    #[error("{why}")]
+    Forbidden {
+        /// The rule.
+        why: String,
+    },
+    /// An anonymous client asked for something that needs a role.
+    #[error("You have to be logged in and not anonymous to perform this request")]
+    Anonymous,
+    /// The client's role was dropped or has lost LOGIN.
+    #[error("{user} is no longer permitted to log in")]
+    LoginRevoked {
+        /// The role.
+        user: String,
+    },
+    /// The cluster has no roles, because it is not secured.
+    #[error("this cluster is not secured: run `starling secure nodes` first")]
+    NotSecured,
+    /// A role with this name exists.
+    #[error("{role} already exists")]
+    RoleExists {
+        /// The name.
+        role: String,
+    },
+    /// There is no such role.
+    #[error("{role} doesn't exist")]
+    NoRole {
+        /// The name.
+        role: String,
+    },
+    /// A grant names something that does not exist.
+    #[error("Resource {resource} doesn't exist")]
+    NoResource {
+        /// What it names.
+        resource: Resource,
+    },
+    /// The membership exists already, or would form a cycle.
+    #[error("{member} is a member of {role}")]
+    IsMember {
+        /// The role that inherits.
+        member: String,
+        /// The role that it inherits from.
+        role: String,
+    },
+    /// The membership to revoke does not exist.
+    #[error("{member} is not a member of {role}")]
+    NotMember {
+        /// The role that would inherit.
+        member: String,
+        /// The role that it would inherit from.
+        role: String,
+    },
+    /// The name is empty or too long, or has a control character.
+    #[error("a role's name must have 1 to {ROLE_NAME_BYTES_MAX} bytes and no control character")]
+    InvalidName,
+    /// The cluster has too many roles.
+    #[error("a cluster has at most {ROLES_MAX} roles")]
+    TooManyRoles,
+    /// The cluster has too many grants.
+    #[error("a cluster has at most {GRANTS_MAX} grants: grant on keyspaces, or through roles")]
+    TooManyGrants,
+    /// The members are not those that were checked for TLS.
+    #[error("the members of the cluster have changed meanwhile: run the command again")]
+    MembersChanged,
+}
+
+impl AccessError {
+    /// Whether the client lacks a right, as opposed to having sent an invalid statement.
+    pub fn is_unauthorized(&self) -> bool {
+        matches!(
+            self,
+            Self::NoPermission { .. }
+                | Self::Forbidden { .. }
+                | Self::Anonymous
+                | Self::LoginRevoked { .. }
+        )
+    }
+
+    pub(super) fn forbidden(why: &str) -> Self {
+        Self::Forbidden { why: why.to_owned() }
+    }
+}
