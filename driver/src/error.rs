@@ -1,6 +1,7 @@
 //! Driver errors. They report the server's message, the node, and whether a write may have been
 //! applied.
 
+mod connect;
 mod facts;
 
 use std::fmt;
@@ -8,121 +9,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use scylla::errors::{
-    ConnectionError, ConnectionPoolError, ConnectionSetupRequestErrorKind, DbError, ExecutionError,
-    MetadataError, NewSessionError, PrepareError, RequestAttemptError, UseKeyspaceError,
+    DbError, ExecutionError, PrepareError, RequestAttemptError, UseKeyspaceError,
 };
 use types::{Consistency, ValueError};
 
 use crate::request::ours;
 
-/// Why a session could not connect.
-///
-/// ```no_run
-/// # use starling_driver as driver;
-/// use driver::{ConnectError, Session};
-/// # async fn example() {
-/// match Session::builder().contact("db1.example").connect().await {
-///     Ok(session) => println!("connected to {}", session.cluster_name()),
-///     Err(ConnectError::Refused { error, .. }) => eprintln!("not welcome: {}", error.message),
-///     Err(error) => eprintln!("{error}"),
-/// }
-/// # }
-/// ```
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConnectError {
-    /// No contact point was given.
-    #[error("no contact point was given")]
-    NoContact,
-    /// No contact point resolves to an address.
-    #[error("{hosts}: no such host")]
-    Unresolved {
-        /// The contact points.
-        hosts: String,
-    },
-    /// No contact point accepts connections, or the connection broke during setup.
-    #[error("cannot reach {hosts}: {why}")]
-    Unreachable {
-        /// The contact points.
-        hosts: String,
-        /// The error from the last contact point.
-        why: String,
-    },
-    /// A node rejected this client, or is not accepting clients.
-    #[error("{hosts}: {error}")]
-    Refused {
-        /// The contact points.
-        hosts: String,
-        /// The node's error.
-        error: Box<ServerError>,
-    },
-    /// A node was reached, but its cluster metadata could not be read.
-    #[error("{hosts}: cannot read the cluster metadata: {why}")]
-    Metadata {
-        /// The contact points.
-        hosts: String,
-        /// What is wrong.
-        why: String,
-    },
-}
-
-impl ConnectError {
-    /// Whether the cluster is unreachable or not ready, so that a later attempt may succeed.
-    ///
-    /// ```
-    /// # use starling_driver::ConnectError;
-    /// assert!(ConnectError::Unresolved { hosts: "db1.example".to_owned() }.is_unreachable());
-    /// assert!(!ConnectError::NoContact.is_unreachable());
-    /// ```
-    pub fn is_unreachable(&self) -> bool {
-        match self {
-            Self::Unresolved { .. } | Self::Unreachable { .. } => true,
-            Self::Refused { error, .. } => error.kind == ServerErrorKind::Bootstrapping,
-            Self::NoContact | Self::Metadata { .. } => false,
-        }
-    }
-
-    pub(crate) fn new(hosts: &[String], theirs: NewSessionError) -> Self {
-        let hosts = hosts.join(", ");
-        let broken = match theirs {
-            NewSessionError::EmptyKnownNodesList => return Self::NoContact,
-            NewSessionError::FailedToResolveAnyHostname(_) => return Self::Unresolved { hosts },
-            NewSessionError::MetadataError(MetadataError::ConnectionPoolError(broken)) => broken,
-            other => return Self::Metadata { hosts, why: other.to_string() },
-        };
-        if let Some(error) = refusal(&broken) {
-            return Self::Refused { hosts, error: Box::new(error) };
-        }
-        let why = match broken {
-            ConnectionPoolError::Broken { last_connection_error } => {
-                last_connection_error.to_string()
-            }
-            other => other.to_string(),
-        };
-        Self::Unreachable { hosts, why }
-    }
-}
-
-/// Returns the error that a node sent during connection setup, if any.
-fn refusal(theirs: &ConnectionPoolError) -> Option<ServerError> {
-    let ConnectionPoolError::Broken {
-        last_connection_error: ConnectionError::ConnectionSetupRequestError(setup),
-    } = theirs
-    else {
-        return None;
-    };
-    match setup.get_error() {
-        ConnectionSetupRequestErrorKind::DbError(error, message) => {
-            Some(ServerError::new(None, error, message.clone()))
-        }
-        ConnectionSetupRequestErrorKind::MissingAuthentication => Some(ServerError {
-            node: None,
-            kind: ServerErrorKind::Authentication,
-            message: "the cluster requires a user name and a password".to_owned(),
-        }),
-        _ => None,
-    }
-}
+pub use connect::ConnectError;
+use connect::describe;
 
 /// Why values cannot be bound to a prepared statement.
 ///
@@ -273,7 +167,7 @@ impl ExecuteError {
                 Self::NotConnected { why: "no node of the cluster is connected".to_owned() }
             }
             ExecutionError::ConnectionPoolError(error) => {
-                Self::NotConnected { why: error.to_string() }
+                Self::NotConnected { why: describe(&error) }
             }
             other => Self::Unsent { why: other.to_string() },
         }
@@ -283,7 +177,7 @@ impl ExecuteError {
         match theirs {
             PrepareError::AllAttemptsFailed { first_attempt } => Self::attempt(node, first_attempt),
             PrepareError::ConnectionPoolError(error) => {
-                Self::NotConnected { why: error.to_string() }
+                Self::NotConnected { why: describe(&error) }
             }
             other => Self::Malformed { why: other.to_string() },
         }

@@ -8,6 +8,8 @@
 //!   [`CausalSession`] adds read-your-writes and monotonic reads at any consistency level.
 //! - *With statements*: [`Session::execute`], using [`Value`] and [`CqlType`] for data.
 //!
+//! A secured cluster needs [`Builder::user`] and [`Builder::tls`]; [`Tls`] has an example.
+//!
 //! Consistency levels are [`Consistency`] values. Errors report the coordinator, how many replicas
 //! responded and how many were required, whether a failed write may have been applied, and whether
 //! it is safe to retry.
@@ -58,6 +60,7 @@ mod context;
 mod error;
 mod home;
 mod kind;
+mod login;
 mod policies;
 mod request;
 pub mod resolve;
@@ -65,8 +68,11 @@ mod retry;
 mod schema;
 mod session;
 mod table;
+mod tls;
 mod versions;
 
+/// The TLS library, for a configuration that [`Tls`] does not cover.
+pub use rustls;
 /// The underlying driver, re-exported for its derive macros, policies and value types. The derives
 /// expect a crate named `scylla`. If your application does not depend on it, add
 /// `#[scylla(crate = starling_driver::scylla)]` to your type.
@@ -87,4 +93,5 @@ pub use resolve::Resolve;
 pub use schema::{KeyColumn, Schema, Table};
 pub use session::{Builder, Pages, Session};
 pub use table::{Removal, RowRef, TableError, TableRef, TypedRow};
+pub use tls::{Tls, TlsError, TlsFailure};
 pub use versions::Versions;

@@ -6,6 +6,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use scylla::client::execution_profile::ExecutionProfileBuilder;
 use scylla::client::session::TlsContext;
@@ -17,6 +18,7 @@ use scylla::policies::speculative_execution::SpeculativeExecutionPolicy;
 
 use crate::Builder;
 use crate::retry::Retry;
+use crate::tls::Probe;
 
 /// The policies that a session passes to the `scylla` crate.
 #[derive(Clone, Default)]
@@ -35,6 +37,12 @@ impl Policies {
             profile.retry_policy(retry).speculative_execution_policy(self.speculative.clone());
         let balanced = self.load_balancing.iter().cloned();
         balanced.fold(profile, ExecutionProfileBuilder::load_balancing_policy)
+    }
+
+    /// Returns the probe that bounds TLS handshakes to `limit`, if the session uses `rustls`.
+    pub(crate) fn probe(&self, limit: Duration) -> Option<Probe> {
+        let Some(TlsContext::Rustls023(config)) = &self.tls else { return None };
+        Some(Probe { config: Arc::clone(config), translator: self.translator.clone(), limit })
     }
 
     pub(crate) fn of_connections(self, builder: SessionBuilder) -> SessionBuilder {
@@ -59,17 +67,15 @@ impl fmt::Debug for Policies {
 /// Options that are passed to the `scylla` crate; see its documentation for the choices. The crate
 /// is re-exported as `starling_driver::scylla`.
 impl Builder {
-    /// Encrypts connections with this TLS context. To create one, enable the `rustls-023` or
-    /// `openssl-010` feature of `scylla` in your application's manifest.
-    ///
-    /// ```text
-    /// [dependencies]
-    /// scylla = { version = "1.9", features = ["rustls-023"] }
-    /// ```
+    /// Encrypts connections. `context` is a [`Tls`](crate::Tls), an `Arc<rustls::ClientConfig>` or
+    /// any other TLS context of `scylla`.
     ///
     /// ```no_run
-    /// # fn example(tls: starling_driver::scylla::client::session::TlsContext) {
-    /// let builder = starling_driver::Session::builder().contact("db1.example").tls(tls);
+    /// # fn example() -> Result<(), starling_driver::TlsError> {
+    /// use starling_driver::{Session, Tls};
+    ///
+    /// let builder = Session::builder().contact("db1.example").tls(Tls::ca_file("ca.pem")?);
+    /// # Ok(())
     /// # }
     /// ```
     pub fn tls(mut self, context: impl Into<TlsContext>) -> Self {

@@ -22,6 +22,7 @@ use types::Consistency;
 
 pub use self::builder::Builder;
 use crate::home::{self, Home};
+use crate::login::Login;
 use crate::request::{Values, What, serial, theirs};
 use crate::table::StatementCache;
 use crate::{Answer, Coordinator, ExecuteError, Prepared, Request, Schema, Table, TableRef};
@@ -44,6 +45,7 @@ pub struct Session {
     theirs: Theirs,
     /// The sticky coordinator policy, if enabled.
     home: Option<Arc<Home>>,
+    login: Option<Arc<Login>>,
     /// The protocol code of the default consistency level.
     level: AtomicU16,
     /// Cached statements for typed rows.
@@ -315,6 +317,19 @@ impl Session {
     /// ```
     pub fn home(&self) -> Option<Coordinator> {
         self.home.as_ref()?.coordinator(&self.theirs.get_cluster_state())
+    }
+
+    /// Returns the role that the session is logged in as. Returns `None` if no node has asked for a
+    /// login, as in an open cluster.
+    ///
+    /// ```no_run
+    /// # use starling_driver as driver;
+    /// # async fn example(session: &driver::Session) {
+    /// println!("connected as {}", session.user().unwrap_or("anonymous"));
+    /// # }
+    /// ```
+    pub fn user(&self) -> Option<&str> {
+        self.login.as_ref()?.used_name()
     }
 
     /// The name of the cluster.

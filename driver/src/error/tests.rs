@@ -1,6 +1,8 @@
 use std::sync::Arc;
 
-use scylla::errors::WriteType;
+use scylla::errors::{
+    ConnectionError, ConnectionPoolError, MetadataError, NewSessionError, WriteType,
+};
 use scylla::statement::Consistency as Theirs;
 
 use super::*;

@@ -11,6 +11,7 @@ use types::Consistency;
 use super::Session;
 use crate::ConnectError;
 use crate::home::Home;
+use crate::login::Login;
 use crate::policies::Policies;
 use crate::table::StatementCache;
 
@@ -45,7 +46,7 @@ const AGREEMENT_LIMIT: Duration = Duration::from_secs(10);
 pub struct Builder {
     contacts: Vec<String>,
     level: Consistency,
-    user: Option<(String, String)>,
+    user: Option<Login>,
     keyspace: Option<String>,
     request_limit: Duration,
     pub(crate) policies: Policies,
@@ -86,13 +87,14 @@ impl Builder {
         Self { level, ..self }
     }
 
-    /// Sets the credentials for a cluster that requires authentication.
+    /// Sets the role and the password for a cluster that requires a login. Without
+    /// [`Builder::tls`], the password is sent in plain text to any node that asks for it.
     ///
     /// ```
     /// let builder = starling_driver::Session::builder().user("alice", "secret");
     /// ```
     pub fn user(self, name: impl Into<String>, password: impl Into<String>) -> Self {
-        Self { user: Some((name.into(), password.into())), ..self }
+        Self { user: Some(Login::new(name.into(), password.into())), ..self }
     }
 
     /// Sets the keyspace used for unqualified table names.
@@ -143,8 +145,18 @@ impl Builder {
             profile = profile.load_balancing_policy(Arc::<Home>::clone(home));
         }
         let profile = profile.build();
+        let probe = self.policies.probe(CONNECT_LIMIT);
+        let contacts = match &probe {
+            Some(probe) => probe.responsive(&self.contacts).await.map_err(|error| {
+                ConnectError::Unreachable {
+                    hosts: self.contacts.join(", "),
+                    why: error.to_string(),
+                }
+            })?,
+            None => self.contacts.clone(),
+        };
         let mut builder = SessionBuilder::new()
-            .known_nodes(&self.contacts)
+            .known_nodes(contacts)
             .connection_timeout(CONNECT_LIMIT)
             .keepalive_interval(SIGN_INTERVAL)
             .keepalive_timeout(SIGN_LIMIT)
@@ -153,20 +165,24 @@ impl Builder {
         if self.stays {
             builder = builder.cluster_metadata_refresh_interval(LOOK_INTERVAL);
         }
-        if let Some((name, password)) = self.user {
-            builder = builder.user(name, password);
+        let login = self.user.map(Arc::new);
+        if let Some(login) = &login {
+            builder = builder.authenticator_provider(Arc::<Login>::clone(login));
         }
         if let Some(keyspace) = self.keyspace {
             builder = builder.use_keyspace(keyspace, true);
         }
         builder = self.policies.of_connections(builder);
+        if let Some(probe) = probe {
+            builder = builder.address_translator(Arc::new(probe));
+        }
         let session = builder.build().await;
         let session = session.map_err(|error| ConnectError::new(&self.contacts, error))?;
         if let (Some(home), Some(contact)) = (&home, self.contacts.first()) {
             home.begin_at(contact, &session.get_cluster_state());
         }
         let level = AtomicU16::new(self.level.code());
-        Ok(Session { theirs: session, home, level, remembered: StatementCache::default() })
+        Ok(Session { theirs: session, home, login, level, remembered: StatementCache::default() })
     }
 }
 
@@ -183,6 +199,12 @@ mod tests {
         assert!(error.is_unreachable(), "{error:?}");
         let shown = error.to_string();
         assert!(shown.starts_with(&format!("cannot reach {free}: ")), "{shown}");
+    }
+
+    #[test]
+    fn debug_output_shows_no_password() {
+        let shown = format!("{:?}", Session::builder().user("alice", "hunter2"));
+        assert!(shown.contains("alice") && !shown.contains("hunter2"), "{shown}");
     }
 
     #[tokio::test]

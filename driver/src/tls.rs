@@ -1,0 +1,253 @@
+//! TLS settings: which certificates a client trusts, and which name it expects in them.
+//!
+//! Invariant: every setting verifies the certificate chain, its dates and a name.
+
+mod failure;
+mod probe;
+
+use std::fmt;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use scylla::client::session::TlsContext;
+
+pub use failure::TlsFailure;
+pub(crate) use probe::Probe;
+
+/// The maximum size of a CA file. A bundle of all public CAs has about 250 KiB.
+const PEM_BYTES_MAX: u64 = 4 << 20;
+
+/// The CAs that a session trusts. Pass it to [`Builder::tls`](crate::Builder::tls).
+///
+/// A node's certificate must name the IP address that the session connects to, unless
+/// [`Tls::verify_name`] is used. The certificates that nodes derive from the cluster secret do.
+///
+/// ```no_run
+/// # async fn example(password: String) -> Result<(), Box<dyn std::error::Error>> {
+/// use starling_driver::{Session, Tls};
+///
+/// // starling secret ca > ca.pem
+/// let builder = Session::builder().contact("db1.example").tls(Tls::ca_file("ca.pem")?);
+/// let session = builder.user("shop", password).connect().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Tls {
+    verifier: Arc<WebPkiServerVerifier>,
+    name: Option<ServerName<'static>>,
+}
+
+/// Why TLS settings are invalid.
+///
+/// ```
+/// let error = starling_driver::Tls::ca_pem("hello").unwrap_err();
+/// assert_eq!(error.to_string(), "cannot use the CA text: no certificate in PEM format");
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TlsError {
+    /// No CA certificate could be loaded.
+    #[error("cannot use {what}: {why}")]
+    Roots {
+        /// The source of the certificates.
+        what: String,
+        /// What is wrong.
+        why: String,
+    },
+    /// The name to verify is invalid.
+    #[error("invalid TLS name {name:?}: expected a host name or an IP address, without a port")]
+    Name {
+        /// The name given.
+        name: String,
+    },
+}
+
+impl Tls {
+    /// Trusts the CA certificates in a PEM file, such as the output of `starling secret ca`. The
+    /// file is read once.
+    ///
+    /// ```
+    /// assert!(starling_driver::Tls::ca_file("/no/such/ca.pem").is_err());
+    /// ```
+    pub fn ca_file(path: impl AsRef<Path>) -> Result<Self, TlsError> {
+        let path = path.as_ref();
+        let unusable =
+            |why| TlsError::Roots { what: format!("the CA file {}", path.display()), why };
+        let mut pem = Vec::new();
+        let read = File::open(path).and_then(|it| it.take(PEM_BYTES_MAX + 1).read_to_end(&mut pem));
+        if read.map_err(|error| unusable(error.to_string()))? as u64 > PEM_BYTES_MAX {
+            return Err(unusable(format!("it is longer than {PEM_BYTES_MAX} bytes")));
+        }
+        Self::parse(&pem).map_err(unusable)
+    }
+
+    /// Trusts the CA certificates in a PEM text.
+    ///
+    /// ```no_run
+    /// # fn example(pem: &[u8]) -> Result<(), starling_driver::TlsError> {
+    /// let builder = starling_driver::Session::builder().tls(starling_driver::Tls::ca_pem(pem)?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn ca_pem(pem: impl AsRef<[u8]>) -> Result<Self, TlsError> {
+        let unusable = |why| TlsError::Roots { what: "the CA text".to_owned(), why };
+        Self::parse(pem.as_ref()).map_err(unusable)
+    }
+
+    /// Trusts the CAs of the operating system, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    ///
+    /// ```no_run
+    /// # fn example() -> Result<(), starling_driver::TlsError> {
+    /// let tls = starling_driver::Tls::system_roots()?.verify_name("db.example.com")?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn system_roots() -> Result<Self, TlsError> {
+        let found = rustls_native_certs::load_native_certs();
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(found.certs);
+        Self::trust(roots).map_err(|_| TlsError::Roots {
+            what: "the system's CA certificates".to_owned(),
+            why: found.errors.first().map_or("none is installed".to_owned(), ToString::to_string),
+        })
+    }
+
+    /// Expects `name` in the certificate of every node, instead of the node's IP address. Use this
+    /// for certificates that have only host names, and behind port forwarding or NAT.
+    ///
+    /// Every derived certificate has the name `node.starling.invalid`. The name is not sent to the
+    /// node (SNI).
+    ///
+    /// ```no_run
+    /// # fn example() -> Result<(), starling_driver::TlsError> {
+    /// let tls = starling_driver::Tls::ca_file("ca.pem")?.verify_name("node.starling.invalid")?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn verify_name(self, name: &str) -> Result<Self, TlsError> {
+        let invalid = |_| TlsError::Name { name: name.to_owned() };
+        Ok(Self { name: Some(ServerName::try_from(name).map_err(invalid)?.to_owned()), ..self })
+    }
+
+    /// Returns these settings as a `rustls` configuration, to be adjusted or used by another client.
+    ///
+    /// ```no_run
+    /// # fn example(tls: starling_driver::Tls) {
+    /// let mut config = tls.into_config();
+    /// config.resumption = starling_driver::rustls::client::Resumption::disabled();
+    /// let builder = starling_driver::Session::builder().tls(std::sync::Arc::new(config));
+    /// # }
+    /// ```
+    pub fn into_config(self) -> ClientConfig {
+        let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("the default provider supports the default versions");
+        let builder = match self.name {
+            None => builder.with_webpki_verifier(self.verifier),
+            Some(name) => {
+                let verifier = FixedName { standard: self.verifier, name };
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+            }
+        };
+        builder.with_no_client_auth()
+    }
+
+    fn parse(pem: &[u8]) -> Result<Self, String> {
+        let mut roots = RootCertStore::empty();
+        for (number, certificate) in (1..).zip(CertificateDer::pem_slice_iter(pem)) {
+            // The parser's errors quote the text, which may be a key or a secret.
+            let added = certificate.ok().and_then(|it| roots.add(it).ok());
+            added.ok_or_else(|| format!("certificate {number} is malformed"))?;
+        }
+        if roots.is_empty() {
+            return Err("no certificate in PEM format".to_owned());
+        }
+        Self::trust(roots)
+    }
+
+    fn trust(roots: RootCertStore) -> Result<Self, String> {
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        Ok(Self { verifier: verifier.build().map_err(|error| error.to_string())?, name: None })
+    }
+}
+
+impl From<Tls> for TlsContext {
+    fn from(tls: Tls) -> Self {
+        Arc::new(tls.into_config()).into()
+    }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The standard verification, with one name for all addresses.
+#[derive(Debug)]
+struct FixedName {
+    standard: Arc<WebPkiServerVerifier>,
+    name: ServerName<'static>,
+}
+
+impl ServerCertVerifier for FixedName {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        self.standard.verify_server_cert(certificate, intermediates, &self.name, ocsp, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.standard.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.standard.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.standard.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unusable_ca_is_named_and_not_quoted() {
+        let why = |path| Tls::ca_file(path).unwrap_err().to_string();
+        assert!(why("/no/ca.pem").starts_with("cannot use the CA file /no/ca.pem: No such file"));
+        assert!(why("/dev/null").ends_with("no certificate in PEM format"));
+        assert!(why("/dev/zero").ends_with("it is longer than 4194304 bytes"));
+        for body in ["AAAA\n-----END CERTIFICATE-----\n", "AAAA\n"] {
+            let error = Tls::ca_pem(format!("-----BEGIN CERTIFICATE-----\n{body}")).unwrap_err();
+            assert_eq!(error.to_string(), "cannot use the CA text: certificate 1 is malformed");
+        }
+    }
+}
