@@ -118,7 +118,9 @@ struct Resolver {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let own = self.own.as_ref().filter(|_| hello.server_name() != Some(NODE_NAME));
+        let is_in_alpn = hello.alpn().into_iter().flatten().any(|it| it == NODE_NAME.as_bytes());
+        let wants_derived = is_in_alpn || hello.server_name() == Some(NODE_NAME);
+        let own = self.own.as_ref().filter(|_| !wants_derived);
         Some(Arc::clone(own.unwrap_or(&self.derived)))
     }
 }

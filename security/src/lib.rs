@@ -25,8 +25,9 @@ pub use explain::explain;
 pub use node_tls::NodeTls;
 pub use secret::{Secret, SecretError, SecretFile, SecretId};
 
-/// The name in every derived certificate. A client that asks for it (SNI) always gets the derived
-/// certificate, so it can verify any node at any address.
+/// The name in every derived certificate. A client that asks for it always gets the derived
+/// certificate, so it can verify any node at any address. It asks by SNI, or by offering the name
+/// as an ALPN protocol, because the `scylla` crate cannot send SNI.
 pub const NODE_NAME: &str = "node.starling.invalid";
 
 /// The first byte of every TLS connection. No other protocol of a node begins with it.
