@@ -3,6 +3,7 @@
 //! Each command sends its requests to a single node. The node responds with JSON, which `--json`
 //! prints unchanged.
 
+mod agent;
 mod backup;
 mod cpu;
 mod hints;
@@ -12,11 +13,15 @@ mod names;
 mod repair;
 mod restore;
 mod ring;
+mod secure;
 mod seed;
 mod status;
 mod view;
 
+use std::sync::{Arc, Mutex};
+
 use crate::Exit;
+use crate::access::{Access, AccessArgs};
 use crate::host::Host;
 use crate::screen::{data, note};
 
@@ -32,6 +37,7 @@ pub use restore::{
     OpenBackup, RestoreArgs, StoredPiece, StoredRows, remove_abandoned_restores, restore,
 };
 pub use ring::{RingArgs, ring};
+pub use secure::{SecureArgs, secure};
 pub use seed::{SeedArgs, seed};
 pub use status::{StatusArgs, status};
 pub use view::{ViewArgs, view};
@@ -48,6 +54,19 @@ pub(crate) struct AdminArgs {
     /// Print the node's JSON response.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    options: AccessArgs,
+    /// The access of the last request, so that a command prompts and falls back only once.
+    #[arg(skip)]
+    access: Arc<Mutex<Option<Access>>>,
+}
+
+impl AdminArgs {
+    /// Returns the options for contacting `host` with an access that is already resolved.
+    fn new(host: Host, access: Access) -> Self {
+        let access = Arc::new(Mutex::new(Some(access)));
+        Self { host, json: false, options: AccessArgs::default(), access }
+    }
 }
 
 /// Prints the warnings of a node.

@@ -18,14 +18,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use driver::ExecuteError;
 use driver::types::Consistency;
-use driver::{ConnectError, ExecuteError};
 use tokio::runtime::Runtime;
 
 use self::load::{Load, Pace};
 use self::report::{Outcome, Report};
 use self::workload::{Tables, Workload};
 use crate::Exit;
+use crate::access::{AccessArgs, AccessError};
 use crate::admin::cpu_seconds;
 use crate::host::Host;
 use crate::repl::CQL_PORT;
@@ -75,14 +76,19 @@ pub struct BenchArgs {
     /// Compare the results with those in this file.
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 /// Why the benchmark failed.
 #[derive(Debug, thiserror::Error)]
 enum BenchError {
-    /// The cluster is unreachable.
+    /// The cluster is unreachable, or the login failed.
     #[error(transparent)]
-    Connect(#[from] ConnectError),
+    Connect(AccessError),
+    /// The options for TLS and login are invalid.
+    #[error(transparent)]
+    Options(#[from] AccessError),
     /// The tables could not be created.
     #[error("cannot create the tables: {0}")]
     Prepare(#[from] ExecuteError),
@@ -129,7 +135,11 @@ pub fn bench(args: &BenchArgs) -> Exit {
         Ok(_) => Exit::Failed,
         Err(error) => {
             note(&error.to_string());
-            if matches!(error, BenchError::Connect(_)) { Exit::Unreachable } else { Exit::Failed }
+            match error {
+                BenchError::Connect(_) => Exit::Unreachable,
+                BenchError::Options(error) => error.exit(),
+                _ => Exit::Failed,
+            }
         }
     }
 }
@@ -137,11 +147,10 @@ pub fn bench(args: &BenchArgs) -> Exit {
 fn run(args: &BenchArgs) -> Result<String, BenchError> {
     let earlier = args.compare.as_deref().map(read).transpose()?;
     let runtime = Runtime::new()?;
-    let mut builder = driver::Session::builder().consistency(args.level);
-    for host in &args.hosts {
-        builder = builder.contact(host.at(CQL_PORT));
-    }
-    let session = runtime.block_on(builder.connect())?;
+    let builder = driver::Session::builder().consistency(args.level);
+    let hosts: Vec<_> = args.hosts.iter().map(|host| host.at(CQL_PORT)).collect();
+    let connected = runtime.block_on(args.access.resolve()?.connect(builder, &hosts));
+    let (session, access) = connected.map_err(BenchError::Connect)?;
     if let Some(workload) = args.workload.iter().find(|it| args.plain && it.is_of_siblings()) {
         return Err(BenchError::NotPlain { workload: *workload });
     }
@@ -153,7 +162,7 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
     };
     let spent = |node: &str| match node.strip_prefix("process ") {
         Some(pid) => process_cpu_seconds(pid),
-        None => cpu_seconds(node),
+        None => cpu_seconds(node, &access),
     };
     let load = Arc::new(Load {
         tables,

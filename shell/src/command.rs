@@ -14,6 +14,7 @@ use std::time::Duration;
 use sql::Statement;
 use types::{Consistency, UnknownConsistency};
 
+use crate::access::Password;
 use crate::copy::{CopyCommand, FormError};
 use crate::print::Expand;
 
@@ -53,8 +54,8 @@ pub(crate) enum Command {
     Show(Show),
     /// Repeat the last statement at this interval.
     Watch(Duration),
-    /// Switch to another user.
-    Login,
+    /// Switch to another role. Without a password, the shell prompts for it.
+    Login { role: String, password: Option<Password> },
     /// List this many recent history entries.
     History(Option<usize>),
     /// Show the text encoding.
@@ -193,8 +194,7 @@ impl Command {
             "SHOW" if matches!(rest, ["TABLES" | "KEYSPACES"]) => Ok(described(rest[0])),
             "SHOW" => show(rest, arguments).map(Self::Show),
             "\\WATCH" => watch(rest),
-            "LOGIN" if matches!(rest.len(), 1 | 2) => Ok(Self::Login),
-            "LOGIN" => form("LOGIN user [password]"),
+            "LOGIN" => login(arguments),
             "HISTORY" => history(rest),
             "UNICODE" => alone(rest, Self::Unicode, "UNICODE"),
             "CLEAR" | "CLS" => alone(rest, Self::Clear, "CLEAR or CLS"),
@@ -291,6 +291,17 @@ fn paging(rest: &[&str]) -> Parsed {
         [rows] if let Ok(rows) = rows.parse() => Some(Paging::Rows(rows)),
         _ => return form("PAGING [ON|OFF|rows]"),
     }))
+}
+
+/// As in cqlsh, an unquoted role is folded to lower case.
+fn login(arguments: &[&str]) -> Parsed {
+    let (role, password) = match arguments {
+        [role] => (role, None),
+        [role, password] => (role, Some(Password(unquoted(password)))),
+        _ => return form("LOGIN user ['password']"),
+    };
+    let role = if role.starts_with(['\'', '"']) { unquoted(role) } else { role.to_lowercase() };
+    Ok(Command::Login { role, password })
 }
 
 fn source(arguments: &[&str]) -> Parsed {

@@ -14,10 +14,11 @@ mod trace;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use driver::{Coordinator, Session};
+use driver::{Builder, Coordinator, Session};
 use sql::Names;
 use types::Consistency;
 
+use crate::access::{Access, Password};
 use crate::catalog::Catalog;
 use crate::causal::Contexts;
 use crate::command::Command;
@@ -35,6 +36,9 @@ pub(crate) use paging::{Pause, Turn};
 #[derive(Debug)]
 pub(crate) struct Shell {
     session: Session,
+    /// The contact points and the access of `session`, for LOGIN.
+    hosts: Vec<String>,
+    access: Access,
     /// The version of this program.
     version: String,
     format: Format,
@@ -68,8 +72,8 @@ pub(crate) struct Options {
     pub(crate) format: Format,
     /// Whether to use colors, if the terminal supports them.
     pub(crate) has_colours: bool,
-    /// The user name and password.
-    pub(crate) user: Option<(String, String)>,
+    /// How to connect and log in.
+    pub(crate) access: Access,
     /// The initial keyspace.
     pub(crate) keyspace: Option<String>,
     /// The maximum number of rows whose contexts are kept.
@@ -97,20 +101,13 @@ pub(crate) enum Next {
 impl Shell {
     /// Connects to a cluster through these contact points, given as `host:port`.
     pub(crate) async fn connect(hosts: &[String], options: Options) -> Result<Self, ShellError> {
-        let builder = hosts.iter().fold(Session::builder().stay(), driver::Builder::contact);
-        let builder = match options.user {
-            Some((name, password)) => builder.user(name, password),
-            None => builder,
-        };
-        let builder = match options.keyspace {
-            Some(keyspace) => builder.keyspace(keyspace),
-            None => builder,
-        };
-        let session = builder.connect().await?;
+        let (session, access) = options.access.connect(builder(options.keyspace), hosts).await?;
         let screen = Screen::new();
         Ok(Self {
             home: session.home(),
             session,
+            hosts: hosts.to_vec(),
+            access,
             version: options.version,
             format: options.format,
             output: Output::new(if options.has_colours { screen } else { screen.plain() }),
@@ -138,8 +135,11 @@ impl Shell {
     pub(crate) fn greeting(&self) -> String {
         let (cluster, level) = (self.session.cluster_name(), self.session.consistency());
         let at = self.home.map(|home| format!(" at {}", home.address)).unwrap_or_default();
+        let role = self.session.user().map(|role| format!(", role {role}")).unwrap_or_default();
+        let tls = if self.access.tls().is_some() { " over TLS" } else { "" };
         format!(
-            "starling {}, cluster {cluster}{at}, consistency {level}. Type HELP for help.",
+            "starling {}, cluster {cluster}{at}{tls}{role}, consistency {level}. Type HELP for \
+             help.",
             self.version
         )
     }
@@ -186,7 +186,7 @@ impl Shell {
             },
             Command::Clear if self.output.screen.is_terminal() => data("\u{1b}[2J\u{1b}[H")?,
             Command::Clear => {}
-            Command::Login => return Err(ShellError::NoRoles),
+            Command::Login { role, password } => self.log_in(role, password).await?,
             Command::Source(path) => return Ok(Next::Source(path)),
             Command::History(entries) => return Ok(Next::History(entries)),
             Command::Watch(every) => {
@@ -201,6 +201,24 @@ impl Shell {
         Ok(Next::Go)
     }
 
+    /// Replaces the session with one of another role. After an error the old session remains.
+    async fn log_in(&mut self, role: String, password: Option<Password>) -> Result<(), ShellError> {
+        let password = match password {
+            Some(password) => password,
+            None => Password::ask(&role)?.ok_or(ShellError::LoginWithoutPassword)?,
+        };
+        let builder = builder(self.session.keyspace()).consistency(self.session.consistency());
+        // The shell stays with its coordinator.
+        let home = self.home.map(|home| vec![home.address.to_string()]);
+        let hosts = home.unwrap_or_else(|| self.hosts.clone());
+        let (session, access) =
+            self.access.as_role(role, password).connect(builder, &hosts).await?;
+        let said = format!("logged in as {}", session.user().ok_or(ShellError::NoRoles)?);
+        (self.home, self.session, self.access) = (session.home(), session, access);
+        self.catalog.clear();
+        Ok(self.output.screen.say(&said)?)
+    }
+
     /// Reserves standard input for statements, so that nothing else reads it.
     pub(crate) fn take_input(&mut self) {
         self.input_is_taken = true;
@@ -211,4 +229,9 @@ impl Shell {
         let said = copier.run(copy).await?;
         Ok(self.output.screen.say(&said)?)
     }
+}
+
+/// Returns the settings of a shell's session.
+fn builder(keyspace: Option<String>) -> Builder {
+    keyspace.into_iter().fold(Session::builder().stay(), Builder::keyspace)
 }

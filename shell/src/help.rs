@@ -73,8 +73,9 @@ pub(crate) const COMMANDS: &[Topic] = &[
     topic(&["HISTORY"], "HISTORY [n]", "lists recent input; Ctrl-R searches the history"),
     topic(
         &["LOGIN"],
-        "LOGIN user [password]",
-        "switches to another user; not supported yet, because there are no roles",
+        "LOGIN user ['password']",
+        "switches to another role, and prompts for the password if it is omitted; the keyspace and \
+         the settings are kept",
     ),
     topic(
         &["PAGING"],

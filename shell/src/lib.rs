@@ -10,6 +10,7 @@
 //! playground = processes of `starling serve` + repl          admin -> HTTP of one node
 //! ```
 
+mod access;
 mod admin;
 mod bench;
 mod caret;
@@ -29,13 +30,16 @@ mod playground;
 mod print;
 mod repl;
 mod screen;
+mod secret;
 
 pub use admin::{
     BackupArgs, HintsArgs, LeaveArgs, OpenBackup, RemoveArgs, RepairArgs, RestoreArgs, RingArgs,
-    SeedArgs, StatusArgs, StayArgs, StoredPiece, StoredRows, ViewArgs, backup, hints, leave,
-    remove, remove_abandoned_restores, repair, restore, ring, seed, status, stay, view,
+    SecureArgs, SeedArgs, StatusArgs, StayArgs, StoredPiece, StoredRows, ViewArgs, backup, hints,
+    leave, remove, remove_abandoned_restores, repair, restore, ring, secure, seed, status, stay,
+    view,
 };
 pub use bench::{BenchArgs, bench};
 pub use exit::Exit;
 pub use playground::{PlaygroundArgs, playground};
 pub use repl::{ShellArgs, shell};
+pub use secret::{SecretArgs, secret};

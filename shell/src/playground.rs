@@ -20,6 +20,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Exit;
+use crate::access::Access;
 use crate::causal::CONTEXTS_MAX;
 use crate::execute::{Options, Shell, ShellError};
 use crate::print::Format;
@@ -133,7 +134,7 @@ fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
         version: version.to_owned(),
         format: args.format,
         has_colours: true,
-        user: None,
+        access: Access::default(),
         keyspace: None,
         contexts_max: CONTEXTS_MAX,
     };

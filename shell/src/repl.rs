@@ -11,7 +11,6 @@ mod helper;
 mod history;
 mod line;
 mod more;
-mod password;
 mod tab;
 
 use std::fs::File;
@@ -24,6 +23,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
 use crate::Exit;
+use crate::access::AccessArgs;
 use crate::causal::CONTEXTS_MAX;
 use crate::execute::{Next, Options, Shell, ShellError};
 use crate::host::Host;
@@ -61,9 +61,6 @@ pub struct ShellArgs {
     /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     format: Format,
-    /// User name. The password is read from `STARLING_PASSWORD`, or else prompted for.
-    #[arg(short, value_name = "USER")]
-    user: Option<String>,
     /// The initial keyspace.
     #[arg(short, value_name = "KEYSPACE")]
     keyspace: Option<String>,
@@ -77,6 +74,8 @@ pub struct ShellArgs {
     /// Disable colors. They are also disabled by `NO_COLOR` or if the output is not a terminal.
     #[arg(short = 'C', long)]
     no_color: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 /// Runs `starling shell`; `version` is that of this program.
@@ -86,12 +85,11 @@ pub fn shell(args: &ShellArgs, version: &str) -> Exit {
 
 fn run(args: &ShellArgs, version: &str) -> Result<(), ShellError> {
     let runtime = Runtime::new()?;
-    let user = args.user.as_ref().map(|user| password::of(user)).transpose()?;
     let options = Options {
         version: version.to_owned(),
         format: args.format,
         has_colours: !args.no_color,
-        user,
+        access: args.access.resolve()?,
         keyspace: args.keyspace.clone(),
         contexts_max: args.contexts_max,
     };

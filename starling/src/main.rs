@@ -10,7 +10,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use shell::{
     BackupArgs, BenchArgs, Exit, HintsArgs, LeaveArgs, PlaygroundArgs, RemoveArgs, RepairArgs,
-    RestoreArgs, RingArgs, SeedArgs, ShellArgs, StatusArgs, StayArgs, ViewArgs,
+    RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs, ShellArgs, StatusArgs, StayArgs,
+    ViewArgs,
 };
 
 use serve::ServeArgs;
@@ -62,6 +63,10 @@ enum Command {
     Stay(StayArgs),
     /// Replace seeds, the nodes that vote on membership and schema changes.
     Seed(SeedArgs),
+    /// Make a cluster secret, or print its CA certificate, admin password or fingerprint.
+    Secret(SecretArgs),
+    /// Secure a running cluster step by step, or show how far it is secured.
+    Secure(SecureArgs),
 }
 
 fn main() -> ExitCode {
@@ -85,6 +90,8 @@ fn main() -> ExitCode {
         Command::Remove(args) => shell::remove(&args),
         Command::Stay(args) => shell::stay(&args),
         Command::Seed(args) => shell::seed(&args),
+        Command::Secret(args) => shell::secret(&args),
+        Command::Secure(args) => shell::secure(&args),
     };
     exit.into()
 }
@@ -135,6 +142,19 @@ mod tests {
             "starling stay 10.0.0.3 --json",
             "starling seed replace --host ::1 old new",
             "starling seed reform --force one two three",
+            "starling shell db1 --user me --password-file p --ca ca.pem --tls-name db.example",
+            "starling bench db1 -u me --tls",
+            "starling status -u me --allow-plain-password",
+            "starling backup /b --secret-file s",
+            "starling secret new",
+            "starling secret new s --if-missing",
+            "starling secret ca",
+            "starling secret password s",
+            "starling secret id s",
+            "starling secure status --json",
+            "starling secure nodes --secret-file s",
+            "starling secure clients --force --host ::1",
+            "starling secure reset-admin",
         ] {
             assert!(parse(line).is_ok(), "{line}: {:?}", parse(line).err());
         }
@@ -160,6 +180,10 @@ mod tests {
             "starling seed reform one two three",
             "starling seed reform --force",
             "starling status --host a:b",
+            "starling shell -u me --password secret",
+            "starling status --secret-file s --ca ca.pem",
+            "starling secret new --if-missing",
+            "starling secure",
         ] {
             assert_eq!(parse(line).err().map(|error| error.exit_code()), Some(2), "{line}");
         }

@@ -1,13 +1,16 @@
 //! Reads a node's CPU time from its metrics.
 
-use super::http::fetch;
+use super::AdminArgs;
+use super::http::Answer;
+use crate::access::Access;
 
 const METRIC: &str = "starling_process_cpu_seconds_total ";
 
 /// Returns the CPU seconds that the node has used since it started. Returns `None` if its admin
 /// port does not respond, or if its release lacks the metric.
-pub(crate) fn cpu_seconds(address: &str) -> Option<f64> {
-    read(&fetch(&address.parse().ok()?, "/metrics").ok()?)
+pub(crate) fn cpu_seconds(address: &str, access: &Access) -> Option<f64> {
+    let node = AdminArgs::new(address.parse().ok()?, access.clone());
+    read(&Answer::get(&node, "/metrics").ok()?.into_text())
 }
 
 fn read(metrics: &str) -> Option<f64> {

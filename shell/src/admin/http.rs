@@ -1,22 +1,24 @@
 //! The HTTP client for a node's admin port.
 
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
+use driver::TlsFailure;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::{Response, StatusCode};
 use ureq::{Agent, Body};
 
-use crate::host::Host;
+use crate::access::{Access, AccessError};
 use crate::{Exit, clock};
 
+use super::agent::agent;
 use super::{AdminArgs, DEFAULT_HOST};
 
 /// The default admin port.
 pub(crate) const ADMIN_PORT: u16 = 7080;
 /// The request timeout. A metadata change can take up to ten seconds on the node.
 const LIMIT: Duration = Duration::from_secs(30);
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// The delay between retries.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The maximum size of a response body.
@@ -41,7 +43,7 @@ pub(crate) enum AdminError {
         /// The node's error message.
         message: String,
     },
-    /// The node is temporarily unavailable (HTTP 503).
+    /// The node is temporarily unavailable (HTTP 503 or 429).
     #[error("{node}: {message}")]
     Busy {
         /// The node's address.
@@ -57,6 +59,9 @@ pub(crate) enum AdminError {
         /// What is wrong.
         why: String,
     },
+    /// The options for TLS and login are invalid or insufficient.
+    #[error(transparent)]
+    Access(#[from] AccessError),
 }
 
 impl AdminError {
@@ -64,6 +69,7 @@ impl AdminError {
     pub(super) fn exit(&self) -> Exit {
         match self {
             Self::Unreachable { .. } => Exit::Unreachable,
+            Self::Access(error) => error.exit(),
             Self::Refused { .. } | Self::Busy { .. } | Self::Malformed { .. } => Exit::Failed,
         }
     }
@@ -75,19 +81,10 @@ pub(super) struct Answer {
     text: String,
 }
 
-/// Sends a GET request and returns the body.
-pub(super) fn fetch(host: &Host, path: &str) -> Result<String, AdminError> {
-    let node = host.at(ADMIN_PORT);
-    let answer = agent().get(format!("http://{node}{path}")).call();
-    Answer::read(node, answer).map(|answer| answer.text)
-}
-
 impl Answer {
     /// Sends a GET request.
     pub(super) fn get(args: &AdminArgs, path: &str) -> Result<Self, AdminError> {
-        let node = args.host.at(ADMIN_PORT);
-        let answer = agent().get(format!("http://{node}{path}")).call();
-        Self::read(node, answer)
+        Self::request(args, path, LIMIT, |agent, url| agent.get(url).call())
     }
 
     /// Sends a POST request with a JSON body.
@@ -106,9 +103,7 @@ impl Answer {
         body: &impl Serialize,
         limit: Duration,
     ) -> Result<Self, AdminError> {
-        let node = args.host.at(ADMIN_PORT);
-        let answer = agent_within(limit).post(format!("http://{node}{path}")).send_json(body);
-        Self::read(node, answer)
+        Self::request(args, path, limit, |agent, url| agent.post(url).send_json(body))
     }
 
     /// Sends a POST request with a binary body.
@@ -119,13 +114,14 @@ impl Answer {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<Self, AdminError> {
-        let node = args.host.at(ADMIN_PORT);
-        let query = query.iter().map(|(name, value)| (*name, value.as_str()));
-        let mut request = agent().post(format!("http://{node}{path}")).query_pairs(query);
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        Self::read(node, request.send(body))
+        Self::request(args, path, LIMIT, |agent, url| {
+            let query = query.iter().map(|(name, value)| (*name, value.as_str()));
+            let mut request = agent.post(url).query_pairs(query);
+            for (name, value) in headers {
+                request = request.header(*name, *value);
+            }
+            request.send(body)
+        })
     }
 
     /// Returns the raw body with `--json`. Otherwise parses it and formats it with `show`.
@@ -162,27 +158,100 @@ impl Answer {
         AdminError::Refused { node, message }
     }
 
-    fn read(node: String, answer: Result<Response<Body>, ureq::Error>) -> Result<Self, AdminError> {
-        let text = String::from_utf8_lossy(&read_body(&node, answer)?).into_owned();
-        Ok(Self { node, text })
+    /// Sends a request. If the node demands a login, sends it once more with credentials.
+    fn request(
+        args: &AdminArgs,
+        path: &str,
+        limit: Duration,
+        send: impl Fn(&Agent, String) -> Sent,
+    ) -> Result<Self, AdminError> {
+        let mut connection = Connection::within(args, limit)?;
+        let mut sent = send(&connection.agent, connection.url(path));
+        if sent.as_ref().is_ok_and(|response| response.status() == StatusCode::UNAUTHORIZED)
+            && let Some(access) =
+                connection.access.after_login_demand(std::slice::from_ref(&connection.node))?
+        {
+            *args.last_access() = Some(access);
+            connection = Connection::within(args, limit)?;
+            sent = send(&connection.agent, connection.url(path));
+        }
+        let text = String::from_utf8_lossy(&connection.read_body(sent)?).into_owned();
+        Ok(Self { node: connection.node, text })
     }
 }
 
-/// A connection for many requests with binary responses.
+/// A connection for any number of requests.
 pub(super) struct Connection {
     node: String,
+    access: Access,
     agent: Agent,
 }
 
+type Sent = Result<Response<Body>, ureq::Error>;
+
 impl Connection {
-    pub(super) fn new(args: &AdminArgs) -> Self {
-        Self { node: args.host.at(ADMIN_PORT), agent: agent() }
+    /// Uses the access of the command's last request.
+    pub(super) fn new(args: &AdminArgs) -> Result<Self, AdminError> {
+        Self::within(args, LIMIT)
     }
 
     /// Sends a POST request with a JSON body, and returns the body of the response.
     pub(super) fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, AdminError> {
-        let Self { node, agent } = self;
-        read_body(node, agent.post(format!("http://{node}{path}")).send_json(body))
+        self.read_body(self.agent.post(self.url(path)).send_json(body))
+    }
+
+    fn within(args: &AdminArgs, limit: Duration) -> Result<Self, AdminError> {
+        let access = match &mut *args.last_access() {
+            Some(access) => access.clone(),
+            none => none.insert(args.options.resolve()?).clone(),
+        };
+        Ok(Self { node: args.host.at(ADMIN_PORT), agent: agent(&access, limit), access })
+    }
+
+    fn url(&self, path: &str) -> String {
+        let scheme = if self.access.tls().is_some() { "https" } else { "http" };
+        format!("{scheme}://{}{path}", self.node)
+    }
+
+    fn read_body(&self, sent: Sent) -> Result<Vec<u8>, AdminError> {
+        let mut answer = sent.map_err(|error| self.failed(&error))?;
+        let body = answer.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec();
+        let (status, body) = (answer.status(), body.map_err(|error| self.failed(&error))?);
+        if status.is_success() {
+            return Ok(body);
+        }
+        let why = match status {
+            StatusCode::NOT_FOUND if body.is_empty() => {
+                "this command needs a newer release".to_owned()
+            }
+            _ => words(&String::from_utf8_lossy(&body)),
+        };
+        let (node, message) = (self.node.clone(), format!("{status}: {why}"));
+        if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
+            return Err(AdminError::Busy { node, message });
+        }
+        Err(AdminError::Refused { node, message })
+    }
+
+    fn failed(&self, error: &ureq::Error) -> AdminError {
+        let node = self.node.clone();
+        if let ureq::Error::Io(error) = error
+            && let Some(failure) = TlsFailure::of(error)
+        {
+            let message = format!("TLS failed: {failure}{}", self.access.tls_hint(&failure));
+            return AdminError::Refused { node, message };
+        }
+        // A node that listens on its machine's own address does not listen on the default host.
+        let is_default = node == format!("{DEFAULT_HOST}:{ADMIN_PORT}");
+        let hint =
+            if is_default { ". If the node listens on another address, use --host" } else { "" };
+        AdminError::Unreachable { node, why: format!("{error}{hint}") }
+    }
+}
+
+impl AdminArgs {
+    fn last_access(&self) -> MutexGuard<'_, Option<Access>> {
+        self.access.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -204,52 +273,11 @@ pub(super) fn retry<T>(
     }
 }
 
-fn read_body(
-    node: &str,
-    answer: Result<Response<Body>, ureq::Error>,
-) -> Result<Vec<u8>, AdminError> {
-    let mut answer = answer.map_err(|error| unreachable(node, &error))?;
-    let body = answer.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec();
-    let (status, body) = (answer.status(), body.map_err(|error| unreachable(node, &error))?);
-    if status.is_success() {
-        return Ok(body);
-    }
-    let why = match status {
-        StatusCode::NOT_FOUND if body.is_empty() => "this command needs a newer release".to_owned(),
-        _ => words(&String::from_utf8_lossy(&body)),
-    };
-    let (node, message) = (node.to_owned(), format!("{status}: {why}"));
-    if status == StatusCode::SERVICE_UNAVAILABLE {
-        return Err(AdminError::Busy { node, message });
-    }
-    Err(AdminError::Refused { node, message })
-}
-
-/// A node that listens on its machine's own address does not listen on the default host.
-fn unreachable(node: &str, error: &ureq::Error) -> AdminError {
-    let is_default = node == format!("{DEFAULT_HOST}:{ADMIN_PORT}");
-    let hint = if is_default { ". If the node listens on another address, use --host" } else { "" };
-    AdminError::Unreachable { node: node.to_owned(), why: format!("{error}{hint}") }
-}
-
 /// Extracts an error message from a body: the JSON field `error`, or else the plain text.
 fn words(text: &str) -> String {
     let json = serde_json::from_str::<serde_json::Value>(text).ok();
     let error = json.as_ref().and_then(|json| json.get("error")?.as_str());
     error.unwrap_or(text).trim().to_owned()
-}
-
-fn agent() -> Agent {
-    agent_within(LIMIT)
-}
-
-fn agent_within(limit: Duration) -> Agent {
-    let config = Agent::config_builder()
-        .http_status_as_error(false)
-        .timeout_connect(Some(CONNECT_LIMIT))
-        .timeout_global(Some(limit))
-        .proxy(None);
-    config.build().into()
 }
 
 #[cfg(test)]
@@ -270,7 +298,7 @@ mod tests {
                 stream.write_all(answer.as_bytes()).unwrap();
             })
             .unwrap();
-        (AdminArgs { host, json: false }, move || asked.recv().unwrap())
+        (AdminArgs::new(host, Access::default()), move || asked.recv().unwrap())
     }
 
     /// Reads a request, and returns its first line and its body.
@@ -335,7 +363,7 @@ mod tests {
     #[test]
     fn a_closed_port_is_unreachable() {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let args = AdminArgs { host: free.to_string().parse().unwrap(), json: false };
+        let args = AdminArgs::new(free.to_string().parse().unwrap(), Access::default());
         let error = Answer::get(&args, "/").err().unwrap();
         assert_eq!(error.exit(), Exit::Unreachable);
         assert!(error.to_string().starts_with(&format!("cannot reach {free}: ")), "{error}");

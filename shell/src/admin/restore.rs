@@ -345,7 +345,8 @@ impl RestoreArgs {
             &self.admin,
             "/api/restore/tables",
             &query,
-            &[RENUMBERS],
+            // A node that demands a login says so before a large body is sent.
+            &[RENUMBERS, ("expect", "100-continue")],
             &backup.metadata(),
         )?;
         Ok(answer.read_as()?.0)

@@ -3,8 +3,10 @@
 use std::fmt;
 
 use bytes::Bytes;
-use driver::{ExecuteError, Prepared, Session};
+use driver::{ExecuteError, Prepared, ServerErrorKind, Session};
 use serde::{Deserialize, Serialize};
+
+use crate::screen::note;
 
 /// The keyspace of the tables.
 const KEYSPACE: &str = "starling_bench";
@@ -103,7 +105,13 @@ impl Tables {
 
     /// The addresses of all nodes.
     pub(super) async fn nodes(&self) -> Result<Vec<String>, ExecuteError> {
-        let answer = self.session.execute("SELECT address FROM system_views.nodes").await?;
+        let answer = match self.session.execute("SELECT address FROM system_views.nodes").await {
+            Err(ExecuteError::Server(error)) if error.kind == ServerErrorKind::Unauthorized => {
+                note(&format!("warning: CPU time is not measured: {}", error.message));
+                return Ok(Vec::new());
+            }
+            answer => answer?,
+        };
         let addresses = answer.rows.iter().filter_map(|row| row.value(0).ok().flatten());
         let mut nodes: Vec<_> =
             addresses.map(|address| address.to_string().trim_matches('\'').to_owned()).collect();

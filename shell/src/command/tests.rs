@@ -64,7 +64,11 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
         ),
         ("\\watch", Command::Watch(Duration::from_secs(2))),
         ("\\watch 0.5", Command::Watch(Duration::from_millis(500))),
-        ("LOGIN cassandra cassandra", Command::Login),
+        ("LOGIN Ann", Command::Login { role: "ann".to_owned(), password: None }),
+        (
+            "login \"Ann\" 'it''s A;';",
+            Command::Login { role: "Ann".to_owned(), password: Some(Password("it's A;".into())) },
+        ),
         ("HISTORY 10", Command::History(Some(10))),
         ("UNICODE", Command::Unicode),
         ("cls", Command::Clear),
@@ -83,7 +87,7 @@ fn wrong_commands_say_what_was_expected() {
     assert_eq!(error("PAGING 0"), "expected PAGING [ON|OFF|rows]");
     assert_eq!(error("\\watch -1"), "expected \\watch [seconds]");
     assert_eq!(error("SOURCE a b"), "expected SOURCE 'file'");
-    assert_eq!(error("LOGIN"), "expected LOGIN user [password]");
+    assert_eq!(error("LOGIN"), "expected LOGIN user ['password']");
     assert_eq!(error("CONSISTENCY SERIAL"), "SERIAL is not a valid level for plain statements");
     assert_eq!(
         error("SERIAL CONSISTENCY ONE"),

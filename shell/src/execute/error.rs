@@ -3,9 +3,10 @@
 use std::io;
 use std::process::ExitStatus;
 
-use driver::{ConnectError, ExecuteError, ServerErrorKind};
+use driver::{ExecuteError, ServerErrorKind};
 
 use crate::Exit;
+use crate::access::AccessError;
 use crate::caret::caret;
 use crate::command::CommandError;
 use crate::copy::CopyError;
@@ -14,9 +15,9 @@ use crate::input::TooLong;
 /// Why a command or statement failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ShellError {
-    /// The shell could not connect to the cluster.
+    /// The shell could not connect or log in.
     #[error(transparent)]
-    Connect(#[from] ConnectError),
+    Connect(#[from] AccessError),
     /// A request to the cluster failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
@@ -37,9 +38,12 @@ pub(crate) enum ShellError {
         /// The requested topic.
         topic: String,
     },
-    /// LOGIN is not supported.
-    #[error("LOGIN is not supported: there are no roles")]
+    /// LOGIN has no effect, because the node does not ask this client for a login.
+    #[error("LOGIN failed: the cluster is not secured, or has logins only over TLS")]
     NoRoles,
+    /// LOGIN cannot prompt for the password.
+    #[error("LOGIN needs a terminal or a password: LOGIN user 'password'")]
+    LoginWithoutPassword,
     /// The request was not traced, or its trace is gone.
     #[error("no trace of session {id} was found")]
     NoTrace {
@@ -124,12 +128,6 @@ pub(crate) enum ShellError {
         /// The cause.
         error: io::Error,
     },
-    /// A user name was given, but the password cannot be obtained.
-    #[error("no password for {user}: set STARLING_PASSWORD, or run the shell in a terminal")]
-    NoPassword {
-        /// The user.
-        user: String,
-    },
     /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -151,9 +149,8 @@ impl ShellError {
     /// Returns the exit status for this error.
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::Connect(error) if error.is_unreachable() => Exit::Unreachable,
+            Self::Connect(error) => error.exit(),
             Self::Execute(ExecuteError::NotConnected { .. }) => Exit::Unreachable,
-            Self::NoPassword { .. } => Exit::Usage,
             Self::At { error, .. } => error.exit(),
             _ => Exit::Failed,
         }

@@ -35,7 +35,7 @@ pub(super) fn keeps(lines: &str) -> bool {
     let is_login = lines.split(['\n', ';']).any(|line| {
         let first = line.split_whitespace().next().unwrap_or_default();
         first.eq_ignore_ascii_case("LOGIN")
-            || matches!(Command::parse(line), Some(Ok(Command::Login)))
+            || matches!(Command::parse(line), Some(Ok(Command::Login { .. })))
     });
     !lines.trim().is_empty() && lines.len() <= ENTRY_BYTES_MAX && !is_login
 }

@@ -155,7 +155,7 @@ impl Export {
 
     fn write_synced(&self, admin: &AdminArgs, output: WatchedOutput) -> io::Result<()> {
         let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, output);
-        self.write(&Connection::new(admin), &mut buffered)?;
+        self.write(&Connection::new(admin).map_err(io::Error::other)?, &mut buffered)?;
         buffered.flush()?;
         let file = &buffered.get_ref().file;
         if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }

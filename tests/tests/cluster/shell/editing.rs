@@ -115,7 +115,7 @@ fn the_history_persists_across_sessions_and_is_private() -> Result<()> {
     ask(&mut first, "FROM system.local;")?;
     ask(&mut first, "SELECT rpc_port FROM system.local;")?;
     let seen = ask(&mut first, "LOGIN me secret")?;
-    ensure!(seen.contains("LOGIN is not supported"), "{seen}");
+    ensure!(seen.contains("the cluster is not secured"), "{seen}");
     leave(first)?;
     let file = place.home.path().join(".local/share/starling/history");
     assert_eq!(fs::metadata(&file)?.permissions().mode() & 0o777, 0o600);

@@ -1,0 +1,289 @@
+//! The TLS and login options of all commands, and the rule for when credentials are sent.
+//!
+//! ```text
+//! with TLS      credentials are sent at once, after the certificate is verified
+//! without TLS   the first attempt is anonymous; if the node demands a login, the second uses
+//!               1. the role's password in plain text, on loopback or if that is allowed, or
+//!               2. TLS under the secret file of this machine, as the role or else as admin
+//! ```
+//!
+//! Invariant: the admin token and the derived password are sent only to a node whose certificate is
+//! derived from the same secret file.
+
+mod cql;
+mod password;
+
+use std::env;
+use std::io;
+use std::net::ToSocketAddrs as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use driver::{ConnectError, Tls, TlsError, TlsFailure};
+use rustls::ClientConfig;
+use security::{CertificateError, NODE_NAME, Secret, SecretError, SecretFile};
+
+use crate::Exit;
+
+pub(crate) use password::Password;
+
+/// The secret file of a node that was installed as documented.
+const SECRET_FILE: &str = "/etc/starling/secret";
+
+/// The superuser whose first password is derived from the secret.
+const ADMIN: &str = "admin";
+
+/// The section of `--help` that lists these options.
+const HEADING: &str = "Connection options";
+
+/// Options for TLS and login.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct AccessArgs {
+    /// Log in as this role [env: `STARLING_USER`]. The password is read from --password-file or
+    /// `STARLING_PASSWORD`, or else prompted for.
+    #[arg(short, long, value_name = "ROLE", help_heading = HEADING)]
+    user: Option<String>,
+    /// Read the password from the first line of this file.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    password_file: Option<PathBuf>,
+    /// Use TLS, and trust the system's CAs.
+    #[arg(long, help_heading = HEADING)]
+    tls: bool,
+    /// Use TLS, and trust the CAs in this PEM file [env: `STARLING_CA`].
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    ca: Option<PathBuf>,
+    /// Use TLS, and expect this name in certificates instead of the node's address.
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    tls_name: Option<String>,
+    /// Use TLS, trust the nodes that have this cluster secret, and act as admin unless a role is
+    /// given.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    #[arg(conflicts_with_all = ["tls", "ca", "tls_name"])]
+    secret_file: Option<PathBuf>,
+    /// Allow sending the password without TLS to an address that is not loopback.
+    #[arg(long, help_heading = HEADING)]
+    allow_plain_password: bool,
+}
+
+/// How a command connects and logs in. The default is anonymous plain text.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Access {
+    tls: Option<Arc<ClientConfig>>,
+    /// The secret file that `tls` trusts, and its current secret.
+    secret: Option<(PathBuf, Secret)>,
+    role: Option<(String, Password)>,
+    allows_plain_password: bool,
+    /// Whether the role's password is sent without TLS.
+    sends_plain_password: bool,
+}
+
+/// Why a command cannot connect or log in.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AccessError {
+    #[error(
+        "no password for {user}: set STARLING_PASSWORD, give --password-file, or run the command \
+         in a terminal"
+    )]
+    NoPassword { user: String },
+    #[error("--password-file needs a role: give -u, or set STARLING_USER")]
+    NoUser,
+    #[error("cannot read the password from {from}: {error}")]
+    Password { from: String, error: io::Error },
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    #[error(
+        "{node} requires a login: give -u ROLE and --ca FILE, or --secret-file FILE{}",
+        unusable.as_ref().map(|error| format!(" ({error})")).unwrap_or_default()
+    )]
+    LoginRequired { node: String, unusable: Option<SecretError> },
+    #[error(
+        "the password is not sent to {node} in plain text: use TLS with --ca FILE or --tls, or \
+         give --allow-plain-password"
+    )]
+    PlainPassword { node: String },
+    #[error("{error}{hint}")]
+    Connect { error: ConnectError, hint: String },
+}
+
+impl AccessArgs {
+    /// Reads the files and the environment, and prompts for the password if necessary.
+    pub(crate) fn resolve(&self) -> Result<Access, AccessError> {
+        let mut access =
+            Access { allows_plain_password: self.allow_plain_password, ..Access::default() };
+        let ca = self.ca.clone().or_else(|| variable("STARLING_CA").map(PathBuf::from));
+        if let Some(path) = &self.secret_file {
+            access = access.trusting(path, &SecretFile::read(path)?)?;
+        } else if ca.is_some() || self.tls || self.tls_name.is_some() {
+            let mut tls = ca.map_or_else(Tls::system_roots, Tls::ca_file)?;
+            if let Some(name) = &self.tls_name {
+                tls = tls.verify_name(name)?;
+            }
+            access.tls = Some(Arc::new(tls.into_config()));
+        }
+        let from_environment = || variable("STARLING_USER").map(|it| it.to_string_lossy().into());
+        match self.user.clone().or_else(from_environment) {
+            Some(user) => {
+                let password = Password::of(&user, self.password_file.as_deref())?;
+                Ok(access.as_role(user, password))
+            }
+            None if self.password_file.is_some() => Err(AccessError::NoUser),
+            None => Ok(access),
+        }
+    }
+}
+
+impl Access {
+    /// Returns the same access for another role.
+    pub(crate) fn as_role(&self, name: String, password: Password) -> Self {
+        Self { role: Some((name, password)), sends_plain_password: false, ..self.clone() }
+    }
+
+    /// The TLS settings, unless the connection is in plain text.
+    pub(crate) fn tls(&self) -> Option<&Arc<ClientConfig>> {
+        self.tls.as_ref()
+    }
+
+    /// The value of the HTTP header `Authorization`, if credentials are to be sent.
+    pub(crate) fn authorization(&self) -> Option<String> {
+        match (self.sent_role(), &self.secret) {
+            (Some((name, password)), _) => {
+                Some(format!("Basic {}", STANDARD.encode(format!("{name}:{}", password.0))))
+            }
+            (None, Some((_, secret))) => Some(format!("Bearer {}", secret.admin_token())),
+            (None, None) => None,
+        }
+    }
+
+    /// Returns the access for a second attempt after `nodes`, given as `host:port`, have demanded a
+    /// login. Returns `None` if credentials were sent already.
+    pub(crate) fn after_login_demand(&self, nodes: &[String]) -> Result<Option<Self>, AccessError> {
+        if self.sent_role().is_some() || self.secret.is_some() {
+            return Ok(None);
+        }
+        if self.tls.is_some() {
+            return Err(AccessError::LoginRequired { node: nodes.join(", "), unusable: None });
+        }
+        let remote = nodes.iter().find(|node| !is_loopback(node));
+        if self.role.is_some() && (remote.is_none() || self.allows_plain_password) {
+            return Ok(Some(Self { sends_plain_password: true, ..self.clone() }));
+        }
+        self.with_local_secret(remote.cloned().unwrap_or_else(|| nodes.join(", "))).map(Some)
+    }
+
+    /// Names the options that may fix a failed handshake. The text continues an error message.
+    pub(crate) fn tls_hint(&self, failure: &TlsFailure) -> String {
+        match (failure, &self.secret) {
+            (TlsFailure::UnknownCa, Some((path, _))) => {
+                format!(". The node does not use the secret in {}", path.display())
+            }
+            (TlsFailure::UnknownCa, None) => ". Give the CA with --ca FILE".to_owned(),
+            (TlsFailure::WrongName { .. }, None) => {
+                format!(". Give the name with --tls-name; derived certificates have {NODE_NAME}")
+            }
+            _ => String::new(),
+        }
+    }
+
+    /// The role and its password, if they are to be sent.
+    fn sent_role(&self) -> Option<&(String, Password)> {
+        self.role.as_ref().filter(|_| self.tls.is_some() || self.sends_plain_password)
+    }
+
+    /// Switches from plain text to TLS under this machine's secret file, as `node` needs it.
+    fn with_local_secret(&self, node: String) -> Result<Self, AccessError> {
+        let path = default_secret_file();
+        match SecretFile::read(&path) {
+            Ok(secrets) => self.trusting(&path, &secrets),
+            Err(_) if self.role.is_some() => Err(AccessError::PlainPassword { node }),
+            Err(error) => {
+                let is_absent = matches!(&error, SecretError::Unreadable { error, .. }
+                    if error.kind() == io::ErrorKind::NotFound && path == Path::new(SECRET_FILE));
+                Err(AccessError::LoginRequired { node, unusable: (!is_absent).then_some(error) })
+            }
+        }
+    }
+
+    fn trusting(&self, path: &Path, secrets: &SecretFile) -> Result<Self, AccessError> {
+        let tls = Tls::ca_pem(secrets.client_ca_pem()?)?.verify_name(NODE_NAME)?;
+        let mut config = tls.into_config();
+        // Asks for the derived certificate, in case the node also has the operator's.
+        config.alpn_protocols = vec![NODE_NAME.into(), "http/1.1".into()];
+        Ok(Self {
+            tls: Some(Arc::new(config)),
+            secret: Some((path.to_owned(), secrets.current().clone())),
+            sends_plain_password: false,
+            ..self.clone()
+        })
+    }
+}
+
+impl AccessError {
+    /// Returns the exit status for this error.
+    pub(crate) fn exit(&self) -> Exit {
+        match self {
+            Self::NoPassword { .. } | Self::NoUser => Exit::Usage,
+            Self::Connect { error, .. } if error.is_unreachable() => Exit::Unreachable,
+            _ => Exit::Failed,
+        }
+    }
+}
+
+/// Returns the path at which a node on this machine has its secret file.
+pub(crate) fn default_secret_file() -> PathBuf {
+    variable("STARLING_SECURITY__SECRET_FILE").unwrap_or_else(|| SECRET_FILE.into()).into()
+}
+
+/// Returns an environment variable, unless it is empty.
+fn variable(name: &str) -> Option<std::ffi::OsString> {
+    env::var_os(name).filter(|value| !value.is_empty())
+}
+
+/// Whether `host:port` has only loopback addresses.
+fn is_loopback(node: &str) -> bool {
+    let addresses = node.to_socket_addrs();
+    addresses.is_ok_and(|mut all| all.all(|address| address.ip().to_canonical().is_loopback()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn alice(access: &Access) -> Access {
+        access.as_role("alice".to_owned(), Password("hunter2".to_owned()))
+    }
+
+    fn demanded(access: &Access, node: &str) -> Option<Access> {
+        access.after_login_demand(&[node.to_owned()]).ok().flatten()
+    }
+
+    #[test]
+    fn a_password_is_sent_in_plain_text_only_on_demand_and_only_to_loopback() {
+        let plain = alice(&Access::default());
+        assert_eq!(plain.authorization(), None);
+        for node in ["127.0.0.9:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
+            let second = demanded(&plain, node).unwrap();
+            assert_eq!(second.authorization().unwrap(), "Basic YWxpY2U6aHVudGVyMg==");
+            assert!(second.after_login_demand(&[node.to_owned()]).unwrap().is_none());
+        }
+        // A secret file on this machine would lead to TLS.
+        assert!(demanded(&plain, "192.0.2.1:1").is_none_or(|second| second.tls.is_some()));
+        let allowed = Access { allows_plain_password: true, ..plain };
+        assert!(demanded(&allowed, "192.0.2.1:1").unwrap().sends_plain_password);
+    }
+
+    #[test]
+    fn a_role_takes_precedence_over_the_token_and_debug_output_shows_neither() {
+        let secret = Secret::generate().unwrap();
+        let admin = Access::default().trusting(Path::new("s"), &secret.clone().into()).unwrap();
+        assert_eq!(admin.authorization().unwrap(), format!("Bearer {}", secret.admin_token()));
+        assert!(alice(&admin).authorization().unwrap().starts_with("Basic "));
+        let shown = format!("{:?}", alice(&admin));
+        assert!(!shown.contains("hunter2") && !shown.contains(&secret.to_line()), "{shown}");
+    }
+}
