@@ -120,7 +120,8 @@ impl Kind {
             Statement::Unsupported { what, .. } => {
                 return Err(PlanError::unsupported_statement(what));
             }
-            Statement::Roles { what, .. } => return Err(PlanError::NoRoles { what }),
+            Statement::Role(sql::RoleStatement::Drop(role)) if role.is_conditional => Self::Nothing,
+            Statement::Role(role) => return Err(PlanError::NoRoles { what: role.name() }),
             definition => match Definition::new(definition, session)? {
                 Some(definition) => Self::Definition(definition),
                 None => Self::Nothing,

@@ -6,7 +6,7 @@
 //! ([`Statement::Unsupported`]), so that the server can reject them by name.
 //!
 //! For the shell, [`split`] divides a script into statements, [`complete`] provides tab completion,
-//! and [`tones`] provides syntax highlighting.
+//! and [`tones`] provides syntax highlighting. [`mask_passwords`] makes any text safe to show.
 //!
 //! ```text
 //! text -> scan (strings, comments, uuids) -> lex (sqlparser's tokenizer) -> parser -> Statement
@@ -24,9 +24,11 @@ mod error;
 mod function;
 mod lex;
 mod markers;
+mod mask;
 mod parser;
 mod position;
 mod print;
+mod role;
 mod scan;
 mod split;
 mod statement;
@@ -43,8 +45,13 @@ pub use constant::ConstantError;
 pub use describe::{Describe, DescribeKind, DescribeSubject};
 pub use error::SyntaxError;
 pub use function::{FUNCTIONS, Form, Function, FunctionId, Parameter, ReturnType};
+pub use mask::mask_passwords;
 pub use parser::{DEPTH_MAX, parse};
 pub use position::{At, Position};
+pub use role::{
+    Grant, Membership, PERMISSIONS, Password, ResourceName, RoleDefinition, RoleOptions,
+    RoleStatement,
+};
 pub use split::{Fragment, LineScanner, Open, Rest, Split, split, split_at_most};
 pub use statement::{
     AlterKeyspace, AlterTable, Alteration, Batch, BatchKind, BatchStatement, ColumnDefinition,

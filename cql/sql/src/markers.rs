@@ -35,7 +35,7 @@ impl Statement {
             | Self::Use(_)
             | Self::Unsupported { .. }
             | Self::Describe(_)
-            | Self::Roles { .. } => {}
+            | Self::Role(_) => {}
         }
         found.0
     }

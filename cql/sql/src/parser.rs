@@ -10,6 +10,7 @@ mod definition;
 mod describe;
 mod expression;
 mod query;
+mod role;
 #[cfg(test)]
 mod strategy;
 mod term;
@@ -34,8 +35,13 @@ pub const DEPTH_MAX: usize = 64;
 /// Cost: about 5 microseconds for a short statement, and about 200 bytes of memory per token.
 ///
 /// # Errors
-/// A [`SyntaxError`] at the first token that cannot continue a valid statement.
+/// A [`SyntaxError`] at the first token that cannot continue a valid statement. It never quotes a
+/// password.
 pub fn parse(text: &str) -> Result<Statement, SyntaxError> {
+    parse_whole(text).map_err(|error| error.masked(text))
+}
+
+fn parse_whole(text: &str) -> Result<Statement, SyntaxError> {
     let mut parser = Parser::new(text)?;
     let statement = parser.statement(text)?;
     while parser.takes(&Token::SemiColon) {}
@@ -65,9 +71,8 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["DROP", "FUNCTION", "IF", "EXISTS"], "DROP FUNCTION IF EXISTS"),
     (&["DROP", "INDEX", "IF", "EXISTS"], "DROP INDEX IF EXISTS"),
     (&["DROP", "MATERIALIZED", "VIEW", "IF", "EXISTS"], "DROP MATERIALIZED VIEW IF EXISTS"),
-    (&["DROP", "ROLE", "IF", "EXISTS"], "DROP ROLE IF EXISTS"),
     (&["DROP", "TRIGGER", "IF", "EXISTS"], "DROP TRIGGER IF EXISTS"),
-    (&["DROP", "USER", "IF", "EXISTS"], "DROP USER IF EXISTS"),
+    (&["ADD", "IDENTITY"], "ADD IDENTITY"),
     (&["ALTER", "MATERIALIZED", "VIEW"], "ALTER MATERIALIZED VIEW"),
     (&["CREATE", "AGGREGATE"], "CREATE AGGREGATE"),
     (&["CREATE", "CUSTOM", "INDEX"], "CREATE INDEX"),
@@ -79,29 +84,11 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["CREATE", "TRIGGER"], "CREATE TRIGGER"),
     (&["DROP", "AGGREGATE"], "DROP AGGREGATE"),
     (&["DROP", "FUNCTION"], "DROP FUNCTION"),
+    (&["DROP", "IDENTITY"], "DROP IDENTITY"),
     (&["DROP", "INDEX"], "DROP INDEX"),
     (&["DROP", "MATERIALIZED", "VIEW"], "DROP MATERIALIZED VIEW"),
     (&["DROP", "TRIGGER"], "DROP TRIGGER"),
-];
-
-/// The leading keywords and names of role management statements.
-const ROLES: &[(&[&str], &str)] = &[
-    (&["ADD", "IDENTITY"], "ADD IDENTITY"),
-    (&["ALTER", "ROLE"], "ALTER ROLE"),
-    (&["ALTER", "USER"], "ALTER USER"),
-    (&["CREATE", "ROLE"], "CREATE ROLE"),
-    (&["CREATE", "USER"], "CREATE USER"),
-    (&["DROP", "IDENTITY"], "DROP IDENTITY"),
-    (&["DROP", "ROLE"], "DROP ROLE"),
-    (&["DROP", "USER"], "DROP USER"),
-    (&["GRANT"], "GRANT"),
-    (&["LIST", "ROLES"], "LIST ROLES"),
     (&["LIST", "SUPERUSERS"], "LIST SUPERUSERS"),
-    (&["LIST", "USERS"], "LIST USERS"),
-    // Every other LIST statement lists permissions.
-    (&["LIST"], "LIST PERMISSIONS"),
-    (&["LOGIN"], "LOGIN"),
-    (&["REVOKE"], "REVOKE"),
 ];
 
 /// The parser's state within one statement.
@@ -127,9 +114,9 @@ impl Parser {
         if let Some(what) = self.known_by(UNSUPPORTED) {
             return Ok(self.skip(what, text));
         }
-        if let Some(what) = self.known_by(ROLES) {
-            self.skip_rest();
-            return Ok(Statement::Roles { what, text: whole(text) });
+        // LOGIN is a command of the shells. The tree does not keep its password.
+        if self.is_word(0, "LOGIN") {
+            return Ok(self.skip("LOGIN", "LOGIN"));
         }
         if self.takes_word("DESCRIBE") || self.takes_word("DESC") {
             return self.describe().map(Statement::Describe);
@@ -151,6 +138,9 @@ impl Parser {
         }
         if self.takes_word("USE") {
             return self.name("a keyspace").map(Statement::Use);
+        }
+        if let Some(statement) = self.role_statement()? {
+            return Ok(Statement::Role(statement));
         }
         if self.masks_columns() {
             return Ok(self.skip("a masked column", text));
@@ -189,14 +179,10 @@ impl Parser {
 
     /// Consumes the rest of an unsupported statement without parsing it.
     fn skip(&mut self, what: &'static str, text: &str) -> Statement {
-        self.skip_rest();
-        Statement::Unsupported { what, text: whole(text) }
-    }
-
-    fn skip_rest(&mut self) {
         while !matches!(self.peek(), Token::EOF | Token::SemiColon) {
             self.advance();
         }
+        Statement::Unsupported { what, text: whole(text) }
     }
 
     fn peek(&self) -> &Token {

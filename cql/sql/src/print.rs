@@ -1,9 +1,10 @@
 //! Prints syntax trees: `Display` for every node, the inverse of [`parse`](crate::parse).
 //!
 //! The output is one line of canonical CQL. Keywords are in upper case, names are quoted only if
-//! necessary, and clauses are in the grammar's order.
+//! necessary, and clauses are in the grammar's order. Passwords are masked.
 
 mod definition;
+mod role;
 mod user_type;
 
 use std::fmt::{self, Display, Formatter};
@@ -37,7 +38,8 @@ impl Display for Statement {
             Self::Delete(statement) => statement.fmt(f),
             Self::Batch(statement) => statement.fmt(f),
             Self::Describe(statement) => statement.fmt(f),
-            Self::Unsupported { text, .. } | Self::Roles { text, .. } => f.write_str(text),
+            Self::Role(statement) => statement.fmt(f),
+            Self::Unsupported { text, .. } => f.write_str(text),
         }
     }
 }

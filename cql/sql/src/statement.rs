@@ -9,7 +9,7 @@ use crate::clause::{
     Assignment, Condition, OrderBy, PropertyValue, Relation, Selection, Selector, Target, Using,
 };
 use crate::user_type::{AlterType, CreateType, DropType};
-use crate::{Describe, Name, Qualified, Term, TypeName};
+use crate::{Describe, Name, Qualified, RoleStatement, Term, TypeName};
 
 /// One statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,13 +56,8 @@ pub enum Statement {
     },
     /// DESCRIBE.
     Describe(Describe),
-    /// A role management statement. Starling has no roles, so it is rejected by name, unparsed.
-    Roles {
-        /// The statement's name, such as `LIST ROLES` or `GRANT`.
-        what: &'static str,
-        /// The whole text.
-        text: String,
-    },
+    /// A statement about roles or permissions.
+    Role(RoleStatement),
 }
 
 impl Statement {

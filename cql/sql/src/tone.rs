@@ -31,7 +31,8 @@ pub enum Tone {
 }
 
 /// The non-reserved keywords, sorted.
-const KEYWORDS: [&str; 38] = [
+const KEYWORDS: [&str; 49] = [
+    "access",
     "aggregate",
     "all",
     "any",
@@ -45,11 +46,13 @@ const KEYWORDS: [&str; 38] = [
     "context",
     "counter",
     "cluster",
+    "datacenters",
     "distinct",
     "each_quorum",
     "exists",
     "filtering",
     "group",
+    "hashed",
     "internals",
     "json",
     "key",
@@ -58,17 +61,25 @@ const KEYWORDS: [&str; 38] = [
     "local_one",
     "local_quorum",
     "logged",
+    "login",
+    "nosuperuser",
     "one",
     "partition",
+    "password",
     "per",
+    "permission",
+    "permissions",
     "quorum",
     "returning",
     "role",
     "roles",
     "static",
+    "select_masked",
     "storage",
+    "superuser",
     "timestamp",
     "ttl",
+    "unmask",
     "values",
 ];
 

@@ -44,6 +44,20 @@ fn keywords_follow_the_grammar_and_the_case_of_the_writer() {
         ("DROP TABLE IF |", "EXISTS"),
         ("DESC FULL |", "SCHEMA"),
         ("USE shop; SEL|", "SELECT"),
+        ("CREATE R|", "ROLE"),
+        ("CREATE ROLE |", "IF NOT EXISTS"),
+        ("CREATE ROLE r WITH PASSWORD = 'x' |", "AND"),
+        ("ALTER ROLE r WITH L|", "LOGIN ="),
+        ("ALTER ROLE r WITH LOGIN = |", "true"),
+        ("alter user u |", "with password"),
+        ("GRANT SELECT, M|", "MODIFY"),
+        ("GRANT SELECT ON ALL T|", "TABLES IN KEYSPACE"),
+        ("GRANT SELECT ON KEYSPACE s|", "shop"),
+        ("GRANT SELECT ON other.|", "t"),
+        ("REVOKE SELECT ON other.t |", "FROM"),
+        ("GRANT readers |", "TO"),
+        ("LIST |", "ROLES"),
+        ("LIST ALL ON KEYSPACE shop |", "OF"),
     ] {
         assert_eq!(offered(text).first().map(String::as_str), Some(first), "{text}");
     }

@@ -1,5 +1,7 @@
 //! Completion rules: what the grammar allows after the tokens typed so far.
 
+mod role;
+
 use super::Token;
 
 /// A category of completion candidates.
@@ -22,7 +24,7 @@ pub(super) enum Wanted {
 use Wanted::{Columns, Functions, Keyspaces, Levels, Sign, Tables, Types, Word};
 
 /// The first words of statements.
-const STATEMENTS: [&str; 12] = [
+const STATEMENTS: [&str; 14] = [
     "SELECT",
     "INSERT INTO",
     "UPDATE",
@@ -34,7 +36,9 @@ const STATEMENTS: [&str; 12] = [
     "TRUNCATE",
     "USE",
     "DESCRIBE",
-    "LIST ROLES",
+    "GRANT",
+    "REVOKE",
+    "LIST",
 ];
 
 /// The clauses that can follow the table of a SELECT.
@@ -63,7 +67,11 @@ pub(super) fn wanted(line: &[Token<'_>], in_batch: bool) -> Vec<Wanted> {
         return if in_batch { in_a_batch() } else { words(&STATEMENTS) };
     };
     let is = |keyword: &str| first.is(keyword);
-    if is("SELECT") {
+    if (is("CREATE") || is("ALTER") || is("DROP"))
+        && let Some(wanted) = role::definition(*first, rest)
+    {
+        wanted
+    } else if is("SELECT") {
         select(line)
     } else if is("INSERT") {
         insert(line)
@@ -91,7 +99,11 @@ pub(super) fn wanted(line: &[Token<'_>], in_batch: bool) -> Vec<Wanted> {
     } else if is("DESCRIBE") || is("DESC") {
         describe(rest)
     } else if is("LIST") {
-        one_of(rest, &["ROLES"])
+        role::list(rest)
+    } else if is("GRANT") {
+        role::grant(rest, "TO")
+    } else if is("REVOKE") {
+        role::grant(rest, "FROM")
     } else {
         Vec::new()
     }
@@ -291,7 +303,7 @@ fn begin(rest: &[Token<'_>]) -> Vec<Wanted> {
 
 fn create(rest: &[Token<'_>]) -> Vec<Wanted> {
     match rest {
-        [] => words(&["KEYSPACE", "TABLE"]),
+        [] => words(&["KEYSPACE", "TABLE", "ROLE", "USER"]),
         [first, ..] if first.is("KEYSPACE") => properties(&rest[1..], KEYSPACE_PROPERTIES),
         [first, ..] if first.is("TABLE") => create_table(&rest[1..]),
         _ => Vec::new(),
@@ -353,7 +365,7 @@ fn is_in_type(line: &[Token<'_>]) -> bool {
 
 fn alter(rest: &[Token<'_>]) -> Vec<Wanted> {
     match rest {
-        [] => words(&["KEYSPACE", "TABLE"]),
+        [] => words(&["KEYSPACE", "TABLE", "ROLE", "USER"]),
         [first] if first.is("KEYSPACE") => vec![Keyspaces],
         [first, ..] if first.is("KEYSPACE") => properties(&rest[1..], KEYSPACE_PROPERTIES),
         [first, ..] if first.is("TABLE") => alter_table(&rest[1..]),
@@ -384,7 +396,7 @@ fn drop(rest: &[Token<'_>]) -> Vec<Wanted> {
         _ => Vec::new(),
     };
     match rest {
-        [] => words(&["KEYSPACE", "TABLE"]),
+        [] => words(&["KEYSPACE", "TABLE", "ROLE", "USER"]),
         [first, rest @ ..] if first.is("KEYSPACE") => if_exists(rest, Keyspaces),
         [first, rest @ ..] if first.is("TABLE") => if_exists(rest, Tables(None)),
         _ => Vec::new(),

@@ -147,7 +147,7 @@ impl Parser {
         Ok((from, self.name("the new name of the column")?))
     }
 
-    fn takes_one_of(&mut self, words: [&str; 2]) -> bool {
+    pub(super) fn takes_one_of(&mut self, words: [&str; 2]) -> bool {
         words.iter().any(|word| self.takes_word(word))
     }
 
@@ -188,7 +188,7 @@ impl Parser {
         self.name("a constant, a word or a map").map(PropertyValue::Word)
     }
 
-    fn pair(&mut self) -> Result<(Literal, Literal), SyntaxError> {
+    pub(super) fn pair(&mut self) -> Result<(Literal, Literal), SyntaxError> {
         let key = self.constant()?;
         self.expect(&Token::Colon)?;
         Ok((key, self.constant()?))

@@ -526,18 +526,6 @@ fn statements_are_printed_in_canonical_form() {
     }
 }
 
-/// Role management statements, with their names.
-const ABOUT_ROLES: &[(&str, &str)] = &[
-    ("CREATE ROLE r WITH PASSWORD = 'x' AND LOGIN = true", "CREATE ROLE"),
-    ("DROP USER u", "DROP USER"),
-    ("GRANT SELECT ON KEYSPACE ks TO r", "GRANT"),
-    ("REVOKE ALL PERMISSIONS ON ks.t FROM r", "REVOKE"),
-    ("LIST ROLES OF r NORECURSIVE", "LIST ROLES"),
-    ("list users;", "LIST USERS"),
-    ("LIST ALL PERMISSIONS OF r", "LIST PERMISSIONS"),
-    ("LOGIN alice 'secret'", "LOGIN"),
-];
-
 /// DESCRIBE statements, and how they are printed.
 const DESCRIBED: &[(&str, &str)] = &[
     ("DESC TABLE ks.t;", "DESCRIBE TABLE ks.t"),
@@ -562,16 +550,6 @@ const DESCRIBED: &[(&str, &str)] = &[
     ("DESC \"tables\"", "DESCRIBE \"tables\""),
     ("DESC cluster.types", "DESCRIBE cluster.types"),
 ];
-
-#[test]
-fn statements_about_roles_are_known_by_name() {
-    for (text, name) in ABOUT_ROLES {
-        let statement = parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
-        let Statement::Roles { what, text: kept } = &statement else { panic!("{text}") };
-        assert_eq!((what, kept.as_str()), (name, text.trim_end_matches(';')));
-        assert_eq!(parse(&statement.to_string()), Ok(statement.clone()));
-    }
-}
 
 #[test]
 fn statements_that_are_not_supported_are_known_by_name() {
@@ -765,7 +743,13 @@ fn any_bytes_are_read_or_refused() {
 fn check(text: &str) {
     let pieces = crate::split(text);
     assert!(pieces.statements.iter().all(|fragment| text.contains(fragment.text)));
+    let has_password = crate::mask_passwords(text) != text;
     match parse(text) {
+        // A printed password is masked.
+        Ok(statement) if has_password => {
+            let printed = statement.to_string();
+            assert_eq!(parse(&printed).map(|read| read.to_string()), Ok(printed));
+        }
         Ok(statement) => assert_eq!(parse(&statement.to_string()), Ok(statement)),
         Err(error) => assert!(error.position() <= Position::START.after(text)),
     }
@@ -817,6 +801,12 @@ const WORDS: &[&str] = &[
     "KEYSPACE",
     "TABLES",
     "LIST",
+    "GRANT",
+    "ROLE",
+    "USER",
+    "PASSWORD",
+    "ON",
+    "ALL",
     "JSON",
     "int",
     "list<",
