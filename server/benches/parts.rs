@@ -175,6 +175,7 @@ impl Planner {
         let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
         let (cluster_id, name) = (Uuid::from_u128(99), "bench".to_owned());
         let founding = InitialMetadata {
+            is_secured: false,
             cluster_id,
             name,
             partitions: 256,

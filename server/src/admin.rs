@@ -10,26 +10,29 @@
 //!      /api/members/leave, remove, stay
 //!                        {"node": host id or address, "dry_run": bool, "accept_loss": bool}
 //!      /api/backup, /api/backup/…, /api/restore/…             see `admin/backup`
+//!      /api/secure/…                                          see `admin/secure`
 //! ```
 //!
-//! POST requests are accepted only from the node's own machine: see `admin/access`. The handlers
-//! may read any component. They change the cluster only through the metadata register and the
-//! replicas' normal merge path.
+//! `admin/access` decides who may send which request. The handlers may read any component. They
+//! change the cluster only through the metadata register and the replicas' normal merge path.
 
 mod access;
+mod authorization;
 mod backup;
 mod guard;
 mod hints;
 mod http;
+mod listen;
 mod members;
 mod metrics;
 mod outage;
 mod repair;
+mod secure;
 mod status;
 mod views;
 
 pub use guard::AllowedHosts;
 pub use hints::{HintTarget, Hints};
-pub use http::serve;
+pub use listen::serve;
 pub use status::{AdminState, MemberStatus, RingPartition, Status};
 pub use views::Views;

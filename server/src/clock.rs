@@ -168,6 +168,14 @@ impl Random {
         u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())
     }
 
+    /// A random key of 32 bytes.
+    pub fn next_key(&self) -> [u8; 32] {
+        let mut key = [0; 32];
+        key[..16].copy_from_slice(&self.next_u128().to_be_bytes());
+        key[16..].copy_from_slice(&self.next_u128().to_be_bytes());
+        key
+    }
+
     /// Eight random bytes.
     pub fn next_u64(&self) -> u64 {
         self.0.lock().expect("drawing a number does not panic").next_u64()

@@ -8,6 +8,7 @@
 mod advertise;
 mod layers;
 mod limits;
+mod security;
 mod settings;
 mod units;
 
@@ -19,6 +20,7 @@ use schema::WEIGHT;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::security::{ClientTlsMode, SecurityConfig, is_certificate_name};
 pub use advertise::{Advertise, NotFound};
 pub use layers::{ConfigError, Layers};
 pub use units::ByteSize;
@@ -37,6 +39,8 @@ pub struct Config {
     pub node: NodeConfig,
     /// The listen and advertised addresses.
     pub listen: ListenConfig,
+    /// The cluster secret.
+    pub security: SecurityConfig,
     /// The CQL port for clients.
     pub cql: CqlConfig,
     /// The internode port.
@@ -173,7 +177,8 @@ pub struct ListenConfig {
     /// The address, interface or host name that other nodes and clients connect to. Empty means
     /// `address`.
     pub advertise: Advertise,
-    /// Allows a non-loopback address, although there is no authentication.
+    /// Allows a non-loopback address without a secret. With a secret, the node follows the cluster's
+    /// security stage.
     pub insecure: bool,
 }
 
@@ -205,6 +210,16 @@ pub struct CqlConfig {
     /// The memory limit for the requests and responses of all clients together. Above it, large
     /// requests are refused, and the client that reads its responses most slowly is disconnected.
     pub memory_max: ByteSize,
+    /// The maximum number of connections that have not logged in yet, on a node with a secret.
+    pub pending_max: u32,
+    /// Whether clients on other machines must use TLS to log in.
+    pub tls: ClientTlsMode,
+    /// A PEM file with the certificate chain for clients. Empty means a derived certificate.
+    pub tls_cert: PathBuf,
+    /// A PEM file with the key of `tls_cert`.
+    pub tls_key: PathBuf,
+    /// Further host names and addresses for the derived certificate.
+    pub tls_names: Vec<String>,
 }
 
 impl Default for CqlConfig {
@@ -216,6 +231,11 @@ impl Default for CqlConfig {
             in_flight_max: 1_024,
             prepared_max: 10_000,
             memory_max: ByteSize::mib(256),
+            pending_max: 1_024,
+            tls: ClientTlsMode::Required,
+            tls_cert: PathBuf::new(),
+            tls_key: PathBuf::new(),
+            tls_names: Vec::new(),
         }
     }
 }
@@ -250,11 +270,13 @@ pub struct AdminConfig {
     /// Additional host names under which browsers may open the admin port. An entry with a leading
     /// dot matches all names with that suffix.
     pub hosts: Vec<String>,
+    /// Whether `/metrics` needs no login in a secured cluster.
+    pub open_metrics: bool,
 }
 
 impl Default for AdminConfig {
     fn default() -> Self {
-        Self { port: 7080, address: None, hosts: Vec::new() }
+        Self { port: 7080, address: None, hosts: Vec::new(), open_metrics: true }
     }
 }
 
@@ -668,17 +690,7 @@ impl Config {
                 ),
             );
         }
-        let admin = self.admin.address.unwrap_or(self.listen.address);
-        let open = [self.listen.address, admin].into_iter().find(|address| !address.is_loopback());
-        if let Some(open) = open
-            && !self.listen.insecure
-        {
-            let why = format!(
-                "{open} is not a loopback address and there is no authentication; pass --insecure \
-                 to allow it"
-            );
-            return refuse("listen.address", why);
-        }
+        self.check_security()?;
         let longest = self.siblings.bytes_max.bytes().max(self.cql.frame_bytes_max.bytes());
         if self.internode.frame_bytes_max.bytes() < longest.saturating_add(FRAME_MARGIN.bytes()) {
             let why = format!(

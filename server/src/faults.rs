@@ -129,6 +129,8 @@ planted_bugs! {
     IgnoreDigestMismatch = "ignore_digest_mismatch",
     /// A forwarded INSERT stores null for its unset values.
     EraseUnset = "erase_unset",
+    /// Nodes keep using plain text with each other after the cluster was secured.
+    FallBackToPlain = "fall_back_to_plain",
 }
 
 /// The set of faults that a node has.

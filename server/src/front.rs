@@ -50,6 +50,7 @@ pub use counters::FrontCounters;
 pub use requests::{Operation, RequestOutcome, Requests, Series};
 pub use views::{NodeViews, View, ViewFailure};
 
+use crate::auth::{Audit, Clients, Logins, Security};
 use crate::clock::{Clock, HybridClock, Random};
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -87,6 +88,14 @@ pub struct FrontParts {
     pub traces: Arc<Traces>,
     /// Statistics on hints, anti-entropy and disk usage, for `system_views`.
     pub views: Arc<dyn NodeViews>,
+    /// TLS and the rules of admission, if the node has a secret.
+    pub security: Option<Arc<Security>>,
+    /// Checks and hashes passwords.
+    pub logins: Arc<Logins>,
+    /// The admitted connections.
+    pub clients: Arc<Clients>,
+    /// The audit log.
+    pub audit: Arc<Audit>,
 }
 
 /// The CQL server: the state that all client connections share.
@@ -99,7 +108,7 @@ pub struct Front {
     counters: Arc<FrontCounters>,
     collectors: SiblingLog,
     slow: SlowQueries,
-    /// One permit per connection.
+    /// One permit per connection. On a node with a secret, a connection gets it when it is admitted.
     places: Arc<Semaphore>,
     draining: CancellationToken,
     /// Closes the connections when the node drains or is about to leave the cluster. It is a child

@@ -6,6 +6,7 @@
 //! `coord/write.rs`.
 
 pub mod admin;
+pub mod auth;
 pub mod backup;
 pub mod clock;
 pub mod cluster;

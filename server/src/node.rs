@@ -7,6 +7,7 @@
 //! upkeep: gossip (on its own thread), membership, proposals     admin: reads all components
 //! ```
 
+mod auth_parts;
 mod departure;
 mod environment;
 mod files;

@@ -51,7 +51,11 @@ pub(crate) struct ServeArgs {
     /// Set any other configuration key.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// Allow a non-loopback address, even though there is no authentication (`listen.insecure`).
+    /// The file with the cluster secret, which turns on TLS and login (`security.secret_file`).
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// Allow a non-loopback address without a secret. With a secret, follow the cluster's stage
+    /// while it is being secured (`listen.insecure`).
     #[arg(long)]
     insecure: bool,
     /// Log filter, such as `debug` or `info,starling_server::peer=trace` [default: `RUST_LOG`, or
@@ -187,6 +191,7 @@ impl ServeArgs {
             ("node.data_dir", self.data_dir.as_ref().map(|dir| dir.display().to_string())),
             ("listen.address", self.listen.map(|address| address.to_string())),
             ("cluster.seeds", seeds),
+            ("security.secret_file", self.secret_file.as_ref().map(|it| it.display().to_string())),
             ("listen.insecure", self.insecure.then(|| "true".to_owned())),
         ];
         let named = named.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
@@ -198,6 +203,9 @@ impl ServeArgs {
             Some(filter) => EnvFilter::try_new(filter)?,
             None => EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info")),
         };
+        // A quieter log keeps its audit lines, unless the filter names them.
+        let names_audit = filter.to_string().split(',').any(|it| it.starts_with("audit"));
+        let filter = if names_audit { filter } else { filter.add_directive("audit=info".parse()?) };
         let builder = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(io::stderr)

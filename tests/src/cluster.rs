@@ -28,7 +28,7 @@ use tempfile::TempDir;
 use crate::doors::BEHIND_PROXIES;
 use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
-use crate::{TestRng, log, wait};
+use crate::{TestRng, TestSecret, log, wait};
 
 pub use node::Node;
 
@@ -54,6 +54,7 @@ pub struct Builder {
     program: Option<PathBuf>,
     is_behind_proxies: bool,
     has_power_disks: bool,
+    is_secured: bool,
     listed: Vec<String>,
 }
 
@@ -63,6 +64,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     links: Option<Links>,
     listed: Vec<String>,
+    secret: TestSecret,
     directory: Option<TempDir>,
     _network: Network,
 }
@@ -116,6 +118,12 @@ impl Builder {
         self
     }
 
+    /// Gives every node the cluster's secret. [`Node::client`] then logs in as `admin`.
+    pub fn secured(mut self) -> Self {
+        self.is_secured = true;
+        self
+    }
+
     /// Allows logged warnings and errors that contain these phrases.
     pub fn listed(mut self, phrases: &[&str]) -> Self {
         self.listed.extend(phrases.iter().map(|&phrase| phrase.to_owned()));
@@ -135,6 +143,7 @@ impl Builder {
     pub fn build(self) -> Result<Cluster> {
         let network = Network::take()?;
         let directory = place::scratch(&self.name)?;
+        let secret = TestSecret::create(&directory.path().join("secret"))?;
         let seed_count = self.seeds.unwrap_or(if self.nodes < 3 { 1 } else { 3 });
         let seeds: Vec<String> = (0..seed_count)
             .map(|seed| format!("{}:{INTERNODE_PORT}", network.address(seed)))
@@ -163,6 +172,11 @@ impl Builder {
                 })
             })
             .collect::<Result<_>>()?;
+        if self.is_secured {
+            for node in &mut nodes {
+                node.use_secret(&secret);
+            }
+        }
         if self.has_power_disks {
             let take = |node: &mut Node| node.take_disk(TestRng::new("a power disk"));
             nodes.iter_mut().try_for_each(take)?;
@@ -171,6 +185,7 @@ impl Builder {
             nodes,
             links,
             listed: self.listed,
+            secret,
             directory: Some(directory),
             _network: network,
         })
@@ -190,6 +205,7 @@ impl Cluster {
             program: None,
             is_behind_proxies: false,
             has_power_disks: false,
+            is_secured: false,
             listed: vec![log::LATE_GREETING.to_owned()],
         }
     }
@@ -197,6 +213,26 @@ impl Cluster {
     /// The node with this index, counted from 0.
     pub fn node(&mut self, index: usize) -> &mut Node {
         &mut self.nodes[index]
+    }
+
+    /// The cluster's secret. Its nodes have it only if it was built [`Builder::secured`].
+    pub fn secret(&self) -> &TestSecret {
+        &self.secret
+    }
+
+    /// The file with the cluster's secret.
+    pub fn secret_file(&self) -> PathBuf {
+        self.secret.file().to_owned()
+    }
+
+    /// The file with the CA that clients must trust.
+    pub fn ca_file(&self) -> PathBuf {
+        self.secret.ca_file()
+    }
+
+    /// The first password of `admin`.
+    pub fn admin_password(&self) -> String {
+        self.secret.admin_password()
     }
 
     /// All nodes.

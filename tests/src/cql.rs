@@ -32,6 +32,8 @@ pub mod opcode {
     pub const STARTUP: u8 = 0x01;
     /// The connection is ready.
     pub const READY: u8 = 0x02;
+    /// The client must log in.
+    pub const AUTHENTICATE: u8 = 0x03;
     /// Requests the supported options.
     pub const OPTIONS: u8 = 0x05;
     /// Lists the supported options.
@@ -50,6 +52,10 @@ pub mod opcode {
     pub const EVENT: u8 = 0x0C;
     /// Executes a batch.
     pub const BATCH: u8 = 0x0D;
+    /// Sends a name and a password.
+    pub const AUTH_RESPONSE: u8 = 0x0F;
+    /// The client has logged in.
+    pub const AUTH_SUCCESS: u8 = 0x10;
 }
 
 /// A raw frame.
@@ -135,6 +141,22 @@ impl Client {
             Reply::Ready => Ok(client),
             reply => bail!("{node} answered STARTUP with {reply:?}"),
         }
+    }
+
+    /// A connection that is ready for statements. It logs in if the node asks for it.
+    pub fn log_in(node: IpAddr, user: &str, password: &str) -> Result<Self> {
+        let mut client = Self::dial(node)?;
+        let reply = match client.startup()? {
+            Reply::Authenticate => client.send_password(user, password)?,
+            reply => reply,
+        };
+        ensure!(matches!(reply, Reply::Ready | Reply::LoggedIn), "{user} on {node}: {reply:?}");
+        Ok(client)
+    }
+
+    /// Sends `AUTH_RESPONSE`.
+    pub fn send_password(&mut self, user: &str, password: &str) -> Result<Reply> {
+        self.exchange(opcode::AUTH_RESPONSE, &password_body(user, password))
     }
 
     /// Returns the local address of the connection.
@@ -325,6 +347,13 @@ impl Client {
             reply => bail!("expected an error or a disconnect, got {reply:?}"),
         }
     }
+}
+
+/// The body of an `AUTH_RESPONSE`.
+pub fn password_body(user: &str, password: &str) -> Vec<u8> {
+    let mut body = Vec::new();
+    put_long_string(&mut body, &format!("\0{user}\0{password}"));
+    body
 }
 
 /// The body of a STARTUP.

@@ -176,6 +176,7 @@ fn guardrails() -> Guardrails {
 fn founded() -> ClusterMetadata {
     let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
     let founding = InitialMetadata {
+        is_secured: false,
         cluster_id: Uuid::from_u128(99),
         name: "flock".to_owned(),
         partitions: 8,

@@ -78,7 +78,7 @@ pub use remove::{Removal, RemoveOp};
 pub use rows::LocalRows;
 pub use seal::SealError;
 pub use system::{
-    CQL_VERSION, ConflictsOp, ConflictsRound, HintStats, NodeQuery, NodeTable, RELEASE_VERSION,
-    Record, RepairStats, RequestStats, SizeEstimate, SlowQuery, TableSize, is_system, records,
-    views,
+    CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, NodeQuery, NodeTable,
+    RELEASE_VERSION, Record, RepairStats, RequestStats, SizeEstimate, SlowQuery, TableSize,
+    is_system, records, views,
 };

@@ -30,7 +30,7 @@ pub(super) use describe::Described as DescribedTable;
 pub(super) use select::{SystemAnswer, SystemSelect};
 pub(super) use table::SystemTable;
 
-pub use activity::{RequestStats, SlowQuery, TableSize};
+pub use activity::{ConnectedClient, RequestStats, SlowQuery, TableSize};
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
@@ -40,7 +40,7 @@ pub use views::{HintStats, RepairStats};
 
 /// Converts the node's runtime state into system table rows.
 pub mod records {
-    pub use crate::system::activity::{disk_usage, requests, settings, slow_queries};
+    pub use crate::system::activity::{clients, disk_usage, requests, settings, slow_queries};
     pub use crate::system::estimates::{size_estimates, table_estimates};
     pub use crate::system::traces::{events, sessions};
     pub use crate::system::views::{hints, nodes, repair, ring};

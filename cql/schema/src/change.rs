@@ -12,7 +12,7 @@ use types::UserType;
 use uuid::Uuid;
 
 pub use self::error::ChangeError;
-use super::access::{self, Actor, RoleChange, SecureStep};
+use super::access::{self, Access, Actor, RoleChange, SecureStep};
 use super::alter::{Alteration, truncate};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::size::{SchemaLimits, SizeError};
@@ -219,6 +219,8 @@ pub struct InitialMetadata {
     pub claim_spread: u32,
     /// How many members must own ring partitions before a keyspace can be created.
     pub nodes_min: u32,
+    /// Whether the cluster requires TLS and a login from the start.
+    pub is_secured: bool,
     /// The founding node.
     pub member: Member,
     /// Randomly generated secret keys.
@@ -247,7 +249,7 @@ impl InitialMetadata {
             leaving: BTreeMap::new(),
             schema: Arc::default(),
             secrets: self.secrets.clone(),
-            access: Arc::default(),
+            access: Arc::new(if self.is_secured { Access::secured() } else { Access::default() }),
             changes: Changes::default(),
         }
     }

@@ -34,6 +34,7 @@ pub fn member(number: u8) -> Member {
 /// A one-member cluster with eight ring partitions that needs `nodes_min` members to form.
 pub fn founded(nodes_min: u32) -> ClusterMetadata {
     let founding = InitialMetadata {
+        is_secured: false,
         cluster_id: Uuid::from_u128(7),
         name: "starling".to_owned(),
         partitions: 8,

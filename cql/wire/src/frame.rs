@@ -43,7 +43,7 @@ pub(crate) const HEADER_BYTES: usize = 9;
 /// The longest body that the protocol allows, in either direction.
 pub(crate) const PROTOCOL_BODY_BYTES_MAX: usize = 256 << 20;
 
-/// The longest body accepted before `STARTUP` succeeds. It fits the longest `[string]`.
+/// The longest body accepted before a client is admitted. It fits the longest `[string]`.
 const STRANGER_BODY_BYTES_MAX: usize = 64 << 10;
 
 /// After a longer body, the receive buffer is replaced to release its memory.
@@ -62,6 +62,7 @@ pub(crate) mod opcode {
     pub(crate) const ERROR: u8 = 0x00;
     pub(crate) const STARTUP: u8 = 0x01;
     pub(crate) const READY: u8 = 0x02;
+    pub(crate) const AUTHENTICATE: u8 = 0x03;
     pub(crate) const OPTIONS: u8 = 0x05;
     pub(crate) const SUPPORTED: u8 = 0x06;
     pub(crate) const QUERY: u8 = 0x07;
@@ -72,6 +73,7 @@ pub(crate) mod opcode {
     pub(crate) const EVENT: u8 = 0x0C;
     pub(crate) const BATCH: u8 = 0x0D;
     pub(crate) const AUTH_RESPONSE: u8 = 0x0F;
+    pub(crate) const AUTH_SUCCESS: u8 = 0x10;
 }
 
 /// One decoded frame from a client.
@@ -143,7 +145,7 @@ pub enum FramingError {
         stream: i16,
     },
     /// The frame exceeds the protocol's size limit, or the lower limit that applies before
-    /// `STARTUP` succeeds.
+    /// the client is admitted.
     #[error("frame declares a body of {bytes} bytes; the limit is {bytes_max}")]
     TooLong {
         /// The length that the header declares.
@@ -194,6 +196,7 @@ impl From<io::Error> for FramingError {
 #[derive(Debug)]
 pub struct FrameCodec {
     body_bytes_max: usize,
+    is_started: bool,
     is_ready: bool,
     /// The version of the last frame. It is fixed once `STARTUP` has succeeded.
     version: Version,
@@ -208,6 +211,7 @@ impl FrameCodec {
     pub fn new(body_bytes_max: usize) -> Self {
         Self {
             body_bytes_max,
+            is_started: false,
             is_ready: false,
             version: Version::default(),
             compression: None,
@@ -215,12 +219,18 @@ impl FrameCodec {
         }
     }
 
-    /// Marks the handshake as complete, which enables long and compressed bodies.
+    /// Fixes the protocol version and enables compressed bodies.
     ///
-    /// Call this when responding to `STARTUP` with `READY`, before the next frame is decoded.
-    pub fn ready(&mut self, compression: Option<Compression>) {
-        self.is_ready = true;
+    /// Call this when `STARTUP` succeeds, before the next frame is decoded.
+    pub fn start(&mut self, compression: Option<Compression>) {
+        self.is_started = true;
         self.compression = compression;
+    }
+
+    /// Like [`Self::start`], and also enables long bodies. Call this when the client is admitted.
+    pub fn ready(&mut self, compression: Option<Compression>) {
+        self.start(compression);
+        self.is_ready = true;
     }
 
     /// Discards the partly received frame, including the bytes that have yet to arrive. Returns its
@@ -239,7 +249,7 @@ impl FrameCodec {
 
     fn speak(&mut self, header: &Header) -> Result<(), FramingError> {
         let (version, connection, stream) = (header.version, self.version, header.stream);
-        if self.is_ready {
+        if self.is_started {
             return Err(FramingError::OtherVersion { version, connection, stream });
         }
         self.version = version;

@@ -46,6 +46,7 @@ mod event;
 mod frame;
 #[cfg(test)]
 mod fuzz;
+mod login;
 mod notation;
 mod reply;
 mod request;
@@ -58,6 +59,7 @@ pub use compress::{Compression, CompressionError};
 pub use error::{ErrorCode, ErrorKind, ErrorReply, FailureReason, WriteType};
 pub use event::{Event, EventKind, Schema, SchemaChange, StatusChange, TopologyChange};
 pub use frame::{Frame, FrameCodec, FramingError};
+pub use login::{AuthToken, TokenError};
 pub use reply::{CellWriter, Cells, Prepared, ReplyWriter, RowsHead, RowsWriter};
 pub use request::{
     Batch, BatchKind, BatchStatement, Execute, Overrides, Prepare, Query, QueryParams, Request,

@@ -116,6 +116,21 @@ impl<'a> ReplyWriter<'a> {
         self.open(opcode::READY).close();
     }
 
+    /// `AUTHENTICATE`: `STARTUP` succeeded, and the client must send its name and password. Some
+    /// drivers refuse any authenticator but Cassandra's.
+    pub fn authenticate(self) {
+        let reply = self.open(opcode::AUTHENTICATE);
+        put_string(reply.out, "org.apache.cassandra.auth.PasswordAuthenticator");
+        reply.close();
+    }
+
+    /// `AUTH_SUCCESS`, with a null token: the client has logged in.
+    pub fn auth_success(self) {
+        let reply = self.open(opcode::AUTH_SUCCESS);
+        reply.out.put_i32(-1);
+        reply.close();
+    }
+
     /// `SUPPORTED`: the options that `STARTUP` accepts. `cql_version` is the language version.
     pub fn supported(self, cql_version: &str) {
         let reply = self.open(opcode::SUPPORTED);

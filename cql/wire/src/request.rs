@@ -32,6 +32,7 @@ use types::Consistency;
 use crate::compress::{Compression, CompressionError};
 use crate::event::EventKind;
 use crate::frame::opcode;
+use crate::login::AuthToken;
 use crate::notation::Reader;
 use crate::value::{Payload, Values};
 use crate::version::Version;
@@ -69,8 +70,8 @@ pub enum Request {
     Startup(Startup),
     /// The client's response to an authentication challenge.
     AuthResponse {
-        /// The token, whose content depends on the authenticator.
-        token: Option<Bytes>,
+        /// The client's name and password.
+        token: AuthToken,
     },
     /// Asks which options `STARTUP` accepts. Drivers also send it as a heartbeat.
     Options,
@@ -352,7 +353,7 @@ impl Request {
             opcode::BATCH => Self::Batch(Batch::read(version, reader)?),
             opcode::AUTH_RESPONSE => {
                 let token = reader.bytes("token")?;
-                Self::AuthResponse { token: token.map(|token| reader.share(token)) }
+                Self::AuthResponse { token: AuthToken(token.map(|token| reader.share(token))) }
             }
             opcode => return Err(RequestError::UnknownOpcode { opcode }),
         };

@@ -48,6 +48,11 @@ impl AllowedHosts {
         Self::new(config, &read("/proc/sys/kernel/hostname"), &read("/etc/hosts"))
     }
 
+    /// The names, and the suffixes with their leading dots.
+    pub fn names(&self) -> &[String] {
+        &self.0
+    }
+
     /// Whether `host` is allowed. An entry with a leading dot matches all names with that suffix.
     fn have(&self, host: &str) -> bool {
         let is_meant =

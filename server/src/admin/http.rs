@@ -1,6 +1,5 @@
-//! The admin HTTP server.
+//! The routes of the admin port.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +10,10 @@ use axum::http::StatusCode;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::serve::ListenerExt as _;
 use ring::{HostId, StoreId};
 use schema::{Leaving, MetadataChange};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::net::TcpListener;
 
 use super::access::check_access;
 use super::guard::guard_browsers;
@@ -28,10 +25,10 @@ use crate::register::{MetadataCache, ProposeFailure, Proposed};
 /// The timeout for a metadata change that an operator requests.
 pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
-/// Serves the admin port until the task is dropped.
-pub async fn serve(listener: TcpListener, state: AdminState) -> std::io::Result<()> {
+/// Returns all routes, behind the browser guard and the access check.
+pub(super) fn router(state: AdminState) -> Router {
     let guard = middleware::from_fn_with_state(Arc::clone(&state.names), guard_browsers);
-    let router = Router::new()
+    Router::new()
         .route("/", get(page))
         .route("/api/view", get(list_views))
         .route("/api/view/{name}", get(view))
@@ -47,12 +44,10 @@ pub async fn serve(listener: TcpListener, state: AdminState) -> std::io::Result<
         .merge(super::repair::routes(&state))
         .merge(super::members::routes())
         .merge(super::backup::routes())
-        .layer(middleware::from_fn(check_access))
+        .merge(super::secure::routes())
+        .layer(middleware::from_fn_with_state(state.clone(), check_access))
         .layer(guard)
-        .with_state(state);
-    // Nagle's algorithm would delay the end of each chunk of a backup. Only speed depends on this.
-    let listener = listener.tap_io(|connection| drop(connection.set_nodelay(true)));
-    axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>()).await
+        .with_state(state)
 }
 
 async fn ready(State(state): State<AdminState>) -> Response {

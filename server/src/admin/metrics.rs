@@ -14,6 +14,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
 use super::status::AdminState;
+use crate::auth::Event;
 use crate::clock::cpu_time;
 use crate::durations::DurationsSnapshot;
 use crate::front::{Operation, RequestOutcome, Series};
@@ -28,6 +29,7 @@ pub(super) async fn render(state: &AdminState) -> String {
     hints(&mut registry, state).await;
     repair(&mut registry, state);
     clients(&mut registry, state);
+    audit(&mut registry, state);
     let mut text = String::new();
     encode(&mut text, &registry).expect("writing to a string does not fail");
     text
@@ -235,6 +237,17 @@ fn clients(registry: &mut Registry, state: &AdminState) {
     );
     for (name, help, value) in counters.all() {
         registry.register(name, help, ConstCounter::new(value));
+    }
+}
+
+fn audit(registry: &mut Registry, state: &AdminState) {
+    for (event, name, help) in [
+        (Event::Login, "logins", "Successful logins"),
+        (Event::LoginFailed, "logins_failed", "Failed logins"),
+        (Event::ConnectionRefused, "tls_refusals", "Clients refused: TLS failed or was missing"),
+        (Event::Refused, "permission_refusals", "Requests refused for lack of a permission"),
+    ] {
+        total(registry, name, help, state.audit.count(event));
     }
 }
 

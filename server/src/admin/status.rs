@@ -9,14 +9,15 @@ use serde::Serialize;
 
 use super::guard::AllowedHosts;
 use super::outage::outage;
+use crate::auth::{Audit, Clients, Logins, Security};
 use crate::backup::{Backups, Restore};
-use crate::clock::Clock;
+use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::coord::{ClusterView, CoordCounters, Latencies};
 use crate::faults::Faults;
 use crate::front::Front;
 use crate::node::Skews;
-use crate::peer::PeerCounters;
+use crate::peer::{PeerCounters, Pool};
 use crate::register::Proposals;
 use crate::replica::Replica;
 use crate::store::commit::CommitHandle;
@@ -72,6 +73,20 @@ pub struct AdminState {
     pub backups: Arc<Backups>,
     /// Restores rows from a backup.
     pub restore: Arc<Restore>,
+    /// TLS and the rules of admission, if the node has a secret.
+    pub security: Option<Arc<Security>>,
+    /// Checks passwords.
+    pub logins: Arc<Logins>,
+    /// The admitted CQL connections.
+    pub clients: Arc<Clients>,
+    /// The audit log.
+    pub audit: Arc<Audit>,
+    /// Whether `/metrics` needs no login.
+    pub has_open_metrics: bool,
+    /// Connections to other nodes.
+    pub pool: Arc<Pool>,
+    /// The source of keys.
+    pub random: Random,
 }
 
 /// The response of `/api/status`: this node's view of the cluster.

@@ -38,6 +38,8 @@ pub enum Feature {
     QualifiedIds,
     /// Listing, deleting and exporting the files of backups.
     BackupFiles,
+    /// Metadata format 5, with roles, and the request for a node's security report.
+    Security,
 }
 
 /// The features of one node.
@@ -57,7 +59,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -68,6 +70,7 @@ impl Feature {
         Self::Upsert,
         Self::QualifiedIds,
         Self::BackupFiles,
+        Self::Security,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -84,6 +87,7 @@ impl Feature {
             Self::Upsert => ("upsert", "1"),
             Self::QualifiedIds => ("ids", "qualified"),
             Self::BackupFiles => ("backup_files", "1"),
+            Self::Security => ("security", "1"),
         }
     }
 
@@ -100,6 +104,7 @@ impl Feature {
             Self::Upsert => "an INSERT with unset values",
             Self::QualifiedIds => "statement ids that do not depend on USE",
             Self::BackupFiles => "listing, deleting or exporting a backup",
+            Self::Security => "securing the cluster",
         }
     }
 }

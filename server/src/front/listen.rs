@@ -6,23 +6,26 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures::FutureExt;
 use tokio::io::AsyncWriteExt;
+use tokio::sync::OwnedSemaphorePermit;
 use wire::{ErrorKind, ErrorReply, ReplyWriter};
 
-use super::session::Session;
+use super::session::{Arrival, Session};
 use super::{Front, FrontCounters};
+use crate::auth::{PendingConnections, Security, Ticket};
 use crate::network::{Connection, ListenSocket};
 
 impl Front {
     /// Accepts connections until the node drains, and spawns one task for each.
     #[expect(clippy::disallowed_methods, reason = "one task per connection")]
     pub async fn serve(self: Arc<Self>, port: Box<dyn ListenSocket>) {
+        let pending = PendingConnections::up_to(self.parts.config.cql.pending_max);
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = self.draining.cancelled() => return,
                 accepted = port.accept() => accepted,
             };
-            let Ok(Connection { reader, mut writer, peer }) = accepted else {
+            let Ok(mut connection) = accepted else {
                 // The process may be out of file descriptors. Wait for connections to close.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
@@ -30,28 +33,55 @@ impl Front {
             if self.is_dismissed() {
                 continue;
             }
-            let place = Arc::clone(&self.places).try_acquire_owned();
-            let Ok(place) = place else {
-                FrontCounters::count(&self.counters.connections_refused);
-                // Best effort: send only what fits into the socket buffer without waiting.
-                writer.write_all(&refusal()).now_or_never();
+            if let Some(security) = self.parts.security.clone() {
+                let ticket = pending.enter(connection.peer.ip());
+                tokio::spawn(Arc::clone(&self).serve_secured(security, connection, ticket));
                 continue;
-            };
-            FrontCounters::count(&self.counters.connections);
-            let session = Session::new(Arc::clone(&self), reader, writer, peer.ip());
-            tokio::spawn(async move {
-                let _place = place;
-                session.run().await;
-            });
+            }
+            match self.take_place() {
+                Ok(place) => {
+                    let Connection { reader, writer, peer } = connection;
+                    let arrival = Arrival { place: Some(place), ..Arrival::from(peer) };
+                    tokio::spawn(Session::new(Arc::clone(&self), reader, writer, arrival).run());
+                }
+                Err(error) => {
+                    // No request has been read yet. Drivers expect their first reply on stream 0.
+                    let mut frame = BytesMut::new();
+                    ReplyWriter::new(&mut frame, 0).error(&error);
+                    // Best effort: send only what fits into the socket buffer without waiting.
+                    connection.writer.write_all(&frame).now_or_never();
+                }
+            }
         }
     }
-}
 
-/// Encodes the error for a client that exceeds the connection limit. No request has been read yet,
-/// so it uses stream 0, on which drivers expect their first reply.
-fn refusal() -> BytesMut {
-    let mut frame = BytesMut::new();
-    let text = "too many clients are connected to this node: see cql.connections_max";
-    ReplyWriter::new(&mut frame, 0).error(&ErrorReply::new(ErrorKind::Overloaded, text));
-    frame
+    /// Takes one of the `cql.connections_max` places.
+    pub(super) fn take_place(&self) -> Result<OwnedSemaphorePermit, ErrorReply> {
+        let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
+            FrontCounters::count(&self.counters.connections_refused);
+            let text = "too many clients are connected to this node: see cql.connections_max";
+            return Err(ErrorReply::new(ErrorKind::Overloaded, text));
+        };
+        FrontCounters::count(&self.counters.connections);
+        Ok(place)
+    }
+
+    /// Serves a connection of a node with a secret. `ticket` limits it until it is admitted.
+    async fn serve_secured(
+        self: Arc<Self>,
+        security: Arc<Security>,
+        connection: Connection,
+        ticket: Arc<Ticket>,
+    ) {
+        let serve = async {
+            let Some((connection, is_tls)) = Box::pin(security.accept_client(connection)).await
+            else {
+                return;
+            };
+            let Connection { reader, writer, peer } = connection;
+            let arrival = Arrival { is_tls, ticket: Some(Arc::clone(&ticket)), ..peer.into() };
+            Box::pin(Session::new(self, reader, writer, arrival).run()).await;
+        };
+        ticket.limit(serve).await;
+    }
 }

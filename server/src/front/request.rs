@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use plan::{Prepared, TypeNames};
+use schema::access::Actor;
 use schema::{RowCopy, Table};
 use smallvec::SmallVec;
 use tokio::time::Instant;
@@ -84,6 +85,8 @@ pub(super) struct RequestContext {
     pub(super) begun: Instant,
     /// The client's address.
     pub(super) client: IpAddr,
+    /// Who the client has logged in as.
+    pub(super) actor: Actor,
     /// The session's keyspace.
     pub(super) keyspace: Option<Arc<str>>,
     /// The form of type names that the client can parse.

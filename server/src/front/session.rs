@@ -11,9 +11,10 @@
 //! Invariant: requests in flight run to completion even if the client disconnects. They have
 //! deadlines, and a stamped write must still be sent to the other replicas.
 
+mod admission;
+
 use std::collections::BTreeSet;
 use std::future::poll_fn;
-use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +26,15 @@ use futures::{FutureExt, StreamExt};
 use plan::TypeNames;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::codec::Decoder;
-use tokio_util::sync::CancellationToken;
 use wire::{
     Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, FramingError, ReplyWriter,
-    Request, SegmentReader, Startup, Version,
+    Request, SegmentReader, Version,
 };
 
+pub(super) use self::admission::Arrival;
+use self::admission::{Entrance, Step};
 use super::bind::RecentStatements;
 use super::dispatch::{Attempt, Dispatch, Finish};
 use super::events::Subscription;
@@ -44,7 +46,7 @@ use super::statement::unprepared;
 use super::{Front, FrontCounters};
 use crate::outbox::Outbox;
 
-/// How long a client has to send its STARTUP.
+/// How long a client has to send its STARTUP and to log in.
 const STARTUP_MAX: Duration = Duration::from_secs(10);
 
 /// How long a closing connection is drained, so that a TCP reset does not discard the last reply.
@@ -64,6 +66,9 @@ const READ_MAX: usize = 64 << 10;
 
 /// No requests are read while this many bytes are unsent.
 const OUT_MAX: usize = 1 << 20;
+
+/// The same limit before the client is admitted.
+const STRANGER_OUT_MAX: usize = 4 << 10;
 
 /// No events are sent while this many bytes are unsent. The changes in the meantime are coalesced.
 const EVENT_BACKLOG_MAX: usize = 16 << 10;
@@ -96,8 +101,7 @@ pub(super) struct Session<R, W> {
     front: Arc<Front>,
     reader: R,
     writer: W,
-    /// The client's address.
-    client_address: IpAddr,
+    entrance: Entrance,
     codec: FrameCodec,
     version: Version,
     /// Unwraps received segments (protocol v5).
@@ -117,7 +121,6 @@ pub(super) struct Session<R, W> {
     keyspace: Option<Arc<str>>,
     compression: Option<Compression>,
     subscription: Option<Subscription>,
-    has_started: bool,
     type_names: TypeNames,
     is_reading: bool,
     client: Client,
@@ -132,7 +135,8 @@ pub(super) struct Session<R, W> {
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
-    pub(super) fn new(front: Arc<Front>, reader: R, writer: W, client_address: IpAddr) -> Self {
+    pub(super) fn new(front: Arc<Front>, reader: R, writer: W, arrival: Arrival) -> Self {
+        let entrance = Entrance::new(arrival, front.dismissed.load().child_token());
         let codec = FrameCodec::new(front.parts.config.cql.frame_bytes_max.as_len());
         let taken_at = front.parts.clock.now();
         let holding = ConnectionMemory::new(&front.memory);
@@ -140,7 +144,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             front,
             reader,
             writer,
-            client_address,
+            entrance,
             codec,
             version: Version::default(),
             segments: None,
@@ -155,7 +159,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             keyspace: None,
             compression: None,
             subscription: None,
-            has_started: false,
             type_names: TypeNames::default(),
             is_reading: true,
             client: Client::Speaks,
@@ -171,8 +174,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     pub(super) async fn run(mut self) {
         let startup_by = self.front.parts.clock.now() + STARTUP_MAX;
         // Create this future once, because each new one registers itself under a lock.
-        let mut draining =
-            pin!(CancellationToken::clone(&self.front.dismissed.load()).cancelled_owned());
+        let mut draining = pin!(self.entrance.close.clone().cancelled_owned());
         while self.has_work() {
             self.take_finished();
             if !self.out.is_empty() && self.in_flight() > 0 {
@@ -191,7 +193,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             }
         }
         // Signal the end of the stream. An error only means that the client is already gone.
-        let _ = self.writer.shutdown().await;
+        // With TLS this is a write, which a client that does not read would block.
+        let _ = timeout(LINGER_BUSY, self.writer.shutdown()).await;
         if self.client == Client::Speaks {
             self.linger().await;
         }
@@ -199,11 +202,18 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
 
     /// Whether the session has anything left to wait for.
     fn has_work(&self) -> bool {
-        self.is_reading || self.has_waiting || self.in_flight() > 0 || !self.out.is_empty()
+        self.is_reading
+            || self.has_waiting
+            || self.in_flight() > 0
+            || !self.out.is_empty()
+            || self.entrance.login.is_some()
     }
 
     /// Whether another request may start.
     fn has_room(&self) -> bool {
+        if self.entrance.step != Step::Admitted {
+            return self.entrance.login.is_none() && self.out.len() < STRANGER_OUT_MAX;
+        }
         let in_flight_max = self.front.parts.config.cql.in_flight_max as usize;
         self.in_flight() < in_flight_max && self.out.len() < OUT_MAX
     }
@@ -255,7 +265,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         if self.is_reading && has_room && received.capacity() == received.len() {
             received.reserve(self.read_size);
         }
-        let awaits_startup = self.is_reading && !self.has_started;
+        let awaits_startup = self.is_reading && self.entrance.step != Step::Admitted;
+        let is_logging_in = self.entrance.login.is_some();
         let is_stalled = !self.out.is_empty();
         let timed_out = async {
             let until = if awaits_startup { startup_by } else { self.taken_at + STALL_MAX };
@@ -267,6 +278,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             () = poll_fn(|cx| self.outbox.poll(cx)), if self.under_way > 0 => {}
             Some(attempt) = self.running.next(), if !self.running.is_empty() => {
                 self.advance(Dispatch::Done(attempt));
+            }
+            (stream, login) = self.entrance.checked_login(), if is_logging_in => {
+                self.finish_login(stream, login);
             }
             written = write_some(&mut self.writer, &mut self.sealed, &mut self.out),
                 if is_stalled =>
@@ -294,6 +308,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         self.client = Client::IsGone;
         self.out = BytesMut::new();
         self.sealed = None;
+        self.entrance.login = None;
     }
 
     fn answer(&mut self, reply: &ClientReply) {
@@ -396,7 +411,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// the error and stops reading.
     fn end_reading(&mut self, error: &FramingError) {
         if matches!(error, FramingError::Checksum { .. } | FramingError::Segment(_)) {
-            let client = self.client_address;
+            let client = self.entrance.address();
             tracing::warn!(%client, %error, "damaged request: closing the client's connection");
         }
         if let Some((stream, reply)) = error.reply() {
@@ -428,15 +443,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         match request {
             Request::Options => self.reply_to(stream).supported(CQL_VERSION),
             Request::Startup(startup) => self.start(stream, &startup),
-            _ if !self.has_started => {
-                let text = "the first request must be STARTUP";
-                self.refuse(stream, &ErrorReply::new(ErrorKind::Protocol, text));
-            }
+            Request::AuthResponse { token } => self.log_in(stream, &token),
+            _ if self.entrance.step != Step::Admitted => self.refuse_out_of_turn(stream),
             Request::Register { events } => self.register(stream, &events),
-            Request::AuthResponse { .. } => {
-                let text = "unexpected AUTH_RESPONSE: authentication is off";
-                self.refuse(stream, &ErrorReply::new(ErrorKind::Protocol, text));
-            }
             Request::Batch(batch) => {
                 let mut context = self.request_context(stream, is_traced, memory);
                 if let Some(overrides) = &batch.overrides {
@@ -503,48 +512,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    fn start(&mut self, stream: i16, startup: &Startup) {
-        let version = startup.cql_version();
-        let is_known = version.is_some_and(|version| {
-            let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
-            major.is_some_and(|major| major >= 3)
-        });
-        if !is_known {
-            let version = version.unwrap_or("none");
-            let text = format!("CQL_VERSION {version}: 3.0.0 or later is needed");
-            return self.refuse(stream, &ErrorReply::new(ErrorKind::Protocol, text));
-        }
-        let compression = match startup.compression() {
-            Ok(compression) => compression,
-            Err(error) => return self.refuse(stream, &error.into()),
-        };
-        if self.front.serving().is_none() {
-            let why = self.front.parts.phase.load().waits_for();
-            let why = why.as_deref().unwrap_or("the cluster is being formed");
-            let text = format!("this node is not ready yet: {why}");
-            return self.refuse(stream, &ErrorReply::new(ErrorKind::IsBootstrapping, text));
-        }
-        self.codec.ready(compression);
-        self.has_started = true;
-        if !startup.reads_quoted_types() {
-            self.type_names = TypeNames::Bare;
-        }
-        self.reply_to(stream).ready();
-        match self.version {
-            Version::V4 => self.compression = compression,
-            Version::V5 => self.begin_segments(compression),
-        }
-    }
-
-    /// Switches both directions to segments (protocol v5). Compression then applies to segments
-    /// instead of frames.
-    fn begin_segments(&mut self, compression: Option<Compression>) {
-        let received = std::mem::take(&mut self.inbound);
-        self.segments = Some(Box::new(SegmentReader::new(compression, received)));
-        self.sealed = Some(Box::new(SegmentedOutput::after(self.out.len(), compression)));
-        self.recent.tell_columns_with_rows();
-    }
-
     fn register(&mut self, stream: i16, events: &BTreeSet<EventKind>) {
         // Flush earlier changes first, so that the new event kinds report only later ones.
         self.tell();
@@ -574,12 +541,13 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         is_traced: bool,
         memory: Option<Arc<MemoryPermit>>,
     ) -> RequestContext {
-        let traced = is_traced.then(|| self.front.begin_trace(self.client_address));
+        let traced = is_traced.then(|| self.front.begin_trace(self.entrance.address()));
         RequestContext {
             stream,
             version: self.version,
             begun: self.front.parts.clock.now(),
-            client: self.client_address,
+            client: self.entrance.address(),
+            actor: self.entrance.actor.clone(),
             keyspace: self.keyspace.clone(),
             type_names: self.type_names,
             compression: self.compression,

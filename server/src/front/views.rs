@@ -80,6 +80,7 @@ impl Front {
                 let now = self.parts.clock.now();
                 records::requests(&self.counters.requests_for_rows.shown(now))
             }
+            NodeTable::Clients => records::clients(&self.parts.clients.all()),
             NodeTable::SlowQueries => records::slow_queries(&self.slow.all()),
             NodeTable::DiskUsage => records::disk_usage(&views.table_sizes()),
             NodeTable::Settings => records::settings(&self.parts.config.settings()),

@@ -12,17 +12,19 @@ use std::thread;
 use std::time::Duration;
 
 use schema::MetadataChange;
+use security::password::Cost;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::auth::Credentials;
 use crate::clock::{Clock, Random, SystemClock};
 use crate::coord::BATCH_DOTS_MAX;
 use crate::network::{Network, TcpNetwork};
 use crate::store::commit::{CommitFailure, CommitLoop};
 use crate::store::engine::EngineError;
 
-/// Time, randomness, network and threads.
+/// Time, randomness, network, credentials and threads.
 #[derive(Debug)]
 pub struct Environment {
     /// The source of time.
@@ -31,6 +33,8 @@ pub struct Environment {
     pub random: Random,
     /// Opens and accepts connections.
     pub network: Arc<dyn Network>,
+    /// TLS and the cluster secret, if the node has one.
+    pub credentials: Option<Arc<dyn Credentials>>,
     /// The threads that the node uses in addition to the runtime that it was started on.
     pub threads: Threads,
 }
@@ -43,6 +47,7 @@ impl Environment {
             clock: Arc::new(SystemClock),
             random: Random::system(),
             network: Arc::new(TcpNetwork::from_address(listen)),
+            credentials: None,
             threads: Threads::Own { upkeep },
         }
     }
@@ -78,6 +83,11 @@ impl Threads {
     /// has so few rows that only tiny pieces let a fault occur between two of them.
     pub(super) fn piece_rows(&self) -> Option<usize> {
         matches!(self, Self::None { .. }).then_some(3)
+    }
+
+    /// The cost of a password hash. The simulation has no thread for it, and guesses no passwords.
+    pub(super) fn hash_cost(&self) -> Cost {
+        if matches!(self, Self::Own { .. }) { Cost::Standard } else { Cost::Negligible }
     }
 
     /// The runtime for work on whole ring partitions.

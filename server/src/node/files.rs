@@ -27,8 +27,9 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Raises the soft limit of open files to the hard limit, and divides it.
-    pub(super) fn take(config: &Config) -> Self {
+    /// Raises the soft limit of open files to the hard limit, and divides it. Lowers the limits of
+    /// connections in `config` to fit.
+    pub(super) fn take(config: &mut Config) -> Self {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let wanted = maximum.unwrap_or(FILES_MAX).min(FILES_MAX);
         let mut limit = current.unwrap_or(FILES_MAX);
@@ -36,7 +37,14 @@ impl Files {
         if limit < wanted && setrlimit(Resource::Nofile, raised).is_ok() {
             limit = wanted;
         }
-        let files = Self::of(limit, config.cql.connections_max);
+        let mut pending = 0;
+        if config.has_secret() {
+            let share = u32::try_from(limit / 16).unwrap_or(u32::MAX);
+            config.cql.pending_max = config.cql.pending_max.min(share);
+            // The internode port and the admin port each allow half as many.
+            pending = 2 * u64::from(config.cql.pending_max);
+        }
+        let files = Self::of(limit - pending, config.cql.connections_max);
         if files.clients < config.cql.connections_max {
             tracing::info!(
                 limit,
@@ -45,6 +53,7 @@ impl Files {
                  (see ulimit -Hn, LimitNOFILE)"
             );
         }
+        config.cql.connections_max = files.clients;
         files
     }
 

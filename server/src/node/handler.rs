@@ -20,6 +20,7 @@ use schema::{Snapshot, TableEpoch};
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
+use crate::auth::{Clients, Security};
 use crate::backup::Backups;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -59,6 +60,8 @@ pub(crate) struct PeerHandler {
     pub(crate) traces: Arc<Traces>,
     /// Creates backup copies of this node's store.
     pub(crate) backups: Arc<Backups>,
+    pub(crate) security: Option<Arc<Security>>,
+    pub(crate) clients: Arc<Clients>,
     pub(crate) faults: Faults,
 }
 
@@ -222,6 +225,7 @@ impl PeerHandler {
                 self.forget_batch(id, is_withdrawn).await
             }
             PeerRequest::Trace { session } => Ok((PeerAnswer::Trace, self.trace_of(session))),
+            PeerRequest::Security => Ok((PeerAnswer::Security, self.security_report())),
             PeerRequest::BackupStep => {
                 let outcome = self.backups.step_for(&received.body).await;
                 Ok((PeerAnswer::Copied, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
@@ -241,6 +245,12 @@ impl PeerHandler {
     fn trace_of(&self, session: Uuid) -> Body {
         let kept = self.traces.find(session, self.clock.now());
         Body::from_iter(kept.map(|session| encode_trace(&session.show())))
+    }
+
+    fn security_report(&self) -> Body {
+        let report = Security::report(self.security.as_deref(), &self.clients);
+        let report = postcard::to_stdvec(&report).expect("serializing to memory cannot fail");
+        Body::from_iter([Bytes::from(report)])
     }
 
     /// Pings a member on behalf of a node that gets no response from it.
@@ -294,6 +304,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::HighestEpoch { .. }
         | PeerRequest::Gossip
         | PeerRequest::Probe { .. }
+        | PeerRequest::Security
         | PeerRequest::Trace { .. } => false,
     }
 }

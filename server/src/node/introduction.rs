@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ring::HostId;
 
+use crate::auth::Security;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, RefusalKind};
 use crate::peer::{Class, Handshake, Hello, PROTOCOL};
@@ -22,6 +23,7 @@ pub(crate) struct NodeHandshake {
     pub(crate) internode: SocketAddr,
     pub(crate) skew_warn: Duration,
     pub(crate) skews: Skews,
+    pub(crate) security: Option<Arc<Security>>,
 }
 
 /// Each peer's clock skew at its last handshake, in microseconds. It is positive if the peer's
@@ -74,6 +76,10 @@ impl Handshake for NodeHandshake {
         if u128::from(skew_us.unsigned_abs()) > self.skew_warn.as_micros() {
             tracing::warn!(peer = %peer.host, skew_us, "the clocks of two nodes differ");
         }
+    }
+
+    fn security(&self) -> Option<&Arc<Security>> {
+        self.security.as_ref()
     }
 
     fn refused(&self, peer: SocketAddr, why: &str) {

@@ -11,6 +11,7 @@ use repair::version::SiblingLimits;
 use ring::register::SeedList;
 use tokio::sync::{Mutex, Semaphore, mpsc};
 
+use super::auth_parts::AuthParts;
 use super::departure::Departure;
 use super::environment::{Environment, Threads};
 use super::handler::PeerHandler;
@@ -23,6 +24,7 @@ use crate::config::Config;
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
+use crate::network::Network;
 use crate::peer::{Pool, PoolOptions};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
@@ -59,6 +61,7 @@ pub(super) struct Parts {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) commits: CommitHandle,
     pub(super) cluster: Arc<Cluster>,
+    pub(super) auth: AuthParts,
     pub(super) introduction: Arc<NodeHandshake>,
     pub(super) pool: Arc<Pool>,
     pub(super) metadata_cache: Arc<MetadataCache>,
@@ -82,7 +85,9 @@ impl Parts {
         mut opened: OpenStore,
         environment: Environment,
     ) -> anyhow::Result<(Self, ProposalQueue, CommitLoop)> {
-        let Environment { clock, random, network, threads } = environment;
+        let cluster = view_of_cluster(&config, &opened);
+        let auth = AuthParts::new(&config, &cluster, &environment);
+        let Environment { clock, random, network, threads, .. } = environment;
         let engine = cached(&config, &mut opened);
         let start = clock_bound::boot(engine.as_ref(), clock.wall_us(), LEASE_US)?;
         let write_clock = HybridClock::new(Arc::clone(&clock), start.floor_us, start.bound_us);
@@ -94,17 +99,9 @@ impl Parts {
             opened.identity.reuse_retired();
         }
         let (commits, commit_loop) = queue(opened, limits, faults)?;
-        let cluster = view_of_cluster(&config, &commits);
-        let introduction = introduction(&config, &cluster, &commits, &clock);
-        let pool_options = PoolOptions {
-            connect_timeout: config.timeouts.connect,
-            frame_bytes_max: config.internode.frame_bytes_max.as_len(),
-            queue_max: config.internode.queue_max as usize,
-            check_interval: CHECK_INTERVAL,
-            clock: Arc::clone(&clock),
-            network,
-        };
-        let pool = Arc::new(Pool::new(introduction.clone(), pool_options));
+        let introduction = introduction(&config, &cluster, &commits, &clock, &auth);
+        let pool =
+            Arc::new(Pool::new(introduction.clone(), pool_options(&config, &clock, network)));
         let metadata_cache = Arc::new(MetadataCache::new(
             Arc::clone(&cluster),
             commits.clone(),
@@ -164,6 +161,7 @@ impl Parts {
             engine,
             commits,
             cluster,
+            auth,
             introduction,
             pool,
             metadata_cache,
@@ -196,6 +194,10 @@ impl Parts {
             local: self.local_node(),
             traces: Arc::clone(&self.traces),
             views: Arc::new(self.views()),
+            security: self.auth.security.clone(),
+            logins: Arc::clone(&self.auth.logins),
+            clients: Arc::clone(&self.auth.clients),
+            audit: Arc::clone(&self.auth.audit),
         }))
     }
 
@@ -251,6 +253,8 @@ impl Parts {
             internode: advertised(&self.config, self.config.internode.port),
             traces: Arc::clone(&self.traces),
             backups: Arc::clone(backups),
+            security: self.auth.security.clone(),
+            clients: Arc::clone(&self.auth.clients),
             faults: self.config.faults(),
         })
     }
@@ -353,6 +357,7 @@ impl Parts {
                 partitions: cluster.partitions,
                 claim_spread: cluster.claim_spread,
                 nodes_min: cluster.nodes_needed(),
+                is_secured: self.auth.is_strict(),
             },
             weight: self.config.node.weight,
             address: MemberAddress {
@@ -388,6 +393,13 @@ impl Parts {
             version: self.version,
             backups,
             restore: Arc::new(self.restore()),
+            security: self.auth.security.clone(),
+            logins: Arc::clone(&self.auth.logins),
+            clients: Arc::clone(&self.auth.clients),
+            audit: Arc::clone(&self.auth.audit),
+            has_open_metrics: self.config.admin.open_metrics,
+            pool: Arc::clone(&self.pool),
+            random: self.random.clone(),
         }
     }
 }
@@ -398,6 +410,17 @@ fn cached(config: &Config, opened: &mut OpenStore) -> Arc<dyn Engine> {
     let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, config.faults());
     opened.engine = Arc::new(cache);
     Arc::clone(&opened.engine)
+}
+
+fn pool_options(config: &Config, clock: &Arc<dyn Clock>, network: Arc<dyn Network>) -> PoolOptions {
+    PoolOptions {
+        connect_timeout: config.timeouts.connect,
+        frame_bytes_max: config.internode.frame_bytes_max.as_len(),
+        queue_max: config.internode.queue_max as usize,
+        check_interval: CHECK_INTERVAL,
+        clock: Arc::clone(clock),
+        network,
+    }
 }
 
 fn digests(
@@ -422,6 +445,7 @@ fn introduction(
     cluster: &Arc<Cluster>,
     commits: &CommitHandle,
     clock: &Arc<dyn Clock>,
+    auth: &AuthParts,
 ) -> Arc<NodeHandshake> {
     Arc::new(NodeHandshake {
         cluster: Arc::clone(cluster),
@@ -431,12 +455,13 @@ fn introduction(
         internode: advertised(config, config.internode.port),
         skew_warn: config.clock.skew_warn,
         skews: Skews::default(),
+        security: auth.security.clone(),
     })
 }
 
 /// The initial cluster state, before this node has heard from any peer.
-fn view_of_cluster(config: &Config, commits: &CommitHandle) -> Arc<Cluster> {
-    let me = commits.store_identity().host;
+fn view_of_cluster(config: &Config, opened: &OpenStore) -> Arc<Cluster> {
+    let me = opened.identity.store_identity().host;
     let cluster = Cluster::new(me);
     cluster.note_default_conflict(me, config.tables.default_conflict.name());
     Arc::new(cluster)

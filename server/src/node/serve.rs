@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures::future::BoxFuture;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::auth_parts::credentials;
 use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
 use super::parts::{Parts, ROW_CACHE_PART, advertised};
 use crate::admin;
+use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
 use crate::config::Config;
 use crate::front::Front;
@@ -71,9 +72,9 @@ pub async fn run(
     stop: impl Future<Output = ()>,
     leave: impl Future<Output = ()>,
 ) -> anyhow::Result<Ended> {
-    let environment = Environment::system(config.listen.address, upkeep);
-    let files = Files::take(&config);
-    config.cql.connections_max = files.clients;
+    let mut environment = Environment::system(config.listen.address, upkeep);
+    environment.credentials = credentials(&config, &environment.clock)?;
+    let files = Files::take(&mut config);
     let Some(opened) = open(&config, files, environment.random.clone()).await? else {
         return Ok(restart());
     };
@@ -120,6 +121,11 @@ async fn serve(
     let (parts, queued, commit_loop) = Parts::new(config, version, opened, environment)?;
     let mut committing = CommitLoopHandle::start(commit_loop, threads)?;
     parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
+    if let Err(refusal) = Security::check_start(parts.auth.security.as_deref(), &parts.cluster) {
+        parts.commits.stop().await;
+        committing.ended().await;
+        return Err(refusal);
+    }
     let store_identity = parts.commits.store_identity();
     tracing::info!(
         host = %store_identity.host, store = %store_identity.store, origin = ?store_identity.origin,
@@ -206,7 +212,7 @@ struct Listeners {
     cql: Box<dyn ListenSocket>,
     internode: Listener,
     /// `None` in the simulation.
-    admin: Option<TcpListener>,
+    admin: Option<Box<dyn ListenSocket>>,
 }
 
 impl Listeners {
@@ -219,7 +225,7 @@ impl Listeners {
         let peers = Listener::bind(network, internode, frame_bytes_max).await;
         let admin = match environment.threads {
             Threads::Own { .. } => {
-                let port = TcpListener::bind(config.admin_bind()).await;
+                let port = network.listen(config.admin_bind(), Purpose::Clients).await;
                 Some(port.with_context(bound(config.admin_bind()))?)
             }
             Threads::None { .. } => None,
@@ -248,7 +254,10 @@ impl Parts {
         let handler = self.handler(heartbeats, &backups);
         let counters = Arc::clone(self.pool.counters());
         let bulk = self.threads.upkeep();
+        let pending = || PendingConnections::up_to(self.config.cql.pending_max / 2);
         let internode = listeners.internode.with_upkeep_on(bulk.clone());
+        let internode = internode.with_pending(self.auth.security.is_some().then(pending));
+        self.auth.start(&mut jobs, &self.config, &self.threads);
         jobs.start("internode", internode.serve(local, handler, counters));
         let proposals = Arc::clone(&self.proposals);
         jobs.start("proposals", async move { proposals.work(queued).await });
@@ -288,7 +297,7 @@ impl Parts {
             let exports = Arc::clone(&backups);
             jobs.start("backup exports", async move { exports.expire_exports().await });
             let admin = self.admin(front, backups);
-            jobs.start_fallible("admin port", async move { Ok(admin::serve(port, admin).await?) });
+            jobs.start("admin port", admin::serve(port, admin, pending()));
         }
         let requests = Arc::clone(&front.counters().requests_for_rows);
         jobs.start("request rates", requests.keep_samples(Arc::clone(&self.clock)));

@@ -14,37 +14,29 @@
 //! The queue holds at most [`PoolOptions::queue_max`] unsent requests and [`QUEUE_BYTES_MAX`]
 //! bytes.
 
+mod dialler;
+
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::panic::AssertUnwindSafe;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::{FutureExt, StreamExt};
 use ring::HostId;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
-use tokio::task::yield_now;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::codec::FramedRead;
 
-use super::codec::{self, CodecError, Frame, FrameDecoder};
+use self::dialler::Dialler;
+use super::codec::{self, FrameDecoder};
 use super::counters::PeerCounters;
 use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest};
-use super::pool::{Handshake, PoolOptions, check_welcome};
-use super::silence::{CountingReader, Keepalive};
-use crate::network::{self, Reader, Writer};
-
-/// A write buffer that has grown beyond this size is freed instead of reused.
-const BUFFER_BYTES_MAX: usize = 1 << 20;
+use super::pool::{Handshake, PoolOptions};
+use crate::network::Writer;
 
 /// The maximum number of bytes queued for one connection: twice the default frame size limit.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
-
-/// After a failed dial, requests fail immediately with the same error for this long.
-const REDIAL_AFTER: Duration = Duration::from_millis(100);
 
 /// The request id of keepalive pings. No caller waits for their responses.
 const PING_ID: u64 = 0;
@@ -201,7 +193,7 @@ struct SendQueue {
     waiting_bytes: usize,
     /// The peer's host id, or `None` while disconnected.
     connected: Option<HostId>,
-    /// The error of the last dial, kept for [`REDIAL_AFTER`].
+    /// The error of the last dial, kept until the next dial is allowed.
     refusal: Option<SendFailure>,
     /// The encoded requests for the next write.
     out: BytesMut,
@@ -387,205 +379,6 @@ impl Link {
         let line = self.0.line();
         !line.waiting.is_empty() || line.out_count > 0
     }
-}
-
-/// The task that connects a link and serves its connection.
-struct Dialler {
-    address: SocketAddr,
-    class: Class,
-    local: Arc<dyn Handshake>,
-    shared: Arc<Shared>,
-    /// Counts failed connections of all classes.
-    faults: Arc<PeerCounters>,
-}
-
-impl Dialler {
-    /// Serves the link until it is dropped. Response callbacks run on this task, and nothing
-    /// restarts it, so a panic ends only the current connection.
-    async fn run(self) {
-        while AssertUnwindSafe(self.serve_requests()).catch_unwind().await.is_err() {
-            let (peer, class) = (self.address, self.class.name());
-            tracing::error!(%peer, class, "the task of a peer connection panicked, reconnecting");
-            // Dropped futures fail at once, and operations with callbacks end at their deadlines.
-            let callers = self.shared.line().disconnect();
-            drop(callers);
-            sleep(REDIAL_AFTER).await;
-            self.shared.line().refusal = None;
-        }
-    }
-
-    async fn serve_requests(&self) {
-        while self.is_wanted().await {
-            match self.dial().await {
-                Ok(connection) => self.serve(connection).await,
-                Err(why) => self.refuse_for_a_while(why).await,
-            }
-        }
-    }
-
-    /// Waits for a request. Returns `false` if the link was dropped instead.
-    async fn is_wanted(&self) -> bool {
-        loop {
-            let (has_request, is_closed) = {
-                let line = self.shared.line();
-                (!line.waiting.is_empty(), line.is_closed)
-            };
-            if has_request || is_closed {
-                return has_request;
-            }
-            self.shared.news.notified().await;
-        }
-    }
-
-    async fn dial(&self) -> Result<Connection, SendFailure> {
-        match timeout(self.shared.options.connect_timeout, self.shake_hands()).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err("timed out connecting to the peer".into()),
-        }
-    }
-
-    async fn shake_hands(&self) -> Result<Connection, SendFailure> {
-        let broken = |error: std::io::Error| SendFailure::broken(&error);
-        let connected = self.shared.options.network.connect(self.address, self.class.name()).await;
-        let network::Connection { reader, mut writer, .. } = connected.map_err(broken)?;
-        let mine = self.local.hello(self.class);
-        write_head(&mut writer, &Head::Hello(mine.clone())).await.map_err(broken)?;
-        let heard = Arc::new(AtomicU64::new(0));
-        let reader: Reader = Box::new(CountingReader { reader, heard: Arc::clone(&heard) });
-        let mut frames = frames(reader, self.shared.options.frame_bytes_max);
-        match frames.next().await {
-            Some(Ok(Frame { head: Head::Hello(theirs), .. })) => {
-                let welcome = check_welcome(&mine, &theirs);
-                self.local.dialed(self.address, welcome.as_ref().err().map(String::as_str));
-                welcome?;
-                self.local.met(&theirs);
-                Ok(Connection { frames, writer, heard, peer: Arc::new(theirs) })
-            }
-            Some(Ok(Frame { head: Head::Unwelcome(why), .. })) => {
-                self.local.dialed(self.address, Some(&why));
-                Err(why.into())
-            }
-            Some(Ok(_)) => Err("the peer does not speak Starling's internode protocol".into()),
-            Some(Err(CodecError::Io(error))) => Err(broken(error)),
-            Some(Err(error)) => {
-                self.faults.note_corrupt(self.address, &error);
-                Err(error.to_string().into())
-            }
-            None => Err("the peer closed the connection".into()),
-        }
-    }
-
-    async fn serve(&self, connection: Connection) {
-        let Connection { frames, writer, heard, peer } = connection;
-        let exchange = Keepalive::new(heard);
-        let refused = self.shared.line().connect(peer.host, &self.shared.options);
-        self.shared.refuse(refused);
-        let check_interval = self.shared.options.check_interval;
-        tokio::select! {
-            biased;
-            () = self.read(frames, &peer) => {}
-            () = self.write(writer, &exchange) => {}
-            () = exchange.wait_for_timeout(check_interval, || self.is_awaited()) => {
-                PeerCounters::count(&self.faults.silent);
-                let (peer, class) = (self.address, self.class.name());
-                tracing::info!(%peer, class, "peer connection timed out, closing it");
-            }
-        }
-        let (lost, unsent) = self.shared.line().disconnect();
-        let now = self.shared.options.clock.now();
-        for caller in lost.into_iter().filter(|caller| caller.is_waiting(now)) {
-            PeerCounters::count(&self.shared.counters.lost);
-            caller.tell(Err(CallError::Lost));
-        }
-        let why = SendFailure::from("the connection broke");
-        self.shared.refuse(unsent.into_iter().map(|caller| (caller, why.clone())));
-    }
-
-    /// Whether any caller is waiting for a response.
-    fn is_awaited(&self) -> bool {
-        let now = self.shared.options.clock.now();
-        self.shared.line().callers.callers.iter().any(|caller| caller.is_waiting(now))
-    }
-
-    async fn read(&self, mut frames: FramedRead<Reader, FrameDecoder>, peer: &Arc<Hello>) {
-        while let Some(frame) = frames.next().await {
-            let Frame { head, mut body } = match frame {
-                Ok(frame) => frame,
-                Err(error) if error.is_corruption() => {
-                    return self.faults.note_corrupt(self.address, &error);
-                }
-                Err(_) => return,
-            };
-            let (id, epoch, answer, part) = match head {
-                Head::Answer { id, epoch, answer } => (id, epoch, answer, None),
-                Head::TracedAnswer { id, epoch, answer, part_len }
-                    if part_len as usize <= body.len() =>
-                {
-                    let part = body.split_to(part_len as usize);
-                    (id, epoch, answer, Some(part))
-                }
-                _ => return,
-            };
-            let caller = self.shared.line().callers.take(id);
-            caller.tell(Ok(PeerReply { answer, body, part, epoch, from: Arc::clone(peer) }));
-        }
-    }
-
-    async fn write(&self, mut writer: Writer, exchange: &Keepalive) {
-        let mut out = BytesMut::new();
-        loop {
-            let is_closed = {
-                let mut line = self.shared.line();
-                std::mem::swap(&mut out, &mut line.out);
-                (line.out_count, line.writing_bytes) = (0, out.len());
-                line.is_closed
-            };
-            if !out.is_empty() {
-                if writer.write_all(&out).await.is_err() {
-                    return;
-                }
-                exchange.note_written();
-                out.clear();
-                if out.capacity() > BUFFER_BYTES_MAX {
-                    out = BytesMut::new();
-                }
-            } else if is_closed {
-                return;
-            }
-            tokio::select! {
-                biased;
-                // Yield first, so that requests from other runnable tasks join the same write.
-                () = self.shared.news.notified() => yield_now().await,
-                () = exchange.ping_due.notified() => {
-                    let (id, wait_ms) = (PING_ID, 1);
-                    let word = Head::Request { id, epoch: 0, wait_ms, request: PeerRequest::Ping };
-                    if write_head(&mut writer, &word).await.is_err() {
-                        return;
-                    }
-                }
-            }
-        }
-    }
-
-    async fn refuse_for_a_while(&self, why: SendFailure) {
-        let waiting = {
-            let mut line = self.shared.line();
-            line.refusal = Some(why.clone());
-            line.waiting_bytes = 0;
-            std::mem::take(&mut line.waiting)
-        };
-        self.shared.refuse(waiting.into_iter().map(|it| (it.caller, why.clone())));
-        sleep(REDIAL_AFTER).await;
-        self.shared.line().refusal = None;
-    }
-}
-
-/// A connection after the handshake.
-struct Connection {
-    frames: FramedRead<Reader, FrameDecoder>,
-    writer: Writer,
-    heard: Arc<AtomicU64>,
-    peer: Arc<Hello>,
 }
 
 /// Decodes frames from the read half of a connection.

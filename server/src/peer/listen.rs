@@ -1,4 +1,4 @@
-//! The internode server: accepts connections from other nodes and executes their requests.
+//! Executes the requests on a connection that another node has opened.
 //!
 //! One task per connection handles all its requests. The most common ones need no future: a row is
 //! read inline, and merged rows are acknowledged from the commit loop. All other requests run
@@ -7,35 +7,27 @@
 //! Invariant: in-flight requests run to completion even if their connection closes, because a
 //! stamped write must still be sent to the other replicas.
 
+mod accept;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::task::yield_now;
-use tokio::time::timeout;
 use tokio_util::codec::FramedRead;
 
+pub use self::accept::Listener;
 use super::codec::{self, CodecError, Frame, FrameDecoder};
 use super::counters::PeerCounters;
-use super::link::{frames, write_head};
-use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest, ReceivedRequest};
-use super::pool::{Handshake, check_welcome};
-use crate::network::{Connection, ListenSocket, Network, Purpose, Reader, Writer};
+use super::message::{Body, Head, Hello, PeerAnswer, PeerRequest, ReceivedRequest};
 use crate::outbox::Outbox;
 use crate::trace::Trace;
-
-/// How long a handshake may take.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
 /// The maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 4_096;
@@ -48,9 +40,6 @@ const OUT_BYTES_MAX: usize = 4 << 20;
 
 /// The maximum number of already received requests that are started in one batch.
 const READ_BATCH_MAX: usize = 256;
-
-/// The maximum number of incoming connections.
-const CONNECTIONS_MAX: usize = 4_096;
 
 /// How many forwarded writes a connection remembers, with their responses, to detect duplicates.
 const WRITES_REMEMBERED_MAX: usize = 4_096;
@@ -108,104 +97,6 @@ pub trait Handler: Send + Sync + 'static {
     fn trace(&self) -> Trace {
         Trace::default()
     }
-}
-
-/// The listening socket of the internode port.
-#[derive(Debug)]
-pub struct Listener {
-    port: Box<dyn ListenSocket>,
-    frame_bytes_max: usize,
-    /// The runtime that serves connections of [`Class::Upkeep`].
-    upkeep: Handle,
-}
-
-impl Listener {
-    /// Binds the port.
-    pub async fn bind(
-        network: &dyn Network,
-        address: SocketAddr,
-        frame_bytes_max: usize,
-    ) -> std::io::Result<Self> {
-        let port = network.listen(address, Purpose::Peers).await?;
-        Ok(Self { port, frame_bytes_max, upkeep: Handle::current() })
-    }
-
-    /// Serves repair, streaming and purge requests on `upkeep`, as they scan whole ring partitions.
-    #[must_use]
-    pub fn with_upkeep_on(self, upkeep: Handle) -> Self {
-        Self { upkeep, ..self }
-    }
-
-    /// The bound address.
-    pub fn address(&self) -> std::io::Result<SocketAddr> {
-        self.port.address()
-    }
-
-    /// Accepts connections until the task is dropped. Corrupted connections are counted.
-    #[expect(clippy::disallowed_methods, reason = "one task per connection")]
-    pub async fn serve<H: Handler>(
-        self,
-        local: Arc<dyn Handshake>,
-        handler: Arc<H>,
-        counters: Arc<PeerCounters>,
-    ) {
-        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        loop {
-            let place = Arc::clone(&places).acquire_owned().await;
-            let Ok(connection) = self.port.accept().await else {
-                // Probably out of file descriptors. Wait for other connections to close.
-                tokio::time::sleep(Duration::from_millis(50)).await;
-                continue;
-            };
-            let (local, handler) = (Arc::clone(&local), Arc::clone(&handler));
-            let counters = Arc::clone(&counters);
-            let (bytes_max, upkeep) = (self.frame_bytes_max, self.upkeep.clone());
-            tokio::spawn(async move {
-                let welcomed = welcome(connection, local.as_ref(), bytes_max, &counters);
-                let Ok(Some((from, frames, writer))) = timeout(HANDSHAKE_MAX, welcomed).await
-                else {
-                    return;
-                };
-                let runtime = if from.class == Class::Upkeep { upkeep } else { Handle::current() };
-                runtime.spawn(async move {
-                    let _place = place;
-                    InboundConnection::new(from, handler, bytes_max, counters)
-                        .run(frames, writer)
-                        .await;
-                });
-            });
-        }
-    }
-}
-
-type Frames = FramedRead<Reader, FrameDecoder>;
-
-async fn welcome(
-    connection: Connection,
-    local: &dyn Handshake,
-    bytes_max: usize,
-    counters: &PeerCounters,
-) -> Option<(Hello, Frames, Writer)> {
-    let Connection { reader, mut writer, .. } = connection;
-    let mut frames = frames(reader, bytes_max);
-    let theirs = match frames.next().await? {
-        Ok(Frame { head: Head::Hello(theirs), .. }) => theirs,
-        // The remote end may not be a Starling node at all, so this is not logged.
-        Err(error) if error.is_corruption() => {
-            PeerCounters::count(&counters.corrupt);
-            return None;
-        }
-        Ok(_) | Err(_) => return None,
-    };
-    let mine = local.hello(theirs.class);
-    if let Err(why) = check_welcome(&mine, &theirs) {
-        local.refused(theirs.internode, &why);
-        write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
-        return None;
-    }
-    write_head(&mut writer, &Head::Hello(mine)).await.ok()?;
-    local.met(&theirs);
-    Some((theirs, frames, writer))
 }
 
 /// An in-flight request.

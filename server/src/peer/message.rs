@@ -231,6 +231,8 @@ pub enum PeerRequest {
     /// Lists, deletes or reads the files of backups. Body: the order. The response is
     /// [`PeerAnswer::Copied`].
     BackupFiles,
+    /// Asks for the node's secrets and anonymous clients. Needs `Feature::Security`.
+    Security,
 }
 
 /// The parameters of a request for a page of rows.
@@ -319,6 +321,8 @@ pub enum PeerAnswer {
         /// The digest of the page with its range tombstones.
         digest: [u8; 16],
     },
+    /// Body: a [`SecurityReport`](crate::auth::SecurityReport).
+    Security,
 }
 
 /// Why a node rejected a request. Nothing was done.

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::counters::PeerCounters;
 use super::link::{CallError, Caller, Link, OnReply, Outgoing, PeerReply};
 use super::message::{Body, Class, Hello, PROTOCOL, PeerRequest};
+use crate::auth::Security;
 use crate::clock::Clock;
 use crate::network::Network;
 
@@ -26,6 +27,11 @@ pub trait Handshake: Send + Sync + 'static {
 
     /// Called with the peer's [`Hello`] after an incoming or outgoing handshake.
     fn met(&self, peer: &Hello);
+
+    /// The node's TLS, if it has a secret.
+    fn security(&self) -> Option<&Arc<Security>> {
+        None
+    }
 
     /// Called after this node has refused the handshake of the node at an address.
     fn refused(&self, _peer: SocketAddr, _why: &str) {}

@@ -25,6 +25,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use ring::StoreId;
+use schema::access::Stage;
 use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets, Snapshot};
 use tokio::time::{Instant, timeout};
 
@@ -104,6 +105,8 @@ pub struct FormationSettings {
     pub claim_spread: u32,
     /// The number of members that must own ring partitions before the first keyspace is created.
     pub nodes_min: u32,
+    /// Whether the cluster requires TLS and a login. Such a node joins no open cluster either.
+    pub is_secured: bool,
 }
 
 /// A node's addresses and its location in the topology.
@@ -221,10 +224,18 @@ impl Membership {
         }
         self.fence.note_asked();
         let refusal = if self.is_only_member() { self.foreign_seed() } else { self.wrong_name() };
-        if let Some(obstacle) = refusal {
+        if let Some(obstacle) = refusal.or_else(|| self.open_cluster()) {
             return Phase::Registering { obstacle: Some(obstacle) };
         }
         if is_confirmed { self.register().await } else { Phase::Confirming }
+    }
+
+    /// Returns an error message if this node requires a login, but the cluster has no roles yet.
+    fn open_cluster(&self) -> Option<String> {
+        let is_open = self.cluster.snapshot()?.value.access.stage == Stage::Open;
+        let advice = "the cluster is not secured yet: pass --insecure with the secret until you \
+                      have run `starling secure`";
+        (self.terms.is_secured && is_open).then(|| advice.to_owned())
     }
 
     fn is_only_member(&self) -> bool {
@@ -363,10 +374,9 @@ impl Membership {
     }
 
     fn founding(&self) -> InitialMetadata {
-        let FormationSettings { name, partitions, claim_spread, nodes_min } = self.terms.clone();
-        let mut key = [0; 32];
-        key[..16].copy_from_slice(&self.random.next_u128().to_be_bytes());
-        key[16..].copy_from_slice(&self.random.next_u128().to_be_bytes());
+        let FormationSettings { name, partitions, claim_spread, nodes_min, is_secured } =
+            self.terms.clone();
+        let key = self.random.next_key();
         InitialMetadata {
             cluster_id: uuid::Builder::from_random_bytes(self.random.next_u128().to_be_bytes())
                 .into_uuid(),
@@ -374,6 +384,7 @@ impl Membership {
             partitions,
             claim_spread,
             nodes_min,
+            is_secured,
             member: self.member(),
             secrets: Secrets { current: Secret { id: 0, key }, previous: None },
         }

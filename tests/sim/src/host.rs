@@ -217,6 +217,7 @@ impl Host {
             clock: self.clock.clone(),
             random,
             network: Arc::new(self.fabric.of(address(self.node))),
+            credentials: None,
             threads: Threads::None { pace, orders: self.orders.subscribe() },
         }
     }

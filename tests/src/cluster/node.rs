@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use uuid::Uuid;
 
-use crate::{Client, Consistency, PowerDisk, Tear, TestRng, admin, log, wait};
+use crate::{Client, Consistency, PowerDisk, Tear, TestRng, TestSecret, admin, log, wait};
 
 /// Shutdown timeout. SIGTERM stops a node within 10 s; a busy machine gets three times that.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
@@ -31,12 +31,13 @@ pub struct Node {
     plan: Plan,
     process: Option<Child>,
     disk: Option<PowerDisk>,
+    secret: Option<TestSecret>,
 }
 
 impl Node {
     pub(super) fn new(plan: Plan) -> Result<Self> {
         fs::create_dir_all(&plan.home)?;
-        Ok(Self { plan, process: None, disk: None })
+        Ok(Self { plan, process: None, disk: None, secret: None })
     }
 
     /// Puts the data directory on a dedicated disk whose power can be cut.
@@ -93,6 +94,13 @@ impl Node {
     /// Adds a setting, from this node's next start on.
     pub fn set(&mut self, setting: &str) {
         self.plan.settings.push(setting.to_owned());
+    }
+
+    /// Gives the node a secret file, from its next start on. [`Self::client`] then logs in as `admin`
+    /// if the node asks for it.
+    pub fn use_secret(&mut self, secret: &TestSecret) {
+        self.set(&format!("security.secret_file={}", secret.file().display()));
+        self.secret = Some(secret.clone());
     }
 
     /// Replaces this node's binary, from its next start on.
@@ -198,7 +206,8 @@ impl Node {
 
     /// A connection that has this node as its coordinator.
     pub fn client(&self) -> Result<Client> {
-        Client::connect(self.plan.address)
+        let Some(secret) = &self.secret else { return Client::connect(self.plan.address) };
+        Client::log_in(self.plan.address, "admin", &secret.read()?.current().admin_password())
     }
 
     /// Returns the schema version that the node reports to drivers.

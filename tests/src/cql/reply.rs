@@ -20,6 +20,10 @@ const MORE_PAGES: i32 = 2;
 pub enum Reply {
     /// The response to STARTUP.
     Ready,
+    /// The response to STARTUP if the client must log in.
+    Authenticate,
+    /// The response to a right password.
+    LoggedIn,
     /// The response to OPTIONS.
     Supported,
     /// Success without a result.
@@ -173,6 +177,8 @@ pub fn read(frame: &Frame) -> Result<(Reply, Vec<String>)> {
     let reply = match frame.opcode {
         opcode::ERROR => Reply::Refused(reader.refusal()?),
         opcode::READY => Reply::Ready,
+        opcode::AUTHENTICATE => Reply::Authenticate,
+        opcode::AUTH_SUCCESS => Reply::LoggedIn,
         opcode::SUPPORTED => Reply::Supported,
         opcode::RESULT => reader.result()?,
         other => bail!("unexpected response opcode {other:#04x}"),

@@ -33,6 +33,7 @@ mod protocol;
 mod reads;
 mod scans;
 mod schema_size;
+mod security;
 mod shell;
 mod siblings;
 mod soak;

@@ -12,7 +12,7 @@ use super::{Source, assert_none, rust_files};
 
 /// Base modules. Any module may import them, and they import only each other.
 const BASE: &[&str] =
-    &["clock", "cluster", "config", "durations", "faults", "network", "outbox", "trace"];
+    &["auth", "clock", "cluster", "config", "durations", "faults", "network", "outbox", "trace"];
 
 /// Each layer and the layers that it may import, all of which are listed below it.
 const ROOMS: &[(&str, &[&str])] = &[

@@ -1,14 +1,31 @@
-//! The `system_views` tables about this node's activity: requests, slow queries, disk usage and
-//! settings. Names match Cassandra's where it has such a table.
+//! The `system_views` tables about this node's activity: clients, requests, slow queries, disk
+//! usage and settings. Names match Cassandra's where it has such a table.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use schema::access::Actor;
 use types::{Consistency, Value};
 
 use super::table::{NodeTable, Record, Rows, SystemTable, clustering, partition, regular, text};
 
 pub(super) const TABLES: &[SystemTable] = &[
+    SystemTable {
+        keyspace: "system_views",
+        name: "clients",
+        comment: "the CQL connections of this node",
+        columns: &[
+            partition("address", "inet"),
+            clustering("port", "int"),
+            regular("driver_name", "text"),
+            regular("driver_version", "text"),
+            regular("logged_in", "boolean"),
+            regular("protocol_version", "int"),
+            regular("ssl_enabled", "boolean"),
+            regular("username", "text"),
+        ],
+        rows: Rows::Node(NodeTable::Clients),
+    },
     SystemTable {
         keyspace: "system_views",
         name: "disk_usage",
@@ -58,6 +75,23 @@ pub(super) const TABLES: &[SystemTable] = &[
     },
 ];
 
+/// A CQL connection that may send requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConnectedClient {
+    /// The client's address.
+    pub address: SocketAddr,
+    /// Who it has logged in as.
+    pub actor: Actor,
+    /// Whether it uses TLS.
+    pub is_tls: bool,
+    /// The version of the native protocol.
+    pub protocol_version: u8,
+    /// The name of its driver, if it has sent one.
+    pub driver_name: Option<String>,
+    /// The version of its driver, if it has sent one.
+    pub driver_version: Option<String>,
+}
+
 /// Statistics for the requests with one operation, consistency level and outcome.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestStats {
@@ -103,6 +137,24 @@ pub struct TableSize {
     pub table: String,
     /// The approximate size in bytes.
     pub bytes: u64,
+}
+
+/// A row for each connection.
+pub fn clients(clients: &[ConnectedClient]) -> Vec<Record> {
+    let record = |client: &ConnectedClient| {
+        let mut record = vec![
+            ("address", Value::Inet(client.address.ip().to_canonical())),
+            ("port", Value::Int(client.address.port().into())),
+            ("logged_in", Value::Boolean(client.actor.role().is_some())),
+            ("protocol_version", Value::Int(client.protocol_version.into())),
+            ("ssl_enabled", Value::Boolean(client.is_tls)),
+            ("username", text(client.actor.role().unwrap_or("anonymous"))),
+        ];
+        record.extend(client.driver_name.as_ref().map(|name| ("driver_name", text(name))));
+        record.extend(client.driver_version.as_ref().map(|it| ("driver_version", text(it))));
+        record
+    };
+    clients.iter().map(record).collect()
 }
 
 /// A row for each combination of operation, consistency level and outcome that has occurred.

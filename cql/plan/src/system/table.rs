@@ -98,6 +98,8 @@ pub enum NodeTable {
     Conflicts,
     /// `system_views.requests`.
     Requests,
+    /// `system_views.clients`.
+    Clients,
     /// `system_views.slow_queries`.
     SlowQueries,
     /// `system_views.disk_usage`.

@@ -321,7 +321,7 @@ proptest! {
         }
         let auth = scylla::AuthResponse { response: token.clone() };
         let token = token.map(Bytes::from);
-        prop_assert_eq!(decode_scylla(&auth, true), Request::AuthResponse { token });
+        prop_assert_eq!(decode_scylla(&auth, true), Request::AuthResponse { token: AuthToken(token) });
     }
 }
 

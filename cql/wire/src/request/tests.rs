@@ -75,9 +75,12 @@ fn register_takes_each_event_once() {
 fn auth_response_may_be_null() {
     let body = "00000003 007500";
     let token = Some(Bytes::from_static(&[0, b'u', 0]));
-    assert_eq!(request(opcode::AUTH_RESPONSE, body), Ok(Request::AuthResponse { token }));
+    assert_eq!(
+        request(opcode::AUTH_RESPONSE, body),
+        Ok(Request::AuthResponse { token: AuthToken(token) })
+    );
     let request = request(opcode::AUTH_RESPONSE, "ffffffff");
-    assert_eq!(request, Ok(Request::AuthResponse { token: None }));
+    assert_eq!(request, Ok(Request::AuthResponse { token: AuthToken(None) }));
 }
 
 /// `cqlsh` sends a page size, a serial consistency and a timestamp with every request.

@@ -264,7 +264,7 @@ proptest! {
         prop_assert_eq!(found.len(), tokens.len());
         for (stream, (frame, token)) in (1..).zip(found.into_iter().zip(&tokens)) {
             prop_assert_eq!(frame.stream, stream);
-            let Ok(Request::AuthResponse { token: Some(sent) }) = frame.request else { panic!() };
+            let Ok(Request::AuthResponse { token: crate::AuthToken(Some(sent)) }) = frame.request else { panic!() };
             prop_assert!(sent[..] == token[..]);
         }
     }

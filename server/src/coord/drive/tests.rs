@@ -206,6 +206,7 @@ fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
     };
     let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
     let founding = InitialMetadata {
+        is_secured: false,
         cluster_id: Uuid::from_u128(99),
         name: "flock".to_owned(),
         partitions: 8,

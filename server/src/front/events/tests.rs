@@ -41,6 +41,7 @@ fn member(number: u8) -> Member {
 /// A cluster that consists of node 1.
 pub(in crate::front) fn founded() -> ClusterMetadata {
     let founding = InitialMetadata {
+        is_secured: false,
         cluster_id: Uuid::from_u128(7),
         name: "flock".to_owned(),
         partitions: 8,

@@ -1,6 +1,6 @@
 //! Tests of one client connection, over an in-memory pipe.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::*;
+use crate::auth::{Audit, Logins};
 use crate::clock::{Clock, HybridClock, Random, SystemClock};
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -141,7 +142,14 @@ fn front() -> Arc<Front> {
         generation: 1,
         version: "0".to_owned(),
     };
+    let audit = Arc::new(Audit::new(Arc::clone(&clock)));
+    let (random, cost) = (Random::seeded(1), security::password::Cost::Negligible);
+    let logins = Logins::new(cluster.clone(), None, audit.clone(), clock.clone(), random, cost);
     Arc::new(Front::new(FrontParts {
+        security: None,
+        logins: Arc::new(logins),
+        clients: Arc::default(),
+        audit,
         config,
         cluster,
         coordinator: Arc::new(coordinator),
@@ -175,7 +183,7 @@ impl Connected {
         let (near, far) = duplex(bytes);
         let (reader, writer) = split(far);
         let session =
-            tokio::spawn(Session::new(Arc::clone(&front), reader, writer, ADDRESS.ip()).run());
+            tokio::spawn(Session::new(Arc::clone(&front), reader, writer, ADDRESS.into()).run());
         let (reader, writer) = split(near);
         Self { front, reader, writer, session }
     }

@@ -82,6 +82,7 @@ fn requests_keep_their_bytes() {
         (R::SeekRange { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
         (R::CompareTables { is_fenced: true, made_us }, "01 08"),
         (R::BackupFiles, ""),
+        (R::Security, ""),
     ]);
 }
 
@@ -109,6 +110,7 @@ fn responses_keep_their_bytes() {
         (A::Copied, ""),
         (A::Delta, ""),
         (A::AbridgedRows { more: true, digest: [1; 16] }, &"01 ".repeat(17)),
+        (A::Security, ""),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),

@@ -1,0 +1,237 @@
+//! `starling secure`: secures a running cluster in stages.
+//!
+//! ```text
+//! GET  /api/secure                           the stage, and what each member reports
+//! POST /api/secure/nodes                     requires mutual TLS, and creates the role `admin`
+//!      /api/secure/clients {"force": bool}   requires a login
+//!      /api/secure/reset-admin               restores `admin` and its derived password
+//! ```
+//!
+//! Every command can be repeated, and then completes what an earlier one has begun.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures::future::join_all;
+use ring::HostId;
+use schema::access::{SecureStep, Stage};
+use schema::{Member, MetadataChange};
+use security::SecretId;
+use serde::{Deserialize, Serialize};
+
+use super::http::CHANGE_WAIT;
+use super::status::AdminState;
+use crate::auth::{Security, SecurityReport};
+use crate::cluster::Feature;
+use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Target};
+
+/// The timeout of a request for a member's report.
+const REPORT_WAIT: Duration = Duration::from_secs(2);
+
+/// How often, and how far apart, the members are asked while their links change to TLS.
+const REPORT_ROUNDS: u32 = 10;
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
+
+type Outcome = Result<Json<Overview>, (StatusCode, String)>;
+
+/// The response of all routes.
+#[derive(Debug, Serialize)]
+struct Overview {
+    stage: Stage,
+    members: Vec<MemberSecurity>,
+}
+
+#[derive(Debug, Serialize)]
+struct MemberSecurity {
+    host: HostId,
+    address: SocketAddr,
+    /// Why the member keeps the cluster from being secured.
+    problem: Option<String>,
+    /// Whether it has a secret, and uses TLS with all members.
+    tls: bool,
+    /// The fingerprints of its secrets, beginning with the one in use.
+    secrets: Vec<String>,
+    insecure: bool,
+    anonymous_clients: u64,
+}
+
+/// The body of `/api/secure/clients`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SecureClients {
+    /// Whether to go on although anonymous clients are connected or a member does not answer.
+    #[serde(default)]
+    force: bool,
+}
+
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new()
+        .route("/api/secure", get(async |State(state): State<AdminState>| overview(&state).await))
+        .route("/api/secure/nodes", post(secure_nodes))
+        .route("/api/secure/clients", post(secure_clients))
+        .route("/api/secure/reset-admin", post(reset_admin))
+}
+
+async fn secure_nodes(State(state): State<AdminState>) -> Outcome {
+    let Json(before) = overview(&state).await?;
+    if before.stage == Stage::Open {
+        require_ready(&before, "restart every member with the secret and --insecure first")?;
+        let members = before.members.iter().map(|member| member.host).collect();
+        step(&state, SecureStep::Nodes { members }).await?;
+    }
+    replace_key(&state).await?;
+    overview(&state).await
+}
+
+async fn secure_clients(
+    State(state): State<AdminState>,
+    Json(asked): Json<SecureClients>,
+) -> Outcome {
+    let Json(before) = overview(&state).await?;
+    if before.stage == Stage::Open {
+        return Err(conflict("the nodes are not secured yet: run `starling secure nodes` first"));
+    }
+    if before.stage == Stage::Nodes && !asked.force {
+        require_ready(&before, "its anonymous clients are unknown; start it, or pass --force")?;
+        let anonymous = before.members.iter().filter(|member| member.anonymous_clients > 0);
+        let anonymous: Vec<_> = anonymous
+            .map(|it| format!("{} on {}", it.anonymous_clients, it.address.ip()))
+            .collect();
+        if !anonymous.is_empty() {
+            return Err(conflict(format!(
+                "anonymous clients are still connected ({}): `starling view clients` lists those \
+                 of a node; give them TLS and a login, or pass --force to disconnect them",
+                anonymous.join(", ")
+            )));
+        }
+    }
+    replace_key(&state).await?;
+    step(&state, SecureStep::Clients).await?;
+    overview(&state).await
+}
+
+async fn reset_admin(State(state): State<AdminState>) -> Outcome {
+    step(&state, SecureStep::ResetAdmin).await?;
+    overview(&state).await
+}
+
+/// Replaces the key that seals contexts, unless that is done. Every member must have each step
+/// before the next: it has then closed its plain connections, and can verify the new key.
+async fn replace_key(state: &AdminState) -> Result<(), (StatusCode, String)> {
+    for next in [SecureStep::OfferKey(state.random.next_key()), SecureStep::UseKey] {
+        let Some(snapshot) = state.cluster.snapshot() else { break };
+        if snapshot.value.access.has_private_key {
+            break;
+        }
+        let spread = state.proposals.spread(snapshot.epoch(), state.clock.now() + CHANGE_WAIT);
+        spread.await.map_err(|lacking| {
+            let lacking = lacking.iter().filter_map(|host| snapshot.member(*host));
+            let lacking: Vec<_> = lacking.map(|member| member.internode.to_string()).collect();
+            let lacking = lacking.join(", ");
+            conflict(format!("start or remove {lacking}, then run `starling secure nodes` again"))
+        })?;
+        step(state, next).await?;
+    }
+    Ok(())
+}
+
+async fn step(state: &AdminState, step: SecureStep) -> Result<(), (StatusCode, String)> {
+    let deadline = state.clock.now() + CHANGE_WAIT;
+    state
+        .proposals
+        .propose(MetadataChange::Secure(step), deadline)
+        .await
+        .map(drop)
+        .map_err(conflict)
+}
+
+fn require_ready(overview: &Overview, advice: &str) -> Result<(), (StatusCode, String)> {
+    let problem = |it: &MemberSecurity| Some(format!("{}: {}", it.address, it.problem.as_ref()?));
+    let problems: Vec<_> = overview.members.iter().filter_map(problem).collect();
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(conflict(format!("{}; {advice}", problems.join("; "))))
+    }
+}
+
+async fn overview(state: &AdminState) -> Outcome {
+    let snapshot = state.cluster.snapshot_with_liveness(state.clock.as_ref()).await;
+    let snapshot = snapshot.ok_or_else(|| conflict("the cluster is not formed yet"))?;
+    let members = &snapshot.value.members;
+    let has_secret = |report: &Result<SecurityReport, &str>| {
+        report.as_ref().is_ok_and(|it| !it.secrets.is_empty())
+    };
+    let mut reports = Vec::new();
+    for _ in 0..REPORT_ROUNDS {
+        reports = join_all(members.iter().map(|member| report_of(state, member))).await;
+        let all_use_tls = reports.iter().flatten().all(|it| plain_peer(it, members).is_none());
+        if all_use_tls || !reports.iter().all(has_secret) {
+            break;
+        }
+        tokio::time::sleep(REPORT_PAUSE).await;
+    }
+    // A link to a member that cannot use TLS is that member's problem.
+    let capable = members.iter().zip(&reports).filter(|(_, report)| has_secret(report));
+    let capable: Vec<_> = capable.map(|(member, _)| member.clone()).collect();
+    let members = members.iter().zip(reports).map(|(it, report)| describe(it, report, &capable));
+    Ok(Json(Overview { stage: snapshot.value.access.stage, members: members.collect() }))
+}
+
+async fn report_of(state: &AdminState, member: &Member) -> Result<SecurityReport, &'static str> {
+    const DOWN: &str = "it does not answer";
+    if member.host == state.cluster.me() {
+        return Ok(Security::report(state.security.as_deref(), &state.clients));
+    }
+    if !state.cluster.supports(member.host, Feature::Security).ok_or(DOWN)? {
+        return Err("it runs an earlier release");
+    }
+    let target = Target { address: member.internode, host: Some(member.host) };
+    let (epoch, deadline) = (state.cluster.epoch(), state.clock.now() + REPORT_WAIT);
+    let call = state.pool.call(
+        target,
+        Class::Control,
+        epoch,
+        PeerRequest::Security,
+        Body::new(),
+        deadline,
+    );
+    let reply = call.await.ok().filter(|reply| reply.answer == PeerAnswer::Security).ok_or(DOWN)?;
+    postcard::from_bytes(&reply.body).map_err(|_| "its report is malformed")
+}
+
+fn describe(
+    member: &Member,
+    report: Result<SecurityReport, &'static str>,
+    capable: &[Member],
+) -> MemberSecurity {
+    let problem = match &report {
+        Err(problem) => Some((*problem).to_owned()),
+        Ok(report) if report.secrets.is_empty() => Some("it has no secret".to_owned()),
+        Ok(report) => plain_peer(report, capable)
+            .map(|peer| format!("it has another secret than {peer}, and uses plain text with it")),
+    };
+    let report = report.unwrap_or_default();
+    MemberSecurity {
+        host: member.host,
+        address: member.internode,
+        tls: problem.is_none(),
+        problem,
+        secrets: report.secrets.iter().map(|id| SecretId(*id).to_string()).collect(),
+        insecure: report.is_insecure,
+        anonymous_clients: report.anonymous_clients,
+    }
+}
+
+/// Returns one of `members` that the reporting node has connected to in plain text.
+fn plain_peer(report: &SecurityReport, members: &[Member]) -> Option<SocketAddr> {
+    members.iter().map(|member| member.internode).find(|peer| report.plain_links.contains(peer))
+}
+
+fn conflict(why: impl std::fmt::Display) -> (StatusCode, String) {
+    (StatusCode::CONFLICT, format!("{why}\n"))
+}

@@ -1,0 +1,126 @@
+//! The audit log: one line with the log target `audit` for each login, refusal and change.
+//!
+//! A client can cause refusals at will, so their lines are limited in rate. The log says how many
+//! it has left out, and the metrics count all of them.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use schema::access::Actor;
+use tokio::time::Instant;
+
+use crate::clock::Clock;
+
+/// The maximum number of lines for one kind of refusal in one [`WINDOW`].
+const LINES_MAX: u64 = 100;
+const WINDOW: Duration = Duration::from_secs(10);
+
+/// The maximum length of a line's detail.
+const DETAIL_BYTES_MAX: usize = 4 << 10;
+
+/// What has happened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Event {
+    /// A client has logged in.
+    Login,
+    /// A login has failed.
+    LoginFailed,
+    /// A client's TLS handshake has failed, or the client did not use TLS.
+    ConnectionRefused,
+    /// A request was refused for lack of a permission.
+    Refused,
+    /// A role or a grant has changed.
+    RoleChange,
+    /// The schema has changed, or a table was truncated.
+    SchemaChange,
+    /// The admin port has accepted a command.
+    AdminCommand,
+}
+
+/// Writes the audit log of a node.
+#[derive(Debug)]
+pub struct Audit {
+    clock: Arc<dyn Clock>,
+    counts: [AtomicU64; Event::ALL.len()],
+    /// For each kind of refusal, when its window began and how many have happened in it.
+    windows: Mutex<[Option<(Instant, u64)>; Event::ALL.len()]>,
+}
+
+impl Event {
+    /// All kinds of event.
+    pub const ALL: [Self; 7] = [
+        Self::Login,
+        Self::LoginFailed,
+        Self::ConnectionRefused,
+        Self::Refused,
+        Self::RoleChange,
+        Self::SchemaChange,
+        Self::AdminCommand,
+    ];
+
+    /// The name in the log and in the metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Login => "login",
+            Self::LoginFailed => "login_failed",
+            Self::ConnectionRefused => "connection_refused",
+            Self::Refused => "refused",
+            Self::RoleChange => "role_change",
+            Self::SchemaChange => "schema_change",
+            Self::AdminCommand => "admin_command",
+        }
+    }
+
+    fn is_refusal(self) -> bool {
+        matches!(self, Self::LoginFailed | Self::ConnectionRefused | Self::Refused)
+    }
+}
+
+impl Audit {
+    /// Creates a log whose rate limit uses `clock`.
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, counts: Default::default(), windows: Mutex::default() }
+    }
+
+    /// Logs an event. `detail` must contain no password. The role and the detail are escaped, so
+    /// they cannot forge a line.
+    pub fn record(&self, event: Event, actor: &Actor, client: IpAddr, detail: &dyn fmt::Display) {
+        self.counts[event as usize].fetch_add(1, Ordering::Relaxed);
+        if event.is_refusal() && !self.has_room(event) {
+            return;
+        }
+        let detail = detail.to_string();
+        let detail = &detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)];
+        let (event, role, client) = (event.name(), actor.role(), client.to_canonical());
+        tracing::info!(target: "audit", event, role, %client, detail);
+    }
+
+    /// How many events of a kind have happened since the node started.
+    pub fn count(&self, event: Event) -> u64 {
+        self.counts[event as usize].load(Ordering::Relaxed)
+    }
+
+    /// Ends the windows that are over, and logs how many lines they have left out.
+    pub(super) fn report_suppressed(&self) {
+        let now = self.clock.now();
+        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        for (event, window) in Event::ALL.iter().zip(windows.iter_mut()) {
+            if let Some((_, count)) = window.take_if(|(begun, _)| now >= *begun + WINDOW)
+                && count > LINES_MAX
+            {
+                tracing::info!(target: "audit", event = event.name(), suppressed = count - LINES_MAX);
+            }
+        }
+    }
+
+    fn has_room(&self, event: Event) -> bool {
+        self.report_suppressed();
+        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, count) = windows[event as usize].get_or_insert((self.clock.now(), 0));
+        *count += 1;
+        *count <= LINES_MAX
+    }
+}

@@ -1,0 +1,244 @@
+//! How a connection gets from its first byte to its first statement.
+//!
+//! ```text
+//! Startup ── STARTUP ─┬─ READY ──────────────────────────────────────────────┬─> Admitted
+//!                     └─ AUTHENTICATE ─> Login ── AUTH_RESPONSE ── AUTH_SUCCESS ┘
+//! ```
+//!
+//! Until then it may send only short frames, and no request is read while a password is checked.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use plan::{ConnectedClient, TypeNames};
+use schema::access::Actor;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
+use wire::{AuthToken, Compression, ErrorKind, ErrorReply, SegmentReader, Startup, Version};
+
+use super::Session;
+use crate::auth::{Admission, Event, LoginError, Registration, Ticket};
+use crate::front::framing::SegmentedOutput;
+
+/// The maximum length of a driver's name and of its version in `system_views.clients`.
+const DRIVER_CHARS_MAX: usize = 100;
+
+/// What the listener knows about a new connection.
+#[derive(Debug)]
+pub(in crate::front) struct Arrival {
+    pub(in crate::front) peer: SocketAddr,
+    pub(in crate::front) is_tls: bool,
+    /// Its place among the connections that have not logged in, on a node with a secret.
+    pub(in crate::front) ticket: Option<Arc<Ticket>>,
+    /// Its place among all connections, if it has one already.
+    pub(in crate::front) place: Option<OwnedSemaphorePermit>,
+}
+
+impl From<SocketAddr> for Arrival {
+    fn from(peer: SocketAddr) -> Self {
+        Self { peer, is_tls: false, ticket: None, place: None }
+    }
+}
+
+/// What the session expects from the client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Startup,
+    Login,
+    Admitted,
+}
+
+/// The stream of an `AUTH_RESPONSE`, and its outcome.
+type CheckedLogin = (i16, Result<Actor, LoginError>);
+
+/// Who is on a connection, and how far they have come.
+pub(super) struct Entrance {
+    pub(super) step: Step,
+    pub(super) actor: Actor,
+    /// The password check that is running.
+    pub(super) login: Option<BoxFuture<'static, CheckedLogin>>,
+    /// Cancelled when the node stops, or the client may no longer do anything.
+    pub(super) close: CancellationToken,
+    arrival: Arrival,
+    compression: Option<Compression>,
+    /// The name and the version of the client's driver.
+    driver: [Option<String>; 2],
+    registration: Option<Registration>,
+}
+
+impl Entrance {
+    pub(super) fn new(arrival: Arrival, close: CancellationToken) -> Self {
+        let (actor, login, compression, driver, registration) = Default::default();
+        Self {
+            step: Step::Startup,
+            actor,
+            login,
+            close,
+            arrival,
+            compression,
+            driver,
+            registration,
+        }
+    }
+
+    pub(super) fn address(&self) -> IpAddr {
+        self.arrival.peer.ip()
+    }
+
+    /// Waits for the running password check. This is cancel-safe.
+    pub(super) async fn checked_login(&mut self) -> CheckedLogin {
+        let Some(login) = &mut self.login else { return std::future::pending().await };
+        let checked = login.await;
+        self.login = None;
+        checked
+    }
+}
+
+impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
+    /// Answers STARTUP.
+    pub(super) fn start(&mut self, stream: i16, startup: &Startup) {
+        if self.entrance.step != Step::Startup {
+            return self.refuse_out_of_turn(stream);
+        }
+        let version = startup.cql_version();
+        let is_known = version.is_some_and(|version| {
+            let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
+            major.is_some_and(|major| major >= 3)
+        });
+        if !is_known {
+            let version = version.unwrap_or("none");
+            let text = format!("CQL_VERSION {version}: 3.0.0 or later is needed");
+            return self.refuse(stream, &ErrorReply::new(ErrorKind::Protocol, text));
+        }
+        let compression = match startup.compression() {
+            Ok(compression) => compression,
+            Err(error) => return self.refuse(stream, &error.into()),
+        };
+        if self.front.serving().is_none() {
+            let why = self.front.parts.phase.load().waits_for();
+            let why = why.as_deref().unwrap_or("the cluster is being formed");
+            let text = format!("this node is not ready yet: {why}");
+            return self.refuse(stream, &ErrorReply::new(ErrorKind::IsBootstrapping, text));
+        }
+        let shorten = |text: &str| text.chars().take(DRIVER_CHARS_MAX).collect();
+        let driver =
+            ["DRIVER_NAME", "DRIVER_VERSION"].map(|name| startup.option(name).map(shorten));
+        (self.entrance.driver, self.entrance.compression) = (driver, compression);
+        if let Err(error) = self.answer_startup(stream) {
+            return self.refuse(stream, &error);
+        }
+        if !startup.reads_quoted_types() {
+            self.type_names = TypeNames::Bare;
+        }
+        match self.version {
+            Version::V4 => self.compression = compression,
+            Version::V5 => self.begin_segments(compression),
+        }
+    }
+
+    /// Starts to check the password of an `AUTH_RESPONSE`.
+    pub(super) fn log_in(&mut self, stream: i16, token: &AuthToken) {
+        if self.entrance.step != Step::Login {
+            return self.refuse_out_of_turn(stream);
+        }
+        let (user, password) = match token.credentials() {
+            Ok((user, password)) => (user.to_owned(), password.to_vec()),
+            Err(error) => {
+                self.audit(Event::LoginFailed, &error);
+                let error = ErrorReply::new(ErrorKind::BadCredentials, error.to_string());
+                return self.refuse(stream, &error);
+            }
+        };
+        let (logins, client) = (Arc::clone(&self.front.parts.logins), self.entrance.address());
+        let login = async move { (stream, logins.log_in(&user, &password, client).await) };
+        self.entrance.login = Some(Box::pin(login));
+    }
+
+    /// Answers an `AUTH_RESPONSE`. After a failure the client may try again.
+    pub(super) fn finish_login(&mut self, stream: i16, login: Result<Actor, LoginError>) {
+        match login.map_err(ErrorReply::from).and_then(|actor| self.admit(actor)) {
+            Ok(()) => {
+                let how = if self.entrance.arrival.is_tls { "TLS" } else { "plain text" };
+                self.audit(Event::Login, &format_args!("CQL over {how}"));
+                self.reply_to(stream).auth_success();
+            }
+            Err(error) => self.refuse(stream, &error),
+        }
+    }
+
+    /// Refuses a request that does not fit the step of the connection.
+    pub(super) fn refuse_out_of_turn(&mut self, stream: i16) {
+        let text = match self.entrance.step {
+            Step::Startup => "the first request must be STARTUP",
+            Step::Login => "this cluster requires a login: expected AUTH_RESPONSE",
+            Step::Admitted => "unexpected STARTUP or AUTH_RESPONSE: the connection is ready",
+        };
+        self.refuse(stream, &ErrorReply::new(ErrorKind::Protocol, text));
+    }
+
+    fn answer_startup(&mut self, stream: i16) -> Result<(), ErrorReply> {
+        let (is_tls, client) = (self.entrance.arrival.is_tls, self.entrance.address());
+        let security = self.front.parts.security.as_ref();
+        match security.map_or(Admission::Anonymous, |it| it.admission(is_tls, client)) {
+            Admission::Anonymous => {
+                self.admit(Actor::Anonymous)?;
+                self.reply_to(stream).ready();
+            }
+            Admission::Login => {
+                self.codec.start(self.entrance.compression);
+                self.entrance.step = Step::Login;
+                self.reply_to(stream).authenticate();
+            }
+            Admission::NeedsTls => {
+                self.audit(Event::ConnectionRefused, &"the client does not use TLS");
+                let text = "this cluster requires TLS and a login: turn on TLS in the client, with \
+                            the CA that `starling secret ca` prints";
+                return Err(ErrorReply::new(ErrorKind::BadCredentials, text));
+            }
+        }
+        Ok(())
+    }
+
+    fn admit(&mut self, actor: Actor) -> Result<(), ErrorReply> {
+        let Entrance { arrival, driver: [driver_name, driver_version], close, .. } =
+            &mut self.entrance;
+        if arrival.place.is_none() {
+            arrival.place = Some(self.front.take_place()?);
+        }
+        if let Some(ticket) = arrival.ticket.take() {
+            ticket.release();
+        }
+        let client = ConnectedClient {
+            address: arrival.peer,
+            actor: actor.clone(),
+            is_tls: arrival.is_tls,
+            protocol_version: self.version.number(),
+            driver_name: driver_name.take(),
+            driver_version: driver_version.take(),
+        };
+        let registration = self.front.parts.clients.register(client, close.clone());
+        // Metadata that has arrived since the check has not closed this connection.
+        if self.front.parts.cluster.snapshot().is_some_and(|it| it.rights.of(&actor).is_err()) {
+            close.cancel();
+        }
+        self.codec.ready(self.entrance.compression);
+        self.entrance.registration = Some(registration);
+        (self.entrance.step, self.entrance.actor) = (Step::Admitted, actor);
+        Ok(())
+    }
+
+    fn audit(&self, event: Event, detail: &dyn std::fmt::Display) {
+        self.front.parts.audit.record(event, &self.entrance.actor, self.entrance.address(), detail);
+    }
+
+    /// Switches both directions to segments (protocol v5). Compression then applies to segments
+    /// instead of frames.
+    fn begin_segments(&mut self, compression: Option<Compression>) {
+        let received = std::mem::take(&mut self.inbound);
+        self.segments = Some(Box::new(SegmentReader::new(compression, received)));
+        self.sealed = Some(Box::new(SegmentedOutput::after(self.out.len(), compression)));
+        self.recent.tell_columns_with_rows();
+    }
+}
