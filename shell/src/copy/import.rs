@@ -223,6 +223,9 @@ fn settle(
     done: Vec<(Rows, UnitOutcome)>,
 ) -> Result<(), CopyError> {
     for (rows, written) in done {
+        if let Some(error) = written.denied {
+            return Err(error.into());
+        }
         for (place, reason) in &written.failed {
             ledger.failed(rows.first + *place as u64, &rows.lines[*place].text, reason)?;
         }

@@ -79,7 +79,8 @@ impl<'a> Target<'a> {
             None => UnitOutcome::default(),
         };
         if let Some((_, why)) = shared.failed.first() {
-            return UnitOutcome::failure(lines.len(), why);
+            let failure = UnitOutcome::failure(lines.len(), why);
+            return UnitOutcome { denied: shared.denied, ..failure };
         }
         let Some(writer) = self.row_writer(&lines[0]) else {
             return UnitOutcome { there: lines.len().saturating_sub(shared.rows), ..shared };

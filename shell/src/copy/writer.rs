@@ -70,6 +70,8 @@ pub(super) struct UnitOutcome {
     pub(super) is_again: bool,
     /// The index in the unit and the reason for each failed row.
     pub(super) failed: Vec<(usize, String)>,
+    /// The error if a permission is missing. It ends the import, because all rows would fail.
+    pub(super) denied: Option<ExecuteError>,
 }
 
 impl UnitOutcome {
@@ -153,6 +155,12 @@ impl<'a> Writer<'a> {
         let error = match sent.await {
             Ok(()) => None,
             Err(error) if may_pass(&error) => Some(error.to_string()),
+            Err(error) if is_denied(&error) => {
+                return vec![
+                    UnitOutcome { denied: Some(error), ..UnitOutcome::default() };
+                    units.len()
+                ];
+            }
             Err(_) => return self.write_each(units).await,
         };
         let outcome = |rows: &&[Line]| match &error {
@@ -314,6 +322,7 @@ impl<'a> Work<'a> {
             PriorWrites::Old | PriorWrites::None => "",
         };
         let why = format!("{error}{unknown}");
+        self.written.denied = is_denied(error).then(|| error.clone());
         self.written.failed.extend(self.missing.drain(..).map(|row| (row, why.clone())));
     }
 
@@ -360,7 +369,7 @@ impl<'a> Work<'a> {
                 Err(error) if context.is_some() && is_refused(&error) => {
                     self.written.is_beside = true;
                 }
-                Err(error) if may_pass(&error) => {
+                Err(error) if may_pass(&error) || is_denied(&error) => {
                     self.context = context;
                     if error.may_have_applied() {
                         self.doubt = PriorWrites::Unanswered;
@@ -380,4 +389,8 @@ impl<'a> Work<'a> {
 
 fn is_refused(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
+}
+
+fn is_denied(error: &ExecuteError) -> bool {
+    matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Unauthorized)
 }
