@@ -131,6 +131,12 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "changes the replication of a keyspace, and the defaults of its tables",
     ),
     topic(
+        &["ALTER ROLE", "ALTER USER"],
+        "ALTER ROLE name WITH PASSWORD = 'text' [AND LOGIN = true|false] [AND SUPERUSER = \
+         true|false];",
+        "changes some options of a role; every role may change its own password",
+    ),
+    topic(
         &["ALTER TABLE"],
         "ALTER TABLE name ADD column type | DROP column | RENAME column TO column | WITH option = \
          value [AND …];",
@@ -155,6 +161,13 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "creates a keyspace with n replicas of each row",
     ),
     topic(
+        &["CREATE ROLE", "CREATE USER"],
+        "CREATE ROLE [IF NOT EXISTS] name [WITH PASSWORD = 'text' AND LOGIN = true AND SUPERUSER = \
+         true|false];",
+        "creates a role without permissions; a role without LOGIN serves as a group; the history \
+         does not keep statements that have a password",
+    ),
+    topic(
         &["CREATE TABLE"],
         "CREATE TABLE [IF NOT EXISTS] name (column type [STATIC], …, PRIMARY KEY ((partition key), \
          clustering key)) [WITH conflict = 'siblings'|'lww' AND CLUSTERING ORDER BY (column DESC) AND …];",
@@ -177,6 +190,11 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "DROP KEYSPACE [IF EXISTS] name;",
         "removes a keyspace and all its tables",
     ),
+    topic(
+        &["DROP ROLE", "DROP USER"],
+        "DROP ROLE [IF EXISTS] name;",
+        "removes a role and its permissions, and closes its connections",
+    ),
     topic(&["DROP TABLE"], "DROP TABLE [IF EXISTS] name;", "removes a table and all its rows"),
     topic(
         &["DROP TYPE"],
@@ -184,10 +202,28 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "removes a user-defined type that no table and no other type uses",
     ),
     topic(
+        &["GRANT"],
+        "GRANT permission ON ALL KEYSPACES | KEYSPACE name | TABLE name | ALL ROLES | ROLE name TO \
+         role;  GRANT role TO role;",
+        "gives a role a permission (ALL, SELECT, MODIFY, CREATE, ALTER, DROP, AUTHORIZE, DESCRIBE), \
+         or all permissions of another role",
+    ),
+    topic(
         &["INSERT"],
         "INSERT INTO table (column, …) VALUES (value, …) | JSON 'text' [USING CONTEXT blob AND TTL n \
          AND …] [RETURNING *];",
         "writes a new version of a row, which replaces the versions that the context covers",
+    ),
+    topic(
+        &["LIST", "LIST ROLES", "LIST USERS", "LIST PERMISSIONS"],
+        "LIST ROLES [OF role] [NORECURSIVE];  LIST USERS;  LIST ALL PERMISSIONS [ON resource] [OF \
+         role] [NORECURSIVE];",
+        "lists roles or permissions; NORECURSIVE omits those that are inherited",
+    ),
+    topic(
+        &["REVOKE"],
+        "REVOKE permission ON resource FROM role;  REVOKE role FROM role;",
+        "undoes a GRANT, for open connections too",
     ),
     topic(
         &["SELECT"],
