@@ -57,7 +57,7 @@ pub(crate) struct Shell {
     home: Option<Coordinator>,
     catalog: Catalog,
     contexts: Contexts,
-    /// The last statement.
+    /// The last statement, unless it has a password.
     last: Option<String>,
     /// Whether statements are read from standard input.
     input_is_taken: bool,

@@ -5,6 +5,7 @@
 //!
 //! A line ends with LF, CRLF or CR. Inside quotes, a CR without LF is part of the value.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead};
 
 use sql::{LineScanner, STATEMENT_BYTES_MAX, split_at_most};
@@ -46,6 +47,11 @@ pub(crate) enum TooLong {
          statements, and load data with COPY"
     )]
     Line { number: u64 },
+}
+
+/// Whether a text has a password, so that it must not be stored or repeated.
+pub(crate) fn has_password(text: &str) -> bool {
+    matches!(sql::mask_passwords(text), Cow::Owned(_))
 }
 
 /// Returns the lines of a script, like [`BufRead::lines`]. It stops reading at the first error,

@@ -253,7 +253,7 @@ impl<'a> Repl<'a> {
     /// Reads the next input. Ctrl-D cancels an incomplete statement, and otherwise exits the shell.
     fn read(&mut self) -> Result<Entry, ShellError> {
         if let Some(edited) = self.edited.take() {
-            data(&format!("{}\n", harmless_lines(edited.trim_end())))?;
+            data(&format!("{}\n", harmless_lines(&sql::mask_passwords(edited.trim_end()))))?;
             return Ok(Entry::Lines(edited));
         }
         let (prompt, names) = (self.shell.prompt(), self.shell.names());

@@ -10,7 +10,7 @@ use crate::access::AccessError;
 use crate::caret::caret;
 use crate::command::CommandError;
 use crate::copy::CopyError;
-use crate::input::TooLong;
+use crate::input::{TooLong, has_password};
 
 /// Why a command or statement failed.
 #[derive(Debug, thiserror::Error)]
@@ -156,10 +156,11 @@ impl ShellError {
         }
     }
 
-    /// Adds the statement's line and a caret to a syntax error that has a position.
+    /// Adds the statement's line and a caret to a syntax error that has a position, unless the
+    /// statement has a password.
     pub(super) fn within(self, statement: &str) -> Self {
         match self {
-            Self::Execute(error) if is_syntax(&error) => {
+            Self::Execute(error) if is_syntax(&error) && !has_password(statement) => {
                 match caret(statement, &error.to_string()) {
                     Some(place) => Self::Syntax { error, place },
                     None => Self::Execute(error),

@@ -13,6 +13,7 @@ use crate::causal::{
     Read, Recall, RewrittenSelect, RewrittenWrite, RowName, Seen, add_context, table_in_batch,
 };
 use crate::clock::{HumanDuration, now};
+use crate::input::has_password;
 use crate::print::{DisplayOptions, Expand, Format, Line, Page, Printer, count_of_rows};
 use crate::screen::note;
 
@@ -48,7 +49,7 @@ impl Done {
 impl Shell {
     /// Executes a statement and prints its result, footer and traces.
     pub(super) async fn statement(&mut self, text: &str) -> Result<(), ShellError> {
-        self.last = Some(text.to_owned());
+        self.last = (!has_password(text)).then(|| text.to_owned());
         self.statement_as(text, self.is_causal, self.expand).await
     }
 

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::command::Command;
+use crate::input::has_password;
 
 /// How many entries are kept.
 pub(super) const ENTRIES_MAX: usize = 10_000;
@@ -30,14 +30,14 @@ pub(super) fn prepare(file: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether to keep an entry. Empty, oversized and LOGIN entries (passwords) are dropped.
+/// Whether to keep an entry. Empty and oversized entries are dropped, and so are those with a
+/// password: running a masked entry again would make the mask the password.
 pub(super) fn keeps(lines: &str) -> bool {
-    let is_login = lines.split(['\n', ';']).any(|line| {
-        let first = line.split_whitespace().next().unwrap_or_default();
-        first.eq_ignore_ascii_case("LOGIN")
-            || matches!(Command::parse(line), Some(Ok(Command::Login { .. })))
-    });
-    !lines.trim().is_empty() && lines.len() <= ENTRY_BYTES_MAX && !is_login
+    // A command needs no semicolon, so a statement may also begin at any line.
+    !lines.trim().is_empty()
+        && lines.len() <= ENTRY_BYTES_MAX
+        && !has_password(lines)
+        && !lines.split(['\n', '\r']).any(has_password)
 }
 
 #[cfg(test)]
@@ -49,6 +49,15 @@ mod tests {
         assert!(keeps("SELECT 1;") && keeps("SELECT login FROM t;"));
         for line in ["", "  ", "LOGIN me secret", " login me secret;", "USE k; LOGIN me secret"] {
             assert!(!keeps(line), "{line}");
+        }
+        assert!(keeps("CREATE ROLE readers;") && keeps("LOGIN me"));
+        for lines in [
+            "CREATE ROLE me WITH LOGIN = true AND\nPASSWORD =\n'secret';",
+            "TRACING ON\nalter user me with password 'secret'",
+            "TRACING ON\nLOGIN me 'secret'",
+            "ALTER ROLE me WITH PASWORD = 'secret';",
+        ] {
+            assert!(!keeps(lines), "{lines}");
         }
         assert!(!keeps(&"x".repeat(ENTRY_BYTES_MAX + 1)));
     }
