@@ -19,6 +19,7 @@ use repair::version::{
 };
 use ring::register::{Acceptors, ChangeId, Stores};
 use ring::{HostId, StoreId, Token};
+use schema::access::Actor;
 use schema::{
     ClusterMetadata, InitialMetadata, Member, RowKey, Secret, Secrets, Snapshot, TableEpoch,
 };
@@ -229,6 +230,7 @@ impl Planner {
             page_size: None,
             paging_state: None,
             snapshot: &self.snapshot,
+            rights: self.snapshot.rights.of(&Actor::Anonymous).expect("the cluster is open"),
             type_names: TypeNames::Quoted,
             local: &self.local,
             peer_metadata: NOBODY,

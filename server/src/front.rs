@@ -11,6 +11,7 @@
 //! Invariants: each request gets one reply, on its stream. No input makes the node panic or
 //! allocate memory that a header merely claims.
 
+mod audited;
 mod bind;
 mod collectors;
 mod counters;
@@ -26,6 +27,7 @@ mod point_read;
 mod reply;
 mod request;
 mod requests;
+mod roles;
 mod session;
 mod slow;
 mod statement;

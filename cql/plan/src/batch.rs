@@ -4,7 +4,6 @@
 //! across partitions. A LOGGED batch is, by means of a batch log on other nodes. Among statements
 //! with the same timestamp, the later one wins because it has the greater operation id.
 
-use schema::Table;
 use sql::{BatchKind, BatchStatement};
 
 use super::bind::{BoundValues, Markers};
@@ -19,6 +18,7 @@ use super::modification::Modification;
 use super::plan::{Plan, WritePlan};
 use super::update::UpdatePlan;
 use super::using::UsingPlan;
+use super::write::WriteTarget;
 
 /// The bits of the operation id that hold a statement's position in its batch.
 const STATEMENT_BITS: u64 = 0xFFFF;
@@ -71,9 +71,9 @@ impl BatchPlan {
         self.statements.first()
     }
 
-    /// The table of each statement.
-    pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
-        self.statements.iter().map(|statement| statement.target().table.as_ref())
+    /// The target of each statement.
+    pub(super) fn targets(&self) -> impl Iterator<Item = &WriteTarget> {
+        self.statements.iter().map(Modification::target)
     }
 
     pub(super) fn bind(

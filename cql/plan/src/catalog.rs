@@ -52,7 +52,8 @@ impl<'a> PrepareContext<'a> {
         let name = table.name.text.as_str();
         let unknown = || PlanError::UnknownTable { table: name.to_owned() };
         if system::is_system(keyspace) {
-            return system::table(keyspace, name).map(Source::System).ok_or_else(unknown);
+            let table = system::table(self.snapshot, keyspace, name);
+            return table.map(Source::System).ok_or_else(unknown);
         }
         let Some(entry) = self.snapshot.keyspaces.get(keyspace) else {
             return Err(PlanError::UnknownKeyspace { keyspace: keyspace.to_owned() });

@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 
 use repair::version::SiblingLimits;
 use ring::HostId;
+use schema::access::Rights;
 use schema::{Conflict, PeerMetadata, Snapshot};
 use types::Consistency;
 
@@ -36,6 +37,8 @@ pub struct BindContext<'a> {
     pub paging_state: Option<&'a [u8]>,
     /// The metadata that the statement was prepared under.
     pub snapshot: &'a Snapshot,
+    /// What the client may do under that metadata.
+    pub rights: &'a Rights,
     /// How the schema tables format type names.
     pub type_names: TypeNames,
     /// This node.

@@ -14,6 +14,7 @@ mod storage;
 mod table;
 mod user_type;
 
+use schema::access::{Permission, Resource, Stage};
 use schema::{Alteration, MetadataChange};
 use sql::{Name, Statement};
 use wire::SchemaChange;
@@ -23,6 +24,7 @@ use super::catalog::{PrepareContext, refuse_system};
 use super::context::BindContext;
 use super::error::{DefinitionError, PlanError, TABLE};
 use super::guard::Warnings;
+use super::needs::Needs;
 use super::plan::{Plan, SchemaPlan, TruncatePlan};
 
 /// The maximum length of a keyspace name, as in Cassandra.
@@ -31,6 +33,8 @@ const KEYSPACE_NAME_BYTES_MAX: usize = 48;
 const TABLE_NAME_BYTES_MAX: usize = 222;
 /// The maximum length of a column name.
 const COLUMN_NAME_BYTES_MAX: usize = 1024;
+
+const AUTH: &str = "system_auth";
 
 impl PrepareContext<'_> {
     /// Returns the UDTs that a definition in this keyspace may use.
@@ -45,6 +49,8 @@ impl PrepareContext<'_> {
 pub(super) enum Definition {
     Schema(Box<SchemaPlan>),
     Truncate(TruncatePlan),
+    /// `ALTER KEYSPACE system_auth`, which the scripts that set up Cassandra run.
+    AlterAuth,
 }
 
 impl Definition {
@@ -53,7 +59,11 @@ impl Definition {
         statement: &Statement,
         session: PrepareContext<'_>,
     ) -> Result<Option<Self>, PlanError> {
+        let is_secured = session.snapshot.value.access.stage != Stage::Open;
         let plan = match statement {
+            Statement::AlterKeyspace(alter) if is_secured && alter.keyspace.text == AUTH => {
+                return Ok(Some(Self::AlterAuth));
+            }
             Statement::CreateKeyspace(create) => keyspace::create(create, session)?,
             Statement::AlterKeyspace(alter) => match keyspace::alter(alter, session)? {
                 Some(plan) => plan,
@@ -74,10 +84,22 @@ impl Definition {
         Ok(Some(Self::Schema(Box::new(plan))))
     }
 
+    pub(super) fn needs(&self) -> Needs {
+        Needs::of(match self {
+            Self::Schema(plan) => plan.change.needs(),
+            Self::Truncate(plan) => plan.change().needs(),
+            Self::AlterAuth => Some((Permission::Alter, Resource::Keyspace(AUTH.to_owned()))),
+        })
+    }
+
     pub(super) fn bind(&self, request: &BindContext<'_>) -> Result<Plan, PlanError> {
         let mut plan = match self {
             Self::Schema(plan) => SchemaPlan::clone(plan),
             Self::Truncate(plan) => return Ok(Plan::Truncate(Box::new(plan.clone()))),
+            Self::AlterAuth => {
+                let warning = "nothing was changed: every node has a full copy of system_auth";
+                return Ok(Plan::Warning(warning.to_owned()));
+            }
         };
         if let MetadataChange::CreateTable { default_conflict, .. } = &mut plan.change {
             *default_conflict = request.limits.default_conflict;

@@ -118,7 +118,7 @@ impl<'a> Schema<'a> {
     /// Returns all keyspaces, including system keyspaces, sorted by name.
     fn keyspaces(&self) -> Vec<&'a str> {
         let users = self.snapshot.keyspaces.keys().map(String::as_str);
-        let mut names: Vec<&str> = users.chain(system::keyspaces()).collect();
+        let mut names: Vec<&str> = users.chain(system::keyspaces(self.snapshot)).collect();
         names.sort_unstable();
         names
     }

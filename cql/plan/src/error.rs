@@ -9,12 +9,14 @@ mod describe;
 mod filter;
 mod group;
 mod operation;
+mod role;
 mod static_columns;
 
 use std::time::Duration;
 
 use ring::KEY_BYTES_MAX;
 use schema::Table;
+use schema::access::AccessError;
 use sql::{ConstantError, Literal, Term, TermKind};
 use types::{Consistency, CqlType};
 
@@ -25,6 +27,7 @@ pub use describe::DescribeError;
 pub use filter::FilterError;
 pub use group::GroupError;
 pub use operation::{ArithmeticError, JsonError};
+pub use role::RoleError;
 pub use static_columns::StaticError;
 
 use super::seal::SealError;
@@ -687,10 +690,16 @@ pub enum PlanError {
         /// What to do instead.
         instead: &'static str,
     },
-    /// A statement about roles, which are not supported yet.
+    /// The client lacks a permission, or a role or a resource does not exist.
+    #[error(transparent)]
+    Access(#[from] AccessError),
+    /// An invalid statement about roles.
+    #[error(transparent)]
+    Role(#[from] RoleError),
+    /// A statement about roles in an open cluster.
     #[error(
-        "{what}: there are no roles yet: clients connect without a password and may do \
-         everything"
+        "{what}: there are no roles yet: this cluster is open to every client until it is secured \
+         (see docs/security.md)"
     )]
     NoRoles {
         /// The statement's first words.
@@ -742,6 +751,11 @@ impl PlanError {
             Some((_, "TRIGGER")) => {
                 "there are no triggers: let the application add the dependent writes to a BATCH"
             }
+            Some((_, "IDENTITY")) => "there is no login by certificate: give the role a password",
+            Some((_, "SUPERUSERS")) => "use LIST USERS, which shows the superusers that can log in",
+            None if what == "LOGIN" => {
+                "this is a command of the shell: a driver logs in when it connects"
+            }
             _ => return Self::unsupported(what),
         };
         Self::StaysOut { what, instead }
@@ -783,6 +797,8 @@ impl PlanError {
     pub fn kind(&self) -> wire::ErrorKind {
         match self {
             Self::SystemKeyspace { .. } => wire::ErrorKind::Unauthorized,
+            Self::Access(error) if error.is_unauthorized() => wire::ErrorKind::Unauthorized,
+            Self::Role(RoleError::Inapplicable { .. }) => wire::ErrorKind::Syntax,
             Self::Damaged(_) => wire::ErrorKind::Server,
             Self::Definition(error) => error.kind(),
             Self::Arithmetic { operator, arguments, .. } => wire::ErrorKind::FunctionFailure {

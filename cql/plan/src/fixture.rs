@@ -12,6 +12,7 @@ use repair::version::{
 };
 use ring::register::{Acceptors, ChangeId, Stores};
 use ring::{HostId, StoreId};
+use schema::access::Rights;
 use schema::{
     ClusterMetadata, Conflict, InitialMetadata, Member, MetadataChange, PeerMetadata,
     ReplicaMutation, RowChange, RowKey, Secret, Secrets, Snapshot, Table,
@@ -31,6 +32,7 @@ pub(super) const NOW_US: i64 = 1_700_000_000_000_000;
 /// Keyspace `app` on three nodes in two data centers. A fourth node joined later and owns nothing.
 pub(super) struct Fixture {
     pub(super) snapshot: Snapshot,
+    pub(super) rights: Rights,
     pub(super) local: LocalNode,
     pub(super) peer_metadata: BTreeMap<HostId, PeerMetadata>,
     pub(super) limits: Limits,
@@ -56,6 +58,7 @@ impl Fixture {
         }
         let mut fixture = Self {
             snapshot: Snapshot::new(value).unwrap(),
+            rights: Rights::anonymous(),
             local: local(),
             peer_metadata: BTreeMap::new(),
             limits: limits(),
@@ -109,6 +112,7 @@ impl Fixture {
             page_size: None,
             paging_state: None,
             snapshot: &self.snapshot,
+            rights: &self.rights,
             type_names: TypeNames::Quoted,
             local: &self.local,
             peer_metadata: &self.peer_metadata,

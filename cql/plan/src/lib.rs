@@ -9,7 +9,7 @@
 //! The server executes it. This crate is pure: it uses no I/O, clock or randomness.
 //!
 //! Invariant: every error that can be detected without contacting a replica is reported here, as a
-//! [`PlanError`] with its protocol error code.
+//! [`PlanError`] with its protocol error code. That includes a missing permission (`needs`).
 //!
 //! Causal contexts and paging states are opaque to clients. Only this crate seals and opens them
 //! (`seal`). The crate also serves the system tables from the same metadata snapshot (`system`).
@@ -38,12 +38,14 @@ mod kept;
 mod key;
 mod limit;
 mod modification;
+mod needs;
 mod page;
 mod partition_key;
 mod plan;
 mod prepared;
 mod project;
 mod remove;
+mod role;
 mod rows;
 mod seal;
 mod select;
@@ -68,11 +70,13 @@ pub use changes::{Changes, ChangesOp, ChangesRead};
 pub use context::{BindContext, Limits, LocalNode, TypeNames};
 pub use error::{
     ArithmeticError, DamagedKey, DefinitionError, DescribeError, FilterError, GroupError,
-    JsonError, OverBudget, PlanError, Resource, StaticError,
+    JsonError, OverBudget, PlanError, Resource, RoleError, StaticError,
 };
 pub use guard::{Guardrail, Guardrails};
 pub use page::{Page, PageOp, Round};
-pub use plan::{Plan, ReadPartitionPlan, ReadRowPlan, SchemaPlan, TruncatePlan, WritePlan};
+pub use plan::{
+    Plan, ReadPartitionPlan, ReadRowPlan, RolePlan, SchemaPlan, TruncatePlan, WritePlan,
+};
 pub use prepared::{Prepared, prepare, prepared_id};
 pub use remove::{Removal, RemoveOp};
 pub use rows::LocalRows;

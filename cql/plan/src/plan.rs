@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use repair::version::VersionVector;
+use schema::access::RoleChange;
 use schema::{MetadataChange, Order, RowKey, Table};
 use types::Consistency;
 
@@ -17,10 +18,14 @@ use super::system::{ConflictsOp, NodeQuery, SystemAnswer};
 pub enum Plan {
     /// Do nothing.
     Nothing,
+    /// Do nothing, and tell the client why.
+    Warning(String),
     /// Set the session's keyspace.
     Use(String),
     /// Propose a schema change to the metadata register.
     Schema(Box<SchemaPlan>),
+    /// Propose a change of roles or grants to the metadata register.
+    Role(Box<RolePlan>),
     /// Remove all rows of a table.
     Truncate(Box<TruncatePlan>),
     /// Write rows.
@@ -60,6 +65,17 @@ pub struct SchemaPlan {
     pub warnings: Vec<String>,
 }
 
+/// A change of roles or grants that the client has the rights for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RolePlan {
+    /// The change to propose, without its password.
+    pub change: RoleChange,
+    /// The password that the change sets. The server validates and hashes it.
+    pub password: Option<sql::Password>,
+    /// Warnings for the client.
+    pub warnings: Vec<String>,
+}
+
 /// A TRUNCATE. The metadata register checks whether the table exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TruncatePlan {
@@ -67,6 +83,13 @@ pub struct TruncatePlan {
     pub keyspace: String,
     /// Its name.
     pub table: String,
+}
+
+impl TruncatePlan {
+    /// Returns the change to propose.
+    pub fn change(&self) -> MetadataChange {
+        MetadataChange::Truncate { keyspace: self.keyspace.clone(), name: self.table.clone() }
+    }
 }
 
 /// The writes of a statement or batch, and its RETURNING clause.

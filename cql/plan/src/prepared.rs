@@ -19,7 +19,9 @@ use super::error::PlanError;
 use super::functions::Calls;
 use super::insert::InsertPlan;
 use super::modification::Modification;
+use super::needs::Needs;
 use super::plan::Plan;
+use super::role::RoleCommand;
 use super::select::SelectPlan;
 use super::system::SystemSelect;
 use super::update::UpdatePlan;
@@ -36,6 +38,7 @@ pub struct Prepared {
     partition_key: Vec<u16>,
     columns: wire::Columns,
     bytes: usize,
+    needs: Needs,
     kind: Kind,
 }
 
@@ -46,6 +49,7 @@ enum Kind {
     Nothing,
     Use(String),
     Definition(Definition),
+    Role(Box<RoleCommand>),
     Select(Box<SelectPlan>),
     System(SystemSelect),
     Describe(DescribePlan),
@@ -84,6 +88,7 @@ pub fn prepare(
         table,
         marker_specs,
         bytes,
+        needs: kind.needs(),
         kind,
     })
 }
@@ -120,8 +125,10 @@ impl Kind {
             Statement::Unsupported { what, .. } => {
                 return Err(PlanError::unsupported_statement(what));
             }
-            Statement::Role(sql::RoleStatement::Drop(role)) if role.is_conditional => Self::Nothing,
-            Statement::Role(role) => return Err(PlanError::NoRoles { what: role.name() }),
+            Statement::Role(statement) => match RoleCommand::new(statement, session)? {
+                Some(command) => Self::Role(Box::new(command)),
+                None => Self::Nothing,
+            },
             definition => match Definition::new(definition, session)? {
                 Some(definition) => Self::Definition(definition),
                 None => Self::Nothing,
@@ -133,10 +140,31 @@ impl Kind {
         Self::Modify(Box::new(modification))
     }
 
+    /// The match has no wildcard, so that a new kind of statement cannot skip the check.
+    fn needs(&self) -> Needs {
+        match self {
+            // Every role may see the schema.
+            Self::Nothing | Self::Use(_) | Self::Describe(_) => Needs::default(),
+            Self::Definition(definition) => definition.needs(),
+            Self::Role(_) => Needs::of_role(),
+            Self::Select(select) => Needs::of_read(select.table()),
+            Self::System(select) => {
+                let (keyspace, table) = select.table();
+                Needs::of_system_read(&keyspace, &table)
+            }
+            Self::Modify(modification) => Needs::of_writes([modification.target()]),
+            Self::Batch(batch) => Needs::of_writes(batch.targets()),
+        }
+    }
+
     fn table(&self) -> Option<(String, String)> {
         let named = |table: &Table| (table.keyspace.clone(), table.name.clone());
         match self {
-            Self::Nothing | Self::Use(_) | Self::Definition(_) | Self::Describe(_) => None,
+            Self::Nothing
+            | Self::Use(_)
+            | Self::Definition(_)
+            | Self::Role(_)
+            | Self::Describe(_) => None,
             Self::Select(select) => Some(named(select.table())),
             Self::System(select) => Some(select.table()),
             Self::Modify(modification) => Some(named(&modification.target().table)),
@@ -150,17 +178,18 @@ impl Kind {
             Self::Nothing
             | Self::Use(_)
             | Self::Definition(_)
+            | Self::Role(_)
             | Self::System(_)
             | Self::Describe(_) => Vec::new(),
             Self::Select(select) => vec![select.table()],
             Self::Modify(modification) => vec![&modification.target().table],
-            Self::Batch(batch) => batch.tables().collect(),
+            Self::Batch(batch) => batch.targets().map(|target| &*target.table).collect(),
         }
     }
 
     fn columns(&self) -> wire::Columns {
         match self {
-            Self::Nothing | Self::Use(_) | Self::Definition(_) | Self::Batch(_) => {
+            Self::Nothing | Self::Use(_) | Self::Definition(_) | Self::Role(_) | Self::Batch(_) => {
                 wire::Columns::default()
             }
             Self::Select(select) => select.columns().clone(),
@@ -175,6 +204,7 @@ impl Kind {
             Self::Nothing
             | Self::Use(_)
             | Self::Definition(_)
+            | Self::Role(_)
             | Self::System(_)
             | Self::Describe(_) => Vec::new(),
             Self::Select(select) => select.partition_markers(),
@@ -243,20 +273,23 @@ impl Prepared {
         &self.columns
     }
 
-    /// Binds the values of a request and returns the plan.
+    /// Checks the client's permissions, binds the values of its request and returns the plan.
     ///
     /// # Errors
-    /// Returns [`PlanError`] for invalid values and other errors that depend on the request.
+    /// Returns [`PlanError`] for a missing permission, invalid values and other errors that depend
+    /// on the request.
     pub fn bind(
         &self,
         values: &wire::Values,
         request: &BindContext<'_>,
     ) -> Result<Plan, PlanError> {
+        self.needs.check(request.rights)?;
         let values = BoundValues::new(values, &self.marker_specs)?.calling(Calls::of(request));
         match &self.kind {
             Kind::Nothing => Ok(Plan::Nothing),
             Kind::Use(keyspace) => Ok(Plan::Use(keyspace.clone())),
             Kind::Definition(definition) => definition.bind(request),
+            Kind::Role(command) => command.bind(request),
             Kind::Select(select) => select.bind(&values, request),
             Kind::System(select) => Ok(select.bind(&values, request)?.into()),
             Kind::Describe(describe) => Ok(Plan::Rows(describe.bind(request.snapshot)?)),
@@ -265,12 +298,13 @@ impl Prepared {
         }
     }
 
-    /// Binds the values for use in a BATCH. Fails unless this is an INSERT, UPDATE or DELETE.
+    /// Like [`Self::bind`], for use in a BATCH. Fails unless this is an INSERT, UPDATE or DELETE.
     pub(super) fn modification<'a>(
         &'a self,
         values: &'a wire::Values,
         request: &BindContext<'_>,
     ) -> Result<(&'a Modification, BoundValues<'a>), PlanError> {
+        self.needs.check(request.rights)?;
         let what = match &self.kind {
             Kind::Modify(modification) => {
                 let values = BoundValues::new(values, &self.marker_specs)?;
@@ -279,6 +313,7 @@ impl Prepared {
             Kind::Select(_) | Kind::System(_) => "SELECT",
             Kind::Batch(_) => "BATCH",
             Kind::Use(_) => "USE",
+            Kind::Role(_) => "a statement about roles",
             Kind::Describe(_) => "DESCRIBE",
             Kind::Nothing | Kind::Definition(_) => "a schema change",
         };

@@ -9,6 +9,7 @@
 //! schema tables also list the system keyspaces.
 
 mod activity;
+mod auth;
 mod bound;
 mod cluster;
 mod computed;
@@ -24,17 +25,19 @@ mod views;
 mod virtuals;
 
 use schema::Snapshot;
+use schema::access::Stage;
 use types::CqlType;
 
 pub(super) use describe::Described as DescribedTable;
 pub(super) use select::{SystemAnswer, SystemSelect};
-pub(super) use table::SystemTable;
+pub(super) use table::{SystemTable, is_virtual};
 
 pub use activity::{ConnectedClient, RequestStats, SlowQuery, TableSize};
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
 pub use node::NodeQuery;
+pub use schema::access::is_system_keyspace as is_system;
 pub use table::{NodeTable, Record};
 pub use views::{HintStats, RepairStats};
 
@@ -46,18 +49,7 @@ pub mod records {
     pub use crate::system::views::{hints, nodes, repair, ring};
 }
 
-/// Keyspaces that users can neither create nor change. Not all of them exist.
-const RESERVED: &[&str] = &[
-    "system",
-    "system_auth",
-    "system_distributed",
-    "system_schema",
-    "system_traces",
-    "system_views",
-    "system_virtual_schema",
-];
-
-/// Every system table, by keyspace and name.
+/// The system tables of every cluster, by keyspace and name.
 const TABLES: &[&[SystemTable]] = &[
     cluster::TABLES,
     system_schema::TABLES,
@@ -72,14 +64,14 @@ fn tables() -> impl Iterator<Item = &'static SystemTable> {
     TABLES.iter().copied().flatten()
 }
 
-/// Whether the name is that of a reserved system keyspace.
-pub fn is_system(keyspace: &str) -> bool {
-    RESERVED.contains(&keyspace)
+/// Returns the system tables of a cluster. A secured one also has `system_auth`.
+fn tables_of(snapshot: &Snapshot) -> impl Iterator<Item = &'static SystemTable> + use<> {
+    tables().chain(if snapshot.value.access.stage == Stage::Open { &[] } else { auth::TABLES })
 }
 
 /// Returns the system keyspaces that exist.
-pub(super) fn keyspaces() -> Vec<&'static str> {
-    let mut names: Vec<_> = tables().map(|table| table.keyspace).collect();
+pub(super) fn keyspaces(snapshot: &Snapshot) -> Vec<&'static str> {
+    let mut names: Vec<_> = tables_of(snapshot).map(|table| table.keyspace).collect();
     names.dedup();
     names
 }
@@ -95,12 +87,16 @@ pub fn views() -> impl Iterator<Item = (&'static str, &'static str, Vec<(&'stati
 
 /// Returns the tables of a keyspace, including virtual tables, sorted by name.
 pub(super) fn described<'a>(snapshot: &'a Snapshot, keyspace: &str) -> Vec<DescribedTable<'a>> {
-    describe::of_keyspace(tables(), snapshot, keyspace)
+    describe::of_keyspace(tables_of(snapshot), snapshot, keyspace)
 }
 
 /// Looks up a system table.
-pub(super) fn table(keyspace: &str, name: &str) -> Option<&'static SystemTable> {
-    tables().find(|table| table.keyspace == keyspace && table.name == name)
+pub(super) fn table(
+    snapshot: &Snapshot,
+    keyspace: &str,
+    name: &str,
+) -> Option<&'static SystemTable> {
+    tables_of(snapshot).find(|table| table.keyspace == keyspace && table.name == name)
 }
 
 #[cfg(test)]

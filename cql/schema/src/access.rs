@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 pub use change::{RoleChange, RoleOptions};
 pub use error::AccessError;
 pub(crate) use needs::{apply_as, remove_dangling_grants};
-pub use resource::{Permission, Permissions, Resource};
+pub use resource::{Permission, Permissions, Resource, is_system_keyspace};
 pub use rights::{Actor, Rights, RightsByRole};
 pub use stage::{SecureStep, Stage};
 
@@ -156,5 +156,7 @@ impl Access {
     }
 }
 
+#[cfg(test)]
+mod role_tests;
 #[cfg(test)]
 mod tests;

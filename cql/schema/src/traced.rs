@@ -7,6 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::access::Actor;
+
 /// The record of one traced request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceRecord {
@@ -24,6 +26,16 @@ pub struct TraceRecord {
     pub events: Vec<Event>,
 }
 
+impl TraceRecord {
+    /// Whether the request was sent by the role that `actor` has logged in as.
+    pub fn is_of(&self, actor: &Actor) -> bool {
+        let (Some(asked), Some(own)) = (&self.asked, TraceRequest::parameters_of(actor)) else {
+            return false;
+        };
+        own.iter().all(|parameter| asked.parameters.contains(parameter))
+    }
+}
+
 /// A traced request and its client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceRequest {
@@ -31,8 +43,17 @@ pub struct TraceRequest {
     pub client: IpAddr,
     /// A description of the kind of request.
     pub request: String,
-    /// The statement, consistency level and page size, as name-value pairs.
+    /// The statement, consistency level, page size and role, as name-value pairs.
     pub parameters: Vec<(String, String)>,
+}
+
+impl TraceRequest {
+    /// Returns the parameters that name the client's role. They are not fields, because earlier
+    /// releases decode this type. The id tells a role from a dropped one of the same name.
+    pub fn parameters_of(actor: &Actor) -> Option<[(String, String); 2]> {
+        let Actor::Role { id, name } = actor else { return None };
+        Some([("role".to_owned(), name.to_string()), ("role_id".to_owned(), id.0.to_string())])
+    }
 }
 
 /// The component of a node that recorded an event.

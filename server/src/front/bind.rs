@@ -1,10 +1,14 @@
 //! Turns a client's QUERY, EXECUTE or BATCH into a plan. Every such request is bound here, once.
+//!
+//! Binding checks the permissions under the current metadata. No verdict is cached, so a REVOKE
+//! also applies to prepared statements, later pages and retries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use plan::{self, BindContext, Budget, Plan, PlanError, Prepared, TypeNames};
 use ring::HostId;
+use schema::access::Rights;
 use schema::{PeerMetadata, Snapshot};
 use tokio::time::Instant;
 use wire::{Batch, ErrorKind, ErrorReply, Execute, QueryParams, Values};
@@ -50,6 +54,7 @@ impl Front {
         let InFlightRequest { statement, context, prepared: planned, .. } = request;
         let (snapshot, peers) = (self.snapshot()?, self.parts.cluster.peer_metadata());
         planned.clear();
+        let rights = snapshot.rights.of(&context.actor).map_err(PlanError::from)?;
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
                 let prepared = plan_text(&query.text, &snapshot, context, texts)?;
@@ -64,12 +69,12 @@ impl Front {
                 planned.extend(statements.iter().map(|(prepared, _)| Arc::clone(prepared)));
                 let params = batch_params(batch);
                 let bind_context =
-                    self.bind_context(&params, context.type_names, &snapshot, &peers);
+                    self.bind_context(&params, context.type_names, &snapshot, rights, &peers);
                 return Ok(plan::bind_batch(batch.kind, &statements, &bind_context)?);
             }
         };
         context.note(|| format!("Planned under epoch {} of the metadata", snapshot.epoch()));
-        let bind_context = self.bind_context(params, context.type_names, &snapshot, &peers);
+        let bind_context = self.bind_context(params, context.type_names, &snapshot, rights, &peers);
         let plan = prepared.bind(&params.values, &bind_context);
         planned.push(prepared);
         Ok(plan?)
@@ -114,12 +119,13 @@ impl Front {
         batch.statements.iter().map(|it| Ok((plan(&it.statement)?, it.values.clone()))).collect()
     }
 
-    /// The time, randomness and metadata with which one attempt is bound.
+    /// The time, randomness, metadata and rights with which one attempt is bound.
     pub(super) fn bind_context<'a>(
         &'a self,
         params: &'a QueryParams,
         type_names: TypeNames,
         snapshot: &'a Snapshot,
+        rights: &'a Rights,
         peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
     ) -> BindContext<'a> {
         let wall_us = self.parts.clock.wall_us();
@@ -133,6 +139,7 @@ impl Front {
             page_size: params.page_size,
             paging_state: params.paging_state.as_deref(),
             snapshot,
+            rights,
             type_names,
             local: &self.parts.local,
             peer_metadata,

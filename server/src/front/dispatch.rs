@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use plan::{Plan, WritePlan};
-use wire::ErrorReply;
+use wire::{ErrorKind, ErrorReply};
 
 use super::Front;
 use super::bind::RecentStatements;
@@ -22,6 +22,7 @@ use super::execute::Work;
 use super::point_read::PendingRead;
 use super::request::{ClientReply, Done, InFlightRequest, Outcome, StatementRequest};
 use super::requests::{Operation, RequestOutcome, Series};
+use super::traced::shown;
 use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
 use super::write::is_logged;
 use crate::outbox::Outbox;
@@ -64,12 +65,17 @@ impl Front {
         let outcome = match plan {
             Err(error) => return Dispatch::Done((request, Err(error))),
             Ok(Plan::Nothing) => Outcome::Void,
+            Ok(Plan::Warning(warning)) => {
+                let done = Done { warnings: vec![warning], ..Outcome::Void.into() };
+                return Dispatch::Done((request, Ok(done)));
+            }
             Ok(Plan::Use(keyspace)) => Outcome::Keyspace(keyspace),
             Ok(Plan::Rows(rows)) => Outcome::Rows(rows),
             Ok(Plan::ReadRow(plan)) => return self.start_read(request, plan, outbox),
             Ok(Plan::Write(plan)) => return self.start_write(request, *plan, outbox),
             Ok(Plan::ReadPartition(plan)) => return self.defer(request, Work::ReadPage(plan)),
             Ok(Plan::Schema(plan)) => return self.defer(request, Work::Schema(plan)),
+            Ok(Plan::Role(plan)) => return self.defer(request, Work::Role(plan)),
             Ok(Plan::Truncate(plan)) => return self.defer(request, Work::Truncate(plan)),
             Ok(Plan::Node(query)) => return self.defer(request, Work::Node(query)),
             Ok(Plan::Conflicts(op)) => return self.defer(request, Work::Conflicts(op)),
@@ -81,19 +87,21 @@ impl Front {
     pub(super) fn defer(self: &Arc<Self>, request: Box<InFlightRequest>, work: Work) -> Dispatch {
         let front = Arc::clone(self);
         Dispatch::Async(Box::pin(async move {
-            let coordinator = front.coordinator(request.context.traced.as_deref());
-            let done = front.execute(work, coordinator).await;
+            let done = front.execute(work, &request).await;
             (request, done)
         }))
     }
 
-    /// Ends an attempt: updates the metrics and the slow log, and encodes the reply.
+    /// Ends an attempt: updates the metrics and the logs, and encodes the reply.
     pub(super) fn finish(&self, (request, mut done): Attempt) -> Finish {
         if !request.prepared.iter().all(|it| self.is_current(it)) && !is_logged(&done) {
             if request.attempts < ATTEMPTS_MAX {
                 return Finish::Retry(request);
             }
             done = Err(truncated_repeatedly());
+        }
+        if let Err(error @ ErrorReply { kind: ErrorKind::Unauthorized, .. }) = &done {
+            self.audit_refusal(&request, error);
         }
         let InFlightRequest { statement, context, series, .. } = &*request;
         let took = self.parts.clock.now().saturating_duration_since(context.begun);
@@ -126,14 +134,14 @@ impl Front {
         Dispatch::Callback(None)
     }
 
-    /// The text of a request, for the slow log.
-    fn describe(&self, statement: &StatementRequest) -> String {
+    /// The text of a request, for the slow log and the audit log.
+    pub(super) fn describe(&self, statement: &StatementRequest) -> String {
         match statement {
             StatementRequest::Query(query) => query.text.to_string(),
             StatementRequest::Execute(execute) => self.text_of(&execute.id),
             StatementRequest::Batch(batch) => {
                 let first = batch.statements.first().map(|first| match &first.statement {
-                    wire::Statement::Text(text) => text.to_string(),
+                    wire::Statement::Text(text) => shown(text).into_owned(),
                     wire::Statement::Prepared(id) => self.text_of(id),
                 });
                 let (count, first) = (batch.statements.len(), first.unwrap_or_default());

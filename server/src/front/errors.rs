@@ -184,7 +184,7 @@ impl Front {
     }
 }
 
-/// Returns the reply to a failed schema change.
+/// Returns the reply to a failed change of the schema or of roles.
 pub(super) fn of_proposal(failure: &ProposeFailure) -> ErrorReply {
     let kind = match failure {
         ProposeFailure::Refused(refused) => of_change(refused),

@@ -1,21 +1,23 @@
-//! Executes the plans that need a future: pages, schema changes, and the reads and writes that
+//! Executes the plans that need a future: pages, metadata changes, and the reads and writes that
 //! callbacks cannot finish.
 
 use std::sync::Arc;
 
 use plan::{
-    ChangesRead, ConflictsOp, NodeQuery, PageOp, ReadPartitionPlan, ReadRowPlan, SchemaPlan,
-    TruncatePlan, WritePlan,
+    ChangesRead, ConflictsOp, NodeQuery, PageOp, ReadPartitionPlan, ReadRowPlan, RolePlan,
+    SchemaPlan, TruncatePlan, WritePlan,
 };
 use schema::{MetadataChange, Order, RangeRead, Table};
+use tokio::time::Instant;
 use types::Consistency;
 use wire::ErrorReply;
 
 use super::memory::MemoryPermit;
 use super::point_read::FirstRound;
-use super::request::{Done, Outcome};
+use super::request::{Done, InFlightRequest, Outcome, RequestContext};
 use super::write::ReadyWrites;
 use super::{Front, FrontCounters, errors};
+use crate::auth::Event;
 use crate::coord::{Coordinator, ReadError};
 use crate::register::Proposed;
 
@@ -28,6 +30,7 @@ pub(super) enum Work {
     ReadAndWrite(Box<(ChangesRead, WritePlan)>),
     Write(Box<ReadyWrites>),
     Schema(Box<SchemaPlan>),
+    Role(Box<RolePlan>),
     Truncate(Box<TruncatePlan>),
     Node(Box<NodeQuery>),
     Conflicts(Box<ConflictsOp>),
@@ -39,29 +42,59 @@ impl Front {
     pub(super) async fn execute(
         &self,
         work: Work,
-        coordinator: &Coordinator,
+        request: &InFlightRequest,
     ) -> Result<Done, ErrorReply> {
+        let context = &request.context;
+        let coordinator = self.coordinator(context.traced.as_deref());
+        let audited = |event, done| {
+            self.audit_change(event, request, &done);
+            done
+        };
         match work {
             Work::ReadRow(plan, first) => Box::pin(self.read_row(*plan, first, coordinator)).await,
             Work::ReadPage(plan) => Box::pin(self.read_partition(*plan, coordinator)).await,
             Work::ReadAndWrite(it) => Box::pin(self.read_and_write(it.0, it.1, coordinator)).await,
             Work::Write(writes) => Box::pin(writes.execute(coordinator)).await,
-            Work::Schema(plan) => Box::pin(self.change_schema(*plan)).await,
+            Work::Schema(plan) => match Box::pin(self.change_schema(*plan, context)).await {
+                unchanged @ Ok(Done { outcome: Outcome::Void, .. }) => unchanged,
+                done => audited(Event::SchemaChange, done),
+            },
+            Work::Role(plan) => {
+                audited(Event::RoleChange, Box::pin(self.change_roles(*plan, context)).await)
+            }
             Work::Truncate(plan) => {
-                Box::pin(self.truncate(*plan)).await.map(|()| Outcome::Void.into())
+                let done = Box::pin(self.truncate(*plan, context)).await;
+                audited(Event::SchemaChange, done.map(|()| Outcome::Void.into()))
             }
             Work::Node(query) => Box::pin(self.node_rows(*query)).await,
             Work::Conflicts(op) => Box::pin(self.conflicts(*op)).await,
         }
     }
 
-    async fn change_schema(&self, plan: SchemaPlan) -> Result<Done, ErrorReply> {
+    /// Proposes a client's change. The register checks the client's rights again, because this
+    /// node's metadata may be old.
+    pub(super) async fn propose(
+        &self,
+        change: MetadataChange,
+        context: &RequestContext,
+        deadline: Instant,
+    ) -> Result<Proposed, ErrorReply> {
+        let change = change.on_behalf_of(&context.actor, &self.snapshot()?.value.access);
+        let proposed = self.parts.proposals.propose(change, deadline).await;
+        proposed.map_err(|failure| errors::of_proposal(&failure))
+    }
+
+    async fn change_schema(
+        &self,
+        plan: SchemaPlan,
+        context: &RequestContext,
+    ) -> Result<Done, ErrorReply> {
         FrontCounters::count(&self.counters.schema_changes);
         let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
         let replicates =
             matches!(plan.change, MetadataChange::AlterKeyspace { strategy: Some(_), .. });
-        match self.parts.proposals.propose(plan.change, deadline).await {
-            Ok(Proposed::Chosen { .. }) => {
+        match self.propose(plan.change, context, deadline).await? {
+            Proposed::Chosen { .. } => {
                 let snapshot = self.parts.cluster.snapshot();
                 let moves = replicates && snapshot.is_some_and(|it| !it.value.is_settled());
                 let warning = "partitions are moving: `starling status` shows the progress";
@@ -69,8 +102,7 @@ impl Front {
                 warnings.extend(moves.then(|| warning.to_owned()));
                 Ok(Done { warnings, ..Outcome::Schema(plan.event).into() })
             }
-            Ok(Proposed::Nothing) => Ok(Outcome::Void.into()),
-            Err(failure) => Err(errors::of_proposal(&failure)),
+            Proposed::Nothing => Ok(Outcome::Void.into()),
         }
     }
 

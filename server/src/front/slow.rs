@@ -69,7 +69,7 @@ impl Front {
             took,
             level,
             started_us: self.parts.clock.wall_us().saturating_sub(ago_us),
-            statement: shown(&text()).to_owned(),
+            statement: shown(&text()).into_owned(),
         });
     }
 }

@@ -19,6 +19,7 @@ use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 use plan::{self, Prepared, prepared_id};
 use schema::Snapshot;
+use schema::access::Stage;
 use wire::{ErrorKind, ErrorReply};
 
 use super::memory::LONG;
@@ -35,7 +36,7 @@ const CACHE_BYTES_MAX: usize = 256 << 20;
 pub(super) struct KnownStatement {
     /// The id, which is the same on all nodes.
     pub(super) id: StatementId,
-    /// The text as the client sent it.
+    /// The text as the client sent it. A statement about roles is printed, without its password.
     pub(super) text: Box<str>,
     /// The estimated memory of the text, the syntax tree and the plan.
     pub(super) bytes: usize,
@@ -111,7 +112,9 @@ impl StatementCache {
     ) -> Result<Arc<KnownStatement>, ErrorReply> {
         let syntax = parse(text)?;
         let prepared = plan::prepare(&syntax, keyspace.map(AsRef::as_ref), snapshot)?;
-        let types = prepared.marker_types();
+        let is_about_roles =
+            matches!(syntax, sql::Statement::Role(_)) && snapshot.value.access.stage != Stage::Open;
+        let types = if is_about_roles { Some(id_salt(snapshot)) } else { prepared.marker_types() };
         let mut id = prepared_id(keyspace.map(AsRef::as_ref), text, types.as_deref());
         if keyspace.is_some() && is_qualified(&syntax) {
             let shared = prepared_id(None, text, types.as_deref());
@@ -134,7 +137,8 @@ impl StatementCache {
         // smaller than their plan.
         let bytes = 3 * text.len() + 2 * prepared.bytes();
         let prepared = ArcSwap::from_pointee(prepared);
-        let (keyspace, text) = (keyspace.cloned(), text.into());
+        let text = if is_about_roles { syntax.to_string().into() } else { text.into() };
+        let keyspace = keyspace.cloned();
         let is_over = AtomicBool::new(false);
         let known = Arc::new(KnownStatement {
             id,
@@ -209,6 +213,14 @@ impl SentColumns {
         self.note(known);
         needs_new_prepare
     }
+}
+
+/// Returns what the id of a statement about roles covers besides its text. All nodes know it, but
+/// no client does. A client could otherwise compute ids, and test guesses of a password against
+/// the cache.
+fn id_salt(snapshot: &Snapshot) -> String {
+    let key = &snapshot.value.secrets.current.key;
+    blake3::Hash::from(blake3::derive_key("starling ids of role statements", key)).to_string()
 }
 
 /// Returns the error that makes a driver prepare the statement again automatically.

@@ -2,6 +2,7 @@
 //!
 //! An untraced request costs only one pointer test wherever an event could be recorded.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -37,13 +38,14 @@ impl RequestContext {
     pub(super) fn note_asked(&self, request: &str, text: &str, params: Option<&QueryParams>) {
         let Some(RequestTrace { session, client, .. }) = self.traced.as_deref() else { return };
         let text = shown(text);
-        let mut parameters = vec![("query".to_owned(), text.to_owned())];
+        let mut parameters = vec![("query".to_owned(), text.to_string())];
         if let Some(params) = params {
             parameters.push(("consistency_level".to_owned(), params.consistency.to_string()));
             if let Some(size) = params.page_size {
                 parameters.push(("page_size".to_owned(), size.to_string()));
             }
         }
+        parameters.extend(TraceRequest::parameters_of(&self.actor).into_iter().flatten());
         session.note_asked(TraceRequest {
             client: *client,
             request: request.to_owned(),
@@ -131,11 +133,13 @@ impl Front {
     }
 }
 
-/// Returns the statement text for a trace or the slow log. It is truncated, and it is redacted if
-/// it may contain a password.
-pub(super) fn shown(text: &str) -> &str {
-    let text = &text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)];
-    let words = text.to_ascii_lowercase();
-    let is_secret = words.contains("password") || words.trim_start().starts_with("login");
-    if is_secret { "(a statement with a password)" } else { text }
+/// Returns the statement text for a trace or a log. It is truncated, and the password of a role is
+/// masked. Any other statement that mentions a password is withheld, because it may store one.
+pub(super) fn shown(text: &str) -> Cow<'_, str> {
+    match sql::mask_passwords(&text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)]) {
+        Cow::Borrowed(text) if text.to_ascii_lowercase().contains("password") => {
+            "(a statement with a password)".into()
+        }
+        masked => masked,
+    }
 }

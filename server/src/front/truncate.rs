@@ -15,11 +15,12 @@ use std::collections::BTreeSet;
 
 use plan::{Prepared, TruncatePlan};
 use ring::HostId;
-use schema::{EpochState, Member, MetadataChange, Snapshot};
+use schema::{EpochState, Member, Snapshot};
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
 
-use super::{Front, FrontCounters, errors};
+use super::request::RequestContext;
+use super::{Front, FrontCounters};
 use crate::register::Proposed;
 
 /// The maximum number of attempts for a statement whose table keeps being truncated.
@@ -27,20 +28,21 @@ pub(super) const ATTEMPTS_MAX: usize = 3;
 
 impl Front {
     /// Removes all rows of a table.
-    pub(super) async fn truncate(&self, plan: TruncatePlan) -> Result<(), ErrorReply> {
+    pub(super) async fn truncate(
+        &self,
+        plan: TruncatePlan,
+        context: &RequestContext,
+    ) -> Result<(), ErrorReply> {
         FrontCounters::count(&self.counters.schema_changes);
         let serving = self.snapshot()?;
         let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
         let snapshot = snapshot.unwrap_or(serving);
         let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
         require_all_live(&snapshot, &self.parts.cluster.alive())?;
-        let TruncatePlan { keyspace, table } = plan;
-        let name = format!("{keyspace}.{table}");
-        let change = MetadataChange::Truncate { keyspace, name: table };
-        let epoch = match self.parts.proposals.propose(change, deadline).await {
-            Ok(Proposed::Chosen { epoch }) => epoch,
-            Ok(Proposed::Nothing) => return Ok(()),
-            Err(failure) => return Err(errors::of_proposal(&failure)),
+        let name = format!("{}.{}", plan.keyspace, plan.table);
+        let Proposed::Chosen { epoch } = self.propose(plan.change(), context, deadline).await?
+        else {
+            return Ok(());
         };
         let spread = self.parts.proposals.spread(epoch, deadline).await;
         spread.map_err(|lacking| unconfirmed_truncate(&name, &snapshot, &lacking))

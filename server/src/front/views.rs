@@ -10,6 +10,7 @@ use plan::{
     TypeNames, records,
 };
 use schema::Order;
+use schema::access::Rights;
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 use types::{Consistency, Value};
@@ -70,8 +71,14 @@ impl Front {
                     _ => records::table_estimates(&estimates),
                 }
             }
-            NodeTable::TraceSessions => records::sessions(&self.traces(named).await),
-            NodeTable::TraceEvents => records::events(&self.traces(named).await),
+            NodeTable::TraceSessions | NodeTable::TraceEvents => {
+                let mut traces = self.traces(named).await;
+                traces.retain(|trace| query.may_read(trace));
+                match table {
+                    NodeTable::TraceSessions => records::sessions(&traces),
+                    _ => records::events(&traces),
+                }
+            }
             NodeTable::Hints => records::hints(&views.hints().await.map_err(ErrorReply::from)?),
             NodeTable::Repair => records::repair(&views.exchanges()),
             NodeTable::Ring => records::ring(&*self.snapshot()?, &cluster.alive()),
@@ -155,7 +162,9 @@ impl Front {
         let snapshot = self.snapshot()?;
         let prepared = plan::prepare(select, None, &snapshot)?;
         let peer_metadata = self.parts.cluster.peer_metadata();
-        let request = self.bind_context(&params, TypeNames::Quoted, &snapshot, &peer_metadata);
+        // The admin port has checked its client, so these rights allow every view.
+        let (names, rights) = (TypeNames::Quoted, Rights::anonymous());
+        let request = self.bind_context(&params, names, &snapshot, &rights, &peer_metadata);
         let outcome = match prepared.bind(&params.values, &request)? {
             Plan::Rows(rows) => Outcome::Rows(rows),
             Plan::Node(query) => self.node_rows(*query).await?.outcome,

@@ -1,1 +1,3 @@
 //! TLS, login and permissions.
+
+mod permissions;

@@ -159,7 +159,7 @@ fn numberless(table: &Table) -> Table {
 #[test]
 fn the_servers_own_tables_are_shown_within_a_comment() {
     let fixture = Fixture::new();
-    for table in crate::system::keyspaces().into_iter().flat_map(|keyspace| {
+    for table in crate::system::keyspaces(&fixture.snapshot).into_iter().flat_map(|keyspace| {
         crate::system::described(&fixture.snapshot, keyspace)
             .into_iter()
             .map(|table| format!("{}.{}", table.keyspace, table.name))

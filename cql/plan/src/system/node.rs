@@ -7,6 +7,8 @@
 
 use std::sync::Arc;
 
+use schema::access::{Permission, Resource, Rights};
+use schema::traced::TraceRecord;
 use schema::{Snapshot, Table};
 use uuid::Uuid;
 
@@ -20,11 +22,12 @@ use crate::rows::LocalRows;
 pub struct NodeQuery {
     table: NodeTable,
     select: BoundSelect,
+    rights: Rights,
 }
 
 impl NodeQuery {
-    pub(super) fn new(table: NodeTable, select: BoundSelect) -> Self {
-        Self { table, select }
+    pub(super) fn new(table: NodeTable, select: BoundSelect, rights: &Rights) -> Self {
+        Self { table, select, rights: rights.clone() }
     }
 
     /// The table that is queried.
@@ -38,7 +41,13 @@ impl NodeQuery {
         Some(named.filter_map(|bytes| Uuid::from_slice(bytes).ok()).collect())
     }
 
-    /// Returns the user tables about which the query may select rows.
+    /// Whether the client may read a trace: its role's own, or any with SELECT on the table.
+    pub fn may_read(&self, trace: &TraceRecord) -> bool {
+        trace.is_of(self.rights.actor())
+            || self.may_select(self.select.table.keyspace, self.select.table.name)
+    }
+
+    /// Returns the user tables about which the query may select rows, and that the client may read.
     pub fn selected_tables(&self, snapshot: &Snapshot) -> Vec<Arc<Table>> {
         let allows = |column, name: &str| {
             self.select.allowed(column).is_none_or(|allowed| allowed.contains(name.as_bytes()))
@@ -46,7 +55,7 @@ impl NodeQuery {
         let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
         let selected = tables
             .filter(|it| allows("keyspace_name", &it.keyspace) && allows("table_name", &it.name));
-        selected.cloned().collect()
+        selected.filter(|it| self.may_select(&it.keyspace, &it.name)).cloned().collect()
     }
 
     /// Computes the result from the table's [records](super::records).
@@ -55,5 +64,9 @@ impl NodeQuery {
     /// Returns the error of a failed function call.
     pub fn answer(&self, records: Vec<Record>) -> Result<LocalRows, PlanError> {
         self.select.rows(records)
+    }
+
+    fn may_select(&self, keyspace: &str, table: &str) -> bool {
+        self.rights.has(Permission::Select, &Resource::table(keyspace, table))
     }
 }

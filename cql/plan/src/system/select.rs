@@ -16,7 +16,7 @@ use super::bound::{BoundProjection, BoundSelect};
 use super::conflicts::ConflictsOp;
 use super::node::NodeQuery;
 use super::table::{NodeTable, Part, Rows, SystemColumn, SystemTable, View};
-use super::{TABLES, computed};
+use super::{computed, tables_of};
 use crate::answer::ResultFormat;
 use crate::bind::{BoundValues, Expression, Markers};
 use crate::context::BindContext;
@@ -140,16 +140,17 @@ impl SystemSelect {
         if request.paging_state.is_some() {
             return Err(PlanError::BadPagingState { source: SealError::Forged });
         }
-        let BindContext { snapshot, type_names, local, peer_metadata, .. } = *request;
+        let BindContext { snapshot, type_names, local, peer_metadata, rights, .. } = *request;
         Ok(match table.rows {
             Rows::Of(records) => SystemAnswer::Rows(bound.rows(records(&View {
                 snapshot,
                 type_names,
                 local,
                 peer_metadata,
-                own: TABLES,
+                own: tables_of(snapshot).collect(),
+                shows_hashes: rights.is_superuser(),
             }))?),
-            Rows::Node(table) => SystemAnswer::Node(Box::new(NodeQuery::new(table, bound))),
+            Rows::Node(table) => SystemAnswer::Node(Box::new(NodeQuery::new(table, bound, rights))),
         })
     }
 }

@@ -50,8 +50,10 @@ pub(super) struct View<'a> {
     pub(super) type_names: TypeNames,
     pub(super) local: &'a LocalNode,
     pub(super) peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
-    /// Every system table, by keyspace and name.
-    pub(super) own: &'static [&'static [SystemTable]],
+    /// Every system table of the cluster.
+    pub(super) own: Vec<&'static SystemTable>,
+    /// Whether the client may see password hashes.
+    pub(super) shows_hashes: bool,
 }
 
 impl View<'_> {
@@ -64,8 +66,8 @@ impl View<'_> {
     }
 
     /// Every system table, by keyspace and name.
-    pub(super) fn own_tables(&self) -> impl Iterator<Item = &'static SystemTable> + use<> {
-        self.own.iter().copied().flatten()
+    pub(super) fn own_tables(&self) -> impl Iterator<Item = &'static SystemTable> {
+        self.own.iter().copied()
     }
 }
 
@@ -117,8 +119,13 @@ impl SystemColumn {
 impl SystemTable {
     /// Whether the table is in a virtual keyspace.
     pub(super) fn is_virtual(&self) -> bool {
-        matches!(self.keyspace, "system_views" | "system_virtual_schema")
+        is_virtual(self.keyspace)
     }
+}
+
+/// Whether drivers treat a system keyspace as virtual.
+pub(crate) fn is_virtual(keyspace: &str) -> bool {
+    matches!(keyspace, "system_views" | "system_virtual_schema")
 }
 
 pub(super) const fn partition(name: &'static str, ty: &'static str) -> SystemColumn {

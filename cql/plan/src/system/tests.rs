@@ -9,7 +9,7 @@ use types::CqlType;
 use uuid::Uuid;
 
 use super::table::{NodeTable, Part, Rows, View};
-use super::{TABLES, tables, traces, views};
+use super::{tables, traces, views};
 use crate::fixture::{DecodedResult, Fixture, Sent, shown, specs, values};
 use crate::{
     BindContext, HintStats, Plan, PlanError, Record, RepairStats, RequestStats, TypeNames, records,
@@ -128,7 +128,8 @@ fn every_table_has_valid_types_and_matching_rows() {
             type_names: TypeNames::Quoted,
             local,
             peer_metadata,
-            own: TABLES,
+            own: tables().collect(),
+            shows_hashes: false,
         });
         for (name, _) in records.iter().flatten() {
             assert!(names.contains(name), "{}.{} has no {name}", table.keyspace, table.name);

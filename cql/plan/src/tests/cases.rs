@@ -573,7 +573,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "Altering column types is no longer supported",
     ),
     ("LIST ROLES", ErrorCode::Invalid, "LIST ROLES: there are no roles yet"),
-    ("LOGIN alice", ErrorCode::Invalid, "LOGIN: there are no roles yet"),
+    ("LOGIN alice", ErrorCode::Invalid, "LOGIN: this is a command of the shell"),
     ("DESCRIBE TABLE u", ErrorCode::Invalid, "Table 'u' not found in keyspace 'app'"),
     (
         "SELECT key FROM system.local WHERE key > 'a'",

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Access, AccessError, GRANTS_MAX, Password, PasswordHash, Permission, Permissions,
-    ROLE_NAME_BYTES_MAX, ROLES_MAX, Resource, Rights, Role, Stage,
+    ROLE_NAME_BYTES_MAX, ROLES_MAX, Resource, Rights, Role, Stage, is_system_keyspace,
 };
 use crate::tables::Schema;
 use crate::value::ClusterMetadata;
@@ -86,7 +86,10 @@ pub enum RoleChange {
 
 impl RoleChange {
     /// Checks that `rights` allow the change.
-    pub(super) fn authorize(&self, rights: &Rights, access: &Access) -> Result<(), AccessError> {
+    ///
+    /// # Errors
+    /// [`AccessError`] names what the client lacks.
+    pub fn authorize(&self, rights: &Rights, access: &Access) -> Result<(), AccessError> {
         let me = rights.require_role()?;
         let superuser_only = |applies: bool, why: &str| {
             if applies && !rights.is_superuser() {
@@ -95,23 +98,28 @@ impl RoleChange {
                 Ok(())
             }
         };
-        let on_role =
-            |permission, name: &String| rights.require(permission, &Resource::Role(name.clone()));
+        let require = |permission, resource: Resource| {
+            if rights.has(permission, &resource) {
+                return Ok(());
+            }
+            Err(AccessError::NoPrivilege { user: me.to_owned(), permission, resource })
+        };
+        let on_role = |permission, name: &String| require(permission, Resource::Role(name.clone()));
         match self {
             Self::Create { options, .. } => {
-                rights.require(Permission::Create, &Resource::AllRoles)?;
+                require(Permission::Create, Resource::AllRoles)?;
                 let why = "Only superusers can create a role with superuser status";
                 superuser_only(options.is_superuser == Some(true), why)
             }
             Self::Alter { name, options, .. } => {
                 if options.is_superuser.is_some() {
-                    superuser_only(true, "Only superusers are allowed to alter superuser status")?;
                     if access.with_inherited(me).contains_key(name.as_str()) {
                         return Err(AccessError::forbidden(
                             "You aren't allowed to alter your own superuser status or that of a \
                              role granted to you",
                         ));
                     }
+                    superuser_only(true, "Only superusers are allowed to alter superuser status")?;
                 }
                 if name == me {
                     let why = "You aren't allowed to alter LOGIN";
@@ -122,11 +130,11 @@ impl RoleChange {
                 let why = "Only superusers can alter a role with superuser status";
                 superuser_only(access.is_superuser(name), why)
             }
-            Self::Drop { name, .. } if name == me => {
-                Err(AccessError::forbidden("Cannot DROP primary role for current login"))
-            }
             Self::Drop { name, .. } => {
                 on_role(Permission::Drop, name)?;
+                if name == me {
+                    return Err(AccessError::OwnRole);
+                }
                 let why = "Only superusers can drop a role with superuser status";
                 superuser_only(access.is_superuser(name), why)
             }
@@ -202,13 +210,11 @@ impl Access {
     /// which are not in the schema.
     pub fn has_resource(&self, schema: &Schema, resource: &Resource) -> bool {
         let keyspace = resource.keyspace().and_then(|name| schema.keyspaces.get(name));
-        let is_system = |name: &str| name == "system" || name.starts_with("system_");
         match (resource, keyspace) {
-            (Resource::AllKeyspaces | Resource::AllRoles, _) => true,
             (Resource::Role(name), _) => self.roles.contains_key(name),
             (Resource::Table(_, name), Some(keyspace)) => keyspace.tables.contains_key(name),
-            (_, Some(_)) => true,
-            (_, None) => resource.keyspace().is_some_and(is_system),
+            (Resource::AllKeyspaces | Resource::AllRoles, _) | (_, Some(_)) => true,
+            (_, None) => resource.keyspace().is_some_and(is_system_keyspace),
         }
     }
 

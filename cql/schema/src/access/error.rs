@@ -43,7 +43,7 @@ pub enum AccessError {
         role: String,
     },
     /// There is no such role.
-    #[error("{role} doesn't exist")]
+    #[error("Role {role} doesn't exist")]
     NoRole {
         /// The name.
         role: String,
@@ -82,6 +82,22 @@ pub enum AccessError {
     /// The members are not those that were checked for TLS.
     #[error("the members of the cluster have changed meanwhile: run the command again")]
     MembersChanged,
+    /// The role lacks a permission on roles, which Cassandra reports in other words.
+    #[error(
+        "User {user} does not have sufficient privileges to perform the requested operation: it \
+         needs {permission} on {resource}"
+    )]
+    NoPrivilege {
+        /// The role that the client has logged in as.
+        user: String,
+        /// What it lacks.
+        permission: Permission,
+        /// Where it lacks it.
+        resource: Resource,
+    },
+    /// A client tried to drop the role that it has logged in as.
+    #[error("Cannot DROP primary role for current login")]
+    OwnRole,
 }
 
 impl AccessError {
@@ -90,13 +106,15 @@ impl AccessError {
         matches!(
             self,
             Self::NoPermission { .. }
+                | Self::NoPrivilege { .. }
                 | Self::Forbidden { .. }
                 | Self::Anonymous
                 | Self::LoginRevoked { .. }
         )
     }
 
-    pub(super) fn forbidden(why: &str) -> Self {
+    /// Returns the refusal by a rule that no permission overrides.
+    pub fn forbidden(why: &str) -> Self {
         Self::Forbidden { why: why.to_owned() }
     }
 }

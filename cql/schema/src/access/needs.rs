@@ -27,9 +27,19 @@ impl MetadataChange {
     /// # Errors
     /// [`AccessError`] names what the client lacks.
     pub fn authorize(&self, rights: &Rights, access: &Access) -> Result<(), AccessError> {
+        match (self, self.needs()) {
+            (Self::Role(change), _) => change.authorize(rights, access),
+            (_, Some((permission, resource))) => rights.require(permission, &resource),
+            (_, None) => Err(AccessError::forbidden("no statement can make this change")),
+        }
+    }
+
+    /// Returns the permission that a schema change or a TRUNCATE needs, and `None` for any other
+    /// change.
+    pub fn needs(&self) -> Option<(Permission, Resource)> {
         use Permission::{Alter, Create, Drop, Modify};
         let tables_in = |keyspace: &String| Resource::AllTables(keyspace.clone());
-        let (permission, resource) = match self {
+        Some(match self {
             Self::CreateKeyspace { .. } => (Create, Resource::AllKeyspaces),
             Self::AlterKeyspace { name, .. } => (Alter, Resource::Keyspace(name.clone())),
             Self::DropKeyspace { name, .. } => (Drop, Resource::Keyspace(name.clone())),
@@ -40,8 +50,8 @@ impl MetadataChange {
             Self::CreateType { user, .. } => (Create, tables_in(&user.keyspace)),
             Self::AlterType { keyspace, .. } => (Alter, tables_in(keyspace)),
             Self::DropType { keyspace, .. } => (Drop, tables_in(keyspace)),
-            Self::Role(change) => return change.authorize(rights, access),
-            Self::Join(_)
+            Self::Role(_)
+            | Self::Join(_)
             | Self::ReplaceAcceptor { .. }
             | Self::SetWeight { .. }
             | Self::SetLeaving { .. }
@@ -52,11 +62,8 @@ impl MetadataChange {
             | Self::RestoreTable { .. }
             | Self::LeaveWithoutRebalance { .. }
             | Self::Secure(_)
-            | Self::OnBehalfOf { .. } => {
-                return Err(AccessError::forbidden("no statement can make this change"));
-            }
-        };
-        rights.require(permission, &resource)
+            | Self::OnBehalfOf { .. } => return None,
+        })
     }
 
     /// The resource that the change creates, unless it exists.

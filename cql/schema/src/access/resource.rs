@@ -4,6 +4,22 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// Keyspaces that users can neither create nor change. Not all of them exist.
+const SYSTEM_KEYSPACES: &[&str] = &[
+    "system",
+    "system_auth",
+    "system_distributed",
+    "system_schema",
+    "system_traces",
+    "system_views",
+    "system_virtual_schema",
+];
+
+/// Whether the name is reserved for a system keyspace. Such keyspaces are not in the schema.
+pub fn is_system_keyspace(name: &str) -> bool {
+    SYSTEM_KEYSPACES.contains(&name)
+}
+
 /// Something that a role may do with a resource.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Permission {
@@ -89,6 +105,12 @@ impl Permissions {
         Self(self.0 | other.0)
     }
 
+    /// The permissions that are in both sets.
+    #[must_use]
+    pub fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
     /// The permissions that are not in `other`.
     #[must_use]
     pub fn without(self, other: Self) -> Self {
@@ -98,6 +120,13 @@ impl Permissions {
     /// Returns the permissions in the order of [`Permission::ALL`].
     pub fn iter(self) -> impl Iterator<Item = Permission> {
         Permission::ALL.into_iter().filter(move |permission| self.contains(*permission))
+    }
+}
+
+/// The keywords with commas between them.
+impl fmt::Display for Permissions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.iter().map(Permission::name).collect::<Vec<_>>().join(", "))
     }
 }
 
@@ -168,7 +197,7 @@ impl Resource {
             }
             Self::Table(..) => of_table.into_iter().collect(),
             Self::AllRoles => [Create, Alter, Drop, Authorize, Describe].into_iter().collect(),
-            Self::Role(_) => [Alter, Drop, Authorize].into_iter().collect(),
+            Self::Role(_) => [Alter, Drop, Authorize, Describe].into_iter().collect(),
         }
     }
 

@@ -1,0 +1,148 @@
+//! Runs statements as several roles. The expected answers are those of Cassandra 5.0, except where
+//! `DIFFERENCES.md` says otherwise.
+
+use std::sync::Arc;
+
+use ring::register::ChangeId;
+use schema::access::{Actor, PasswordHash, Permission, Rights, RoleChange, SecureStep};
+use schema::{ChangeDeclined, ChangeError, MetadataChange, Snapshot};
+
+use crate::fixture::{Fixture, shown};
+use crate::{Plan, PlanError, bind_batch};
+
+/// A cluster in the stage `nodes`, with the role `admin`.
+fn secured() -> Fixture {
+    let mut fixture = Fixture::new();
+    let members = fixture.snapshot.value.members.iter().map(|member| member.host).collect();
+    fixture.change(&MetadataChange::Secure(SecureStep::Nodes { members }));
+    fixture
+}
+
+impl Fixture {
+    fn act_as(&mut self, name: &str) -> Actor {
+        let access = &self.snapshot.value.access;
+        let role = access.roles.get(name);
+        let actor =
+            role.map_or(Actor::Anonymous, |it| Actor::Role { id: it.id, name: name.into() });
+        self.rights = Rights::of(access, &actor).unwrap();
+        actor
+    }
+
+    /// Executes a statement, and returns its rows, its warning, `ok` or its error.
+    fn answer(&mut self, role: &str, text: &str) -> String {
+        let actor = self.act_as(role);
+        let (change, warnings) = match self.plan(text) {
+            Err(error) => return format!("{:?}: {error}", error.kind()),
+            Ok(Plan::Rows(rows)) => {
+                return shown(&rows.columns, |out| rows.write(out)).texts().join("; ");
+            }
+            Ok(Plan::Warning(warning)) => return warning,
+            Ok(Plan::Schema(plan)) => (plan.change, Vec::new()),
+            Ok(Plan::Role(mut plan)) => {
+                if let RoleChange::Create { options, .. } = &mut plan.change {
+                    options.password = plan.password.map(|_| PasswordHash("hash".to_owned()));
+                }
+                (MetadataChange::Role(plan.change), plan.warnings)
+            }
+            Ok(_) => return "ok".to_owned(),
+        };
+        let value = &self.snapshot.value;
+        match change.on_behalf_of(&actor, &value.access).apply(value, ChangeId(value.epoch.into()))
+        {
+            Ok(next) => self.snapshot = Snapshot::new(next).unwrap(),
+            Err(ChangeDeclined::Nothing) => {}
+            Err(ChangeDeclined::Refused(ChangeError::Access(error))) => {
+                assert!(!error.is_unauthorized(), "the planner has let {text} pass: {error}");
+                return format!("Invalid: {error}");
+            }
+            Err(other) => panic!("{text}: {other:?}"),
+        }
+        warnings.into_iter().next().unwrap_or_else(|| "ok".to_owned())
+    }
+}
+
+#[test]
+fn statements_are_answered_as_recorded() {
+    let (mut fixture, mut role) = (secured(), "admin");
+    let mut steps: Vec<(&str, &str, Vec<&str>)> = Vec::new();
+    for line in include_str!("answers.txt").lines().filter(|line| !line.is_empty()) {
+        match (line.strip_prefix('@'), line.strip_prefix("  ")) {
+            (Some(name), _) => role = name,
+            (_, Some(answer)) => steps.last_mut().unwrap().2.push(answer),
+            _ => steps.push((role, line, Vec::new())),
+        }
+    }
+    let mut wrong = Vec::new();
+    for (role, text, lines) in steps {
+        let expected = if lines.is_empty() { "ok".to_owned() } else { lines.join("; ") };
+        let answer = fixture.answer(role, text);
+        let is_right = match expected.strip_suffix('…') {
+            Some(start) => answer.starts_with(start),
+            None => answer == expected,
+        };
+        wrong.extend((!is_right).then(|| format!("{role}: {text}\n  {answer}")));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn lists_have_the_columns_of_cassandra() {
+    let mut fixture = secured();
+    fixture.answer("admin", "CREATE ROLE r");
+    for (text, columns) in [
+        (
+            "LIST ROLES",
+            "role text, super boolean, login boolean, options map<text, text>, datacenters text",
+        ),
+        ("LIST USERS", "name text, super boolean, datacenters text"),
+        ("LIST ALL", "role text, username text, resource text, permission text"),
+    ] {
+        fixture.act_as("admin");
+        let Ok(Plan::Rows(rows)) = fixture.plan(text) else { panic!("{text}") };
+        let specs = shown(&rows.columns, |_| {}).columns;
+        let specs: Vec<_> = specs.iter().map(|(name, kind)| format!("{name} {kind}")).collect();
+        assert_eq!(specs.join(", "), columns);
+    }
+}
+
+#[test]
+fn a_batch_request_needs_the_permissions_of_all_its_statements() {
+    let mut fixture = secured();
+    fixture.answer("admin", "CREATE USER u");
+    fixture.answer("admin", "GRANT MODIFY ON t TO u");
+    fixture.act_as("u");
+    let statements = ["INSERT INTO t (k) VALUES (1)", "DELETE FROM bags WHERE k = 1"]
+        .map(|text| (Arc::new(fixture.prepare(text).unwrap()), wire::Values::default()));
+    let bind =
+        |count| bind_batch(wire::BatchKind::Logged, &statements[..count], &fixture.request());
+    assert!(matches!(bind(1), Ok(Plan::Write(_))));
+    assert!(matches!(bind(2), Err(PlanError::Access(_))));
+}
+
+#[test]
+fn size_estimates_cover_only_readable_tables() {
+    let mut fixture = secured();
+    fixture.answer("admin", "CREATE USER u");
+    fixture.answer("admin", "GRANT SELECT ON bags TO u");
+    fixture.act_as("u");
+    let Ok(Plan::Node(query)) = fixture.plan("SELECT * FROM system.size_estimates") else {
+        panic!()
+    };
+    let tables = query.selected_tables(&fixture.snapshot);
+    assert_eq!(tables.iter().map(|table| &*table.name).collect::<Vec<_>>(), ["bags"]);
+}
+
+#[test]
+fn an_open_cluster_has_no_roles() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.answer("", "DROP ROLE IF EXISTS r"), "ok");
+    let refusal = fixture.answer("", "GRANT a TO b");
+    assert!(refusal.starts_with("Invalid: GRANT") && refusal.contains("docs/security.md"));
+    let refusal = fixture.answer("", "ALTER KEYSPACE system_auth WITH durable_writes = true");
+    assert_eq!(refusal, "Unauthorized: system_auth keyspace is not user-modifiable.");
+}
+
+#[test]
+fn the_parser_knows_every_permission() {
+    assert_eq!(Permission::ALL.map(Permission::name), sql::PERMISSIONS);
+}

@@ -1,0 +1,60 @@
+//! The statements that enter the audit log of a secured cluster: refusals, and changes of roles and
+//! of the schema.
+
+use std::fmt;
+
+use schema::access::Stage;
+use wire::{ErrorKind, ErrorReply};
+
+use super::Front;
+use super::request::{Done, InFlightRequest};
+use super::traced::shown;
+use crate::auth::Event;
+
+impl Front {
+    /// Logs a request that the client had no permission for.
+    pub(super) fn audit_refusal(&self, request: &InFlightRequest, error: &ErrorReply) {
+        // The text is built only if the rate limit lets the line pass.
+        let detail = Lazy(|| {
+            let statement = self.describe(&request.statement);
+            format!("{}: {}", error.message, shown(&statement))
+        });
+        self.audit(Event::Refused, request, &detail);
+    }
+
+    /// Logs a change that was made, or that may have been made.
+    pub(super) fn audit_change(
+        &self,
+        event: Event,
+        request: &InFlightRequest,
+        done: &Result<Done, ErrorReply>,
+    ) {
+        let remark = match done.as_ref().map_err(|error| &error.kind) {
+            Ok(_) => "",
+            Err(ErrorKind::Server | ErrorKind::Truncate) => "unconfirmed: ",
+            Err(_) => return,
+        };
+        // The printed form has no password, and no comments that could fill the line.
+        let text = self.describe(&request.statement);
+        let statement = sql::parse(&text).map_or_else(|_| shown(&text).into(), |it| it.to_string());
+        let keyspace = request.context.keyspace.as_deref();
+        let keyspace = keyspace.map(|name| format!("in keyspace {name}: ")).unwrap_or_default();
+        let detail = format!("{remark}{keyspace}{statement}");
+        self.audit(event, request, &detail);
+    }
+
+    fn audit(&self, event: Event, request: &InFlightRequest, detail: &dyn fmt::Display) {
+        if self.parts.cluster.snapshot().is_some_and(|it| it.value.access.stage != Stage::Open) {
+            self.parts.audit.record(event, &request.context.actor, request.context.client, detail);
+        }
+    }
+}
+
+/// A text that is built when it is shown.
+struct Lazy<F>(F);
+
+impl<F: Fn() -> String> fmt::Display for Lazy<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0())
+    }
+}

@@ -1,0 +1,48 @@
+//! Executes the statements that change roles and grants.
+//!
+//! The coordinator hashes a new password, so no password travels between nodes. It does so only
+//! after the permission check, so a role cannot use the hash queue without the right to.
+
+use plan::RolePlan;
+use schema::MetadataChange;
+use schema::access::{PasswordHash, RoleChange};
+use security::password::{self, PASSWORD_BYTES_MAX};
+use wire::{ErrorKind, ErrorReply};
+
+use super::Front;
+use super::request::{Done, Outcome, RequestContext};
+
+impl Front {
+    pub(super) async fn change_roles(
+        &self,
+        RolePlan { mut change, password, warnings }: RolePlan,
+        context: &RequestContext,
+    ) -> Result<Done, ErrorReply> {
+        if let (RoleChange::Create { options, .. } | RoleChange::Alter { options, .. }, Some(it)) =
+            (&mut change, &password)
+        {
+            options.password = Some(self.hash(it, context).await?);
+        }
+        let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
+        self.propose(MetadataChange::Role(change), context, deadline).await?;
+        Ok(Done { warnings, ..Outcome::Void.into() })
+    }
+
+    async fn hash(
+        &self,
+        password: &sql::Password,
+        context: &RequestContext,
+    ) -> Result<PasswordHash, ErrorReply> {
+        let (text, invalid) = (password.reveal(), |why| ErrorReply::new(ErrorKind::Invalid, why));
+        // NUL separates the fields of a login message.
+        if !(1..=PASSWORD_BYTES_MAX).contains(&text.len()) || text.contains('\0') {
+            let why = format!("a password must have 1 to {PASSWORD_BYTES_MAX} bytes and no NUL");
+            return Err(invalid(why));
+        }
+        if password.is_hashed() {
+            password::check_imported(text).map_err(|error| invalid(error.to_string()))?;
+            return Ok(PasswordHash(text.to_owned()));
+        }
+        self.parts.logins.hash(text.into(), context.client).await.map_err(Into::into)
+    }
+}
