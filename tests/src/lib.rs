@@ -30,6 +30,7 @@ pub mod history;
 pub mod ledger;
 pub mod log;
 pub mod machines;
+pub mod manual;
 pub mod meddler;
 pub mod place;
 pub mod power;

@@ -1,7 +1,5 @@
 //! Runs every command of `docs/operating.md` on machines with addresses that are not loopback.
 
-mod manual;
-
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
@@ -9,9 +7,8 @@ use rustix::process::Signal;
 use serde_json::Value;
 use starling_tests::cluster::READY_LIMIT;
 use starling_tests::machines::Machines;
+use starling_tests::manual::Manual;
 use starling_tests::wait;
-
-use manual::Manual;
 
 /// A machine without a node.
 const WORKSTATION: u8 = 100;
@@ -34,7 +31,7 @@ struct Operator {
 #[test]
 fn the_operations_manual_works_on_addresses_that_are_not_loopback() -> Result<()> {
     let machines = Machines::new(&[1, 2, 3, 4, 5, WORKSTATION])?;
-    let mut operator = Operator { manual: Manual::read()?, machines };
+    let mut operator = Operator { manual: Manual::read("docs/operating.md")?, machines };
     for (section, run) in [
         ("start", Operator::start_a_cluster as fn(&mut Operator) -> Result<()>),
         ("inspect", |it| it.inspect()),

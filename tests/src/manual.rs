@@ -1,38 +1,46 @@
-//! The commands and options of `docs/operating.md`, and which of them a test has run.
+//! The commands and options of a page of the manual, and which of them a test has run.
 
 use std::cell::RefCell;
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::place;
 
-/// The manual.
-pub(super) struct Manual {
+use crate::place;
+
+/// A page of the manual.
+#[derive(Debug)]
+pub struct Manual {
     text: String,
     /// The lines that have been run, with their placeholders.
     run: RefCell<Vec<String>>,
 }
 
 impl Manual {
-    pub(super) fn read() -> Result<Self> {
-        let text = fs::read_to_string(place::repository().join("docs/operating.md"))?;
+    /// Reads a page, given by its path in the repository.
+    pub fn read(page: &str) -> Result<Self> {
+        let text = fs::read_to_string(place::repository().join(page))?;
         Ok(Self { text: text.replace("\\\n", ""), run: RefCell::default() })
     }
 
     /// Returns the first command in a code block that begins with `start`.
-    pub(super) fn command(&self, start: &str) -> Result<String> {
+    pub fn command(&self, start: &str) -> Result<String> {
         let found = self.commands().find(|line| line.starts_with(start));
         found.with_context(|| format!("the manual has no command {start}"))
     }
 
+    /// Returns the first code block in this language.
+    pub fn block(&self, language: &str) -> Result<&str> {
+        self.blocks(language).next().with_context(|| format!("the manual has no {language} block"))
+    }
+
     /// Records that a line has been run successfully.
-    pub(super) fn note(&self, line: &str) {
+    pub fn note(&self, line: &str) {
         self.run.borrow_mut().push(line.to_owned());
     }
 
     /// Checks that each line of a code block was run as it is written, and that each command and
     /// option in the text was used.
-    pub(super) fn expect_all_run(&self) -> Result<()> {
+    pub fn expect_all_run(&self) -> Result<()> {
         let run = self.run.borrow();
         let mut missing: Vec<_> = self.commands().filter(|line| !run.contains(line)).collect();
         let prose = self.text.split("```").step_by(2);
@@ -55,9 +63,14 @@ impl Manual {
 
     /// Returns the lines of all shell blocks, without comments.
     fn commands(&self) -> impl Iterator<Item = String> {
-        let blocks = self.text.split("```").filter_map(|block| block.strip_prefix("sh\n"));
-        let lines = blocks.flat_map(str::lines).filter_map(|line| line.split('#').next());
+        let lines =
+            self.blocks("sh").flat_map(str::lines).filter_map(|line| line.split('#').next());
         let lines = lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
         lines.filter(|line| !line.is_empty())
+    }
+
+    fn blocks(&self, language: &str) -> impl Iterator<Item = &str> {
+        let blocks = self.text.split("```").skip(1).step_by(2);
+        blocks.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
     }
 }
