@@ -7,9 +7,9 @@
 #   docker compose -f docker/compose.yaml --profile observe up --detach
 #                                                            dashboards: http://127.0.0.1:3000
 #
-# The admin page is at http://127.0.0.1:7080, and drivers connect to 127.0.0.1:9042. There is no
-# authentication yet. Ports are therefore published on loopback only, and --insecure declares that
-# the container network is trusted.
+# The admin page is at http://127.0.0.1:7080, and drivers connect to 127.0.0.1:9042. This cluster
+# is open: it has no TLS and no login. Ports are therefore published on loopback only, and
+# --insecure declares that the container network is trusted. compose.secure.yaml secures it.
 x-node: &node
   image: ${STARLING_IMAGE:-starling:latest}
   command: [serve, --insecure]

@@ -1,15 +1,16 @@
 # Three nodes on Kubernetes, each with a persistent volume:
 #
-#   docker/k8s/apply                                           installs or updates them
+#   docker/k8s/apply --secure                                  installs them with TLS and login
+#   docker/k8s/apply                                           updates them, or installs them open
 #   kubectl scale statefulset starling-extra --replicas 2      five nodes; --replicas 0: three again
 #
 # `kubectl apply -f` installs this file too. Do not use it after `kubectl scale`: it returns to the
 # numbers of replicas below, and so stops members.
 #
-# The Kubernetes cluster must be able to pull the image: see docs/containers.md. There is no
-# authentication yet, so --insecure declares that any client that can reach the pods is trusted. The
-# network policy admits only this namespace. A Prometheus in another namespace needs an additional
-# rule for port 7080.
+# The Kubernetes cluster must be able to pull the image: see docs/containers.md. By itself, this
+# file makes an open cluster: --insecure declares that any client that can reach the pods is
+# trusted. The overlay in secure/ removes that flag. The network policy admits only this namespace.
+# A Prometheus in another namespace needs an additional rule for port 7080.
 apiVersion: v1
 kind: Service
 metadata:

@@ -30,6 +30,8 @@ const LIMIT: Duration = Duration::from_mins(2);
 #[derive(Debug)]
 pub struct Compose {
     project: String,
+    /// The Compose files, by their paths in the repository.
+    files: Vec<&'static str>,
     environment: BTreeMap<&'static str, String>,
     /// Containers that are not members of the cluster.
     strangers: Vec<String>,
@@ -89,15 +91,23 @@ impl Compose {
         ];
         let environment = environment.map(|(name, value)| (name, value.to_owned())).into();
         let project = format!("starling-{name}-{}", std::process::id());
-        Ok(Self { project, environment, strangers: Vec::new() })
+        Ok(Self { project, files: vec!["docker/compose.yaml"], environment, strangers: Vec::new() })
+    }
+
+    /// Adds the Compose file that turns on TLS and login.
+    pub fn secured(mut self) -> Self {
+        self.files.push("docker/compose.secure.yaml");
+        self
     }
 
     /// Runs `compose` with these arguments and returns its output.
     pub fn run(&self, words: &[&str]) -> Result<String> {
-        let file = place::repository().join("docker/compose.yaml");
-        let file = file.to_str().context("the path is not UTF-8")?;
-        let all = [&["--project-name", &self.project, "--file", file], words].concat();
-        run(&composer(&all), &self.environment)
+        let files: Vec<_> = self.files.iter().map(|file| place::repository().join(file)).collect();
+        let mut options = vec!["--project-name", &self.project];
+        for file in &files {
+            options.extend(["--file", file.to_str().context("the path is not UTF-8")?]);
+        }
+        run(&composer(&[&options, words].concat()), &self.environment)
     }
 
     /// Starts all nodes and waits until Docker reports them healthy.

@@ -3,6 +3,7 @@
 
 mod backup;
 mod load;
+mod secured;
 
 use std::collections::BTreeSet;
 use std::path::Path;
