@@ -78,3 +78,8 @@ groups:
         for: 30m
         annotations:
           summary: "clients of {{ $labels.instance }} leave siblings: its log names the table"
+      - alert: LoginsFail
+        expr: increase(starling_logins_failed_total[5m]) > 10
+        for: 10m
+        annotations:
+          summary: "logins to {{ $labels.instance }} keep failing: its audit log names the clients"

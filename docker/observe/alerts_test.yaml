@@ -147,6 +147,10 @@ tests:
         values: 0+5x70
       - series: 'starling_client_writes_leaving_siblings_total{instance="a"}'
         values: 0+600x70
+      - series: 'starling_logins_failed_total{instance="a"}'
+        values: 0+5x70
+      - series: 'starling_logins_failed_total{instance="typos"}'
+        values: 0+1x70
     promql_expr_test:
       - expr: *firing
         eval_time: 3m
@@ -159,6 +163,7 @@ tests:
           - {labels: '{alertname="NotRepaired", instance="a"}', value: 1}
           - {labels: '{alertname="WritesOverload", instance="a"}', value: 1}
           - {labels: '{alertname="SiblingsPileUp", instance="a"}', value: 1}
+          - {labels: '{alertname="LoginsFail", instance="a"}', value: 1}
   - name: purging is blocked for days
     interval: 4m
     input_series:

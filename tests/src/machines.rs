@@ -101,11 +101,15 @@ impl Machines {
         Ok(status.success())
     }
 
+    /// Returns the output of all services that a machine has run.
+    pub fn log(&self, machine: u8) -> String {
+        fs::read_to_string(self.log_path(machine)).unwrap_or_default()
+    }
+
     /// Prints the end of each service's log.
     pub fn report(&self) {
         for machine in self.holders.keys() {
-            let log = fs::read_to_string(self.log_path(*machine)).unwrap_or_default();
-            eprintln!("--- machine {machine} ---\n{}", log::tail(&log, 20));
+            eprintln!("--- machine {machine} ---\n{}", log::tail(&self.log(*machine), 20));
         }
     }
 

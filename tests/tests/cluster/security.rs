@@ -1,3 +1,5 @@
 //! TLS, login and permissions.
 
+mod drivers;
+mod manual;
 mod permissions;

@@ -55,7 +55,8 @@ fn commands_of_the_readme_are_targets_of_make() {
 
 /// The pages of the manual.
 fn pages() -> Vec<Source> {
-    let outside = ["README.md", "ARCHITECTURE.md", "DIFFERENCES.md", "CONTRIBUTING.md"];
+    let outside =
+        ["README.md", "ARCHITECTURE.md", "DIFFERENCES.md", "CONTRIBUTING.md", "SECURITY.md"];
     let folders = files(&["docs", "tests/sim"]);
     let pages = folders.into_iter().filter(|path| has_extension(path, "md")).map(read);
     outside.iter().map(|path| Source::read(path.as_ref())).chain(pages).collect()
