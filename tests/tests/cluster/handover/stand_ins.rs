@@ -62,6 +62,15 @@ fn stood_in(client: &Client) -> Vec<&str> {
     warnings.filter(|warning| warning.contains("stand-in")).collect()
 }
 
+/// Checks the last response's stand-in warning. A response waits for the coordinator's own fsync,
+/// so the second stand-in may be counted too, although the level does not need it.
+fn expect_stand_ins(client: &Client, replicas: &str, needed: usize) -> Result<()> {
+    let is_allowed = |count: &&str| stood_in(client) == [format!("{replicas}, {count}")];
+    let is_right = ["1 stand-in", "2 stand-ins"][needed - 1..].iter().any(is_allowed);
+    ensure!(is_right, "{:?}", stood_in(client));
+    Ok(())
+}
+
 #[test]
 fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_off() -> Result<()>
 {
@@ -73,11 +82,11 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
 
     let mut client = cluster.node(owners[0]).client()?;
     insert(&mut client, "flock", 1, "sloppy", Consistency::Quorum)?;
-    ensure!(stood_in(&client) == ["1 replica, 1 stand-in"], "{:?}", stood_in(&client));
+    expect_stand_ins(&client, "1 replica", 1)?;
     let mut outside = outsider(&cluster, &owners)?;
     let read = values(&mut outside, "flock", 1, Consistency::Quorum)?;
     ensure!(read == ["sloppy"], "{read:?}");
-    ensure!(stood_in(&outside) == ["1 replica, 1 stand-in"], "{:?}", stood_in(&outside));
+    expect_stand_ins(&outside, "1 replica", 1)?;
     insert(&mut client, "flock", 1, "one", Consistency::One)?;
     ensure!(stood_in(&client) == [""; 0], "the replica alone is enough: {:?}", stood_in(&client));
 
@@ -122,16 +131,16 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
     wait_alive(&cluster, 2)?;
     let mut client = outsider(&cluster, &owners)?;
     insert(&mut client, "flock", 1, "one", Consistency::One)?;
-    ensure!(stood_in(&client) == ["0 replicas, 1 stand-in"], "{:?}", stood_in(&client));
+    expect_stand_ins(&client, "0 replicas", 1)?;
     insert(&mut client, "flock", 1, "two", Consistency::Quorum)?;
-    ensure!(stood_in(&client) == ["0 replicas, 2 stand-ins"], "{:?}", stood_in(&client));
+    expect_stand_ins(&client, "0 replicas", 2)?;
     let mut read = values(&mut client, "flock", 1, Consistency::Quorum)?;
     read.sort();
     ensure!(read == ["one", "two"], "{read:?}");
     let strict = client.refusal_at("SELECT v FROM app.latest WHERE k = 1", Consistency::One)?;
     ensure!(strict.code == UNAVAILABLE, "{strict:?}");
     insert(&mut client, "latest", 1, "any", Consistency::Any)?;
-    ensure!(stood_in(&client) == ["0 replicas, 1 stand-in"], "{:?}", stood_in(&client));
+    expect_stand_ins(&client, "0 replicas", 1)?;
 
     for owner in &owners {
         cluster.node(*owner).start()?;
