@@ -37,7 +37,8 @@ impl<'a> MembershipWarnings<'a> {
             let has_lost_vote = self.votes(old) && !self.votes(new);
             [Some(place), has_lost_vote.then(|| lost_vote(old.store, new))]
         });
-        let votes = self.unheld_votes().zip(self.without_vote());
+        // While the cluster is forming, some seeds have not registered yet.
+        let votes = self.unheld_votes().zip(self.without_vote()).filter(|_| self.value.is_formed());
         let votes = votes.map(|(old, new)| lost_vote(old, new));
         self.own_share().into_iter().chain(successors.flatten()).chain(votes).collect()
     }
