@@ -157,7 +157,8 @@ impl SecretFile {
         self.0.iter().any(|secret| blake3::hash(derive(secret).as_bytes()) == given)
     }
 
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
+    /// Parses the contents of a secret file. The error says what is wrong with it.
+    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         if bytes.len() as u64 > FILE_BYTES_MAX {
             return Err(format!("is longer than {FILE_BYTES_MAX} bytes"));
         }

@@ -131,6 +131,10 @@ planted_bugs! {
     EraseUnset = "erase_unset",
     /// Nodes keep using plain text with each other after the cluster was secured.
     FallBackToPlain = "fall_back_to_plain",
+    /// A connection keeps the rights that its role had at its first request.
+    KeepRights = "keep_rights",
+    /// The register does not check the rights of a client again.
+    TrustCoordinator = "trust_coordinator",
 }
 
 /// The set of faults that a node has.

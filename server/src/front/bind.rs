@@ -17,6 +17,7 @@ use super::Front;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
 use super::statement_id::{Ids, StatementId, UnpreparedIds};
+use crate::faults::Fault;
 
 /// How many prepared statements a connection caches.
 const RECENT_MAX: usize = 8;
@@ -54,7 +55,10 @@ impl Front {
         let InFlightRequest { statement, context, prepared: planned, .. } = request;
         let (snapshot, peers) = (self.snapshot()?, self.parts.cluster.peer_metadata());
         planned.clear();
-        let rights = snapshot.rights.of(&context.actor).map_err(PlanError::from)?;
+        let keeps_rights = self.parts.config.faults().on(Fault::KeepRights);
+        let kept = keeps_rights.then(|| recent.first.get_or_insert(Arc::clone(&snapshot)).clone());
+        let rights = &kept.as_ref().unwrap_or(&snapshot).rights;
+        let rights = rights.of(&context.actor).map_err(PlanError::from)?;
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
                 let prepared = plan_text(&query.text, &snapshot, context, texts)?;
@@ -181,6 +185,8 @@ pub(super) struct RecentStatements {
     next: usize,
     sent_columns: SentColumns,
     unprepared: UnpreparedIds,
+    /// Fault injection: the metadata of the connection's first request.
+    first: Option<Arc<Snapshot>>,
 }
 
 impl RecentStatements {

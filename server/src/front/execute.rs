@@ -19,6 +19,7 @@ use super::write::ReadyWrites;
 use super::{Front, FrontCounters, errors};
 use crate::auth::Event;
 use crate::coord::{Coordinator, ReadError};
+use crate::faults::Fault;
 use crate::register::Proposed;
 
 /// The part of a bound request that a future executes.
@@ -79,7 +80,11 @@ impl Front {
         context: &RequestContext,
         deadline: Instant,
     ) -> Result<Proposed, ErrorReply> {
-        let change = change.on_behalf_of(&context.actor, &self.snapshot()?.value.access);
+        let change = if self.parts.config.faults().on(Fault::TrustCoordinator) {
+            change
+        } else {
+            change.on_behalf_of(&context.actor, &self.snapshot()?.value.access)
+        };
         let proposed = self.parts.proposals.propose(change, deadline).await;
         proposed.map_err(|failure| errors::of_proposal(&failure))
     }

@@ -28,13 +28,26 @@ pub(crate) struct Client {
 impl Client {
     /// Connects to a node and sends STARTUP.
     pub(crate) async fn connect(network: &HostNetwork, node: IpAddr) -> Result<Self> {
-        let address = SocketAddr::new(node, CQL_PORT);
-        let connected = timeout(CONNECT_MAX, network.connect(address, "requests")).await;
-        let connection = connected.context("connect timed out")??;
-        let mut client = Self { connection, stream: 0 };
+        let mut client = Self::dial(network, node).await?;
         match client.exchange(opcode::STARTUP, &cql::startup_body()).await? {
             Reply::Ready => Ok(client),
             reply => bail!("{node} answered STARTUP with {reply:?}"),
+        }
+    }
+
+    /// Connects to a node over simulated TLS and logs in.
+    pub(crate) async fn log_in(
+        network: &HostNetwork,
+        node: IpAddr,
+        user: &str,
+        password: &str,
+    ) -> Result<Self> {
+        let mut client = Self::dial(network, node).await?;
+        client.connection.writer.write_u8(security::TLS_FIRST_BYTE).await?;
+        client.exchange(opcode::STARTUP, &cql::startup_body()).await?;
+        match client.exchange(opcode::AUTH_RESPONSE, &cql::password_body(user, password)).await? {
+            Reply::LoggedIn => Ok(client),
+            reply => bail!("{node} answered the login of {user} with {reply:?}"),
         }
     }
 
@@ -42,6 +55,12 @@ impl Client {
     pub(crate) async fn query(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
         let ask = Ask::at(level);
         self.exchange(opcode::QUERY, &cql::query_body(statement, &ask)).await
+    }
+
+    async fn dial(network: &HostNetwork, node: IpAddr) -> Result<Self> {
+        let address = SocketAddr::new(node, CQL_PORT);
+        let connected = timeout(CONNECT_MAX, network.connect(address, "requests")).await;
+        Ok(Self { connection: connected.context("connect timed out")??, stream: 0 })
     }
 
     async fn exchange(&mut self, opcode: u8, body: &[u8]) -> Result<Reply> {

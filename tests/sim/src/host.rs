@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use schema::{MetadataChange, WEIGHT};
 
+use server::auth::Credentials;
 use server::clock::{Clock, Random};
 use server::config::{ByteSize, Config};
 use server::faults::Fault;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use crate::fabric::Fabric;
 use crate::plan::Plan;
 use crate::scenarios::Scenario;
+use crate::tls::SimulatedTls;
 
 /// Number of nodes.
 pub(crate) const NODES: u8 = 5;
@@ -85,12 +87,15 @@ pub(crate) struct Host {
     has_ended: Cell<bool>,
     /// Number of disk replacements.
     new_disks: Cell<u32>,
+    /// The secret file, in the runs that secure the cluster.
+    tls: Option<Arc<SimulatedTls>>,
 }
 
 impl Host {
     pub(crate) fn new(node: u8, seed: u64, planted: Option<Fault>, fabric: Fabric) -> Rc<Self> {
         let skew = i64::try_from(2 * SKEW_MAX.as_micros()).expect("it is short");
         let skew_us = seed.rotate_left(u32::from(node) * 8).cast_signed() % skew / 2;
+        let is_secured = Plan::of(seed) == Plan::Scenario(Scenario::Securing);
         Rc::new(Self {
             node,
             seed,
@@ -106,6 +111,7 @@ impl Host {
             removal: Cell::new(None),
             has_ended: Cell::new(false),
             new_disks: Cell::new(0),
+            tls: is_secured.then(|| SimulatedTls::new(&[0])),
         })
     }
 
@@ -168,6 +174,13 @@ impl Host {
         self.orders.send_replace(Some(change));
     }
 
+    /// Replaces the lines of the node's secret file, if it has one.
+    pub(crate) fn write_secrets(&self, numbers: &[u8]) {
+        if let Some(tls) = &self.tls {
+            tls.write(numbers);
+        }
+    }
+
     /// Cuts the power of a stopped host. A random prefix of the unsynced writes survives.
     pub(crate) fn lose_power(&self, random: &Random) {
         self.disk.crash(random.below(self.disk.unsynced_bytes() + 1));
@@ -217,7 +230,7 @@ impl Host {
             clock: self.clock.clone(),
             random,
             network: Arc::new(self.fabric.of(address(self.node))),
-            credentials: None,
+            credentials: self.tls.clone().map(|tls| tls as Arc<dyn Credentials>),
             threads: Threads::None { pace, orders: self.orders.subscribe() },
         }
     }
@@ -248,7 +261,9 @@ impl Host {
             config.store.cache_bytes = ByteSize::mib(0);
         }
         config.testing.forget_hints = match plan {
-            Plan::Scenario(scenario) => scenario != Scenario::LeftFirst,
+            Plan::Scenario(scenario) => {
+                !matches!(scenario, Scenario::LeftFirst | Scenario::Securing)
+            }
             _ => matches!(plan, Plan::Unhinted | Plan::Moves),
         };
         config.testing.planted = self.planted;

@@ -39,6 +39,7 @@ mod record;
 mod run;
 mod scenarios;
 mod tables;
+mod tls;
 mod trouble;
 mod writer;
 

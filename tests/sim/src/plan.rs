@@ -27,6 +27,7 @@
 //! seed mod 128 = 97, 99   The scenario in which read repair fails, for partition and row reads.
 //! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
 //! seed mod 128 = 118      The scenario in which a replica misses writes to idle tables.
+//! seed mod 128 = 65       The scenario in which the cluster is secured and rights are revoked.
 //! ```
 //!
 //! Most seeds of kinds 4 to 6, and the seeds with batches, also make occasional membership changes,
@@ -87,6 +88,7 @@ impl Plan {
             _ if seed % 128 == 91 => Self::Scenario(Scenario::StaleActor),
             _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
             _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),
+            _ if seed % 128 == 65 => Self::Scenario(Scenario::Securing),
             0 => Self::Definitions,
             2 => Self::StandIns,
             3 => Self::LastCopies,
@@ -135,7 +137,8 @@ impl Plan {
                 Scenario::SpareRepair
                 | Scenario::DeadCells
                 | Scenario::StaleActor
-                | Scenario::IdleTables,
+                | Scenario::IdleTables
+                | Scenario::Securing,
             ) => 0,
             Self::Moves => 60,
             Self::Rows => 4 * u32::from((seed / 16) % 2 == 1),

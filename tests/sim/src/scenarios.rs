@@ -15,6 +15,7 @@ mod left_first;
 mod lost_log;
 mod purged;
 mod roles;
+mod securing;
 mod shown_once;
 mod spare_repair;
 mod stale_actor;
@@ -85,6 +86,8 @@ pub(crate) enum Scenario {
     StaleActor,
     /// A replica misses writes to tables that anti-entropy has found equal.
     IdleTables,
+    /// The cluster is secured, rights are revoked, and the secret is rotated.
+    Securing,
 }
 
 impl Scenario {
@@ -132,6 +135,7 @@ impl Testbed {
             Scenario::SpareRepair => spare_repair::run(self, clients).await,
             Scenario::IdleTables => idle_tables::run(self, clients).await,
             Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,
+            Scenario::Securing => securing::run(self, clients).await,
             Scenario::LostLog => lost_log::run(self, clients).await,
             Scenario::DeadCells => dead_cells::run(self, clients).await,
             Scenario::StaleActor => stale_actor::run(self, clients).await,

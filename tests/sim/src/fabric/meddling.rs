@@ -26,12 +26,14 @@ pub(super) struct MeddlingReader {
     ready: Vec<u8>,
     /// Timer that releases the held frames if no other frame arrives.
     release_at: Option<Pin<Box<Sleep>>>,
+    /// Whether the connection has begun with TLS, whose bytes are no frames and pass unchanged.
+    is_tls: Option<bool>,
 }
 
 impl MeddlingReader {
     pub(super) fn new(inner: TracedReader) -> Self {
         let (meddler, ready) = (FrameShuffler::default(), Vec::new());
-        Self { inner, meddler, ready, release_at: None }
+        Self { inner, meddler, ready, release_at: None, is_tls: None }
     }
 
     /// Reads until bytes are ready. Returns `false` at the end of the stream.
@@ -54,6 +56,10 @@ impl MeddlingReader {
     }
 
     fn take_in(&mut self, bytes: &[u8]) {
+        if *self.is_tls.get_or_insert(bytes[0] == security::TLS_FIRST_BYTE) {
+            self.ready = bytes.to_vec();
+            return;
+        }
         let end = &self.inner.end;
         let (from, to) = (end.remote, end.local);
         self.ready = self.meddler.pass(bytes, || end.fabric.meddling(from, to));

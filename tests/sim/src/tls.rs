@@ -1,0 +1,70 @@
+//! TLS without cryptography, so that the bytes on the network depend only on the seed.
+//!
+//! Two nodes each send the first byte of TLS and the id of the secret that they use, and check the
+//! other's id. A client sends only the first byte. All that follows is unchanged.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use security::{SecretFile, SecretId, TLS_FIRST_BYTE};
+use server::auth::Credentials;
+use server::network::Connection;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+/// The secret file of a host, which a scenario can change.
+#[derive(Debug)]
+pub(crate) struct SimulatedTls(Mutex<Arc<SecretFile>>);
+
+/// Returns the secrets with these numbers.
+pub(crate) fn secrets(numbers: &[u8]) -> SecretFile {
+    let line = |number: &u8| (*number..number + 32).map(|byte| format!("{byte:02x}")).collect();
+    let lines: Vec<Vec<String>> = numbers.iter().map(line).collect();
+    let lines: Vec<_> = lines.iter().map(|digits| digits.concat()).collect();
+    SecretFile::parse(lines.join("\n").as_bytes()).expect("they are valid")
+}
+
+impl SimulatedTls {
+    pub(crate) fn new(numbers: &[u8]) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Arc::new(secrets(numbers)))))
+    }
+
+    /// Replaces the lines of the file.
+    pub(crate) fn write(&self, numbers: &[u8]) {
+        *self.0.lock().expect("the lock is not poisoned") = Arc::new(secrets(numbers));
+    }
+
+    async fn exchange_ids(&self, mut connection: Connection) -> io::Result<(Connection, SecretId)> {
+        let secrets = self.secrets();
+        let greeting = [&[TLS_FIRST_BYTE][..], &secrets.current().id().0.to_be_bytes()].concat();
+        connection.writer.write_all(&greeting).await?;
+        connection.reader.read_u8().await?;
+        let theirs = SecretId(connection.reader.read_u64().await?);
+        if !secrets.all().iter().any(|secret| secret.id() == theirs) {
+            return Err(io::Error::other("the peer has another secret"));
+        }
+        Ok((connection, theirs))
+    }
+}
+
+#[async_trait]
+impl Credentials for SimulatedTls {
+    async fn connect_peer(&self, connection: Connection) -> io::Result<(Connection, SecretId)> {
+        self.exchange_ids(connection).await
+    }
+
+    async fn accept_peer(&self, connection: Connection) -> io::Result<(Connection, SecretId)> {
+        self.exchange_ids(connection).await
+    }
+
+    async fn accept_client(&self, mut connection: Connection) -> io::Result<Connection> {
+        connection.reader.read_u8().await?;
+        Ok(connection)
+    }
+
+    fn secrets(&self) -> Arc<SecretFile> {
+        Arc::clone(&self.0.lock().expect("the lock is not poisoned"))
+    }
+
+    async fn reload(self: Arc<Self>) {}
+}
