@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! each round:  raw echo · raw RocksDB · starling bench · [starling bench --plain on Cassandra]
+//! afterwards:  the rounds of an open and a secured cluster, in `beside/secured.rs`
 //! ```
 //!
 //! A machine's speed varies from minute to minute, so every round runs every workload, and the
@@ -17,6 +18,9 @@
     clippy::disallowed_methods,
     reason = "a standalone benchmark uses the real clock and network"
 )]
+
+#[path = "beside/secured.rs"]
+mod secured;
 
 use std::collections::BTreeMap;
 use std::env;
@@ -109,6 +113,7 @@ fn main() -> Result<()> {
         costs.note("cassandra read", bench(&starling, &cassandra, "read", &more)?);
     }
     drop(running);
+    secured::measure(&starling, &home.path().join("secured"), &mut costs)?;
     show(&costs);
     Ok(())
 }
@@ -127,6 +132,11 @@ fn show(costs: &Costs) {
         ("baseline siblings", "a read and a write, baseline", Some(("siblings", "this build's"))),
         ("cassandra write", "a write, Cassandra", Some(("write", "Starling's"))),
         ("cassandra read", "a read, Cassandra", Some(("read", "Starling's"))),
+        ("tls write", "a write, TLS everywhere", Some(("open write", "open writes"))),
+        ("tls read", "a read, TLS everywhere", Some(("open read", "open reads"))),
+        ("role write", "a write, TLS and grants", Some(("tls write", "a superuser's"))),
+        ("role read", "a read, TLS and grants", Some(("tls read", "a superuser's"))),
+        ("flood read", "a read, TLS and grants, during a flood", None),
     ];
     for (name, text, beside) in rows {
         let Some(cpu_us) = costs.median(name, |cost| cost.cpu_us) else { continue };
