@@ -244,7 +244,12 @@ fn audit(registry: &mut Registry, state: &AdminState) {
     for (event, name, help) in [
         (Event::Login, "logins", "Successful logins"),
         (Event::LoginFailed, "logins_failed", "Failed logins"),
-        (Event::ConnectionRefused, "tls_refusals", "Clients refused: TLS failed or was missing"),
+        (
+            Event::ConnectionRefused,
+            "tls_refusals",
+            "Connections refused: TLS failed or was missing",
+        ),
+        (Event::ConnectionDropped, "pending_connections_dropped", "Closed before their login"),
         (Event::Refused, "permission_refusals", "Requests refused for lack of a permission"),
     ] {
         total(registry, name, help, state.audit.count(event));

@@ -28,8 +28,10 @@ pub enum Event {
     Login,
     /// A login has failed.
     LoginFailed,
-    /// A client's TLS handshake has failed, or the client did not use TLS.
+    /// A TLS handshake has failed, or a client or a node did not use TLS.
     ConnectionRefused,
+    /// A connection was closed before it had logged in, because of a limit.
+    ConnectionDropped,
     /// A request was refused for lack of a permission.
     Refused,
     /// A role or a grant has changed.
@@ -51,10 +53,11 @@ pub struct Audit {
 
 impl Event {
     /// All kinds of event.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Login,
         Self::LoginFailed,
         Self::ConnectionRefused,
+        Self::ConnectionDropped,
         Self::Refused,
         Self::RoleChange,
         Self::SchemaChange,
@@ -67,6 +70,7 @@ impl Event {
             Self::Login => "login",
             Self::LoginFailed => "login_failed",
             Self::ConnectionRefused => "connection_refused",
+            Self::ConnectionDropped => "connection_dropped",
             Self::Refused => "refused",
             Self::RoleChange => "role_change",
             Self::SchemaChange => "schema_change",
@@ -75,7 +79,7 @@ impl Event {
     }
 
     fn is_refusal(self) -> bool {
-        matches!(self, Self::LoginFailed | Self::ConnectionRefused | Self::Refused)
+        !matches!(self, Self::Login | Self::RoleChange | Self::SchemaChange | Self::AdminCommand)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use plan::ConnectedClient;
 use schema::Snapshot;
-use schema::access::Actor;
+use schema::access::{Actor, Password};
 use tokio_util::sync::CancellationToken;
 
 /// The admitted CQL connections of a node.
@@ -53,6 +53,16 @@ impl Clients {
     pub(super) fn close_revoked(&self, snapshot: &Snapshot) {
         for (client, close) in self.state().connections.values() {
             if snapshot.rights.of(&client.actor).is_err() {
+                close.cancel();
+            }
+        }
+    }
+
+    /// Closes the connections that may have logged in with the password of a removed secret.
+    pub(super) fn close_derived(&self, snapshot: &Snapshot) {
+        for (client, close) in self.state().connections.values() {
+            let role = client.actor.role().and_then(|name| snapshot.value.access.roles.get(name));
+            if role.is_some_and(|role| role.password == Password::Derived) {
                 close.cancel();
             }
         }

@@ -1,7 +1,7 @@
 //! The bounded queue of passwords that wait to be hashed.
 //!
 //! Sources take turns, so one that floods the queue delays only itself. Suspect attempts come after
-//! all others. Equal attempts of one source share a job, so a connection pool costs one hash.
+//! all others. Equal attempts share a job, so all clients of one role cost one hash after a restart.
 
 use std::collections::BTreeMap;
 
@@ -54,12 +54,8 @@ pub(super) struct HashQueue {
 
 impl HashQueue {
     /// Returns the progress of an equal attempt, if one is queued or running.
-    pub(super) fn join(
-        &self,
-        source: Source,
-        digest: blake3::Hash,
-    ) -> Option<watch::Receiver<Progress>> {
-        let job = self.jobs.values().find(|job| job.source == source && job.digest == digest)?;
+    pub(super) fn join(&self, digest: blake3::Hash) -> Option<watch::Receiver<Progress>> {
+        let job = self.jobs.values().find(|job| job.digest == digest)?;
         Some(job.progress.subscribe())
     }
 

@@ -223,7 +223,7 @@ impl Logins {
         is_suspect: bool,
         work: Work,
     ) -> (watch::Receiver<Progress>, bool) {
-        if let Some(progress) = state.queue.join(attempt.source(), digest) {
+        if let Some(progress) = state.queue.join(digest) {
             return (progress, false);
         }
         state.throttle.note_failure(attempt, self.clock.now());

@@ -1,6 +1,6 @@
 //! Mutual TLS on internode connections.
 //!
-//! While the cluster is open, a node with `--insecure` dials TLS first and falls back to plain
+//! While the cluster is open, a member with `--insecure` dials TLS first and falls back to plain
 //! text, so that it can run beside nodes without the secret.
 
 use std::collections::BTreeMap;
@@ -120,8 +120,10 @@ impl Security {
         Ok(self.revocable(connection, trust, None))
     }
 
-    pub(super) fn allows_plain_peers(&self) -> bool {
-        self.stage() == Stage::Open || self.faults.on(Fault::FallBackToPlain)
+    /// An empty node does not know the stage. It must not take its first metadata from a stranger.
+    fn allows_plain_peers(&self) -> bool {
+        (self.stage() == Stage::Open && self.cluster.epoch() > 0)
+            || self.faults.on(Fault::FallBackToPlain)
     }
 
     pub(super) fn plain_links(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, usize>> {

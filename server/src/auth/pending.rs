@@ -9,9 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use schema::access::Actor;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::audit::{Audit, Event};
 use super::throttle::network_of;
 
 /// How long a connection may take for its TLS handshake and its login together.
@@ -21,6 +23,9 @@ const PENDING_TIME_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct PendingConnections {
     max: usize,
+    /// The port's name in the audit log.
+    port: &'static str,
+    audit: Arc<Audit>,
     state: Mutex<State>,
 }
 
@@ -43,8 +48,8 @@ pub struct Ticket {
 
 impl PendingConnections {
     /// Allows `max` pending connections, and at least one.
-    pub fn up_to(max: u32) -> Arc<Self> {
-        Arc::new(Self { max: max.max(1) as usize, state: Mutex::default() })
+    pub fn up_to(max: u32, port: &'static str, audit: Arc<Audit>) -> Arc<Self> {
+        Arc::new(Self { max: max.max(1) as usize, port, audit, state: Mutex::default() })
     }
 
     /// Adds a connection, and evicts another if there are too many.
@@ -99,11 +104,16 @@ impl Ticket {
     pub async fn limit<T>(&self, connection: impl Future<Output = T>) -> Option<T> {
         let mut connection = std::pin::pin!(connection);
         let limited = self.evicted.run_until_cancelled(&mut connection);
-        match timeout(PENDING_TIME_MAX, limited).await {
-            Ok(Some(outcome)) => Some(outcome),
-            _ if self.is_released() => Some(connection.await),
-            _ => None,
-        }
+        let why = match timeout(PENDING_TIME_MAX, limited).await {
+            Ok(Some(outcome)) => return Some(outcome),
+            _ if self.is_released() => return Some(connection.await),
+            Ok(None) => "too many connections have not logged in (cql.pending_max)",
+            Err(_) => "the connection has not logged in within 10 s",
+        };
+        let PendingConnections { audit, port, .. } = &*self.pending;
+        let detail = format_args!("{port} port: {why}");
+        audit.record(Event::ConnectionDropped, &Actor::Anonymous, self.network, &detail);
+        None
     }
 
     /// Lifts the limits, because the other end has proved who it is.
@@ -128,10 +138,15 @@ impl Drop for Ticket {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::SystemClock;
+
+    fn up_to(max: u32) -> Arc<PendingConnections> {
+        PendingConnections::up_to(max, "test", Arc::new(Audit::new(Arc::new(SystemClock))))
+    }
 
     #[test]
     fn the_oldest_connection_of_the_busiest_network_makes_room() {
-        let pending = PendingConnections::up_to(100);
+        let pending = up_to(100);
         let client = pending.enter([10, 0, 0, 1].into());
         // One machine has a whole IPv6 network.
         let stranger = |last| pending.enter([0xfd00, 0, 0, 0, 0, 0, 0, last].into());
@@ -147,9 +162,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_released_connection_outlives_the_time_limit() {
-        let pending = PendingConnections::up_to(1);
+        let pending = up_to(1);
         let slow = || tokio::time::sleep(2 * PENDING_TIME_MAX);
         assert_eq!(pending.enter([10, 0, 0, 1].into()).limit(slow()).await, None);
+        assert_eq!(pending.audit.count(Event::ConnectionDropped), 1);
         let ticket = pending.enter([10, 0, 0, 1].into());
         ticket.release();
         let _other = pending.enter([10, 0, 0, 1].into());

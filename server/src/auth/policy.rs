@@ -20,7 +20,7 @@ use super::stream::sniff;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::{ClientTlsMode, Config};
-use crate::faults::Faults;
+use crate::faults::{Fault, Faults};
 use crate::network::Connection;
 
 /// How often the secret file and the certificate are read.
@@ -162,10 +162,14 @@ impl Security {
         let client = connection.peer.ip();
         let accepted = self.credentials.accept_client(connection).await;
         if let Some(why) = accepted.as_ref().err().and_then(explain) {
-            let what = format_args!("the client's TLS handshake failed: {why}");
-            self.audit.record(Event::ConnectionRefused, &Actor::Anonymous, client, &what);
+            self.audit_refusal(client, &format_args!("the client's TLS handshake failed: {why}"));
         }
         Some((accepted.ok()?, true))
+    }
+
+    /// Logs that a connection from `client` was refused, at a limited rate.
+    pub fn audit_refusal(&self, client: IpAddr, why: &dyn std::fmt::Display) {
+        self.audit.record(Event::ConnectionRefused, &Actor::Anonymous, client, why);
     }
 
     /// Describes a node. Its links in plain text try TLS again, so a later report may list fewer.
@@ -187,7 +191,7 @@ impl Security {
     pub async fn follow_metadata(&self) {
         let mut epochs = self.cluster.watch_epoch();
         loop {
-            if !self.allows_plain_peers() {
+            if self.stage() > Stage::Open && !self.faults.on(Fault::FallBackToPlain) {
                 self.revoked.send_if_modified(|revoked| revoked.insert(Trust::Plain));
             }
             if let Some(snapshot) = self.cluster.snapshot() {
@@ -219,6 +223,9 @@ impl Security {
             }
             for (id, _) in removed.extract_if(.., |_, at| now >= *at + REVOKE_AFTER) {
                 self.revoked.send_if_modified(|revoked| revoked.insert(Trust::Secret(id)));
+                if let Some(snapshot) = self.cluster.snapshot() {
+                    self.clients.close_derived(&snapshot);
+                }
             }
             self.audit.report_suppressed();
             sleep(RELOAD_EVERY).await;

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How many failures in a row cause no delay.
+/// How many failures within [`FORGET_AFTER`] cause no delay.
 const FAILURES_FREE: u32 = 5;
 
 /// Each further failure adds this to the delay, up to [`DELAY_MAX`].
 const DELAY_STEP: Duration = Duration::from_millis(50);
 const DELAY_MAX: Duration = Duration::from_millis(500);
 
-/// A count is forgotten after this long without a failure.
+/// A count is forgotten this long after its first failure.
 const FORGET_AFTER: Duration = Duration::from_mins(1);
 
 /// The maximum number of counts, and of remembered pairs of a network and a role.
@@ -45,7 +45,7 @@ pub(super) struct Attempt {
 /// The recent failures and successes.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    /// Each count with the time of its last failure.
+    /// Each count with the time of its first failure.
     failures: BTreeMap<Source, (u32, Instant)>,
     /// When each pair last logged in.
     known: BTreeMap<(IpAddr, RoleKey), Instant>,
@@ -96,8 +96,8 @@ impl Throttle {
     pub(super) fn note_failure(&mut self, attempt: Attempt, now: Instant) {
         for source in attempt.sources() {
             if self.failures.contains_key(&source) || !self.is_full(source) {
-                let (count, at) = self.failures.entry(source).or_insert((0, now));
-                (*count, *at) = (count.saturating_add(1), now);
+                let (count, _) = self.failures.entry(source).or_insert((0, now));
+                *count = count.saturating_add(1);
             }
         }
     }

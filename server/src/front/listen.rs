@@ -18,7 +18,8 @@ impl Front {
     /// Accepts connections until the node drains, and spawns one task for each.
     #[expect(clippy::disallowed_methods, reason = "one task per connection")]
     pub async fn serve(self: Arc<Self>, port: Box<dyn ListenSocket>) {
-        let pending = PendingConnections::up_to(self.parts.config.cql.pending_max);
+        let (pending_max, audit) = (self.parts.config.cql.pending_max, &self.parts.audit);
+        let pending = PendingConnections::up_to(pending_max, "CQL", Arc::clone(audit));
         loop {
             let accepted = tokio::select! {
                 biased;

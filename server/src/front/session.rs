@@ -220,6 +220,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
 
     /// Reports the connection's buffers to the memory budget. They are kept even if they exceed it.
     fn count_memory(&mut self) {
+        if self.entrance.step != Step::Admitted {
+            // Strangers have their own limits, and must not use up the budget of clients.
+            return;
+        }
         let unopened = self.segments.as_ref().map_or(0, |it| it.waiting_bytes());
         self.holding.resize(self.out.len() + self.inbound.len() + unopened);
         self.holding.note_waiting(self.out.len(), self.taken_at);
@@ -410,7 +414,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// Handles a framing error. The start of the next request is unknown, so the session reports
     /// the error and stops reading.
     fn end_reading(&mut self, error: &FramingError) {
-        if matches!(error, FramingError::Checksum { .. } | FramingError::Segment(_)) {
+        let is_damaged = matches!(error, FramingError::Checksum { .. } | FramingError::Segment(_));
+        if is_damaged && self.entrance.step == Step::Admitted {
             let client = self.entrance.address();
             tracing::warn!(%client, %error, "damaged request: closing the client's connection");
         }

@@ -44,6 +44,10 @@ const STORE_STOP_MAX: Duration = Duration::from_secs(3);
 /// The timeout for a metadata change that an operator requests.
 const ORDER_MAX: Duration = Duration::from_secs(10);
 
+/// The most connections without a login on the internode port, and on the admin port. It is far
+/// below the limit of internode connections, so strangers are evicted before they fill that.
+const PENDING_MAX: u32 = 1_024;
+
 /// Why a node has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
@@ -254,9 +258,11 @@ impl Parts {
         let handler = self.handler(heartbeats, &backups);
         let counters = Arc::clone(self.pool.counters());
         let bulk = self.threads.upkeep();
-        let pending = || PendingConnections::up_to(self.config.cql.pending_max / 2);
+        let pending_max = (self.config.cql.pending_max / 2).min(PENDING_MAX);
+        let pending = |port| PendingConnections::up_to(pending_max, port, self.auth.audit.clone());
         let internode = listeners.internode.with_upkeep_on(bulk.clone());
-        let internode = internode.with_pending(self.auth.security.is_some().then(pending));
+        let internode =
+            internode.with_pending(self.auth.security.is_some().then(|| pending("internode")));
         self.auth.start(&mut jobs, &self.config, &self.threads);
         jobs.start("internode", internode.serve(local, handler, counters));
         let proposals = Arc::clone(&self.proposals);
@@ -297,7 +303,7 @@ impl Parts {
             let exports = Arc::clone(&backups);
             jobs.start("backup exports", async move { exports.expire_exports().await });
             let admin = self.admin(front, backups);
-            jobs.start("admin port", admin::serve(port, admin, pending()));
+            jobs.start("admin port", admin::serve(port, admin, pending("admin")));
         }
         let requests = Arc::clone(&front.counters().requests_for_rows);
         jobs.start("request rates", requests.keep_samples(Arc::clone(&self.clock)));

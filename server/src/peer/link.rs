@@ -18,6 +18,7 @@ mod dialler;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -180,6 +181,11 @@ impl Callers {
         caller.map_or(Caller::Nobody, |caller| std::mem::replace(caller, Caller::Nobody))
     }
 
+    /// Removes the callers of the requests with these ids.
+    fn take_all(&mut self, ids: Range<u64>) -> Vec<Caller> {
+        (ids.start.max(self.first)..ids.end).map(|id| self.take(id)).collect()
+    }
+
     /// The id of the next request.
     fn next(&self) -> u64 {
         self.first + self.callers.len() as u64
@@ -269,6 +275,11 @@ impl SendQueue {
         self.waiting_bytes = 0;
         let waiting = std::mem::take(&mut self.waiting);
         waiting.into_iter().filter_map(|it| self.append(it, peer, options).err()).collect()
+    }
+
+    /// The id of the first request that has not been written.
+    fn first_unsent(&self) -> u64 {
+        self.callers.next() - self.out_count as u64
     }
 
     /// Resets the state after a disconnect. Returns the callers of sent and of unsent requests.

@@ -109,7 +109,12 @@ impl MetadataCache {
     /// Writes a chosen value to disk and installs it, unless this node has it or a newer one.
     pub async fn learn(&self, value: ClusterMetadata) -> Result<(), CommitError> {
         let known = self.cluster.snapshot();
-        if known.is_some_and(|known| known.value.version() >= value.version()) {
+        if known.as_ref().is_some_and(|known| known.value.version() >= value.version()) {
+            return Ok(());
+        }
+        if known.is_some_and(|known| known.value.access.stage > value.access.stage) {
+            let (epoch, stage) = (value.epoch, value.access.stage);
+            tracing::error!(epoch, %stage, "ignored cluster metadata with a lower security stage");
             return Ok(());
         }
         let snapshot = match Snapshot::new(value.clone()) {

@@ -12,7 +12,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, maybe_done};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use ring::HostId;
@@ -21,7 +21,7 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tokio_util::codec::FramedRead;
 
-use super::{CallError, PING_ID, PeerReply, SendFailure, Shared, frames, write_head};
+use super::{CallError, Caller, PING_ID, PeerReply, SendFailure, Shared, frames, write_head};
 use crate::auth::{DialError, Dialed};
 use crate::network::{self, Reader, Writer};
 use crate::peer::codec::{CodecError, Frame, FrameDecoder};
@@ -162,7 +162,7 @@ impl Dialler {
         let refused = self.shared.line().connect(connection.peer.host, &self.shared.options);
         self.shared.refuse(refused);
         let check_interval = self.shared.options.check_interval;
-        let mut replaced = FuturesUnordered::new();
+        let (mut replaced, mut first_id) = (FuturesUnordered::new(), PING_ID);
         loop {
             let Connection { frames, mut writer, heard, peer, renewal } = connection;
             let (exchange, renewed) = (Keepalive::new(heard), self.renew(renewal, peer.host));
@@ -185,17 +185,26 @@ impl Dialler {
             let Some(next) = next else { break };
             // The peer answers what it has read, and then closes its half too.
             let finish = async move { tokio::join!(biased; writer.shutdown(), reading) };
-            replaced.push(timeout(REPLACED_MAX, finish));
+            let ids = first_id..self.shared.line().first_unsent();
+            first_id = ids.end;
+            replaced.push(timeout(REPLACED_MAX, finish).map(|_| {
+                let lost = self.shared.line().callers.take_all(ids);
+                self.tell_lost(lost);
+            }));
             connection = next;
         }
         let (lost, unsent) = self.shared.line().disconnect();
+        self.tell_lost(lost);
+        let why = SendFailure::from("the connection broke");
+        self.shared.refuse(unsent.into_iter().map(|caller| (caller, why.clone())));
+    }
+
+    fn tell_lost(&self, callers: Vec<Caller>) {
         let now = self.shared.options.clock.now();
-        for caller in lost.into_iter().filter(|caller| caller.is_waiting(now)) {
+        for caller in callers.into_iter().filter(|caller| caller.is_waiting(now)) {
             PeerCounters::count(&self.shared.counters.lost);
             caller.tell(Err(CallError::Lost));
         }
-        let why = SendFailure::from("the connection broke");
-        self.shared.refuse(unsent.into_iter().map(|caller| (caller, why.clone())));
     }
 
     /// Whether any caller is waiting for a response.
@@ -235,7 +244,7 @@ impl Dialler {
         exchange: &Keepalive,
         renewed: impl Future<Output = Connection>,
     ) -> Option<Connection> {
-        let (mut out, mut renewed) = (BytesMut::new(), pin!(renewed));
+        let (mut out, mut renewed) = (BytesMut::new(), pin!(maybe_done(renewed)));
         loop {
             let is_closed = {
                 let mut line = self.shared.line();
@@ -244,7 +253,12 @@ impl Dialler {
                 line.is_closed
             };
             if !out.is_empty() {
-                writer.write_all(&out).await.ok()?;
+                tokio::select! {
+                    biased;
+                    written = writer.write_all(&out) => written.ok()?,
+                    // On a saturated link, the dial must go on during a write.
+                    never = renewed.as_mut().then(|()| pending()) => return never,
+                }
                 exchange.note_written();
                 out.clear();
                 if out.capacity() > BUFFER_BYTES_MAX {
@@ -255,7 +269,7 @@ impl Dialler {
             }
             tokio::select! {
                 biased;
-                next = &mut renewed => return Some(next),
+                () = &mut renewed => return renewed.take_output(),
                 // Yield first, so that requests from other runnable tasks join the same write.
                 () = self.shared.news.notified() => yield_now().await,
                 () = exchange.ping_due.notified() => {

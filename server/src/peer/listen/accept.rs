@@ -154,8 +154,8 @@ async fn secure(
         Err(PeerRefusal::Closed) => {}
         Err(PeerRefusal::Tls(why)) => local.refused(peer, &why),
         Err(PeerRefusal::Plain(Connection { mut reader, mut writer, .. })) => {
-            let why = "this cluster is secured: start the node with the cluster's --secret-file";
-            local.refused(peer, "it is in plain text, and this cluster is secured");
+            let why = "it requires TLS: start the node with the cluster's --secret-file";
+            local.refused(peer, "it is in plain text, and this node requires TLS");
             write_head(&mut writer, &Head::Unwelcome(why.to_owned())).await.ok()?;
             writer.shutdown().await.ok()?;
             // Closing with unread input would cause a reset, which can discard the reason.
