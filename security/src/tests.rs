@@ -55,7 +55,9 @@ fn what_is_derived_from_a_secret_never_changes() {
         blake3::hash(&bytes).to_hex()[..16].to_owned()
     });
     let derived = [secret.id().to_string(), secret.admin_password(), secret.admin_token()];
-    assert_eq!([derived.join(" "), keys.join(" ")], ["", ""]);
+    let token = "f4e62357462fdd5a62c76f71b494947506de168ec8f62c3999a63c3d099ac9b4";
+    assert_eq!(derived, ["cd833300", "b06489e3d33a0e530e82edd677152f00d9cfbbfc", token]);
+    assert_eq!(keys, ["67dc05a59a1dad30", "f43896ebf9454e82"]);
 }
 
 #[test]

@@ -6,11 +6,13 @@
 mod reply;
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use rustls::{ClientConfig, ClientConnection};
 use types::Consistency;
 
 use crate::place::CQL_PORT;
@@ -77,10 +79,15 @@ pub struct Frame {
 #[derive(Debug)]
 pub struct Client {
     socket: TcpStream,
+    tls: Option<ClientConnection>,
     stream: i16,
     warnings: Vec<String>,
     events: VecDeque<String>,
 }
+
+trait Io: Read + Write {}
+
+impl<T: Read + Write> Io for T {}
 
 /// The options of a QUERY request.
 #[derive(Debug, Clone, Copy)]
@@ -131,7 +138,15 @@ impl Client {
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(ANSWER_LIMIT))?;
         socket.set_write_timeout(Some(ANSWER_LIMIT))?;
-        Ok(Self { socket, stream: 0, warnings: Vec::new(), events: VecDeque::new() })
+        Ok(Self { socket, tls: None, stream: 0, warnings: Vec::new(), events: VecDeque::new() })
+    }
+
+    /// Like [`Self::dial`], and completes a TLS handshake that verifies the node's address.
+    pub fn dial_tls(node: IpAddr, config: ClientConfig) -> Result<Self> {
+        let mut client = Self::dial(node)?;
+        let mut tls = ClientConnection::new(Arc::new(config), node.into())?;
+        tls.complete_io(&mut client.socket)?;
+        Ok(Self { tls: Some(tls), ..client })
     }
 
     /// A connection that is ready for statements.
@@ -145,13 +160,17 @@ impl Client {
 
     /// A connection that is ready for statements. It logs in if the node asks for it.
     pub fn log_in(node: IpAddr, user: &str, password: &str) -> Result<Self> {
-        let mut client = Self::dial(node)?;
-        let reply = match client.startup()? {
-            Reply::Authenticate => client.send_password(user, password)?,
+        Self::dial(node)?.start_as(user, password)
+    }
+
+    /// Sends STARTUP, and logs in if the node asks for it.
+    pub fn start_as(mut self, user: &str, password: &str) -> Result<Self> {
+        let reply = match self.startup()? {
+            Reply::Authenticate => self.send_password(user, password)?,
             reply => reply,
         };
-        ensure!(matches!(reply, Reply::Ready | Reply::LoggedIn), "{user} on {node}: {reply:?}");
-        Ok(client)
+        ensure!(matches!(reply, Reply::Ready | Reply::LoggedIn), "login of {user}: {reply:?}");
+        Ok(self)
     }
 
     /// Sends `AUTH_RESPONSE`.
@@ -287,6 +306,14 @@ impl Client {
         self.events.pop_front().context("the event queue is empty")
     }
 
+    /// Runs `act` on the connection, through TLS if it has that.
+    fn io<T>(&mut self, act: impl FnOnce(&mut dyn Io) -> T) -> T {
+        match &mut self.tls {
+            None => act(&mut self.socket),
+            Some(tls) => act(&mut rustls::Stream::new(tls, &mut self.socket)),
+        }
+    }
+
     fn note_event(&mut self, frame: &Frame) -> Result<()> {
         ensure!(frame.stream == -1, "an event on stream {}", frame.stream);
         self.events.push_back(reply::event(frame)?);
@@ -295,7 +322,7 @@ impl Client {
 
     /// Sends raw bytes.
     pub fn send(&mut self, bytes: &[u8]) -> Result<()> {
-        Ok(self.socket.write_all(bytes)?)
+        Ok(self.io(|io| io.write_all(bytes))?)
     }
 
     /// Shuts down the sending half of the connection.
@@ -306,13 +333,13 @@ impl Client {
     /// Reads one frame.
     pub fn receive(&mut self) -> Result<Frame> {
         let mut header = [0; HEADER_BYTES];
-        self.socket.read_exact(&mut header).context("cannot read the response header")?;
+        self.io(|io| io.read_exact(&mut header)).context("cannot read the response header")?;
         let [version, flags, stream @ .., opcode, _, _, _, _] = header;
         let length = u32::from_be_bytes([header[5], header[6], header[7], header[8]]);
         let length = usize::try_from(length)?;
         ensure!(length <= ANSWER_BYTES_MAX, "response too large: {length} bytes");
         let mut body = vec![0; length];
-        self.socket.read_exact(&mut body).context("cannot read the response body")?;
+        self.io(|io| io.read_exact(&mut body)).context("cannot read the response body")?;
         Ok(Frame { version, flags, stream: i16::from_be_bytes(stream), opcode, body })
     }
 
@@ -323,7 +350,7 @@ impl Client {
     pub fn drain(&mut self) -> Result<()> {
         let mut bytes = [0; 4096];
         loop {
-            match self.socket.read(&mut bytes) {
+            match self.io(|io| io.read(&mut bytes)) {
                 Ok(0) => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(()),
                 read => read.context("the server did not close the connection")?,

@@ -37,6 +37,7 @@ pub mod power;
 pub mod promise;
 pub mod proxy;
 pub mod python;
+pub mod recorder;
 pub mod secret;
 pub mod terminal;
 pub mod trace;

@@ -37,6 +37,11 @@ impl TestSecret {
         Ok(SecretFile::read(&self.file)?)
     }
 
+    /// The TLS settings of a client that trusts the secrets which the file has now.
+    pub fn trust(&self) -> Result<rustls::ClientConfig> {
+        Ok(security::trust_cluster(&self.read()?)?)
+    }
+
     /// The secret that the file was created with.
     pub fn first(&self) -> &Secret {
         &self.secret

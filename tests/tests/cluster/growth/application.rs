@@ -80,17 +80,34 @@ pub(crate) struct Refused {
 
 /// Opens a session at QUORUM without retries, so that every error is visible.
 pub(super) fn connect(node: IpAddr) -> Result<(Runtime, Session)> {
+    connect_with(node, SessionBuilder::new())
+}
+
+fn connect_with(node: IpAddr, builder: SessionBuilder) -> Result<(Runtime, Session)> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let profile = ExecutionProfile::builder().consistency(Consistency::Quorum);
     let profile = profile.retry_policy(Arc::new(FallthroughRetryPolicy)).build().into_handle();
-    let builder = SessionBuilder::new().known_node_addr(SocketAddr::new(node, CQL_PORT));
+    let builder = builder.known_node_addr(SocketAddr::new(node, CQL_PORT));
     let session = runtime.block_on(builder.default_execution_profile_handle(profile).build())?;
     Ok((runtime, session))
 }
 
 impl Application {
     pub(crate) fn connect(node: IpAddr) -> Result<Self> {
-        let (runtime, session) = connect(node)?;
+        Self::over(connect(node)?)
+    }
+
+    /// Returns the same application with a new session, as after a restart with other settings.
+    pub(crate) fn reconnect(self, node: IpAddr, builder: SessionBuilder) -> Result<Self> {
+        let fresh = Self::over(connect_with(node, builder)?)?;
+        for (old, new) in self.tables.iter().zip(&fresh.tables) {
+            new.next.store(old.next.load(Ordering::Relaxed), Ordering::Relaxed);
+            std::mem::swap(&mut *lock(&old.promised), &mut *lock(&new.promised));
+        }
+        Ok(fresh)
+    }
+
+    fn over((runtime, session): (Runtime, Session)) -> Result<Self> {
         let prepare = |text: String| runtime.block_on(session.prepare(text));
         let table = |name| -> Result<Table> {
             Ok(Table {
