@@ -95,6 +95,7 @@ impl Compose {
     }
 
     /// Adds the Compose file that turns on TLS and login.
+    #[must_use]
     pub fn secured(mut self) -> Self {
         self.files.push("docker/compose.secure.yaml");
         self
