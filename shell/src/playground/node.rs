@@ -88,10 +88,6 @@ impl Nodes {
             let log = File::options().append(true).create(true).open(plan.log(node))?;
             let mut command = Command::new(&program);
             command.args(plan.arguments(node)).process_group(0);
-            // These are for clients, and a node refuses variables that are not its settings.
-            for name in ["STARLING_USER", "STARLING_PASSWORD", "STARLING_CA"] {
-                command.env_remove(name);
-            }
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
             self.0.push(command.spawn()?);
         }
