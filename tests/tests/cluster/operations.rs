@@ -1,5 +1,7 @@
 //! Runs every command of `docs/operating.md` on machines with addresses that are not loopback.
 
+mod secured;
+
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};

@@ -2,8 +2,10 @@
 
 mod admin_port;
 mod certificates;
+mod driver;
 mod drivers;
 mod login;
 mod manual;
 mod nodes;
 mod permissions;
+mod shell;

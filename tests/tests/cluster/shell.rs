@@ -53,11 +53,11 @@ fn person(host: &str, home: &Path) -> Result<Terminal> {
 /// Escape sequences that the line editor writes when it takes over the terminal, finishes a redraw,
 /// and releases the terminal. The prompt is useless as a marker: every key redraws it.
 const TAKEN: &str = "\x1b[?2004h";
-const DRAWN: &str = "\x1b[?2026l";
+pub(crate) const DRAWN: &str = "\x1b[?2026l";
 const GIVEN: &str = "\x1b[?2004l";
 
 /// Enters a line and returns the output up to the next prompt.
-fn ask(shell: &mut Terminal, line: &str) -> Result<String> {
+pub(crate) fn ask(shell: &mut Terminal, line: &str) -> Result<String> {
     shell.type_in(line)?;
     // The editor may drop keys that arrive together with Enter.
     shell.read_for(QUIET);
@@ -65,7 +65,7 @@ fn ask(shell: &mut Terminal, line: &str) -> Result<String> {
 }
 
 /// Presses a key that ends the line, and waits like [`ask`].
-fn press(shell: &mut Terminal, key: &str) -> Result<String> {
+pub(crate) fn press(shell: &mut Terminal, key: &str) -> Result<String> {
     shell.type_in(key)?;
     shell.expect(GIVEN)?;
     let seen = shell.expect(TAKEN)? + &shell.expect(DRAWN)?;
