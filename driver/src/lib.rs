@@ -8,7 +8,7 @@
 //!   [`CausalSession`] adds read-your-writes and monotonic reads at any consistency level.
 //! - *With statements*: [`Session::execute`], using [`Value`] and [`CqlType`] for data.
 //!
-//! A secured cluster needs [`Builder::user`] and [`Builder::tls`]; [`Tls`] has an example.
+//! A secured cluster needs [`Builder::user`] and [`Builder::tls`], with the Cargo feature `tls`.
 //!
 //! Consistency levels are [`Consistency`] values. Errors report the coordinator, how many replicas
 //! responded and how many were required, whether a failed write may have been applied, and whether
@@ -68,10 +68,12 @@ mod retry;
 mod schema;
 mod session;
 mod table;
+#[cfg(feature = "tls")]
 mod tls;
 mod versions;
 
 /// The TLS library, for a configuration that [`Tls`] does not cover.
+#[cfg(feature = "tls")]
 pub use rustls;
 /// The underlying driver, re-exported for its derive macros, policies and value types. The derives
 /// expect a crate named `scylla`. If your application does not depend on it, add
@@ -93,5 +95,6 @@ pub use resolve::Resolve;
 pub use schema::{KeyColumn, Schema, Table};
 pub use session::{Builder, Pages, Session};
 pub use table::{Removal, RowRef, TableError, TableRef, TypedRow};
+#[cfg(feature = "tls")]
 pub use tls::{Tls, TlsError, TlsFailure};
 pub use versions::Versions;

@@ -6,7 +6,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use scylla::client::execution_profile::ExecutionProfileBuilder;
 use scylla::client::session::TlsContext;
@@ -18,6 +17,7 @@ use scylla::policies::speculative_execution::SpeculativeExecutionPolicy;
 
 use crate::Builder;
 use crate::retry::Retry;
+#[cfg(feature = "tls")]
 use crate::tls::Probe;
 
 /// The policies that a session passes to the `scylla` crate.
@@ -40,7 +40,8 @@ impl Policies {
     }
 
     /// Returns the probe that bounds TLS handshakes to `limit`, if the session uses `rustls`.
-    pub(crate) fn probe(&self, limit: Duration) -> Option<Probe> {
+    #[cfg(feature = "tls")]
+    pub(crate) fn probe(&self, limit: std::time::Duration) -> Option<Probe> {
         let Some(TlsContext::Rustls023(config)) = &self.tls else { return None };
         Some(Probe { config: Arc::clone(config), translator: self.translator.clone(), limit })
     }
@@ -67,8 +68,8 @@ impl fmt::Debug for Policies {
 /// Options that are passed to the `scylla` crate; see its documentation for the choices. The crate
 /// is re-exported as `starling_driver::scylla`.
 impl Builder {
-    /// Encrypts connections. `context` is a [`Tls`](crate::Tls), an `Arc<rustls::ClientConfig>` or
-    /// any other TLS context of `scylla`.
+    /// Encrypts connections. `context` is any TLS context of `scylla`. With the Cargo feature `tls`,
+    /// that includes a `Tls` and an `Arc<rustls::ClientConfig>`.
     ///
     /// ```no_run
     /// # fn example() -> Result<(), starling_driver::TlsError> {

@@ -8,6 +8,7 @@ use scylla::errors::{
 };
 
 use super::{ServerError, ServerErrorKind};
+#[cfg(feature = "tls")]
 use crate::TlsFailure;
 
 /// Why a session could not connect.
@@ -61,6 +62,7 @@ pub enum ConnectError {
         why: String,
     },
     /// The TLS handshake failed. No password was sent.
+    #[cfg(feature = "tls")]
     #[error("{hosts}: TLS failed: {failure}")]
     Tls {
         /// The contact points.
@@ -82,7 +84,7 @@ impl ConnectError {
         match self {
             Self::Unresolved { .. } | Self::Unreachable { .. } => true,
             Self::Refused { error, .. } => error.kind == ServerErrorKind::Bootstrapping,
-            Self::NoContact | Self::Metadata { .. } | Self::Tls { .. } => false,
+            _ => false,
         }
     }
 
@@ -97,18 +99,22 @@ impl ConnectError {
         if let Some(error) = refusal(&broken) {
             return Self::Refused { hosts, error: Box::new(error) };
         }
-        match tls_failure(&broken) {
-            Some(failure) => Self::Tls { hosts, failure },
-            None => Self::Unreachable { hosts, why: cause(&broken) },
+        #[cfg(feature = "tls")]
+        if let Some(failure) = tls_failure(&broken) {
+            return Self::Tls { hosts, failure };
         }
+        Self::Unreachable { hosts, why: cause(&broken) }
     }
 }
 
 /// Says why a running session has no connection.
 pub(super) fn describe(theirs: &ConnectionPoolError) -> String {
-    let tls = || tls_failure(theirs).map(|failure| format!("TLS failed: {failure}"));
+    #[cfg(feature = "tls")]
+    if let Some(failure) = tls_failure(theirs) {
+        return format!("TLS failed: {failure}");
+    }
     let refusal = refusal(theirs).filter(|error| error.kind == ServerErrorKind::Authentication);
-    refusal.map(|error| error.to_string()).or_else(tls).unwrap_or_else(|| theirs.to_string())
+    refusal.map_or_else(|| theirs.to_string(), |error| error.to_string())
 }
 
 fn cause(theirs: &ConnectionPoolError) -> String {
@@ -127,6 +133,7 @@ fn cause(theirs: &ConnectionPoolError) -> String {
     }
 }
 
+#[cfg(feature = "tls")]
 fn tls_failure(theirs: &ConnectionPoolError) -> Option<TlsFailure> {
     match theirs {
         ConnectionPoolError::Broken { last_connection_error: ConnectionError::IoError(error) } => {

@@ -145,7 +145,11 @@ impl Builder {
             profile = profile.load_balancing_policy(Arc::<Home>::clone(home));
         }
         let profile = profile.build();
+        #[cfg(feature = "tls")]
         let probe = self.policies.probe(CONNECT_LIMIT);
+        #[cfg(not(feature = "tls"))]
+        let contacts = self.contacts.clone();
+        #[cfg(feature = "tls")]
         let contacts = match &probe {
             Some(probe) => probe.responsive(&self.contacts).await.map_err(|error| {
                 ConnectError::Unreachable {
@@ -173,6 +177,7 @@ impl Builder {
             builder = builder.use_keyspace(keyspace, true);
         }
         builder = self.policies.of_connections(builder);
+        #[cfg(feature = "tls")]
         if let Some(probe) = probe {
             builder = builder.address_translator(Arc::new(probe));
         }
