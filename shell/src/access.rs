@@ -15,7 +15,7 @@ mod password;
 
 use std::env;
 use std::io;
-use std::net::ToSocketAddrs as _;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -176,6 +176,12 @@ impl Access {
         self.with_local_secret(remote.cloned().unwrap_or_else(|| nodes.join(", "))).map(Some)
     }
 
+    /// Like [`Self::after_login_demand`], for a node that accepts no password in plain text from
+    /// this client. That can be so on loopback too, behind a tunnel.
+    pub(crate) fn after_tls_demand(&self, node: &str) -> Result<Option<Self>, AccessError> {
+        self.tls.is_none().then(|| self.with_local_secret(node.to_owned())).transpose()
+    }
+
     /// Names the options that may fix a failed handshake. The text continues an error message.
     pub(crate) fn tls_hint(&self, failure: &TlsFailure) -> String {
         match (failure, &self.secret) {
@@ -244,10 +250,11 @@ fn variable(name: &str) -> Option<std::ffi::OsString> {
     env::var_os(name).filter(|value| !value.is_empty())
 }
 
-/// Whether `host:port` has only loopback addresses.
+/// Whether `host:port` is a loopback address or `localhost`. Any other name could resolve to
+/// something else the next time.
 fn is_loopback(node: &str) -> bool {
-    let addresses = node.to_socket_addrs();
-    addresses.is_ok_and(|mut all| all.all(|address| address.ip().to_canonical().is_loopback()))
+    node.parse::<SocketAddr>().is_ok_and(|address| address.ip().to_canonical().is_loopback())
+        || node.rsplit_once(':').is_some_and(|(name, _)| name.eq_ignore_ascii_case("localhost"))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use driver::scylla::policies::address_translator::{AddressTranslator, Untranslat
 use driver::{Builder, ConnectError, ServerErrorKind, Session};
 
 use super::{ADMIN, Access, AccessError};
+use crate::screen::note;
 
 impl Access {
     /// Connects to the contact points, given as `host:port`. Also returns the access that worked.
@@ -29,7 +30,14 @@ impl Access {
                 continue;
             }
             access = match connected {
-                Ok(session) => return Ok((session, access)),
+                Ok(session) => {
+                    if let (Some((role, _)), None) = (&access.role, session.user()) {
+                        note(&format!(
+                            "warning: not logged in as {role}: the node asks for no login"
+                        ));
+                    }
+                    return Ok((session, access));
+                }
                 Err(error) if is_about_login(&error) => {
                     access.after_login_demand(hosts)?.ok_or_else(|| access.explain(error))?
                 }

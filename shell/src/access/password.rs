@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read as _, Write as _};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::Path;
 use std::{env, fmt, iter};
 
@@ -35,9 +36,12 @@ impl Password {
         }
     }
 
-    /// Prompts for the password. Returns `None` if standard input is not a terminal.
+    /// Prompts for the password. Returns `None` if neither standard input nor standard error is a
+    /// terminal.
     pub(crate) fn ask(user: &str) -> Result<Option<Self>, AccessError> {
-        let typed = io::stdin().is_terminal().then(|| prompt(user).map(Self)).transpose();
+        let (input, errors) = (io::stdin(), io::stderr());
+        let terminal = [input.as_fd(), errors.as_fd()].into_iter().find(BorrowedFd::is_terminal);
+        let typed = terminal.map(|terminal| prompt(user, terminal).map(Self)).transpose();
         typed.map_err(|error| AccessError::Password { from: "the terminal".to_owned(), error })
     }
 }
@@ -59,22 +63,21 @@ fn first_line(path: &Path) -> io::Result<String> {
 }
 
 /// Reads a line without echo. Ctrl-C is read as a key, so that the terminal is always restored.
-fn prompt(user: &str) -> io::Result<String> {
-    let input = io::stdin();
-    let before = termios::tcgetattr(&input)?;
+fn prompt(user: &str, input: BorrowedFd<'_>) -> io::Result<String> {
+    let before = termios::tcgetattr(input)?;
     let mut silent = before.clone();
     silent.local_modes -= LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG;
     silent.special_codes[SpecialCodeIndex::VMIN] = 1;
     silent.special_codes[SpecialCodeIndex::VTIME] = 0;
-    termios::tcsetattr(&input, OptionalActions::Now, &silent)?;
+    termios::tcsetattr(input, OptionalActions::Now, &silent)?;
     // Unbuffered, because later input belongs to the line editor.
     let keys = iter::from_fn(|| {
         let mut key = [0];
-        let read = rustix::io::retry_on_intr(|| rustix::io::read(&input, &mut key));
+        let read = rustix::io::retry_on_intr(|| rustix::io::read(input, &mut key));
         (read == Ok(1)).then_some(key[0])
     });
     let typed = write!(io::stderr(), "password for {user}: ").and_then(|()| edit(keys));
-    termios::tcsetattr(&input, OptionalActions::Now, &before)?;
+    termios::tcsetattr(input, OptionalActions::Now, &before)?;
     writeln!(io::stderr())?;
     typed
 }

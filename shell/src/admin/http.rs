@@ -167,16 +167,32 @@ impl Answer {
     ) -> Result<Self, AdminError> {
         let mut connection = Connection::within(args, limit)?;
         let mut sent = send(&connection.agent, connection.url(path));
-        if sent.as_ref().is_ok_and(|response| response.status() == StatusCode::UNAUTHORIZED)
-            && let Some(access) =
-                connection.access.after_login_demand(std::slice::from_ref(&connection.node))?
-        {
+        let Connection { node, access, .. } = &connection;
+        let next = match sent.as_ref().ok().filter(|it| it.status() == StatusCode::UNAUTHORIZED) {
+            Some(demand) if demand.headers().contains_key("www-authenticate") => {
+                access.after_login_demand(std::slice::from_ref(node))?
+            }
+            Some(_) => access.after_tls_demand(node)?,
+            None => None,
+        };
+        if let Some(access) = next {
             *args.last_access() = Some(access);
             connection = Connection::within(args, limit)?;
             sent = send(&connection.agent, connection.url(path));
         }
         let text = String::from_utf8_lossy(&connection.read_body(sent)?).into_owned();
         Ok(Self { node: connection.node, text })
+    }
+}
+
+impl AdminArgs {
+    /// Returns the access of the last request. Before the first one, it reads the files that the
+    /// options name, and prompts for the password.
+    pub(super) fn access(&self) -> Result<Access, AdminError> {
+        Ok(match &mut *self.last_access() {
+            Some(access) => access.clone(),
+            none => none.insert(self.options.resolve()?).clone(),
+        })
     }
 }
 
@@ -201,10 +217,7 @@ impl Connection {
     }
 
     fn within(args: &AdminArgs, limit: Duration) -> Result<Self, AdminError> {
-        let access = match &mut *args.last_access() {
-            Some(access) => access.clone(),
-            none => none.insert(args.options.resolve()?).clone(),
-        };
+        let access = args.access()?;
         Ok(Self { node: args.host.at(ADMIN_PORT), agent: agent(&access, limit), access })
     }
 

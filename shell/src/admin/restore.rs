@@ -172,6 +172,12 @@ pub type OpenBackup = fn(&[PathBuf], bool) -> Result<Box<dyn StoredRows>, String
 
 /// Runs `starling restore`.
 pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
+    // A password is asked for before a large backup is read.
+    if !args.dry_run
+        && let Err(error) = args.admin.access()
+    {
+        return ended(Err(error));
+    }
     let restored = if args.sources.iter().any(|source| is_archive(source)) {
         args.restore_archives(open)
     } else {

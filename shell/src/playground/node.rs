@@ -88,6 +88,8 @@ impl Nodes {
             let log = File::options().append(true).create(true).open(plan.log(node))?;
             let mut command = Command::new(&program);
             command.args(plan.arguments(node)).process_group(0);
+            // This may be set for the commands that talk to another cluster.
+            command.env_remove("STARLING_SECURITY__SECRET_FILE");
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
             self.0.push(command.spawn()?);
         }

@@ -37,7 +37,13 @@ pub(super) fn keeps(lines: &str) -> bool {
     !lines.trim().is_empty()
         && lines.len() <= ENTRY_BYTES_MAX
         && !has_password(lines)
-        && !lines.split(['\n', '\r']).any(has_password)
+        && !lines.split(['\n', '\r']).filter(|line| may_begin_secret(line)).any(has_password)
+}
+
+/// Whether a line may begin a statement with a password, unlike a column that is named so.
+fn may_begin_secret(line: &str) -> bool {
+    let mut words = line.split(|it: char| !it.is_alphanumeric()).map(str::to_ascii_uppercase);
+    words.any(|word| ["ALTER", "CREATE", "LOGIN"].contains(&&*word))
 }
 
 #[cfg(test)]
@@ -50,6 +56,7 @@ mod tests {
         for line in ["", "  ", "LOGIN me secret", " login me secret;", "USE k; LOGIN me secret"] {
             assert!(!keeps(line), "{line}");
         }
+        assert!(keeps("CREATE TABLE t (\nname text PRIMARY KEY,\npassword text\n);"));
         assert!(keeps("CREATE ROLE readers;") && keeps("LOGIN me"));
         for lines in [
             "CREATE ROLE me WITH LOGIN = true AND\nPASSWORD =\n'secret';",
