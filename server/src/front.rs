@@ -112,6 +112,8 @@ pub struct Front {
     slow: SlowQueries,
     /// One permit per connection. On a node with a secret, a connection gets it when it is admitted.
     places: Arc<Semaphore>,
+    /// Lets the roles that are no superusers change roles one at a time.
+    role_changes: Semaphore,
     draining: CancellationToken,
     /// Closes the connections when the node drains or is about to leave the cluster. It is a child
     /// of `draining`.
@@ -131,6 +133,7 @@ impl Front {
             collectors: SiblingLog::default(),
             slow: SlowQueries::default(),
             places,
+            role_changes: Semaphore::new(1),
             dismissed: ArcSwap::from_pointee(draining.child_token()),
             draining,
             parts,

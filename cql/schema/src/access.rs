@@ -122,6 +122,24 @@ impl Access {
         self.with_inherited(name).values().any(|role| role.is_superuser)
     }
 
+    /// Returns the names of all superusers, in time linear in the number of memberships.
+    pub fn superusers(&self) -> BTreeSet<&str> {
+        let mut members: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (name, role) in &self.roles {
+            for granted in &role.member_of {
+                members.entry(granted).or_default().push(name);
+            }
+        }
+        let direct = self.roles.iter().filter(|(_, role)| role.is_superuser);
+        let mut pending: Vec<_> = direct.map(|(name, _)| name.as_str()).collect();
+        let mut found = BTreeSet::new();
+        while let Some(name) = pending.pop() {
+            found.insert(name);
+            pending.extend(members.remove(name).unwrap_or_default());
+        }
+        found
+    }
+
     /// Returns a copy in which no role has a password hash.
     #[must_use]
     pub fn without_hashes(&self) -> Self {

@@ -18,7 +18,7 @@ use crate::clock::Clock;
 const LINES_MAX: u64 = 100;
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// The maximum length of a line's detail.
+/// A longer detail loses its middle. Both ends stay, so padding cannot hide a statement's subject.
 const DETAIL_BYTES_MAX: usize = 4 << 10;
 
 /// What has happened.
@@ -96,8 +96,12 @@ impl Audit {
         if event.is_refusal() && !self.has_room(event) {
             return;
         }
-        let detail = detail.to_string();
-        let detail = &detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)];
+        let mut detail = detail.to_string();
+        if detail.len() > DETAIL_BYTES_MAX {
+            let cut = [DETAIL_BYTES_MAX / 2, detail.len() - DETAIL_BYTES_MAX / 2];
+            let [from, to] = cut.map(|at| detail.floor_char_boundary(at));
+            detail.replace_range(from..to, " … ");
+        }
         let (event, role, client) = (event.name(), actor.role(), client.to_canonical());
         tracing::info!(target: "audit", event, role, %client, detail);
     }

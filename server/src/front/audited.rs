@@ -16,7 +16,7 @@ impl Front {
     pub(super) fn audit_refusal(&self, request: &InFlightRequest, error: &ErrorReply) {
         // The text is built only if the rate limit lets the line pass.
         let detail = Lazy(|| {
-            let statement = self.describe(&request.statement);
+            let statement = self.describe(request);
             format!("{}: {}", error.message, shown(&statement))
         });
         self.audit(Event::Refused, request, &detail);
@@ -35,11 +35,12 @@ impl Front {
             Err(_) => return,
         };
         // The printed form has no password, and no comments that could fill the line.
-        let text = self.describe(&request.statement);
+        let text = self.describe(request);
         let statement = sql::parse(&text).map_or_else(|_| shown(&text).into(), |it| it.to_string());
-        let keyspace = request.context.keyspace.as_deref();
-        let keyspace = keyspace.map(|name| format!("in keyspace {name}: ")).unwrap_or_default();
-        let detail = format!("{remark}{keyspace}{statement}");
+        // A prepared statement keeps the keyspace of its PREPARE. The client chooses its name.
+        let keyspace = request.known.as_ref().map_or(&request.context.keyspace, |it| &it.keyspace);
+        let keyspace = keyspace.as_ref().map(|name| format!("in keyspace {name:.64}: "));
+        let detail = format!("{remark}{}{statement}", keyspace.unwrap_or_default());
         self.audit(event, request, &detail);
     }
 

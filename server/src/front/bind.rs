@@ -11,7 +11,7 @@ use ring::HostId;
 use schema::access::Rights;
 use schema::{PeerMetadata, Snapshot};
 use tokio::time::Instant;
-use wire::{Batch, ErrorKind, ErrorReply, Execute, QueryParams, Values};
+use wire::{Batch, ErrorKind, ErrorReply, QueryParams, Values};
 
 use super::Front;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
@@ -52,7 +52,7 @@ impl Front {
         recent: &mut RecentStatements,
         texts: &Budget,
     ) -> Result<Plan, ErrorReply> {
-        let InFlightRequest { statement, context, prepared: planned, .. } = request;
+        let InFlightRequest { statement, context, prepared: planned, known, .. } = request;
         let (snapshot, peers) = (self.snapshot()?, self.parts.cluster.peer_metadata());
         planned.clear();
         let keeps_rights = self.parts.config.faults().on(Fault::KeepRights);
@@ -66,7 +66,9 @@ impl Front {
                 (prepared, &query.params)
             }
             StatementRequest::Execute(execute) => {
-                (self.plan_execute(execute, &snapshot, context, recent)?, &execute.params)
+                let found =
+                    recent.find(self, &execute.id).ok_or_else(|| unprepared(&execute.id))?;
+                (self.plan_execute(known.insert(found), &snapshot, context)?, &execute.params)
             }
             StatementRequest::Batch(batch) => {
                 let statements = self.plan_batch(batch, &snapshot, context, texts)?;
@@ -86,18 +88,16 @@ impl Front {
 
     fn plan_execute(
         &self,
-        execute: &Execute,
+        known: &KnownStatement,
         snapshot: &Snapshot,
         context: &RequestContext,
-        recent: &mut RecentStatements,
     ) -> Result<Arc<Prepared>, ErrorReply> {
-        let known = recent.find(self, &execute.id).ok_or_else(|| unprepared(&execute.id))?;
         match known.under(snapshot) {
             // Protocol v5 sends changed result columns with the rows, so no new PREPARE is needed.
             Err(ErrorReply { kind: ErrorKind::Unprepared { .. }, .. })
                 if context.known_columns.is_some() =>
             {
-                self.statements.renew(&known, snapshot)
+                self.statements.renew(known, snapshot, &context.actor)
             }
             prepared => prepared,
         }

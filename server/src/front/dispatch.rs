@@ -110,7 +110,7 @@ impl Front {
             self.counters.requests_for_rows.note(series, took);
         }
         let level = series.map_or_else(|| statement.consistency(), |(_, level)| level);
-        self.note_slow(took, context, level, || self.describe(statement));
+        self.note_slow(took, context, level, || self.describe(&request));
         Finish::Reply(self.reply(done, context))
     }
 
@@ -135,8 +135,11 @@ impl Front {
     }
 
     /// The text of a request, for the slow log and the audit log.
-    pub(super) fn describe(&self, statement: &StatementRequest) -> String {
-        match statement {
+    pub(super) fn describe(&self, request: &InFlightRequest) -> String {
+        if let Some(known) = &request.known {
+            return known.text.to_string();
+        }
+        match &request.statement {
             StatementRequest::Query(query) => query.text.to_string(),
             StatementRequest::Execute(execute) => self.text_of(&execute.id),
             StatementRequest::Batch(batch) => {

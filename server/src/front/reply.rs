@@ -27,7 +27,8 @@ impl Front {
                 let awaited = recent.take_unprepared(ids, self.parts.clock.now());
                 awaited.unwrap_or_else(|| self.id_on_all_nodes(ids, &snapshot))
             };
-            let known = self.statements.prepare(&prepare.text, keyspace, &snapshot, choose)?;
+            let (text, actor) = (&prepare.text, &context.actor);
+            let known = self.statements.prepare(text, keyspace, &snapshot, actor, choose)?;
             let prepared = known.under(&snapshot)?;
             recent.note_prepared(&known);
             Ok((known.id, prepared))

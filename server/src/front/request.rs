@@ -14,6 +14,7 @@ use wire::{Batch, Compression, Execute, Overrides, Query, Version};
 
 use super::memory::MemoryPermit;
 use super::requests::Operation;
+use super::statement::KnownStatement;
 use super::traced::RequestTrace;
 
 /// A request to execute CQL.
@@ -30,6 +31,8 @@ pub(super) struct InFlightRequest {
     pub(super) context: RequestContext,
     /// The statements as the current attempt has planned them.
     pub(super) prepared: SmallVec<[Arc<Prepared>; 1]>,
+    /// The cached statement of an EXECUTE. The cache may evict it before it is logged.
+    pub(super) known: Option<Arc<KnownStatement>>,
     /// The labels under which metrics count it, if it reads or writes rows.
     pub(super) series: Option<(Operation, Consistency)>,
     /// How often it was dispatched. A TRUNCATE during an attempt causes another one.
@@ -45,6 +48,7 @@ impl InFlightRequest {
             statement,
             context,
             prepared,
+            known: None,
             series: None,
             attempts: 0,
             plan_memory: None,

@@ -5,8 +5,10 @@
 
 use plan::RolePlan;
 use schema::MetadataChange;
-use schema::access::{PasswordHash, RoleChange};
+use schema::access::{PasswordHash, Rights, RoleChange};
 use security::password::{self, PASSWORD_BYTES_MAX};
+use tokio::sync::SemaphorePermit;
+use tokio::time::{Instant, timeout_at};
 use wire::{ErrorKind, ErrorReply};
 
 use super::Front;
@@ -18,14 +20,30 @@ impl Front {
         RolePlan { mut change, password, warnings }: RolePlan,
         context: &RequestContext,
     ) -> Result<Done, ErrorReply> {
+        let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
+        let _turn = self.turn_to_change_roles(context, deadline).await?;
         if let (RoleChange::Create { options, .. } | RoleChange::Alter { options, .. }, Some(it)) =
             (&mut change, &password)
         {
             options.password = Some(self.hash(it, context).await?);
         }
-        let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
         self.propose(MetadataChange::Role(change), context, deadline).await?;
         Ok(Done { warnings, ..Outcome::Void.into() })
+    }
+
+    /// Every role may alter itself. Without turns, one could fill the register's queue, and so keep
+    /// a superuser from dropping it.
+    async fn turn_to_change_roles(
+        &self,
+        context: &RequestContext,
+        deadline: Instant,
+    ) -> Result<Option<SemaphorePermit<'_>>, ErrorReply> {
+        if self.snapshot()?.rights.of(&context.actor).is_ok_and(Rights::is_superuser) {
+            return Ok(None);
+        }
+        let why = "too many changes of roles are waiting (nothing was changed)";
+        let turn = timeout_at(deadline, self.role_changes.acquire()).await;
+        turn.map(Result::ok).map_err(|_| ErrorReply::new(ErrorKind::Overloaded, why))
     }
 
     async fn hash(

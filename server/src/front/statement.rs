@@ -19,7 +19,7 @@ use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 use plan::{self, Prepared, prepared_id};
 use schema::Snapshot;
-use schema::access::Stage;
+use schema::access::{Actor, Stage};
 use wire::{ErrorKind, ErrorReply};
 
 use super::memory::LONG;
@@ -40,7 +40,8 @@ pub(super) struct KnownStatement {
     pub(super) text: Box<str>,
     /// The estimated memory of the text, the syntax tree and the plan.
     pub(super) bytes: usize,
-    keyspace: Option<Arc<str>>,
+    /// The keyspace of its unqualified names.
+    pub(super) keyspace: Option<Arc<str>>,
     syntax: sql::Statement,
     prepared: ArcSwap<Prepared>,
     /// How often its result columns or bind markers have changed since this node cached it.
@@ -108,13 +109,15 @@ impl StatementCache {
         text: &str,
         mut keyspace: Option<&Arc<str>>,
         snapshot: &Snapshot,
+        actor: &Actor,
         choose: impl FnOnce(Ids) -> StatementId,
     ) -> Result<Arc<KnownStatement>, ErrorReply> {
         let syntax = parse(text)?;
         let prepared = plan::prepare(&syntax, keyspace.map(AsRef::as_ref), snapshot)?;
         let is_about_roles =
             matches!(syntax, sql::Statement::Role(_)) && snapshot.value.access.stage != Stage::Open;
-        let types = if is_about_roles { Some(id_salt(snapshot)) } else { prepared.marker_types() };
+        let types =
+            if is_about_roles { Some(id_salt(snapshot, actor)) } else { prepared.marker_types() };
         let mut id = prepared_id(keyspace.map(AsRef::as_ref), text, types.as_deref());
         if keyspace.is_some() && is_qualified(&syntax) {
             let shared = prepared_id(None, text, types.as_deref());
@@ -167,9 +170,10 @@ impl StatementCache {
         &self,
         known: &KnownStatement,
         snapshot: &Snapshot,
+        actor: &Actor,
     ) -> Result<Arc<Prepared>, ErrorReply> {
         let keyspace = known.keyspace.as_ref();
-        let renewed = self.prepare(&known.text, keyspace, snapshot, |ids| ids.of_session)?;
+        let renewed = self.prepare(&known.text, keyspace, snapshot, actor, |ids| ids.of_session)?;
         if renewed.id != known.id || renewed.marker_changes != known.marker_changes {
             return Err(unprepared(&known.id));
         }
@@ -216,11 +220,12 @@ impl SentColumns {
 }
 
 /// Returns what the id of a statement about roles covers besides its text. All nodes know it, but
-/// no client does. A client could otherwise compute ids, and test guesses of a password against
-/// the cache.
-fn id_salt(snapshot: &Snapshot) -> String {
+/// no client does, and it differs between roles. A client could otherwise obtain the ids of another
+/// role, and test guesses of a password against the cache.
+fn id_salt(snapshot: &Snapshot, actor: &Actor) -> String {
     let key = &snapshot.value.secrets.current.key;
-    blake3::Hash::from(blake3::derive_key("starling ids of role statements", key)).to_string()
+    let key = blake3::derive_key("starling ids of role statements", key);
+    blake3::keyed_hash(&key, actor.role().unwrap_or_default().as_bytes()).to_string()
 }
 
 /// Returns the error that makes a driver prepare the statement again automatically.

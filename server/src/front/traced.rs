@@ -136,10 +136,33 @@ impl Front {
 /// Returns the statement text for a trace or a log. It is truncated, and the password of a role is
 /// masked. Any other statement that mentions a password is withheld, because it may store one.
 pub(super) fn shown(text: &str) -> Cow<'_, str> {
-    match sql::mask_passwords(&text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)]) {
-        Cow::Borrowed(text) if text.to_ascii_lowercase().contains("password") => {
-            "(a statement with a password)".into()
+    let text = &text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)];
+    match sql::mask_passwords(text) {
+        Cow::Borrowed(text) if !text.to_ascii_lowercase().contains("password") => text.into(),
+        // Only in a well-formed statement is it certain where the password ends.
+        Cow::Owned(masked) if matches!(sql::parse(text), Ok(sql::Statement::Role(_))) => {
+            masked.into()
         }
-        masked => masked,
+        _ => "(a statement with a password)".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_masked_or_its_statement_is_withheld() {
+        assert_eq!(shown("SELECT v FROM t"), "SELECT v FROM t");
+        assert_eq!(
+            shown("ALTER ROLE r WITH PASSWORD = 'a'"),
+            "ALTER ROLE r WITH PASSWORD = '*****'"
+        );
+        for text in [
+            "UPDATE u SET password = 'new' WHERE k = 1 -- and password = 'old'",
+            "CREATE ROLE r WITH PASSWORD = 'a';tail'",
+        ] {
+            assert_eq!(shown(text), "(a statement with a password)");
+        }
     }
 }

@@ -100,7 +100,7 @@ impl NodeHandshake {
             match (&self.security, kind) {
                 // Any stranger can cause this, so the rate of lines must be limited.
                 (Some(security), RefusalKind::ByThisNode) => {
-                    security.audit_refusal(peer.ip(), &news)
+                    security.audit_refusal(peer.ip(), &news);
                 }
                 _ => tracing::warn!("{news}"),
             }

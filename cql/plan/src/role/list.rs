@@ -131,9 +131,10 @@ fn list_roles(roles: &Roles<'_>) -> Plan {
 fn list_users(access: &Access, roles: &Roles<'_>) -> Plan {
     let columns =
         [("name", CqlType::Text), ("super", CqlType::Boolean), ("datacenters", CqlType::Text)];
+    let superusers = access.superusers();
     let users = roles.iter().filter(|(_, role)| role.can_login);
     let rows =
-        users.map(|(name, _)| vec![cell(name), flag(access.is_superuser(name)), cell("ALL")]);
+        users.map(|(name, _)| vec![cell(name), flag(superusers.contains(name)), cell("ALL")]);
     result("users", &columns, rows.collect())
 }
 
