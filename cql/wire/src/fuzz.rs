@@ -5,8 +5,9 @@ use bytes::BytesMut;
 use tokio_util::codec::Decoder;
 
 use crate::client::{BODY_BYTES_MAX, frame, ready_codec};
+use crate::compress::Compression;
 use crate::error::ErrorReply;
-use crate::frame::{Frame, FrameCodec};
+use crate::frame::{Frame, FrameCodec, opcode};
 use crate::reply::ReplyWriter;
 use crate::request::{Request, RequestError};
 use crate::value::Values;
@@ -33,6 +34,7 @@ fn walk(request: &Request) {
         Request::Batch(batch) => {
             batch.statements.iter().for_each(|statement| walk_values(&statement.values));
         }
+        Request::AuthResponse { token } => drop(token.credentials()),
         _ => {}
     }
 }
@@ -130,4 +132,13 @@ fn every_lengthened_body_is_refused_as_too_long() {
         let frame = ready_codec().decode(&mut BytesMut::from(&bytes[..])).unwrap().unwrap();
         assert_eq!(frame.request, Err(RequestError::TrailingBytes { bytes: 1 }));
     }
+}
+
+#[test]
+fn any_bytes_between_startup_and_login() {
+    check!().with_iterations(ITERATIONS).for_each(|bytes: &[u8]| {
+        let mut codec = FrameCodec::new(BODY_BYTES_MAX);
+        codec.start(Some(Compression::Lz4));
+        converse(codec, &frame(opcode::AUTH_RESPONSE, 0, bytes));
+    });
 }

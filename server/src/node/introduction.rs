@@ -97,12 +97,11 @@ impl Handshake for NodeHandshake {
 impl NodeHandshake {
     fn note_refusal(&self, peer: SocketAddr, kind: RefusalKind, why: &str) {
         if let Some(news) = self.cluster.refusals().note(peer, kind, why, self.clock.now()) {
-            match (&self.security, kind) {
+            if let (Some(security), RefusalKind::ByThisNode) = (&self.security, kind) {
                 // Any stranger can cause this, so the rate of lines must be limited.
-                (Some(security), RefusalKind::ByThisNode) => {
-                    security.audit_refusal(peer.ip(), &news);
-                }
-                _ => tracing::warn!("{news}"),
+                security.audit_refusal(peer.ip(), &news);
+            } else {
+                tracing::warn!("{news}");
             }
         }
     }

@@ -1,13 +1,17 @@
 //! The login on the CQL port, and the limits on connections that have not logged in.
 
-use std::io::{ErrorKind, Read as _};
-use std::net::TcpStream;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Shutdown, TcpStream};
+use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
-use starling_tests::cluster::settle;
-use starling_tests::cql::{frame_bytes, header_bytes, opcode, password_body, read_reply};
+use rustls::ClientConnection;
+use starling_tests::cluster::{READY_LIMIT, settle};
+use starling_tests::cql::{
+    frame_bytes, header_bytes, opcode, password_body, read_reply, startup_body,
+};
 use starling_tests::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
-use starling_tests::{Client, Cluster, Reply, admin};
+use starling_tests::{Client, Cluster, Reply, TestRng, admin};
 
 use super::nodes::logged;
 
@@ -125,5 +129,42 @@ fn strangers_take_neither_the_places_nor_the_logins_of_clients() -> Result<()> {
     ensure!(codes == [BAD_CREDENTIALS, OVERLOADED], "{codes:?}");
     ensure!(admin::counter(node, "starling_logins_failed_total")? == 90);
     pool[0].rows("SELECT key FROM system.local")?;
+    cluster.finish()
+}
+
+#[test]
+fn fuzz_every_port_with_damaged_openings() -> Result<()> {
+    let mut cluster = Cluster::builder("login-fuzz").nodes(1).secured().start()?;
+    let (node, mut chance) = (cluster.addresses()[0], TestRng::new("damaged openings"));
+    let mut tls = Vec::new();
+    ClientConnection::new(Arc::new(cluster.secret().trust()?), node.into())?.write_tls(&mut tls)?;
+    let cql = |version| {
+        // A token without a password is refused without a hash, so the test stays quick.
+        let token = frame_bytes(version, 1, opcode::AUTH_RESPONSE, b"\0\0\0\x04\0app");
+        [frame_bytes(version, 0, opcode::STARTUP, &startup_body()), token].concat()
+    };
+    let http =
+        b"POST /api/repair HTTP/1.1\r\nAuthorization: Bearer 00\r\nContent-Length: 2\r\n\r\n{}";
+    let openings = [tls, cql(4), cql(5), http.to_vec()];
+    for _ in 0..2_000 {
+        let mut bytes = chance.of_these(&openings).clone();
+        for _ in 0..chance.below(4) {
+            let at = chance.below(bytes.len());
+            bytes[at] = u8::try_from(chance.below(256))?;
+        }
+        bytes.truncate(chance.below(2 * bytes.len()));
+        let port = *chance.of_these(&[CQL_PORT, INTERNODE_PORT, ADMIN_PORT]);
+        let mut socket = TcpStream::connect((node, port))?;
+        socket.set_read_timeout(Some(READY_LIMIT))?;
+        // The node may reset the connection at any point, but it must end it.
+        let sent = socket.write_all(&bytes).and_then(|()| socket.shutdown(Shutdown::Write));
+        let ended = sent.and_then(|()| socket.read_to_end(&mut Vec::new()));
+        ensure!(!ended.is_err_and(|it| it.kind() == ErrorKind::WouldBlock), "{port}: {bytes:?}");
+    }
+    ensure!(admin::counter(node, "starling_logins_total")? == 0);
+    ensure!(admin::counter(node, "starling_logins_failed_total")? > 0);
+    let lines = cluster.node(0).log()?.lines().count();
+    ensure!(lines < 1_000, "strangers have caused {lines} lines in the log");
+    cluster.node(0).client()?;
     cluster.finish()
 }
