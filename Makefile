@@ -71,7 +71,6 @@ test: deps
 	cargo fmt --all --check
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
-	cargo clippy --release --locked --package starling-driver-api -- -D warnings
 	cargo build --release --locked --workspace --bins --tests --examples
 	cargo nextest run --release --locked --workspace --tests --profile ci -E "$$(tests/runnable)"
 	cargo test --release --locked --workspace --doc
