@@ -199,13 +199,17 @@ impl ServeArgs {
     }
 
     fn log_to_stderr(&self) -> Result<(), ParseError> {
-        let filter = match &self.log {
+        let mut filter = match &self.log {
             Some(filter) => EnvFilter::try_new(filter)?,
             None => EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info")),
         };
-        // A quieter log keeps its audit lines, unless the filter names them.
-        let names_audit = filter.to_string().split(',').any(|it| it.starts_with("audit"));
-        let filter = if names_audit { filter } else { filter.add_directive("audit=info".parse()?) };
+        // Unless the filter names these targets, a quieter log keeps its audit lines, and rustls is
+        // silent. Any client can make it warn, and the audit log reports that at a limited rate.
+        for (target, level) in [("audit", "info"), ("rustls", "off")] {
+            if !filter.to_string().split(',').any(|it| it.starts_with(target)) {
+                filter = filter.add_directive(format!("{target}={level}").parse()?);
+            }
+        }
         let builder = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(io::stderr)

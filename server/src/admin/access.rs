@@ -75,8 +75,12 @@ async fn check(state: &AdminState, caller: &Caller, asked: &Asked) -> Result<(),
         state.audit.record(event, actor, caller.address.ip(), &detail);
     };
     let actor = identify(state, caller, asked).await?;
-    let allowed = authorize(state, caller, asked, &actor);
-    allowed.inspect_err(|Refusal(_, why)| audit(Event::Refused, &actor, &format!(": {why}")))?;
+    authorize(state, caller, asked, &actor).inspect_err(|Refusal(status, why)| {
+        // Browsers and commands first try without credentials, and 401 asks them for some.
+        if *status != StatusCode::UNAUTHORIZED {
+            audit(Event::Refused, &actor, &format!(": {why}"));
+        }
+    })?;
     if let Some(ticket) = &caller.ticket {
         if !ticket.is_released() && actor != Actor::Anonymous {
             audit(Event::Login, &actor, "");
