@@ -151,6 +151,7 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
     let hosts: Vec<_> = args.hosts.iter().map(|host| host.at(CQL_PORT)).collect();
     let connected = runtime.block_on(args.access.resolve()?.connect(builder, &hosts));
     let (session, access) = connected.map_err(BenchError::Connect)?;
+    access.warn_if_anonymous(&session);
     if let Some(workload) = args.workload.iter().find(|it| args.plain && it.is_of_siblings()) {
         return Err(BenchError::NotPlain { workload: *workload });
     }

@@ -102,6 +102,7 @@ impl Shell {
     /// Connects to a cluster through these contact points, given as `host:port`.
     pub(crate) async fn connect(hosts: &[String], options: Options) -> Result<Self, ShellError> {
         let (session, access) = options.access.connect(builder(options.keyspace), hosts).await?;
+        access.warn_if_anonymous(&session);
         let screen = Screen::new();
         Ok(Self {
             home: session.home(),

@@ -30,19 +30,19 @@ impl Access {
                 continue;
             }
             access = match connected {
-                Ok(session) => {
-                    if let (Some((role, _)), None) = (&access.role, session.user()) {
-                        note(&format!(
-                            "warning: not logged in as {role}: the node asks for no login"
-                        ));
-                    }
-                    return Ok((session, access));
-                }
+                Ok(session) => return Ok((session, access)),
                 Err(error) if is_about_login(&error) => {
                     access.after_login_demand(hosts)?.ok_or_else(|| access.explain(error))?
                 }
                 Err(error) => return Err(access.explain(error)),
             };
+        }
+    }
+
+    /// Warns if a role was given but the node has admitted the session without a login.
+    pub(crate) fn warn_if_anonymous(&self, session: &Session) {
+        if let (Some((role, _)), None) = (&self.role, session.user()) {
+            note(&format!("warning: not logged in as {role}: the node asks for no login"));
         }
     }
 

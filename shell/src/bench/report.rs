@@ -33,7 +33,7 @@ pub(super) struct Outcome {
     p999_ms: f64,
     max_ms: f64,
     /// CPU microseconds per operation, summed over all nodes. `None` if any node's value is
-    /// missing.
+    /// missing, or if no node was measured.
     cpu_us: Option<f64>,
     nodes: Vec<NodeCpu>,
 }
@@ -74,7 +74,11 @@ impl Outcome {
             p99_ms: done.times.permille_ms(990),
             p999_ms: done.times.permille_ms(999),
             max_ms: done.times.permille_ms(1_000),
-            cpu_us: nodes.iter().map(|node| node.cpu_us).sum(),
+            cpu_us: nodes
+                .iter()
+                .map(|it| it.cpu_us)
+                .sum::<Option<_>>()
+                .filter(|_| !nodes.is_empty()),
             nodes,
         }
     }
