@@ -132,18 +132,18 @@ fn show(costs: &Costs) {
         ("baseline siblings", "a read and a write, baseline", Some(("siblings", "this build's"))),
         ("cassandra write", "a write, Cassandra", Some(("write", "Starling's"))),
         ("cassandra read", "a read, Cassandra", Some(("read", "Starling's"))),
-        ("tls write", "a write, TLS everywhere", Some(("open write", "open writes"))),
-        ("tls read", "a read, TLS everywhere", Some(("open read", "open reads"))),
-        ("role write", "a write, TLS and grants", Some(("tls write", "a superuser's"))),
-        ("role read", "a read, TLS and grants", Some(("tls read", "a superuser's"))),
-        ("flood read", "a read, TLS and grants, during a flood", None),
+        ("secured write", "a write with TLS and grants", Some(("open write", "open writes"))),
+        ("secured read", "a read with TLS and grants", Some(("open read", "open reads"))),
+        ("check", "the permission check of a statement", Some(("open read", "open reads"))),
+        ("calm read", "a secured read, alone on the machine", None),
+        ("flood read", "the same during a flood", Some(("calm read", "calm reads"))),
     ];
     for (name, text, beside) in rows {
         let Some(cpu_us) = costs.median(name, |cost| cost.cpu_us) else { continue };
         let per_second = costs.median(name, |cost| cost.per_second).unwrap_or_default();
         let beside = beside.and_then(|(other, text)| Some((costs.ratio(name, other)?, text)));
-        let beside = beside.map_or_else(String::new, |(ratio, text)| format!("{ratio:.2} {text}"));
-        println!("| {text} | {cpu_us:.1} µs | {per_second:.0} | {beside} |");
+        let beside = beside.map_or_else(String::new, |(ratio, text)| format!("{ratio:.3} {text}"));
+        println!("| {text} | {cpu_us:.2} µs | {per_second:.0} | {beside} |");
     }
 }
 

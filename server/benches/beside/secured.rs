@@ -1,7 +1,10 @@
 //! The cost of TLS and permissions, and what a flood of strangers leaves for clients.
 //!
-//! Two clusters run at once, and the workloads take turns on them. The flood opens 10 000 silent
-//! connections and sends 1 000 wrong passwords a second to one node, all on loopback.
+//! An open and a secured cluster are loaded at the same time, so that changes of the machine's
+//! speed affect both. A permission check costs far less than their noise, so it is timed alone.
+//!
+//! The flood opens 10 000 silent connections and sends 1 000 wrong passwords a second to one node,
+//! all on loopback.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,12 +14,15 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use schema::access::{ADMIN, Access, Actor, Permission, Resource, Role, RoleId};
+use schema::testing::formed;
+use schema::{ClusterMetadata, Snapshot};
 use starling_server::clock::Stopwatch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
-use super::{Costs, ROUNDS, bench};
+use super::{Cost, Costs, ROUNDS, bench, timed};
 
 const OPEN: &str = "127.0.1.1";
 const SECURED: &str = "127.0.2.1";
@@ -46,25 +52,51 @@ pub(super) fn measure(starling: &str, home: &Path, costs: &mut Costs) -> Result<
     // The role creates the benchmark's keyspace, and so gets its grants on it.
     let create = format!(
         "CREATE ROLE bench WITH PASSWORD = '{PASSWORD}' AND LOGIN = true; \
-         GRANT CREATE ON ALL KEYSPACES TO bench"
+         GRANT CREATE ON ALL KEYSPACES TO bench; GRANT SELECT ON KEYSPACE system_views TO bench"
     );
     run(starling, &[&["shell", SECURED, "-e", &create], &superuser[..]].concat())?;
-    let mut turns = [
-        (["role write", "role read"], SECURED, &role[..]),
-        (["tls write", "tls read"], SECURED, &superuser[..]),
-        (["open write", "open read"], OPEN, &[][..]),
-    ];
-    for round in 1..=ROUNDS {
+    for round in (1..).take(ROUNDS) {
         eprintln!("secured round {round} of {ROUNDS}");
-        for (names, host, options) in turns {
-            for (name, workload) in names.into_iter().zip(["write", "read"]) {
-                costs.note(name, bench(starling, host, workload, options)?);
-            }
+        for (workload, open, secured) in
+            [("write", "open write", "secured write"), ("read", "open read", "secured read")]
+        {
+            std::thread::scope(|scope| {
+                let other = scope.spawn(|| bench(starling, OPEN, workload, &[]));
+                costs.note(secured, bench(starling, SECURED, workload, &role)?);
+                costs.note(open, other.join().expect("a benchmark does not panic")?);
+                anyhow::Ok(())
+            })?;
         }
-        turns.reverse();
-        costs.note("flood read", during_flood(|| bench(starling, SECURED, "read", &role))?);
+        costs.note("check", check_permissions()?);
+        let read = || bench(starling, SECURED, "read", &role);
+        costs.note("calm read", read()?);
+        costs.note("flood read", during_flood(round, read)?);
     }
     Ok(())
+}
+
+/// Times what binding a statement does for permissions, among 1 000 roles. The role has a grant on
+/// each of 1 000 tables.
+fn check_permissions() -> Result<Cost> {
+    const CHECKS: u32 = 1_000_000;
+    let mut access = Access::secured();
+    let plain = Role { is_superuser: false, ..access.roles[ADMIN].clone() };
+    let tables: Vec<_> =
+        (0..1_000).map(|it| Resource::table("app", &format!("table_{it}"))).collect();
+    for number in 2..=1_000 {
+        access.roles.insert(format!("role_{number}"), Role { id: RoleId(number), ..plain.clone() });
+    }
+    let grants = tables.iter().map(|table| (table.clone(), Permission::Select.into())).collect();
+    access.roles.insert("role_500".to_owned(), Role { id: RoleId(500), grants, ..plain });
+    let snapshot = Snapshot::new(ClusterMetadata { access: access.into(), ..formed() })?;
+    let actor = Actor::Role { id: RoleId(500), name: "role_500".into() };
+    timed(CHECKS, || {
+        for table in tables.iter().cycle().take(CHECKS as usize) {
+            let actor = std::hint::black_box(actor.clone());
+            snapshot.rights.of(&actor)?.require(Permission::Select, table)?;
+        }
+        Ok(())
+    })
 }
 
 fn run(starling: &str, words: &[&str]) -> Result<()> {
@@ -108,18 +140,18 @@ impl Drop for Nodes {
     }
 }
 
-fn during_flood<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+fn during_flood<T>(round: u8, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let flood = scope.spawn(|| runtime.block_on(flood(&is_over)));
+        let flood = scope.spawn(|| runtime.block_on(flood(round, &is_over)));
         let outcome = work();
         is_over.store(true, Ordering::Relaxed);
         flood.join().expect("the flood does not panic").and(outcome)
     })
 }
 
-async fn flood(is_over: &AtomicBool) -> Result<()> {
+async fn flood(round: u8, is_over: &AtomicBool) -> Result<()> {
     static ANSWERED: AtomicU32 = AtomicU32::new(0);
     let (mut tasks, mut ticks) = (JoinSet::new(), tokio::time::interval(Duration::from_millis(1)));
     let (stopwatch, mut logins, mut sent) = (Stopwatch::start(), JoinSet::new(), 0);
@@ -136,7 +168,7 @@ async fn flood(is_over: &AtomicBool) -> Result<()> {
         });
         if sent % 1_000 == 0 {
             // Each of these is a new machine with the right password of the role under attack.
-            let from = [127, 0, 4, u8::try_from(sent / 1_000)?];
+            let from = [127, 1, round, u8::try_from(sent / 1_000)?];
             logins.spawn(async move {
                 let stopwatch = Stopwatch::start();
                 ensure!(log_in(from, PASSWORD).await? == AUTH_SUCCESS, "a right password failed");
@@ -147,9 +179,10 @@ async fn flood(is_over: &AtomicBool) -> Result<()> {
     }
     let slowest =
         logins.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.into_iter().max();
+    let slowest = slowest.unwrap_or_default();
     let (answered, took) = (ANSWERED.swap(0, Ordering::Relaxed), stopwatch.elapsed());
     eprintln!(
-        "flood of {took:.1?}: {answered} of {sent} guesses answered, slowest login {slowest:.0?}"
+        "flood of {took:.1?}: {answered} of {sent} guesses answered, slowest login {slowest:.2?}"
     );
     Ok(())
 }
