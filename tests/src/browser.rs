@@ -62,8 +62,13 @@ impl Browser {
         for domain in ["Network.enable", "Runtime.enable", "Log.enable", "Page.enable"] {
             browser.call(domain, &json!({}))?;
         }
-        browser.call("Page.navigate", &json!({ "url": url }))?;
+        browser.go_to(url)?;
         Ok(browser)
+    }
+
+    /// Opens another page in the same tab.
+    pub fn go_to(&mut self, url: &str) -> Result<()> {
+        self.call("Page.navigate", &json!({ "url": url })).map(drop)
     }
 
     /// Evaluates a JavaScript expression in the page.

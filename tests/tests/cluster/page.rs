@@ -155,3 +155,21 @@ fn every_view_is_the_same_for_clients_and_operators() -> Result<()> {
     ensure!(starling(node, &["view", "../status"])?.status.code() == Some(1));
     cluster.finish()
 }
+
+#[test]
+fn the_page_of_a_secured_cluster_works_after_the_browser_has_logged_in() -> Result<()> {
+    let cluster = Cluster::builder("page-secured").nodes(1).secured().start()?;
+    cluster.define(&[
+        "CREATE ROLE watcher WITH LOGIN = true AND PASSWORD = 'watches'",
+        "GRANT SELECT ON KEYSPACE system_views TO watcher",
+    ])?;
+    let address = format!("{}:{}/", cluster.addresses()[0], place::ADMIN_PORT);
+    // A headless browser has no login dialog, but remembers the credentials of a URL.
+    let mut browser = Browser::open(&format!("http://watcher:watches@{address}"), 1200, 900)?;
+    browser.wait_for("Starling")?;
+    browser.go_to(&format!("http://{address}"))?;
+    for text in ["✓ ready", "1 of 1"] {
+        browser.wait_for(text)?;
+    }
+    cluster.finish()
+}

@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use rustix::process::Signal;
 use starling_tests::cluster::READY_LIMIT;
 use starling_tests::machines::Machines;
 use starling_tests::wait;
@@ -22,13 +23,26 @@ fn a_node_is_secured_and_then_used_from_another_machine() -> Result<()> {
     run(&machines, NODE, "starling secret new /var/lib/starling/secret")?;
     let serve = "starling serve --data-dir /var/lib/starling/data --listen 10.0.0.1 --insecure";
     machines.start(NODE, &format!("env {ON_NODE} {serve} --set node.threads=2"))?;
-    secure(&machines).and_then(|()| connect(&machines)).inspect_err(|_| machines.report())
+    secure(&machines).and_then(|()| connect(&machines)).inspect_err(|_| machines.report())?;
+
+    machines.stop(NODE, Signal::TERM)?;
+    machines.start(NODE, &format!("env {ON_NODE} {serve} --set cql.tls=optional"))?;
+    for command in [SHELL, STATUS] {
+        let plain = format!("{command} -u admin --password-file password --allow-plain-password");
+        wait::until_ok("a login in plain text", READY_LIMIT, || {
+            run(&machines, WORKSTATION, &plain)
+        })?;
+        refused(&machines, command, "requires a login")?;
+    }
+    Ok(())
 }
 
 fn secure(machines: &Machines) -> Result<()> {
     wait::until_ok("the node", READY_LIMIT, || run(machines, WORKSTATION, SHELL))?;
     // An open cluster ignores the role, so the password is not sent.
-    run(machines, WORKSTATION, &format!("STARLING_PASSWORD=unused {SHELL} -u ann"))?;
+    let ignored = machines.run(WORKSTATION, &format!("STARLING_PASSWORD=unused {SHELL} -u ann"))?;
+    let is_warned = ignored.stderr.contains("not logged in as ann");
+    ensure!(ignored.status.success() && is_warned, "{ignored:?}");
     refused(machines, "starling secure nodes --host 10.0.0.1", "--secret-file")?;
     for (command, shown) in [
         ("status", "next: run `starling secure nodes`"),

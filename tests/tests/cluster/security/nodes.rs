@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustls::{ClientConnection, StreamOwned};
 use security::{NODE_NAME, NodeTls};
 use starling_tests::cluster::{READY_LIMIT, settle};
+use starling_tests::cql::blob_literal;
 use starling_tests::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
 use starling_tests::recorder::Recorder;
 use starling_tests::{Client, Cluster, Consistency, Node, TestSecret, admin, log, place};
@@ -80,6 +81,36 @@ fn a_node_refuses_to_start_with_a_wrong_file_or_with_flags_that_do_not_fit_its_c
     node.set("security.secret_file=");
     refuses_to_start(node, "cannot start without its secret")?;
     ensure!(!node.log()?.contains(&secret.first().to_line()[..40]));
+    cluster.finish()
+}
+
+#[test]
+fn a_context_of_the_open_cluster_works_until_its_clients_are_secured() -> Result<()> {
+    let builder = Cluster::builder("stages").nodes(1).secured().set("listen.insecure=true");
+    let mut cluster = builder.start()?;
+    let (node, file) = (cluster.addresses()[0], cluster.secret_file().display().to_string());
+    cluster.define(&[KEYSPACE, "CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
+    let mut anonymous = Client::connect(node)?;
+    anonymous.run_at("INSERT INTO app.t (k, v) VALUES (1, 1)", Consistency::One)?;
+    let write_with_context = |client: &mut Client| -> Result<String> {
+        let rows = client.rows_at("SELECT context() FROM app.t WHERE k = 1", Consistency::One)?;
+        let context = blob_literal(rows.cells[0][0].as_deref().context("no context")?);
+        Ok(format!("INSERT INTO app.t (k, v) VALUES (1, 2) USING CONTEXT {context}"))
+    };
+    let of_open_cluster = write_with_context(&mut anonymous)?;
+
+    cluster.command(0, &["secure", "nodes", "--secret-file", &file])?;
+    anonymous.run_at(&of_open_cluster, Consistency::One)?;
+    let of_secured_nodes = write_with_context(&mut anonymous)?;
+    let refusal = anonymous.refusal("CREATE ROLE mine WITH SUPERUSER = true")?;
+    ensure!(refusal.message.contains("not anonymous"), "{refusal:?}");
+
+    cluster.command(0, &["secure", "clients", "--force", "--secret-file", &file])?;
+    anonymous.drain()?;
+    let mut admin = cluster.node(0).client()?;
+    admin.run_at(&of_secured_nodes, Consistency::One)?;
+    let refusal = admin.refusal_at(&of_open_cluster, Consistency::One)?;
+    ensure!(refusal.message.contains("context"), "{refusal:?}");
     cluster.finish()
 }
 
