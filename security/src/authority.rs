@@ -131,7 +131,7 @@ fn unlimited(subject: &str, names: Vec<String>) -> Result<CertificateParams, rcg
     Ok(params)
 }
 
-/// Turns random bytes into a P-256 key. One value in 2³² is no valid key, and is hashed again.
+/// Turns random bytes into a P-256 key. One value in 2³² is out of range, and is hashed again.
 fn p256_key(mut bytes: [u8; 32]) -> Result<KeyPair, rcgen::Error> {
     let key = loop {
         match PrivateKey::from_private_key(&ECDH_P256, &bytes) {

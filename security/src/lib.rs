@@ -6,7 +6,7 @@
 //!                         +-- the admin token, and the first password of `admin`
 //! ```
 //!
-//! Every node has the secret and issues its own certificates, so nobody distributes or renews them.
+//! Every node has the secret and issues its own certificates, so operators need not manage them.
 //!
 //! Invariant: no `Debug` output and no error shows a secret, a key, a password or a hash.
 //!

@@ -1,4 +1,4 @@
-//! The CQL connections that may send requests, and who is on each of them.
+//! The CQL connections that may send requests, with their roles.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -84,7 +84,7 @@ impl HashQueue {
         receiver
     }
 
-    /// Starts the next job that somebody still waits for.
+    /// Starts the next job that a client still waits for.
     pub(super) fn start(&mut self, allows_suspects: bool) -> Option<(Turn, Work)> {
         self.jobs.retain(|_, job| !job.progress.is_closed());
         let (turn, job) = self.jobs.iter_mut().next()?;

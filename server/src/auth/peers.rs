@@ -120,7 +120,7 @@ impl Security {
         Ok(self.revocable(connection, trust, None))
     }
 
-    /// An empty node does not know the stage. It must not take its first metadata from a stranger.
+    /// An empty node does not know the stage. It must not take its first metadata in plain text.
     fn allows_plain_peers(&self) -> bool {
         (self.stage() == Stage::Open && self.cluster.epoch() > 0)
             || self.faults.on(Fault::FallBackToPlain)

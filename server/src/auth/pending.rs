@@ -1,6 +1,6 @@
-//! Bounds the connections of a port that have not proved who they are.
+//! Bounds the connections of a port that are not authenticated yet.
 //!
-//! They have their own limit, so strangers cannot take the places of clients and nodes. At the
+//! They have their own limit, so a flood cannot take the places of clients and nodes. At the
 //! limit, the oldest connection of the address with the most connections is closed.
 
 use std::collections::BTreeMap;
@@ -116,7 +116,7 @@ impl Ticket {
         None
     }
 
-    /// Lifts the limits, because the other end has proved who it is.
+    /// Lifts the limits, because the connection is authenticated.
     pub fn release(&self) {
         if !self.is_released.swap(true, Ordering::Relaxed) {
             self.pending.state().remove(self.network, self.number);

@@ -147,7 +147,7 @@ impl Security {
         }
     }
 
-    /// Whether nobody can read a password on this connection, as far as the node can tell.
+    /// Whether this connection is safe for a password, as far as the node can tell.
     pub fn may_send_password(&self, is_tls: bool, client: IpAddr) -> bool {
         is_tls || client.to_canonical().is_loopback() || self.client_tls == ClientTlsMode::Optional
     }

@@ -1,4 +1,4 @@
-//! Counts failed logins, and decides whose attempts are slowed down. Nobody is locked out.
+//! Counts failed logins, and decides which attempts are delayed. There is no lockout.
 //!
 //! Failures count against the client's network and against the role. A network that has logged in
 //! as a role before has a count of its own for that role, so that others' guesses do not slow it.
@@ -122,7 +122,7 @@ impl Throttle {
         }
     }
 
-    /// Known pairs are bounded by themselves, so strangers cannot use up their room.
+    /// Known pairs are bounded by themselves, so a flood cannot displace their counts.
     fn is_full(&self, source: Source) -> bool {
         !matches!(source, Source::Known(..)) && self.failures.len() >= ENTRIES_MAX
     }
