@@ -12,7 +12,7 @@
 #   make prove-power      500 power cuts and 100 damaged files; resumable
 #   make prove-growth     a million rows go from three nodes to four while clients are timed
 #   make prove-soak       30 minutes of expiring, deleted and hot rows, in which nothing may grow
-#   make bench            three nodes, compared with raw RocksDB and a raw connection
+#   make bench            three nodes, compared with raw RocksDB, a raw connection and a secured cluster
 #   make bench-parts      microbenchmarks of merges, plans, frames and commits
 #   make fuzz             every fuzz target for FUZZ_S seconds
 #   make image            the image starling:latest, for docker/compose.yaml

@@ -223,9 +223,7 @@ impl Security {
             }
             for (id, _) in removed.extract_if(.., |_, at| now >= *at + REVOKE_AFTER) {
                 self.revoked.send_if_modified(|revoked| revoked.insert(Trust::Secret(id)));
-                if let Some(snapshot) = self.cluster.snapshot() {
-                    self.clients.close_derived(&snapshot);
-                }
+                self.clients.close_derived();
             }
             self.audit.report_suppressed();
             sleep(RELOAD_EVERY).await;

@@ -20,14 +20,14 @@ impl Front {
         RolePlan { mut change, password, warnings }: RolePlan,
         context: &RequestContext,
     ) -> Result<Done, ErrorReply> {
-        let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
-        let _turn = self.turn_to_change_roles(context, deadline).await?;
+        let deadline = || self.parts.clock.now() + self.parts.config.timeouts.metadata;
+        let _turn = self.turn_to_change_roles(context, deadline()).await?;
         if let (RoleChange::Create { options, .. } | RoleChange::Alter { options, .. }, Some(it)) =
             (&mut change, &password)
         {
             options.password = Some(self.hash(it, context).await?);
         }
-        self.propose(MetadataChange::Role(change), context, deadline).await?;
+        self.propose(MetadataChange::Role(change), context, deadline()).await?;
         Ok(Done { warnings, ..Outcome::Void.into() })
     }
 

@@ -34,14 +34,17 @@ pub(super) fn prepare(file: &Path) -> io::Result<()> {
 /// password: running a masked entry again would make the mask the password.
 pub(super) fn keeps(lines: &str) -> bool {
     // A command needs no semicolon, so a statement may also begin at any line.
+    let mut rests = lines.match_indices(['\n', '\r']).map(|(at, _)| &lines[at + 1..]);
     !lines.trim().is_empty()
         && lines.len() <= ENTRY_BYTES_MAX
         && !has_password(lines)
-        && !lines.split(['\n', '\r']).filter(|line| may_begin_secret(line)).any(has_password)
+        && !rests.any(|rest| may_begin_secret(rest) && has_password(rest))
 }
 
-/// Whether a line may begin a statement with a password, unlike a column that is named so.
-fn may_begin_secret(line: &str) -> bool {
+/// Whether the first line of `text` may begin a statement with a password, unlike a column that is
+/// named so.
+fn may_begin_secret(text: &str) -> bool {
+    let line = text.split(['\n', '\r']).next().unwrap_or_default();
     let mut words = line.split(|it: char| !it.is_alphanumeric()).map(str::to_ascii_uppercase);
     words.any(|word| ["ALTER", "CREATE", "LOGIN"].contains(&&*word))
 }
@@ -62,6 +65,7 @@ mod tests {
             "CREATE ROLE me WITH LOGIN = true AND\nPASSWORD =\n'secret';",
             "TRACING ON\nalter user me with password 'secret'",
             "TRACING ON\nLOGIN me 'secret'",
+            "TRACING ON\nALTER ROLE me\nPASSWORD = 'secret';",
             "ALTER ROLE me WITH PASWORD = 'secret';",
         ] {
             assert!(!keeps(lines), "{lines}");

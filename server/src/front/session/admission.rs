@@ -218,11 +218,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             driver_name: driver_name.take(),
             driver_version: driver_version.take(),
         };
-        let registration = self.front.parts.clients.register(client, close.clone());
-        // Metadata that has arrived since the check has not closed this connection.
-        if self.front.parts.cluster.snapshot().is_some_and(|it| it.rights.of(&actor).is_err()) {
-            close.cancel();
-        }
+        let parts = &self.front.parts;
+        let registration = parts.clients.register(client, close.clone(), &parts.cluster);
         self.codec.ready(self.entrance.compression);
         self.entrance.registration = Some(registration);
         (self.entrance.step, self.entrance.actor) = (Step::Admitted, actor);

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
+use security::Secret;
 use starling_tests::cluster::settle;
 use starling_tests::cql::{Ask, frame_bytes, opcode, query_body, read_reply};
 use starling_tests::{Client, Cluster, Consistency, Reply, place};
@@ -58,6 +59,18 @@ fn changed_files_are_loaded_and_broken_ones_are_reported_and_ignored() -> Result
     logged(cluster.node(0), "cert.pem: its certificate has expired")?;
     ensure!(log_in(&expired).is_err_and(|error| error.to_string().contains("expired")));
     connected.rows("SELECT key FROM system.local")?;
+    cluster.finish()
+}
+
+#[test]
+fn removing_a_secret_ends_the_sessions_of_its_password_and_no_others() -> Result<()> {
+    let mut cluster = Cluster::builder("stolen-secret").nodes(1).secured().start()?;
+    let mut thief = cluster.node(0).client()?;
+    thief.run("ALTER ROLE admin WITH PASSWORD = 'chosen'")?;
+    let mut other = Client::log_in(cluster.addresses()[0], "admin", "chosen")?;
+    cluster.secret().write(&[&Secret::generate()?])?;
+    thief.drain()?;
+    other.rows("SELECT key FROM system.local")?;
     cluster.finish()
 }
 

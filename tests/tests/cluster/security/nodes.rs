@@ -42,11 +42,16 @@ fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> R
     // This peer trusts the node, but has no certificate.
     let mut anonymous = rustls::ClientConfig::clone(&NodeTls::new(&secret.read()?)?.client);
     anonymous.client_auth_cert_resolver = secret.trust()?.client_auth_cert_resolver;
-    let tls = ClientConnection::new(Arc::new(anonymous), NODE_NAME.try_into()?)?;
-    let mut stream = StreamOwned::new(tls, TcpStream::connect((seed, INTERNODE_PORT))?);
-    let answer = stream.write_all(b"hello").and_then(|()| stream.read(&mut [0]));
-    ensure!(answer.is_err(), "{answer:?}");
-    logged(cluster.node(0), "it has sent no certificate")?;
+    let anonymous = Arc::new(anonymous);
+    // The log has a rate limit, which the other nodes may have used up for the moment.
+    settle("the node to name the cause", || {
+        let tls = ClientConnection::new(Arc::clone(&anonymous), NODE_NAME.try_into()?)?;
+        let mut stream = StreamOwned::new(tls, TcpStream::connect((seed, INTERNODE_PORT))?);
+        let answer = stream.write_all(b"hello").and_then(|()| stream.read(&mut [0]));
+        ensure!(answer.is_err(), "{answer:?}");
+        ensure!(cluster.nodes()[0].log()?.contains("it has sent no certificate"));
+        Ok(())
+    })?;
     logged(cluster.node(0), "it is in plain text, and this node requires TLS")?;
     ensure!(epochs_of(seed, &secret)? == before);
 
