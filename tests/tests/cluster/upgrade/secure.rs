@@ -88,13 +88,13 @@ fn a_released_cluster_is_secured_and_its_secret_rotated_without_a_failed_request
         Ok(())
     })?;
     ensure!(Client::log_in(first, "admin", &old.admin_password()).is_err());
+    application.check()?;
 
     cluster.node(1).stop()?;
     cluster.node(1).set("listen.insecure=false");
     cluster.node(1).start()?;
     cluster.node(1).wait_ready(READY_LIMIT)?;
     cluster.node(1).client()?.rows("SELECT k FROM app.kept LIMIT 1")?;
-    application.check()?;
     cluster.finish()
 }
 
