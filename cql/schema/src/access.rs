@@ -42,7 +42,7 @@ pub const GRANTS_MAX: usize = 10_000;
 /// The maximum length of a role's name.
 pub const ROLE_NAME_BYTES_MAX: usize = 256;
 
-/// Who may do what in a cluster.
+/// The roles, the grants and the security stage of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Access {
     /// How far the cluster is secured.

@@ -63,7 +63,7 @@ impl TlsFailure {
     /// ```
     pub fn of(error: &io::Error) -> Option<Self> {
         Some(match error.get_ref()?.downcast_ref()? {
-            // The CAs of all clusters have the same name, so a foreign one has a bad signature.
+            // A foreign CA that has the name of a trusted one gives a bad signature.
             Error::InvalidCertificate(Flaw::UnknownIssuer | Flaw::BadSignature) => Self::UnknownCa,
             Error::InvalidCertificate(Flaw::Expired | Flaw::ExpiredContext { .. }) => Self::Expired,
             Error::InvalidCertificate(Flaw::NotValidYet | Flaw::NotValidYetContext { .. }) => {

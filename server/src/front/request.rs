@@ -89,7 +89,7 @@ pub(super) struct RequestContext {
     pub(super) begun: Instant,
     /// The client's address.
     pub(super) client: IpAddr,
-    /// Who the client has logged in as.
+    /// The client's role, if it has logged in.
     pub(super) actor: Actor,
     /// The session's keyspace.
     pub(super) keyspace: Option<Arc<str>>,

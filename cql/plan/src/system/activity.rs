@@ -80,7 +80,7 @@ pub(super) const TABLES: &[SystemTable] = &[
 pub struct ConnectedClient {
     /// The client's address.
     pub address: SocketAddr,
-    /// Who it has logged in as.
+    /// The client's role, if it has logged in.
     pub actor: Actor,
     /// Whether it uses TLS.
     pub is_tls: bool,

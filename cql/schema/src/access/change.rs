@@ -126,7 +126,7 @@ impl RoleChange {
                     return superuser_only(options.can_login.is_some(), why);
                 }
                 on_role(Permission::Alter, name)?;
-                // Whoever sets a superuser's password can become that superuser.
+                // A role that sets a superuser's password could log in as that superuser.
                 let why = "Only superusers can alter a role with superuser status";
                 superuser_only(access.is_superuser(name), why)
             }

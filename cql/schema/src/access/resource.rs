@@ -177,7 +177,7 @@ impl Resource {
         }
     }
 
-    /// The keyspace that the resource is, or lies in.
+    /// The keyspace of the resource, if it has one.
     pub fn keyspace(&self) -> Option<&str> {
         match self {
             Self::Keyspace(name) | Self::AllTables(name) | Self::Table(name, _) => Some(name),

@@ -53,7 +53,7 @@ pub(super) enum Step {
 /// The stream of an `AUTH_RESPONSE`, and its outcome.
 type CheckedLogin = (i16, Result<Actor, LoginError>);
 
-/// Who is on a connection, and how far they have come.
+/// A connection's role, and the state of its login.
 pub(super) struct Entrance {
     pub(super) step: Step,
     pub(super) actor: Actor,

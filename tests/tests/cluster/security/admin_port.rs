@@ -1,4 +1,4 @@
-//! Who may look at and change a secured cluster through the admin port.
+//! The access check of the admin port in a secured cluster.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, TcpStream};
