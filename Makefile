@@ -20,7 +20,7 @@
 #   make prove-image      builds the image from the sources and starts five nodes of it ten times
 #   make prove-kubernetes runs docker/k8s on a local Kubernetes; needs root, see docker/test/kubernetes
 #   make package          a tarball and a Debian package, in target/package or OUT=DIRECTORY
-#   make prove-install    follows docs/install.md, with cargo and on a fresh Debian; needs root
+#   make prove-install    follows the install guide, with cargo and on a fresh Debian; needs root
 #   make deny             licences, advisories and sources of the dependencies
 #   make deps             installs what a Debian 12 with git, make and curl lacks
 #
@@ -60,7 +60,7 @@ playground:
 	    echo '==> Rebuilding what has changed, if anything.'; \
 	else \
 	    echo '==> Installing missing build tools, then compiling Starling and RocksDB.'; \
-	    echo '    This first build takes about 15 minutes on 2 cores, and less on more.'; \
+	    echo '    This first build takes about 20 minutes on 2 cores, and less on more.'; \
 	fi
 	@$(MAKE) --no-print-directory build
 	@echo '==> Starting three nodes and a shell.'

@@ -6,8 +6,8 @@
 #   docker compose exec -T north1 starling secret ca > ca.pem  the CA for drivers
 #   docker compose exec north1 starling secret password        the password of admin
 #
-# The admin page is at https://127.0.0.1:7080. docs/containers.md describes how to secure the nodes
-# if they have already run without this file.
+# The admin page is at https://127.0.0.1:7080. docs/how-to/containers.md describes how to
+# secure the nodes if they have already run without this file.
 x-secured: &secured
   command: [serve]
   environment:

@@ -7,8 +7,8 @@
 # `kubectl apply -f` installs this file too. Do not use it after `kubectl scale`: it returns to the
 # numbers of replicas below, and so stops members.
 #
-# The Kubernetes cluster must be able to pull the image: see docs/containers.md. By itself, this
-# file makes an open cluster: --insecure declares that any client that can reach the pods is
+# The Kubernetes cluster must be able to pull the image: see docs/how-to/containers.md. By itself,
+# this file makes an open cluster: --insecure declares that any client that can reach the pods is
 # trusted. The overlay in secure/ removes that flag. The network policy admits only this namespace.
 # A Prometheus in another namespace needs an additional rule for port 7080.
 apiVersion: v1

@@ -59,7 +59,7 @@ fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
 fn statements_that_the_manual_shows_to_drivers_are_understood() -> Result<()> {
     let cluster = shop("manual")?;
     let mut client = cluster.nodes()[0].client()?;
-    let statements = blocks("docs/siblings.md", "sql")?;
+    let statements = blocks("docs/concepts/siblings.md", "sql")?;
     for line in statements.first().context("the page has statements")?.lines() {
         let reply = client.prepare(line)?;
         ensure!(matches!(reply, Reply::Prepared(_)), "{line}: {reply:?}");
