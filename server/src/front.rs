@@ -58,6 +58,7 @@ use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::coord::Coordinator;
 use crate::register::Proposals;
+use crate::reports::Reports;
 use crate::trace::Traces;
 use crate::upkeep::membership::Phase;
 use collectors::SiblingLog;
@@ -90,6 +91,8 @@ pub struct FrontParts {
     pub traces: Arc<Traces>,
     /// Statistics on hints, anti-entropy and disk usage, for `system_views`.
     pub views: Arc<dyn NodeViews>,
+    /// Collects reports from all members, for the views of the whole cluster.
+    pub reports: Arc<Reports>,
     /// TLS and the rules of admission, if the node has a secret.
     pub security: Option<Arc<Security>>,
     /// Checks and hashes passwords.

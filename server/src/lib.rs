@@ -21,6 +21,7 @@ pub mod outbox;
 pub mod peer;
 pub mod register;
 pub mod replica;
+pub mod reports;
 pub mod store;
 pub mod trace;
 pub mod upkeep;

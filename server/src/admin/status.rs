@@ -20,6 +20,7 @@ use crate::node::Skews;
 use crate::peer::{PeerCounters, Pool};
 use crate::register::Proposals;
 use crate::replica::Replica;
+use crate::reports::Reports;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::upkeep::anti_entropy::AntiEntropy;
@@ -85,6 +86,8 @@ pub struct AdminState {
     pub has_open_metrics: bool,
     /// Connections to other nodes.
     pub pool: Arc<Pool>,
+    /// Collects reports from all members.
+    pub reports: Arc<Reports>,
     /// The source of keys.
     pub random: Random,
 }

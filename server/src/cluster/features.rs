@@ -40,6 +40,8 @@ pub enum Feature {
     BackupFiles,
     /// Metadata format 5, with roles, and the request for a node's security report.
     Security,
+    /// The reports that cluster-wide views are made of.
+    Reports,
 }
 
 /// The features of one node.
@@ -59,7 +61,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -71,6 +73,7 @@ impl Feature {
         Self::QualifiedIds,
         Self::BackupFiles,
         Self::Security,
+        Self::Reports,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -88,6 +91,7 @@ impl Feature {
             Self::QualifiedIds => ("ids", "qualified"),
             Self::BackupFiles => ("backup_files", "1"),
             Self::Security => ("security", "1"),
+            Self::Reports => ("reports", "1"),
         }
     }
 
@@ -105,6 +109,7 @@ impl Feature {
             Self::QualifiedIds => "statement ids that do not depend on USE",
             Self::BackupFiles => "listing, deleting or exporting a backup",
             Self::Security => "securing the cluster",
+            Self::Reports => "a view of the whole cluster",
         }
     }
 }

@@ -32,6 +32,7 @@ use crate::peer::{
 };
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, WriteFailure};
+use crate::reports::Reports;
 use crate::store::clock_bound::peer_bound;
 use crate::store::engine::Engine;
 use crate::store::peer_epochs::peer_epoch;
@@ -62,6 +63,7 @@ pub(crate) struct PeerHandler {
     pub(crate) backups: Arc<Backups>,
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) clients: Arc<Clients>,
+    pub(crate) reports: Arc<Reports>,
     pub(crate) faults: Faults,
 }
 
@@ -226,6 +228,9 @@ impl PeerHandler {
             }
             PeerRequest::Trace { session } => Ok((PeerAnswer::Trace, self.trace_of(session))),
             PeerRequest::Security => Ok((PeerAnswer::Security, self.security_report())),
+            PeerRequest::Report { name } => {
+                Ok((PeerAnswer::Report, self.reports.serve(&name, received.body).await))
+            }
             PeerRequest::BackupStep => {
                 let outcome = self.backups.step_for(&received.body).await;
                 Ok((PeerAnswer::Copied, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
@@ -293,6 +298,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Copy
         | PeerRequest::BackupStep
         | PeerRequest::BackupFiles
+        | PeerRequest::Report { .. }
         | PeerRequest::KeepBatch { .. }
         | PeerRequest::ForgetBatch { .. } => true,
         PeerRequest::Ping

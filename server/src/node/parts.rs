@@ -28,6 +28,7 @@ use crate::network::Network;
 use crate::peer::{Pool, PoolOptions};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
+use crate::reports::Reports;
 use crate::store::commit::{CommitHandle, CommitLoop, QueueLimits, queue};
 use crate::store::engine::Engine;
 use crate::store::row_cache::RowCache;
@@ -74,6 +75,7 @@ pub(super) struct Parts {
     pub(super) purged: Arc<PurgeCounters>,
     pub(super) traces: Arc<Traces>,
     pub(super) moves: Arc<MoveProgress>,
+    pub(super) reports: Arc<Reports>,
     /// Notified when this node is no longer a member.
     pub(super) gone: Arc<DepartureState>,
 }
@@ -153,6 +155,7 @@ impl Parts {
         let votes_blank = |_: &_| faults.on(Fault::LetBlankSeedVote);
         let voter = commits.store_identity().retired().filter(votes_blank);
         let parts = Self {
+            reports: Arc::new(Reports::new(cluster.clone(), pool.clone(), clock.clone())),
             clock,
             write_clock,
             told_bound_us: start.announced_us,
@@ -194,6 +197,7 @@ impl Parts {
             local: self.local_node(),
             traces: Arc::clone(&self.traces),
             views: Arc::new(self.views()),
+            reports: Arc::clone(&self.reports),
             security: self.auth.security.clone(),
             logins: Arc::clone(&self.auth.logins),
             clients: Arc::clone(&self.auth.clients),
@@ -255,6 +259,7 @@ impl Parts {
             backups: Arc::clone(backups),
             security: self.auth.security.clone(),
             clients: Arc::clone(&self.auth.clients),
+            reports: Arc::clone(&self.reports),
             faults: self.config.faults(),
         })
     }
@@ -399,6 +404,7 @@ impl Parts {
             audit: Arc::clone(&self.auth.audit),
             has_open_metrics: self.config.admin.open_metrics,
             pool: Arc::clone(&self.pool),
+            reports: Arc::clone(&self.reports),
             random: self.random.clone(),
         }
     }

@@ -233,6 +233,11 @@ pub enum PeerRequest {
     BackupFiles,
     /// Asks for the node's secrets and anonymous clients. Needs `Feature::Security`.
     Security,
+    /// Asks for a report, for a cluster-wide view. Needs `Feature::Reports`. Body: the query.
+    Report {
+        /// The kind of report.
+        name: String,
+    },
 }
 
 /// The parameters of a request for a page of rows.
@@ -323,6 +328,8 @@ pub enum PeerAnswer {
     },
     /// Body: a [`SecurityReport`](crate::auth::SecurityReport).
     Security,
+    /// Body: the report, why it failed, or that its kind is unknown.
+    Report,
 }
 
 /// Why a node rejected a request. Nothing was done.

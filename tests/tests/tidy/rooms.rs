@@ -17,12 +17,13 @@ const BASE: &[&str] =
 /// Each layer and the layers that it may import, all of which are listed below it.
 const ROOMS: &[(&str, &[&str])] = &[
     // Schema changes go through the register. The membership phase decides when to reject clients.
-    ("front", &["coord", "register", "upkeep::membership::Phase"]),
+    ("front", &["coord", "register", "reports", "upkeep::membership::Phase"]),
     // A backup copies the store directly. A restore sends rows as another replica would.
     ("backup", &["coord", "peer", "replica", "register", "store"]),
     ("coord", &["peer", "replica", "register"]),
     ("upkeep", &["peer", "replica", "register", "store"]),
     ("register", &["peer", "store"]),
+    ("reports", &["peer"]),
     ("peer", &[]),
     ("replica", &["store"]),
     ("store", &[]),

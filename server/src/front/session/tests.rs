@@ -27,6 +27,7 @@ use crate::network::TcpNetwork;
 use crate::peer::{Class, Handshake, Hello, PROTOCOL, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
+use crate::reports::Reports;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
@@ -117,6 +118,7 @@ fn front() -> Arc<Front> {
         random.clone(),
         SeedList::new(vec![ADDRESS.to_string()]).unwrap(),
     );
+    let reports = Arc::new(Reports::new(cluster.clone(), pool.clone(), clock.clone()));
     let coordinator = Coordinator::new(CoordinatorParts {
         cluster: Arc::clone(&cluster),
         pool,
@@ -165,6 +167,7 @@ fn front() -> Arc<Front> {
             age_max: Duration::from_mins(1),
         })),
         views: Arc::new(NoViews),
+        reports,
     }))
 }
 

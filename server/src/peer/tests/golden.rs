@@ -83,6 +83,7 @@ fn requests_keep_their_bytes() {
         (R::CompareTables { is_fenced: true, made_us }, "01 08"),
         (R::BackupFiles, ""),
         (R::Security, ""),
+        (R::Report { name: "a/1".to_owned() }, "03 61 2f 31"),
     ]);
 }
 
@@ -111,6 +112,7 @@ fn responses_keep_their_bytes() {
         (A::Delta, ""),
         (A::AbridgedRows { more: true, digest: [1; 16] }, &"01 ".repeat(17)),
         (A::Security, ""),
+        (A::Report, ""),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),
