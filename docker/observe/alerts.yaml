@@ -1,4 +1,4 @@
-# Prometheus alerting rules. docs/operating.md explains how to respond.
+# Prometheus alerting rules. docs/how-to/monitor.md explains how to respond.
 # `promtool test rules alerts_test.yaml` tests them.
 groups:
   - name: starling

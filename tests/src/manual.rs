@@ -7,7 +7,27 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::place;
 
-/// A page of the manual.
+/// The pages whose commands `tests/cluster/operations.rs` runs. The first one starts the cluster.
+pub const OPERATIONS: &[&str] = &[
+    "docs/how-to/start-cluster.md",
+    "docs/how-to/add-datacenter.md",
+    "docs/how-to/add-node.md",
+    "docs/how-to/back-up.md",
+    "docs/how-to/change-replication.md",
+    "docs/how-to/check-health.md",
+    "docs/how-to/decommission-node.md",
+    "docs/how-to/disk-failures.md",
+    "docs/how-to/monitor.md",
+    "docs/how-to/remove-node.md",
+    "docs/how-to/repair.md",
+    "docs/how-to/replace-node.md",
+    "docs/how-to/restore-seed-vote.md",
+    "docs/how-to/restore.md",
+    "docs/how-to/upgrade.md",
+    "docs/reference/backups.md",
+];
+
+/// One or more pages of the manual.
 #[derive(Debug)]
 pub struct Manual {
     text: String,
@@ -18,7 +38,16 @@ pub struct Manual {
 impl Manual {
     /// Reads a page, given by its path in the repository.
     pub fn read(page: &str) -> Result<Self> {
-        let text = fs::read_to_string(place::repository().join(page))?;
+        Self::read_all(&[page])
+    }
+
+    /// Reads several pages as one.
+    pub fn read_all(pages: &[&str]) -> Result<Self> {
+        let mut text = String::new();
+        for page in pages {
+            let path = place::repository().join(page);
+            text += &fs::read_to_string(path).with_context(|| format!("cannot read {page}"))?;
+        }
         Ok(Self { text: text.replace("\\\n", ""), run: RefCell::default() })
     }
 

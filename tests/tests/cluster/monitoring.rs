@@ -37,7 +37,8 @@ fn every_monitored_series_exists_before_its_first_event() -> Result<()> {
     let dashboard = read("docker/observe/dashboards/starling.json")?;
     let ranges = dashboard.matches("rate(").count();
     assert_eq!(dashboard.matches("[$__rate_interval]").count(), ranges);
-    let texts = [dashboard, read("docker/observe/alerts.yaml")?, read("docs/operating.md")?];
+    let (rules, page) = (read("docker/observe/alerts.yaml")?, read("docs/how-to/monitor.md")?);
+    let texts = [dashboard, rules, page];
     let words = texts.iter().flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_'));
     let names = words.filter(|word| word.starts_with("starling_") && !word.starts_with(LATENCIES));
     let (names, metrics) = (names.collect::<BTreeSet<_>>(), admin::metrics(node)?);

@@ -1,4 +1,5 @@
-//! Runs every command of `docs/operating.md` on machines with addresses that are not loopback.
+//! Runs every command of the how-to pages about operations, on machines with addresses that are not
+//! loopback.
 
 mod secured;
 
@@ -9,7 +10,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use starling_tests::cluster::READY_LIMIT;
 use starling_tests::machines::Machines;
-use starling_tests::manual::Manual;
+use starling_tests::manual::{self, Manual};
 use starling_tests::wait;
 
 /// A machine without a node.
@@ -33,7 +34,7 @@ struct Operator {
 #[test]
 fn the_operations_manual_works_on_addresses_that_are_not_loopback() -> Result<()> {
     let machines = Machines::new(&[1, 2, 3, 4, 5, WORKSTATION])?;
-    let mut operator = Operator { manual: Manual::read("docs/operating.md")?, machines };
+    let mut operator = Operator { manual: Manual::read_all(manual::OPERATIONS)?, machines };
     for (section, run) in [
         ("start", Operator::start_a_cluster as fn(&mut Operator) -> Result<()>),
         ("inspect", |it| it.inspect()),
@@ -60,10 +61,13 @@ impl Operator {
         let rows = (0..ROWS).map(|k| format!("INSERT INTO app.carts (k) VALUES ({k});"));
         self.cql(
             "CREATE KEYSPACE app WITH replication = \
-             {'class': 'SimpleStrategy', 'replication_factor': 3}; \
+             {'class': 'SimpleStrategy', 'replication_factor': 2}; \
              CREATE TABLE app.carts (k int PRIMARY KEY)",
         )?;
-        self.cql(&rows.collect::<String>()).map(drop)
+        self.cql(&rows.collect::<String>())?;
+        self.alter_app("{'class': 'SimpleStrategy', 'replication_factor': 3}")?;
+        self.wait_members(4)?;
+        self.expect_rows("app.carts")
     }
 
     fn inspect(&self) -> Result<()> {
@@ -71,7 +75,9 @@ impl Operator {
             ("starling status --host 10.0.0.1", "10.0.0.4"),
             ("starling ring --host 10.0.0.1", "10.0.0.4"),
             ("starling hints --host 10.0.0.1", ""),
+            ("starling status --json --host 10.0.0.1", "store_id"),
             ("starling view --host 10.0.0.1", "slow_queries"),
+            ("starling view slow_queries --host 10.0.0.1", ""),
             ("starling view settings --host 10.0.0.1 --json", "listen.address"),
             ("starling bench 10.0.0.1 --workload write --seconds 1 --rate 20", "write"),
         ] {
@@ -121,19 +127,20 @@ impl Operator {
         run(&format!("backup {MONDAY} --resume"))?;
         assert_eq!(run(&format!("backup --delete {MONDAY}"))?.matches(MONDAY).count(), 4);
 
-        run_documented("starling backup /")?;
+        run(&format!("backup {MONDAY}"))?;
         assert_eq!(run_documented("starling backup --list")?.matches(MONDAY).count(), 4);
         run_documented("starling backup --fetch")?;
         run_documented("starling backup --delete")?;
         ensure!(!self.machines.files(4).join("starling/monday").exists(), "it is not deleted");
         self.refused(1, &fetch, "no node has a backup")?;
-        run("restore monday.tar --table app.carts --into app.carts_monday --work-dir /var/lib")?;
+        run_documented("starling restore monday.tar --table")?;
         self.expect_rows("app.carts_monday")?;
 
         run_documented("starling backup - ")?;
-        run("restore - --keyspace app --dry-run < monday.tar")?;
+        run_documented("starling restore monday.tar --dry-run")?;
+        run("restore - --keyspace app --dry-run --work-dir /var/lib < monday.tar")?;
         self.cql("TRUNCATE app.carts")?;
-        run_documented("starling restore")?;
+        run_documented("starling restore monday.tar --host")?;
         self.expect_rows("app.carts")
     }
 
@@ -151,7 +158,7 @@ impl Operator {
         self.run(1, "starling restore some.tar --accept-missing --into some --host 10.0.0.1")?;
         self.refused(1, "starling backup --list --host 10.0.0.1", "10.0.0.3:7000 is down")?;
         self.run(5, "starling leave --dry-run --host 10.0.0.5")?;
-        self.run(5, &self.manual.command("starling leave")?)?;
+        self.run(5, &self.manual.command("starling leave --host")?)?;
         self.wait_state(5, "role", "leaving")?;
         self.run(1, &self.manual.command("starling stay")?)?;
         self.serve(3, "")?;
@@ -164,19 +171,15 @@ impl Operator {
         self.run(5, "starling leave --wait --host 10.0.0.5")?;
         ensure!(self.machines.wait_end(5)?, "the node failed to leave");
         self.wait_members(4)?;
-        let alter = |factors| {
-            format!(
-                "ALTER KEYSPACE app WITH replication = {{'class': 'NetworkTopologyStrategy', {factors}}}"
-            )
-        };
-        self.cql(&format!("DROP KEYSPACE starling_bench; {}", alter("'datacenter1': 3")))?;
+        self.cql("DROP KEYSPACE starling_bench")?;
+        self.alter_app("{'class': 'NetworkTopologyStrategy'}")?;
         self.run(5, "rm -r /var/lib/starling/*")?;
         self.serve(5, "--set node.datacenter=south")?;
         self.wait_members(5)?;
-        self.cql(&alter("'datacenter1': 3, 'south': 1"))?;
+        self.alter_app("{'class': 'NetworkTopologyStrategy', 'datacenter1': 3, 'south': 1}")?;
         self.wait_members(5)?;
         self.expect_rows("app.carts")?;
-        self.cql(&alter("'datacenter1': 3, 'south': 0"))?;
+        self.alter_app("{'class': 'NetworkTopologyStrategy', 'datacenter1': 3, 'south': 0}")?;
         self.wait_members(5)
     }
 
@@ -195,13 +198,14 @@ impl Operator {
         self.machines.stop(4, Signal::KILL)?;
         self.run(4, "rm -r /var/lib/starling/*")?;
         self.serve(4, "")?;
-        let remove = format!("starling remove {old} --wait --host 10.0.0.1");
-        wait::until_ok("the old member to be removed", READY_LIMIT, || self.run(1, &remove))?;
+        let remove = || self.run_with("starling remove OLD", "OLD", &old);
+        wait::until_ok("the old member to be removed", READY_LIMIT, remove)?;
         self.wait_members(5)?;
 
         self.machines.stop(3, Signal::KILL)?;
         self.wait_state(3, "state", "down")?;
-        self.run(1, &self.manual.command("starling remove")?)?;
+        self.run(1, &self.manual.command("starling remove 10.0.0.3 --dry-run")?)?;
+        self.run(1, &self.manual.command("starling remove 10.0.0.3 --host")?)?;
         self.wait_members(4)?;
         self.expect_rows("app.carts")?;
 
@@ -218,11 +222,15 @@ impl Operator {
     /// Starts a node with the manual's command.
     fn serve(&mut self, machine: u8, options: &str) -> Result<()> {
         let documented = self.manual.command("starling serve")?;
-        self.manual.note(&documented);
         let line = documented.replace("--listen 10.0.0.1", &format!("--listen 10.0.0.{machine}"));
-        let line = format!("{line} {QUICK} {options}");
-        self.manual.note(&line);
-        self.machines.start(machine, &line)
+        let line = format!("{line} {options}");
+        self.manual.note(line.trim_end());
+        self.machines.start(machine, &format!("{line} {QUICK}"))
+    }
+
+    fn alter_app(&self, replication: &str) -> Result<()> {
+        let statement = format!("ALTER KEYSPACE app WITH replication = {replication}");
+        self.run(WORKSTATION, &format!("starling shell 10.0.0.1 -e \"{statement}\"")).map(drop)
     }
 
     /// Runs a line that must succeed, and returns its output.

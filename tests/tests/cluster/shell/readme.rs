@@ -61,6 +61,9 @@ fn statements_that_the_manual_shows_to_drivers_are_understood() -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
     let statements = blocks("docs/concepts/siblings.md", "sql")?;
     for line in statements.first().context("the page has statements")?.lines() {
+        if line.starts_with("--") {
+            continue;
+        }
         let reply = client.prepare(line)?;
         ensure!(matches!(reply, Reply::Prepared(_)), "{line}: {reply:?}");
     }
