@@ -81,7 +81,8 @@ impl Security {
             Err(error) => {
                 return Err(match DialError::of(error) {
                     DialError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                        let why = "it does not answer TLS: it may run without --secret-file";
+                        let why = "it closed the connection during the TLS handshake: it is \
+                                   stopping, or runs without --secret-file";
                         DialError::Tls(why.to_owned())
                     }
                     other => other,

@@ -123,8 +123,9 @@ fn a_context_of_the_open_cluster_works_until_its_clients_are_secured() -> Result
 fn a_proxy_on_all_ports_sees_a_marker_only_if_the_cluster_is_open() -> Result<()> {
     const MARKER: &str = "marker-4f1c9a";
     for is_secured in [false, true] {
-        let mut cluster =
-            Cluster::builder("eavesdropper").nodes(2).set("cluster.nodes_min=2").build()?;
+        // A proxy accepts connections even while the node behind it starts or stops.
+        let builder = Cluster::builder("eavesdropper").listed(log::PEER_LOSS);
+        let mut cluster = builder.nodes(2).set("cluster.nodes_min=2").build()?;
         let (secret, nodes) = (cluster.secret().clone(), cluster.addresses());
         let fronts: Vec<_> = nodes.iter().map(|node| front_of(*node)).collect::<Result<_>>()?;
         let ports = [CQL_PORT, INTERNODE_PORT, ADMIN_PORT];
