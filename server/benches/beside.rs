@@ -183,8 +183,9 @@ fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Co
     let numbers = [("--seconds", SECONDS), ("--keys", KEYS), ("--in-flight", IN_FLIGHT)];
     let mut command = Command::new(starling);
     command.args(["bench", host, "--workload", workload, "--json"]).arg(json.path()).args(more);
-    command
-        .args(numbers.iter().flat_map(|(flag, number)| [(*flag).to_owned(), number.to_string()]));
+    for (flag, number) in numbers.iter().filter(|(flag, _)| !more.contains(flag)) {
+        command.arg(flag).arg(number.to_string());
+    }
     let ran = command.output()?;
     ensure!(ran.status.success(), "{workload}: {}", String::from_utf8_lossy(&ran.stderr));
     let report: Value = serde_json::from_slice(&std::fs::read(json.path())?)?;

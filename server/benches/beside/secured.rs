@@ -1,7 +1,9 @@
 //! The cost of TLS and permissions, and what a flood of strangers leaves for clients.
 //!
 //! An open and a secured cluster are loaded at the same time, so that changes of the machine's
-//! speed affect both. A permission check costs far less than their noise, so it is timed alone.
+//! speed affect both. They get the same rate, because the cost of an operation depends on how many
+//! share an fsync or a packet. A permission check costs far less than the noise of that
+//! comparison, so it is timed alone.
 //!
 //! The flood opens 10 000 silent connections and sends 1 000 wrong passwords a second to one node,
 //! all on loopback.
@@ -36,6 +38,9 @@ const SILENT_MAX: u32 = 10_000;
 /// The flood ends after this many milliseconds at the latest.
 const FLOOD_MS_MAX: u32 = 60_000;
 
+/// The load of both clusters. Two cores sustain it twice.
+const EQUAL_RATE: [&str; 4] = ["--rate", "4000", "--seconds", "10"];
+
 const AUTH_SUCCESS: u8 = 0x10;
 
 /// Runs the rounds, and adds their costs.
@@ -61,8 +66,9 @@ pub(super) fn measure(starling: &str, home: &Path, costs: &mut Costs) -> Result<
             [("write", "open write", "secured write"), ("read", "open read", "secured read")]
         {
             std::thread::scope(|scope| {
-                let other = scope.spawn(|| bench(starling, OPEN, workload, &[]));
-                costs.note(secured, bench(starling, SECURED, workload, &role)?);
+                let other = scope.spawn(|| bench(starling, OPEN, workload, &EQUAL_RATE));
+                let options = [&role[..], &EQUAL_RATE].concat();
+                costs.note(secured, bench(starling, SECURED, workload, &options)?);
                 costs.note(open, other.join().expect("a benchmark does not panic")?);
                 anyhow::Ok(())
             })?;
