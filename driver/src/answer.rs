@@ -19,15 +19,16 @@ use crate::kind;
 /// The result of a statement, or one page of it.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-/// let answer = session.execute("SELECT owner, age FROM app.pets").await?;
-/// println!("{} rows from {}", answer.rows.len(), answer.coordinator.address);
-/// for warning in &answer.warnings {
-///     eprintln!("{warning}");
+/// use starling_driver::{ExecuteError, Session};
+///
+/// async fn example(session: &Session) -> Result<(), ExecuteError> {
+///     let answer = session.execute("SELECT owner, age FROM app.pets").await?;
+///     println!("{} rows from {}", answer.rows.len(), answer.coordinator.address);
+///     for warning in &answer.warnings {
+///         eprintln!("{warning}");
+///     }
+///     Ok(())
 /// }
-/// # Ok(())
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
@@ -48,13 +49,14 @@ pub struct Answer {
 /// The node that coordinated a statement.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-/// let answer = session.execute("SELECT release_version FROM system.local").await?;
-/// let driver::Coordinator { host, address } = answer.coordinator;
-/// println!("{host} answered at {address}");
-/// # Ok(())
-/// # }
+/// use starling_driver::{Coordinator, ExecuteError, Session};
+///
+/// async fn example(session: &Session) -> Result<(), ExecuteError> {
+///     let answer = session.execute("SELECT release_version FROM system.local").await?;
+///     let Coordinator { host, address } = answer.coordinator;
+///     println!("{host} answered at {address}");
+///     Ok(())
+/// }
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Coordinator {
@@ -67,8 +69,7 @@ pub struct Coordinator {
 /// A result column or a bind marker.
 ///
 /// ```
-/// use starling_driver::Column;
-/// use types::CqlType;
+/// use starling_driver::{Column, CqlType};
 ///
 /// let header = |columns: &[Column]| -> String {
 ///     columns.iter().map(|column| format!("| {} ", column.name)).collect()
@@ -88,8 +89,7 @@ pub struct Column {
 /// One row of a result.
 ///
 /// ```
-/// use starling_driver::{Column, Row};
-/// use types::{CqlType, Value};
+/// use starling_driver::{Column, CqlType, Row, Value};
 ///
 /// let columns = [Column { name: "age".to_owned(), kind: Some(CqlType::Int) }];
 /// let row = Row::new(columns.into(), vec![Some(vec![0, 0, 0, 7].into())]);
@@ -139,9 +139,9 @@ impl Row {
     /// Creates a row. Missing trailing values are null.
     ///
     /// ```
-    /// # use starling_driver::{Column, Row};
-    /// # use types::{CqlType, Value};
-    /// # let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
+    /// use starling_driver::{Column, CqlType, Row, Value};
+    ///
+    /// let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
     /// let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
     /// let row = Row::new(columns.into(), vec![Some("alice".into())]);
     /// assert_eq!(row.find("age"), Ok(None));
@@ -154,11 +154,11 @@ impl Row {
     /// The columns.
     ///
     /// ```
-    /// # use starling_driver::{Column, Row};
-    /// # use types::{CqlType, Value};
-    /// # let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
-    /// # let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
-    /// # let row = Row::new(columns.into(), vec![Some("alice".into())]);
+    /// use starling_driver::{Column, CqlType, Row, Value};
+    ///
+    /// let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
+    /// let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
+    /// let row = Row::new(columns.into(), vec![Some("alice".into())]);
     /// assert_eq!(row.columns()[0].name, "owner");
     /// assert_eq!(row.columns()[1].kind, Some(CqlType::Int));
     /// ```
@@ -170,11 +170,11 @@ impl Row {
     /// of range.
     ///
     /// ```
-    /// # use starling_driver::{Column, Row};
-    /// # use types::{CqlType, Value};
-    /// # let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
-    /// # let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
-    /// # let row = Row::new(columns.into(), vec![Some("alice".into())]);
+    /// use starling_driver::{Column, CqlType, Row, Value};
+    ///
+    /// let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
+    /// let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
+    /// let row = Row::new(columns.into(), vec![Some("alice".into())]);
     /// assert_eq!(row.raw(0).map(|bytes| &bytes[..]), Some("alice".as_bytes()));
     /// assert_eq!(row.raw(1), None);
     /// ```
@@ -185,11 +185,11 @@ impl Row {
     /// Returns the value at a zero-based index, or `None` if it is null.
     ///
     /// ```
-    /// # use starling_driver::{Column, Row};
-    /// # use types::{CqlType, Value};
-    /// # let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
-    /// # let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
-    /// # let row = Row::new(columns.into(), vec![Some("alice".into())]);
+    /// use starling_driver::{Column, CqlType, Row, Value};
+    ///
+    /// let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
+    /// let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
+    /// let row = Row::new(columns.into(), vec![Some("alice".into())]);
     /// assert_eq!(row.value(0), Ok(Some(Value::Text("alice".to_owned()))));
     /// assert_eq!(row.value(1), Ok(None));
     /// ```
@@ -206,11 +206,11 @@ impl Row {
     /// Returns the value of the first column with this name, or `None` if it is null.
     ///
     /// ```
-    /// # use starling_driver::{Column, Row};
-    /// # use types::{CqlType, Value};
-    /// # let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
-    /// # let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
-    /// # let row = Row::new(columns.into(), vec![Some("alice".into())]);
+    /// use starling_driver::{Column, CqlType, Row, Value};
+    ///
+    /// let column = |name: &str, kind| Column { name: name.to_owned(), kind: Some(kind) };
+    /// let columns = [column("owner", CqlType::Text), column("age", CqlType::Int)];
+    /// let row = Row::new(columns.into(), vec![Some("alice".into())]);
     /// assert_eq!(row.find("owner"), Ok(Some(Value::Text("alice".to_owned()))));
     /// assert!(row.find("name").is_err());
     /// ```

@@ -35,22 +35,27 @@ const ROWS_MAX: usize = 10_000;
 /// `ReadFailure` instead of returning stale data.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # use std::sync::Arc;
-/// # use driver::{DeserializeRow, SerializeRow, scylla};
-/// # #[derive(DeserializeRow, SerializeRow)]
-/// # struct Note { text: String }
-/// # async fn example(session: Arc<driver::Session>) -> Result<(), driver::TableError> {
-/// use types::Consistency;
+/// use std::sync::Arc;
 ///
-/// let mine = driver::CausalSession::new(session);
-/// let notes = mine.table("app.notes").at(Consistency::One);
-/// let note = Note { text: "hello".to_owned() };
-/// notes.key((1,)).write(&note, &driver::Context::nothing()).await?;
-/// // The read includes the note, whichever replica responds.
-/// assert!(!notes.key((1,)).read::<Note>().await?.is_empty());
-/// # Ok(())
-/// # }
+/// use starling_driver::{
+///     CausalSession, Consistency, Context, DeserializeRow, SerializeRow, Session, TableError,
+/// };
+///
+/// #[derive(DeserializeRow, SerializeRow)]
+/// #[scylla(crate = starling_driver::scylla)]
+/// struct Note {
+///     text: String,
+/// }
+///
+/// async fn example(session: Arc<Session>) -> Result<(), TableError> {
+///     let mine = CausalSession::new(session);
+///     let notes = mine.table("app.notes").at(Consistency::One);
+///     let note = Note { text: "hello".to_owned() };
+///     notes.key((1,)).write(&note, &Context::nothing()).await?;
+///     // The read includes the note, whichever replica responds.
+///     assert!(!notes.key((1,)).read::<Note>().await?.is_empty());
+///     Ok(())
+/// }
 /// ```
 #[derive(Debug)]
 pub struct CausalSession {
@@ -62,11 +67,14 @@ impl CausalSession {
     /// Creates a session with an empty history.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: std::sync::Arc<driver::Session>) {
-    /// let mine = driver::CausalSession::new(session);
-    /// assert!(mine.token().is_empty());
-    /// # }
+    /// use std::sync::Arc;
+    ///
+    /// use starling_driver::{CausalSession, Session};
+    ///
+    /// async fn example(session: Arc<Session>) {
+    ///     let mine = CausalSession::new(session);
+    ///     assert!(mine.token().is_empty());
+    /// }
     /// ```
     pub fn new(session: Arc<Session>) -> Self {
         Self { session, memory: Memory::new(ROWS_MAX) }
@@ -75,13 +83,15 @@ impl CausalSession {
     /// Creates a session that continues from another session's token.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # use std::sync::Arc;
-    /// # fn example(session: Arc<driver::Session>, hex: &str) -> Result<(), driver::TokenError> {
-    /// let token: driver::Token = hex.parse()?;
-    /// let mine = driver::CausalSession::resume(session, &token);
-    /// # Ok(())
-    /// # }
+    /// use std::sync::Arc;
+    ///
+    /// use starling_driver::{CausalSession, Session, Token, TokenError};
+    ///
+    /// fn example(session: Arc<Session>, hex: &str) -> Result<(), TokenError> {
+    ///     let token: Token = hex.parse()?;
+    ///     let mine = CausalSession::resume(session, &token);
+    ///     Ok(())
+    /// }
     /// ```
     pub fn resume(session: Arc<Session>, token: &Token) -> Self {
         let memory = Memory::new(ROWS_MAX);
@@ -94,10 +104,13 @@ impl CausalSession {
     /// evictions.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: std::sync::Arc<driver::Session>) {
-    /// let mine = driver::CausalSession::new(session).rows_max(100_000);
-    /// # }
+    /// use std::sync::Arc;
+    ///
+    /// use starling_driver::{CausalSession, Session};
+    ///
+    /// async fn example(session: Arc<Session>) {
+    ///     let mine = CausalSession::new(session).rows_max(100_000);
+    /// }
     /// ```
     #[must_use]
     pub fn rows_max(self, rows: usize) -> Self {
@@ -108,15 +121,21 @@ impl CausalSession {
     /// Returns a handle to a table whose reads and writes have the session's guarantees.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # use driver::{DeserializeRow, SerializeRow, scylla};
-    /// # #[derive(DeserializeRow, SerializeRow)]
-    /// # struct Cart { items: std::collections::BTreeSet<String> }
-    /// # async fn example(mine: driver::CausalSession) -> Result<(), driver::TableError> {
-    /// let alice = mine.table("shop.carts").key(("alice",));
-    /// println!("{} versions", alice.read::<Cart>().await?.len());
-    /// # Ok(())
-    /// # }
+    /// use std::collections::BTreeSet;
+    ///
+    /// use starling_driver::{CausalSession, DeserializeRow, SerializeRow, TableError};
+    ///
+    /// #[derive(DeserializeRow, SerializeRow)]
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Cart {
+    ///     items: BTreeSet<String>,
+    /// }
+    ///
+    /// async fn example(mine: CausalSession) -> Result<(), TableError> {
+    ///     let alice = mine.table("shop.carts").key(("alice",));
+    ///     println!("{} versions", alice.read::<Cart>().await?.len());
+    ///     Ok(())
+    /// }
     /// ```
     pub fn table(&self, name: impl Into<String>) -> TableRef<'_> {
         TableRef::new(&self.session, name.into(), Some(&self.memory))
@@ -126,11 +145,12 @@ impl CausalSession {
     /// [`CausalSession::resume`]. The token contains keys and contexts, but no values.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(mine: driver::CausalSession) {
-    /// let hex = mine.token().to_string();
-    /// // In the other process: `CausalSession::resume(session, &hex.parse()?)`.
-    /// # }
+    /// use starling_driver::CausalSession;
+    ///
+    /// async fn example(mine: CausalSession) {
+    ///     let hex = mine.token().to_string();
+    ///     // In the other process: `CausalSession::resume(session, &hex.parse()?)`.
+    /// }
     /// ```
     pub fn token(&self) -> Token {
         self.memory.token()
@@ -139,12 +159,16 @@ impl CausalSession {
     /// Returns how many rows were evicted because the session exceeded its row limit.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(mine: driver::CausalSession) {
-    /// if mine.forgotten() > 0 {
-    ///     eprintln!("{} rows have no guarantees any more: rows_max is too low", mine.forgotten());
+    /// use starling_driver::CausalSession;
+    ///
+    /// async fn example(mine: CausalSession) {
+    ///     if mine.forgotten() > 0 {
+    ///         eprintln!(
+    ///             "{} rows have no guarantees any more: rows_max is too low",
+    ///             mine.forgotten()
+    ///         );
+    ///     }
     /// }
-    /// # }
     /// ```
     pub fn forgotten(&self) -> u64 {
         self.memory.forgotten()
@@ -154,19 +178,25 @@ impl CausalSession {
     /// an `expired context` error.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # use driver::{DeserializeRow, SerializeRow, scylla};
-    /// # #[derive(DeserializeRow, SerializeRow)]
-    /// # struct Cart { items: std::collections::BTreeSet<String> }
-    /// # async fn example(mine: driver::CausalSession) -> Result<(), driver::TableError> {
-    /// let alice = mine.table("shop.carts").key(("alice",));
-    /// let is_expired = |error: driver::TableError| error.to_string().contains("expired context");
-    /// if alice.read::<Cart>().await.is_err_and(is_expired) {
-    ///     mine.forget();
-    ///     alice.read::<Cart>().await?;
+    /// use std::collections::BTreeSet;
+    ///
+    /// use starling_driver::{CausalSession, DeserializeRow, SerializeRow, TableError};
+    ///
+    /// #[derive(DeserializeRow, SerializeRow)]
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Cart {
+    ///     items: BTreeSet<String>,
     /// }
-    /// # Ok(())
-    /// # }
+    ///
+    /// async fn example(mine: CausalSession) -> Result<(), TableError> {
+    ///     let alice = mine.table("shop.carts").key(("alice",));
+    ///     let is_expired = |error: TableError| error.to_string().contains("expired context");
+    ///     if alice.read::<Cart>().await.is_err_and(is_expired) {
+    ///         mine.forget();
+    ///         alice.read::<Cart>().await?;
+    ///     }
+    ///     Ok(())
+    /// }
     /// ```
     pub fn forget(&self) {
         self.memory.clear();
@@ -175,11 +205,12 @@ impl CausalSession {
     /// Returns the underlying session, which has no causal guarantees.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(mine: driver::CausalSession) -> Result<(), driver::ExecuteError> {
-    /// let answer = mine.session().execute("SELECT who FROM shop.carts").await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{CausalSession, ExecuteError};
+    ///
+    /// async fn example(mine: CausalSession) -> Result<(), ExecuteError> {
+    ///     let answer = mine.session().execute("SELECT who FROM shop.carts").await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub fn session(&self) -> &Session {
         &self.session

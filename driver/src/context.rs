@@ -3,6 +3,12 @@
 use std::fmt;
 
 use bytes::Bytes;
+use scylla::deserialize::value::DeserializeValue;
+use scylla::deserialize::{DeserializationError, FrameSlice, TypeCheckError};
+use scylla::frame::response::result::ColumnType;
+use scylla::serialize::SerializationError;
+use scylla::serialize::value::SerializeValue;
+use scylla::serialize::writers::{CellWriter, WrittenCellProof};
 
 /// The causal context of one row. Every read and write returns one. A later write that sends it
 /// back replaces exactly the versions that it covers.
@@ -26,7 +32,8 @@ impl Context {
     /// Returns the empty context, which covers no versions.
     ///
     /// ```
-    /// # use starling_driver::Context;
+    /// use starling_driver::Context;
+    ///
     /// assert_eq!(Context::nothing(), Context::default());
     /// ```
     pub fn nothing() -> Self {
@@ -36,7 +43,8 @@ impl Context {
     /// Creates a context from the bytes of [`Context::as_bytes`] or of a `context()` column.
     ///
     /// ```
-    /// # use starling_driver::Context;
+    /// use starling_driver::Context;
+    ///
     /// let context = Context::from_bytes(vec![1, 2, 3]);
     /// assert!(!context.is_nothing());
     /// ```
@@ -47,7 +55,8 @@ impl Context {
     /// Returns the bytes. The empty context has none.
     ///
     /// ```
-    /// # use starling_driver::Context;
+    /// use starling_driver::Context;
+    ///
     /// assert_eq!(Context::from_bytes(vec![1, 2, 3]).as_bytes(), [1, 2, 3]);
     /// assert!(Context::nothing().as_bytes().is_empty());
     /// ```
@@ -58,7 +67,8 @@ impl Context {
     /// Whether this is the empty context.
     ///
     /// ```
-    /// # use starling_driver::Context;
+    /// use starling_driver::Context;
+    ///
     /// assert!(Context::nothing().is_nothing());
     /// assert!(!Context::from_bytes(vec![1, 2, 3]).is_nothing());
     /// ```
@@ -69,6 +79,32 @@ impl Context {
     /// The bytes to bind.
     pub(crate) fn bytes(&self) -> Bytes {
         self.0.clone()
+    }
+}
+
+/// Binds a context to `USING CONTEXT ?`.
+impl SerializeValue for Context {
+    fn serialize<'b>(
+        &self,
+        typ: &ColumnType<'_>,
+        writer: CellWriter<'b>,
+    ) -> Result<WrittenCellProof<'b>, SerializationError> {
+        SerializeValue::serialize(&self.as_bytes(), typ, writer)
+    }
+}
+
+/// Reads the result of `context()`.
+impl<'frame, 'metadata> DeserializeValue<'frame, 'metadata> for Context {
+    fn type_check(typ: &ColumnType<'_>) -> Result<(), TypeCheckError> {
+        <Vec<u8> as DeserializeValue<'frame, 'metadata>>::type_check(typ)
+    }
+
+    fn deserialize(
+        typ: &'metadata ColumnType<'metadata>,
+        value: Option<FrameSlice<'frame>>,
+    ) -> Result<Self, DeserializationError> {
+        // A copy, so that a stored context does not keep the whole response in memory.
+        Vec::<u8>::deserialize(typ, value).map(Self::from_bytes)
     }
 }
 

@@ -21,13 +21,14 @@ use connect::describe;
 /// Why values cannot be bound to a prepared statement.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-/// let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
-/// let error = read.bind(&[]).unwrap_err();
-/// assert_eq!(error, driver::BindError::Count { wanted: 1, given: 0 });
-/// # Ok(())
-/// # }
+/// use starling_driver::{BindError, ExecuteError, Session};
+///
+/// async fn example(session: &Session) -> Result<(), ExecuteError> {
+///     let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
+///     let error = read.bind(&[]).unwrap_err();
+///     assert_eq!(error, BindError::Count { wanted: 1, given: 0 });
+///     Ok(())
+/// }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -54,21 +55,27 @@ pub enum BindError {
         /// The encoding error.
         source: ValueError,
     },
+    /// The Rust values do not match the markers in number, name or type.
+    #[error("the values do not match the bind markers: {why}")]
+    Mismatch {
+        /// What is wrong.
+        why: String,
+    },
 }
 
 /// Why a statement failed.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// use driver::ExecuteError;
-/// # async fn example(session: &driver::Session) {
-/// match session.execute("UPDATE app.pets SET age = 7 WHERE owner = 'alice'").await {
-///     Ok(_) => {}
-///     Err(ExecuteError::NotConnected { why }) => eprintln!("the cluster is away: {why}"),
-///     Err(error) if error.may_have_applied() => eprintln!("it may be written: {error}"),
-///     Err(error) => eprintln!("it is not written: {error}"),
+/// use starling_driver::{ExecuteError, Session};
+///
+/// async fn example(session: &Session) {
+///     match session.execute("UPDATE app.pets SET age = 7 WHERE owner = 'alice'").await {
+///         Ok(_) => {}
+///         Err(ExecuteError::NotConnected { why }) => eprintln!("the cluster is away: {why}"),
+///         Err(error) if error.may_have_applied() => eprintln!("it may be written: {error}"),
+///         Err(error) => eprintln!("it is not written: {error}"),
+///     }
 /// }
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -101,6 +108,14 @@ pub enum ExecuteError {
     /// The response could not be decoded. A write may have been applied.
     #[error("malformed response: {why}")]
     Malformed {
+        /// What is wrong.
+        why: String,
+    },
+    /// The statement was executed, but its rows do not match the Rust type.
+    #[error("cannot read the rows as {type_name}: {why}")]
+    RowType {
+        /// The type.
+        type_name: &'static str,
         /// What is wrong.
         why: String,
     },
@@ -142,6 +157,7 @@ impl ExecuteError {
             Self::Lost { .. }
             | Self::Silent { .. }
             | Self::Malformed { .. }
+            | Self::RowType { .. }
             | Self::NotAgreed { .. } => true,
             Self::NotConnected { .. } | Self::Unsent { .. } | Self::Keyspace { .. } => false,
         }
@@ -346,8 +362,8 @@ impl ServerErrorKind {
     /// Whether a write that failed with this error may still have been applied.
     ///
     /// ```
-    /// # use starling_driver::ServerErrorKind;
-    /// # use types::Consistency;
+    /// use starling_driver::{Consistency, ServerErrorKind};
+    ///
     /// let level = Consistency::Quorum;
     /// let timeout = ServerErrorKind::WriteTimeout { level, required: 2, received: 1 };
     /// assert!(timeout.may_have_applied());

@@ -6,7 +6,9 @@
 //! - *As Rust values*: [`Session::table`] returns a row's siblings as [`Versions`]. A [`Resolve`]r
 //!   merges them, and the result is written back with the causal context of the read.
 //!   [`CausalSession`] adds read-your-writes and monotonic reads at any consistency level.
-//! - *With statements*: [`Session::execute`], using [`Value`] and [`CqlType`] for data.
+//!   [`TableRef::partition`] and [`TableRef::scan`] read many rows as a stream.
+//! - *With statements*: [`Prepared::bind_values`] and [`Session::rows`] take and return Rust values.
+//!   [`Session::execute`] uses [`Value`] and [`CqlType`], for types that are known only at run time.
 //!
 //! A secured cluster needs [`Builder::user`] and [`Builder::tls`], with the Cargo feature `tls`.
 //!
@@ -15,43 +17,45 @@
 //! it is safe to retry.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::collections::BTreeSet;
+//!
 //! use starling_driver::{DeserializeRow, SerializeRow, Session, Versions, resolve};
 //!
-//! #[derive(Default, DeserializeRow, SerializeRow)]
-//! #[scylla(crate = starling_driver::scylla)]
-//! struct Photo {
-//!     #[scylla(default_when_null)]
-//!     tags: BTreeSet<String>,
+//! async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//!     #[derive(Default, DeserializeRow, SerializeRow)]
+//!     #[scylla(crate = starling_driver::scylla)]
+//!     struct Photo {
+//!         #[scylla(default_when_null)]
+//!         tags: BTreeSet<String>,
+//!     }
+//!
+//!     let session = Session::builder().contact("127.0.0.1").connect().await?;
+//!     let photo = session.table("album.photos").key((7,));
+//!     let versions: Versions<Photo> = photo.read().await?;
+//!     println!("{} siblings", versions.len());
+//!
+//!     // Reads, resolves, modifies and writes the row, and retries after a concurrent write.
+//!     let tags = resolve::union_of(|photo: &mut Photo| &mut photo.tags);
+//!     photo.change(tags, |photo| photo.tags.insert("sea".to_owned())).await?;
+//!     Ok(())
 //! }
-//!
-//! let session = Session::builder().contact("127.0.0.1").connect().await?;
-//! let photo = session.table("album.photos").key((7,));
-//! let versions: Versions<Photo> = photo.read().await?;
-//! println!("{} siblings", versions.len());
-//!
-//! // Reads, resolves, modifies and writes the row, and retries after a concurrent write.
-//! let tags = resolve::union_of(|photo: &mut Photo| &mut photo.tags);
-//! photo.change(tags, |photo| photo.tags.insert("sea".to_owned())).await?;
-//! # Ok(())
-//! # }
 //! ```
 //!
 //! Use statements for data that has no Rust type:
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use starling_driver::{Consistency, Session, Value};
 //!
-//! let session = Session::builder().contact("127.0.0.1").connect().await?;
-//! let read = session.prepare("SELECT context(), v FROM k.t WHERE k = ?").await?;
-//! let answer = session.execute(read.bind(&[Some(Value::Int(1))])?.at(Consistency::All)).await?;
-//! for row in &answer.rows {
-//!     println!("{:?} under {:?}", row.find("v")?, row.find("context()")?);
+//! async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//!     let session = Session::builder().contact("127.0.0.1").connect().await?;
+//!     let read = session.prepare("SELECT context(), v FROM k.t WHERE k = ?").await?;
+//!     let answer =
+//!         session.execute(read.bind(&[Some(Value::Int(1))])?.at(Consistency::All)).await?;
+//!     for row in &answer.rows {
+//!         println!("{:?} under {:?}", row.find("v")?, row.find("context()")?);
+//!     }
+//!     Ok(())
 //! }
-//! # Ok(())
-//! # }
 //! ```
 
 mod answer;
@@ -67,9 +71,11 @@ pub mod resolve;
 mod retry;
 mod schema;
 mod session;
+mod stream;
 mod table;
 #[cfg(feature = "tls")]
 mod tls;
+mod values;
 mod versions;
 
 /// The TLS library, for a configuration that [`Tls`] does not cover.
@@ -94,7 +100,13 @@ pub use request::{Prepared, Request};
 pub use resolve::Resolve;
 pub use schema::{KeyColumn, Schema, Table};
 pub use session::{Builder, Pages, Session};
-pub use table::{Removal, RowRef, TableError, TableRef, TypedRow};
+pub use stream::RowStream;
+pub use table::{RangeRef, Removal, RowRef, TableError, TableRef, TypedRow};
 #[cfg(feature = "tls")]
 pub use tls::{Tls, TlsError, TlsFailure};
 pub use versions::Versions;
+
+/// Compiles the examples of the manual's page about the driver.
+#[cfg(all(doctest, feature = "tls"))]
+#[doc = include_str!("../../docs/reference/driver.md")]
+struct ManualExamples;

@@ -72,12 +72,12 @@ impl Builder {
     /// that includes a `Tls` and an `Arc<rustls::ClientConfig>`.
     ///
     /// ```no_run
-    /// # fn example() -> Result<(), starling_driver::TlsError> {
-    /// use starling_driver::{Session, Tls};
+    /// use starling_driver::{Session, Tls, TlsError};
     ///
-    /// let builder = Session::builder().contact("db1.example").tls(Tls::ca_file("ca.pem")?);
-    /// # Ok(())
-    /// # }
+    /// fn example() -> Result<(), TlsError> {
+    ///     let builder = Session::builder().contact("db1.example").tls(Tls::ca_file("ca.pem")?);
+    ///     Ok(())
+    /// }
     /// ```
     pub fn tls(mut self, context: impl Into<TlsContext>) -> Self {
         self.policies.tls = Some(context.into());

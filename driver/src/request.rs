@@ -5,25 +5,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use scylla::policies::load_balancing::DefaultPolicy;
-use scylla::serialize::SerializationError;
-use scylla::serialize::row::{RowSerializationContext, SerializeRow};
-use scylla::serialize::writers::RowWriter;
+use scylla::serialize::row::SerializeRow;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::statement::{Consistency as Theirs, SerialConsistency};
 use types::{Consistency, Value};
 
+use crate::values::Values;
 use crate::{BindError, Column, kind};
 
 /// A statement to execute once; see [`Session::execute`](crate::Session::execute).
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// use driver::{Request, types::Consistency};
-/// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-/// let read = Request::from("SELECT owner, age FROM app.pets").at(Consistency::One);
-/// let answer = session.execute(read).await?;
-/// # Ok(())
-/// # }
+/// use starling_driver::{Consistency, ExecuteError, Request, Session};
+///
+/// async fn example(session: &Session) -> Result<(), ExecuteError> {
+///     let read = Request::from("SELECT owner, age FROM app.pets").at(Consistency::One);
+///     let answer = session.execute(read).await?;
+///     Ok(())
+/// }
 /// ```
 #[derive(Debug, Clone)]
 pub struct Request {
@@ -62,13 +61,13 @@ impl Request {
     /// Overrides the session's consistency level for this request.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// # use types::Consistency;
-    /// let read = driver::Request::from("SELECT owner, age FROM app.pets").at(Consistency::All);
-    /// let answer = session.execute(read).await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{Consistency, ExecuteError, Request, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let read = Request::from("SELECT owner, age FROM app.pets").at(Consistency::All);
+    ///     let answer = session.execute(read).await?;
+    ///     Ok(())
+    /// }
     /// ```
     #[must_use]
     pub fn at(self, level: Consistency) -> Self {
@@ -78,13 +77,15 @@ impl Request {
     /// Sets the page size in rows.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// # use std::num::NonZeroU16;
-    /// let rows = NonZeroU16::new(100).expect("it is not 0");
-    /// let read = driver::Request::from("SELECT owner, age FROM app.pets").page_rows(rows);
-    /// let mut pages = session.pages(read);
-    /// # }
+    /// use std::num::NonZeroU16;
+    ///
+    /// use starling_driver::{Request, Session};
+    ///
+    /// async fn example(session: &Session) {
+    ///     let rows = NonZeroU16::new(100).expect("it is not 0");
+    ///     let read = Request::from("SELECT owner, age FROM app.pets").page_rows(rows);
+    ///     let mut pages = session.pages(read);
+    /// }
     /// ```
     #[must_use]
     pub fn page_rows(self, rows: NonZeroU16) -> Self {
@@ -95,14 +96,15 @@ impl Request {
     /// [`Answer::trace`](crate::Answer::trace).
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let read = driver::Request::from("SELECT owner, age FROM app.pets").traced();
-    /// if let Some(trace) = session.execute(read).await?.trace {
-    ///     println!("SELECT * FROM system_traces.events WHERE session_id = {trace}");
+    /// use starling_driver::{ExecuteError, Request, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let read = Request::from("SELECT owner, age FROM app.pets").traced();
+    ///     if let Some(trace) = session.execute(read).await?.trace {
+    ///         println!("SELECT * FROM system_traces.events WHERE session_id = {trace}");
+    ///     }
+    ///     Ok(())
     /// }
-    /// # Ok(())
-    /// # }
     /// ```
     #[must_use]
     pub fn traced(self) -> Self {
@@ -112,14 +114,14 @@ impl Request {
     /// Sets the serial consistency level for conditional statements. Non-serial levels are ignored.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// # use types::Consistency;
-    /// let insert = "INSERT INTO app.users (name, age) VALUES ('alice', 7) IF NOT EXISTS";
-    /// let insert = driver::Request::from(insert).serial_at(Consistency::LocalSerial);
-    /// let answer = session.execute(insert).await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{Consistency, ExecuteError, Request, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let insert = "INSERT INTO app.users (name, age) VALUES ('alice', 7) IF NOT EXISTS";
+    ///     let insert = Request::from(insert).serial_at(Consistency::LocalSerial);
+    ///     let answer = session.execute(insert).await?;
+    ///     Ok(())
+    /// }
     /// ```
     #[must_use]
     pub fn serial_at(self, level: Consistency) -> Self {
@@ -131,12 +133,13 @@ impl Request {
     /// covers the first.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let read = driver::Request::from("SELECT owner, age FROM app.pets").idempotent();
-    /// let answer = session.execute(read).await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Request, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let read = Request::from("SELECT owner, age FROM app.pets").idempotent();
+    ///     let answer = session.execute(read).await?;
+    ///     Ok(())
+    /// }
     /// ```
     #[must_use]
     pub fn idempotent(self) -> Self {
@@ -159,16 +162,16 @@ impl From<String> for Request {
 /// A prepared statement; see [`Session::prepare`](crate::Session::prepare).
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) -> Result<(), Box<dyn std::error::Error>> {
-/// # use types::Value;
-/// let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
-/// for owner in ["alice", "bob"] {
-///     let answer = session.execute(read.bind(&[Some(Value::Text(owner.to_owned()))])?).await?;
-///     println!("{owner}: {} rows", answer.rows.len());
+/// use starling_driver::Session;
+///
+/// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+///     let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
+///     for owner in ["alice", "bob"] {
+///         let answer = session.execute(read.bind_values((owner,))?).await?;
+///         println!("{owner}: {} rows", answer.rows.len());
+///     }
+///     Ok(())
 /// }
-/// # Ok(())
-/// # }
 /// ```
 #[derive(Debug, Clone)]
 pub struct Prepared {
@@ -190,11 +193,12 @@ impl Prepared {
     /// policy.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?.routed();
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?.routed();
+    ///     Ok(())
+    /// }
     /// ```
     #[must_use]
     pub fn routed(mut self) -> Self {
@@ -205,28 +209,48 @@ impl Prepared {
     /// Returns the bind markers in statement order.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
-    /// assert_eq!(read.markers()[0].name, "owner");
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
+    ///     assert_eq!(read.markers()[0].name, "owner");
+    ///     Ok(())
+    /// }
     /// ```
     pub fn markers(&self) -> &[Column] {
         &self.markers
     }
 
-    /// Binds one value to each marker. `None` binds null.
+    /// Binds ordinary Rust values: a tuple with one value per marker, or a type that derives
+    /// [`SerializeRow`](macro@crate::SerializeRow) with one field per marker name. `None` binds
+    /// null, and a [`Context`](crate::Context) binds to `USING CONTEXT ?`.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), Box<dyn std::error::Error>> {
-    /// # use types::Value;
-    /// let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
-    /// let alice = Value::Text("alice".to_owned());
-    /// session.execute(write.bind(&[Some(alice), None])?).await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
+    ///     session.execute(write.bind_values(("alice", 7))?).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn bind_values(&self, values: impl SerializeRow) -> Result<Request, BindError> {
+        let markers = self.statement.get_variable_col_specs();
+        let values = Values::serialized(&values, markers.as_slice());
+        Ok(self.request(values.map_err(|why| BindError::Mismatch { why })?))
+    }
+
+    /// Binds values whose types are known only at run time, one to each marker. `None` binds null.
+    ///
+    /// ```no_run
+    /// use starling_driver::{Session, Value};
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
+    ///     let alice = Value::Text("alice".to_owned());
+    ///     session.execute(write.bind(&[Some(alice), None])?).await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub fn bind(&self, values: &[Option<Value>]) -> Result<Request, BindError> {
         let encode = |(marker, value): (&Column, &Option<Value>)| {
@@ -244,46 +268,26 @@ impl Prepared {
     /// Binds one serialized value to each marker. `None` binds null.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), Box<dyn std::error::Error>> {
-    /// let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
-    /// session.execute(write.bind_raw(vec![Some("alice".into()), None])?).await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
+    ///     session.execute(write.bind_raw(vec![Some("alice".into()), None])?).await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub fn bind_raw(&self, values: Vec<Option<Bytes>>) -> Result<Request, BindError> {
         self.check(values.len())?;
-        Ok(Request::new(What::Prepared(Box::new(self.statement.clone()), Values(values))))
+        Ok(self.request(values.into()))
+    }
+
+    fn request(&self, values: Values) -> Request {
+        Request::new(What::Prepared(Box::new(self.statement.clone()), values))
     }
 
     fn check(&self, given: usize) -> Result<(), BindError> {
         let wanted = self.markers.len();
         if given == wanted { Ok(()) } else { Err(BindError::Count { wanted, given }) }
-    }
-}
-
-/// Serialized values, one for each marker.
-#[derive(Debug, Clone)]
-pub(crate) struct Values(Vec<Option<Bytes>>);
-
-impl SerializeRow for Values {
-    fn serialize(
-        &self,
-        _: &RowSerializationContext<'_>,
-        writer: &mut RowWriter<'_>,
-    ) -> Result<(), SerializationError> {
-        for value in &self.0 {
-            let cell = writer.make_cell_writer();
-            match value {
-                None => cell.set_null(),
-                Some(bytes) => cell.set_value(bytes).map_err(SerializationError::new)?,
-            };
-        }
-        Ok(())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.0.is_empty()
     }
 }
 
@@ -328,16 +332,5 @@ mod tests {
             assert_eq!(ours(theirs(level)), level);
             assert_eq!(theirs(level) as u16, level.code());
         }
-    }
-
-    #[test]
-    fn values_are_written_as_they_are() {
-        let values = Values(vec![Some(Bytes::from_static(&[7, 8])), None, Some(Bytes::new())]);
-        let mut written = Vec::new();
-        let mut writer = RowWriter::new(&mut written);
-        values.serialize(&RowSerializationContext::empty(), &mut writer).unwrap();
-        assert_eq!(writer.value_count(), 3);
-        assert_eq!(written, [0, 0, 0, 2, 7, 8, 255, 255, 255, 255, 0, 0, 0, 0]);
-        assert!(!values.is_empty() && Values(Vec::new()).is_empty());
     }
 }

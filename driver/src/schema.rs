@@ -10,13 +10,14 @@ use crate::kind;
 /// The primary key of a table.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) {
-/// if let Some(table) = session.table_key("shop", "carts") {
-///     let names: Vec<_> = table.partition_key.iter().map(|column| &column.name).collect();
-///     println!("the rows of shop.carts are placed by {names:?}");
+/// use starling_driver::Session;
+///
+/// async fn example(session: &Session) {
+///     if let Some(table) = session.table_key("shop", "carts") {
+///         let names: Vec<_> = table.partition_key.iter().map(|column| &column.name).collect();
+///         println!("the rows of shop.carts are placed by {names:?}");
+///     }
 /// }
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Table {
@@ -29,14 +30,15 @@ pub struct Table {
 /// The names of a cluster's keyspaces, tables and columns.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) {
-/// for (keyspace, tables) in &session.schema().keyspaces {
-///     for (table, columns) in tables {
-///         println!("{keyspace}.{table}: {}", columns.join(", "));
+/// use starling_driver::Session;
+///
+/// async fn example(session: &Session) {
+///     for (keyspace, tables) in &session.schema().keyspaces {
+///         for (table, columns) in tables {
+///             println!("{keyspace}.{table}: {}", columns.join(", "));
+///         }
 ///     }
 /// }
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Schema {
@@ -59,14 +61,15 @@ impl Schema {
 /// A primary key column.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) {
-/// if let Some(table) = session.table_key("shop", "carts") {
-///     for driver::KeyColumn { name, kind } in &table.clustering_key {
-///         println!("{name} {kind}");
+/// use starling_driver::{KeyColumn, Session};
+///
+/// async fn example(session: &Session) {
+///     if let Some(table) = session.table_key("shop", "carts") {
+///         for KeyColumn { name, kind } in &table.clustering_key {
+///             println!("{name} {kind}");
+///         }
 ///     }
 /// }
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyColumn {
@@ -80,13 +83,14 @@ impl Table {
     /// Returns the partition key columns, followed by the clustering columns.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// if let Some(table) = session.table_key("shop", "carts") {
-    ///     let key: Vec<_> = table.primary_key().map(|column| column.name.as_str()).collect();
-    ///     println!("PRIMARY KEY ({})", key.join(", "));
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) {
+    ///     if let Some(table) = session.table_key("shop", "carts") {
+    ///         let key: Vec<_> = table.primary_key().map(|column| column.name.as_str()).collect();
+    ///         println!("PRIMARY KEY ({})", key.join(", "));
+    ///     }
     /// }
-    /// # }
     /// ```
     pub fn primary_key(&self) -> impl Iterator<Item = &KeyColumn> {
         self.partition_key.iter().chain(&self.clustering_key)

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use scylla::client::session::Session as Theirs;
 use scylla::cluster::metadata;
+use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{ExecutionError, RequestAttemptError, RequestError};
 use scylla::observability::history::{AttemptId, HistoryListener, RequestId, SpeculativeId};
 use scylla::policies::retry::RetryDecision;
@@ -23,22 +24,27 @@ use types::Consistency;
 pub use self::builder::Builder;
 use crate::home::{self, Home};
 use crate::login::Login;
-use crate::request::{Values, What, serial, theirs};
-use crate::table::StatementCache;
-use crate::{Answer, Coordinator, ExecuteError, Prepared, Request, Schema, Table, TableRef};
+use crate::request::{What, serial, theirs};
+use crate::stream::decode_page;
+use crate::table::{StatementCache, short_name};
+use crate::values::Values;
+use crate::{
+    Answer, Coordinator, ExecuteError, Prepared, Request, RowStream, Schema, Table, TableRef,
+};
 
 /// A session with a cluster. Any number of tasks may use it concurrently.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// let session = driver::Session::builder().contact("127.0.0.1").connect().await?;
-/// let answer = session.execute("SELECT owner, age FROM app.pets").await?;
-/// for row in &answer.rows {
-///     println!("{:?} is {:?}", row.find("owner")?, row.find("age")?);
+/// use starling_driver::Session;
+///
+/// async fn example() -> Result<(), Box<dyn std::error::Error>> {
+///     let session = Session::builder().contact("127.0.0.1").connect().await?;
+///     let answer = session.execute("SELECT owner, age FROM app.pets").await?;
+///     for row in &answer.rows {
+///         println!("{:?} is {:?}", row.find("owner")?, row.find("age")?);
+///     }
+///     Ok(())
 /// }
-/// # Ok(())
-/// # }
 /// ```
 #[derive(Debug)]
 pub struct Session {
@@ -56,11 +62,12 @@ impl Session {
     /// Returns a builder for a new session.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example() -> Result<(), driver::ConnectError> {
-    /// let session = driver::Session::builder().contact("127.0.0.1").connect().await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ConnectError, Session};
+    ///
+    /// async fn example() -> Result<(), ConnectError> {
+    ///     let session = Session::builder().contact("127.0.0.1").connect().await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub fn builder() -> Builder {
         Builder::new()
@@ -73,12 +80,13 @@ impl Session {
     /// sent with its values. `USE` changes the keyspace of the whole session.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let answer = session.execute("SELECT owner, age FROM app.pets").await?;
-    /// println!("{} rows", answer.rows.len());
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let answer = session.execute("SELECT owner, age FROM app.pets").await?;
+    ///     println!("{} rows", answer.rows.len());
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn execute(&self, request: impl Into<Request>) -> Result<Answer, ExecuteError> {
         let mut pages = self.pages(request);
@@ -92,14 +100,15 @@ impl Session {
     /// Executes a statement and returns its rows page by page.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let mut pages = session.pages("SELECT owner, age FROM app.pets");
-    /// while let Some(page) = pages.next().await? {
-    ///     println!("{} rows", page.rows.len());
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let mut pages = session.pages("SELECT owner, age FROM app.pets");
+    ///     while let Some(page) = pages.next().await? {
+    ///         println!("{} rows", page.rows.len());
+    ///     }
+    ///     Ok(())
     /// }
-    /// # Ok(())
-    /// # }
     /// ```
     pub fn pages(&self, request: impl Into<Request>) -> Pages<'_> {
         let request = request.into();
@@ -129,17 +138,58 @@ impl Session {
         Pages { session: &self.theirs, statement, asked, place: Some(PagingState::start()) }
     }
 
+    /// Executes a statement and returns its rows as a stream of Rust values. `T` is a tuple with
+    /// one value per column, or a type that derives
+    /// [`DeserializeRow`](macro@crate::DeserializeRow). Each sibling is a row of its own.
+    ///
+    /// ```no_run
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let read = session.prepare("SELECT name, age FROM app.pets WHERE owner = ?").await?;
+    ///     let pets: Vec<(String, i32)> =
+    ///         session.rows(read.bind_values(("alice",))?).all().await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn rows<T>(&self, request: impl Into<Request>) -> RowStream<'_, T, ExecuteError>
+    where
+        T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata> + Send + 'static,
+    {
+        let mismatch = |why| ExecuteError::RowType { type_name: short_name::<T>(), why };
+        RowStream::paged(self.pages(request), move |page| decode_page(page?).map_err(mismatch))
+    }
+
+    /// Returns the session of the `scylla` crate that this session wraps, so that an application
+    /// needs only one set of connections.
+    ///
+    /// Its statements use the consistency level that the session was built with.
+    /// [`Session::set_consistency`] does not change that level.
+    ///
+    /// ```no_run
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let insert = "INSERT INTO app.pets (owner, age) VALUES (?, ?)";
+    ///     session.scylla().query_unpaged(insert, ("alice", 7)).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn scylla(&self) -> &Theirs {
+        &self.theirs
+    }
+
     /// Prepares a statement, so that the nodes parse it once and can execute it with different
     /// values.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), Box<dyn std::error::Error>> {
-    /// # use types::Value;
-    /// let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
-    /// let answer = session.execute(read.bind(&[Some(Value::Text("alice".to_owned()))])?).await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let read = session.prepare("SELECT age FROM app.pets WHERE owner = ?").await?;
+    ///     let answer = session.execute(read.bind_values(("alice",))?).await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn prepare(&self, text: &str) -> Result<Prepared, ExecuteError> {
         let prepared = self.theirs.prepare(text).await;
@@ -149,10 +199,11 @@ impl Session {
     /// Returns the default consistency level.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// println!("reads and writes wait for {}", session.consistency());
-    /// # }
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) {
+    ///     println!("reads and writes wait for {}", session.consistency());
+    /// }
     /// ```
     pub fn consistency(&self) -> Consistency {
         let code = self.level.load(Ordering::Relaxed);
@@ -162,11 +213,12 @@ impl Session {
     /// Sets the default consistency level.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// session.set_consistency(types::Consistency::One);
-    /// assert_eq!(session.consistency(), types::Consistency::One);
-    /// # }
+    /// use starling_driver::{Consistency, Session};
+    ///
+    /// async fn example(session: &Session) {
+    ///     session.set_consistency(Consistency::One);
+    ///     assert_eq!(session.consistency(), Consistency::One);
+    /// }
     /// ```
     pub fn set_consistency(&self, level: Consistency) {
         self.level.store(level.code(), Ordering::Relaxed);
@@ -175,12 +227,13 @@ impl Session {
     /// Returns the keyspace used for unqualified table names.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// session.execute("USE shop").await?;
-    /// assert_eq!(session.keyspace().as_deref(), Some("shop"));
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     session.execute("USE shop").await?;
+    ///     assert_eq!(session.keyspace().as_deref(), Some("shop"));
+    ///     Ok(())
+    /// }
     /// ```
     pub fn keyspace(&self) -> Option<String> {
         self.theirs.get_keyspace().map(|name| name.to_string())
@@ -190,13 +243,14 @@ impl Session {
     /// know the table (yet), or if a key column has an unsupported type.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// match session.table_key("shop", "carts") {
-    ///     Some(table) => println!("{} columns name a row", table.primary_key().count()),
-    ///     None => println!("there is no shop.carts"),
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) {
+    ///     match session.table_key("shop", "carts") {
+    ///         Some(table) => println!("{} columns name a row", table.primary_key().count()),
+    ///         None => println!("there is no shop.carts"),
+    ///     }
     /// }
-    /// # }
     /// ```
     pub fn table_key(&self, keyspace: &str, table: &str) -> Option<Table> {
         self.with_table(keyspace, table, Table::new)?
@@ -206,18 +260,20 @@ impl Session {
     /// name uses CQL syntax, with an optional keyspace: `shop.carts`, `"Shop".carts`, `carts`.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// use driver::{DeserializeRow, SerializeRow, scylla};
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
     ///
     /// #[derive(DeserializeRow, SerializeRow)]
-    /// struct Profile { name: String }
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Profile {
+    ///     name: String,
+    /// }
     ///
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-    /// let alice = session.table("shop.profiles").key(("alice",));
-    /// let versions = alice.read::<Profile>().await?;
-    /// alice.write(&Profile { name: "Alice".to_owned() }, versions.context()).await?;
-    /// # Ok(())
-    /// # }
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let alice = session.table("shop.profiles").key(("alice",));
+    ///     let versions = alice.read::<Profile>().await?;
+    ///     alice.write(&Profile { name: "Alice".to_owned() }, versions.context()).await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub fn table(&self, name: impl Into<String>) -> TableRef<'_> {
         TableRef::new(self, name.into(), None)
@@ -252,12 +308,13 @@ impl Session {
     /// Changes by other clients appear within a minute, or within seconds with [`Builder::stay`].
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// if !session.schema().keyspaces.contains_key("shop") {
-    ///     println!("there is no keyspace shop");
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) {
+    ///     if !session.schema().keyspaces.contains_key("shop") {
+    ///         println!("there is no keyspace shop");
+    ///     }
     /// }
-    /// # }
     /// ```
     pub fn schema(&self) -> Schema {
         Schema::new(&self.theirs.get_cluster_state())
@@ -267,12 +324,13 @@ impl Session {
     /// not exist.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session, token: i64) {
-    /// for node in session.replicas("shop", token) {
-    ///     println!("{node}");
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session, token: i64) {
+    ///     for node in session.replicas("shop", token) {
+    ///         println!("{node}");
+    ///     }
     /// }
-    /// # }
     /// ```
     pub fn replicas(&self, keyspace: &str, token: i64) -> Vec<SocketAddr> {
         let state = self.theirs.get_cluster_state();
@@ -289,13 +347,14 @@ impl Session {
     /// each of its own schema changes.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// // Another client has just created the table.
-    /// session.refresh().await?;
-    /// assert!(session.table_key("shop", "carts").is_some());
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     // Another client has just created the table.
+    ///     session.refresh().await?;
+    ///     assert!(session.table_key("shop", "carts").is_some());
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn refresh(&self) -> Result<(), ExecuteError> {
         let refreshed = self.theirs.refresh_metadata().await;
@@ -306,14 +365,15 @@ impl Session {
     /// point was not the node's address, returns `None` until the first response.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example() -> Result<(), driver::ConnectError> {
-    /// let session = driver::Session::builder().contact("127.0.0.1").stay().connect().await?;
-    /// if let Some(node) = session.home() {
-    ///     println!("{} answers", node.address);
+    /// use starling_driver::{ConnectError, Session};
+    ///
+    /// async fn example() -> Result<(), ConnectError> {
+    ///     let session = Session::builder().contact("127.0.0.1").stay().connect().await?;
+    ///     if let Some(node) = session.home() {
+    ///         println!("{} answers", node.address);
+    ///     }
+    ///     Ok(())
     /// }
-    /// # Ok(())
-    /// # }
     /// ```
     pub fn home(&self) -> Option<Coordinator> {
         self.home.as_ref()?.coordinator(&self.theirs.get_cluster_state())
@@ -323,10 +383,11 @@ impl Session {
     /// login, as in an open cluster.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// println!("connected as {}", session.user().unwrap_or("anonymous"));
-    /// # }
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) {
+    ///     println!("connected as {}", session.user().unwrap_or("anonymous"));
+    /// }
     /// ```
     pub fn user(&self) -> Option<&str> {
         self.login.as_ref()?.used_name()
@@ -335,10 +396,11 @@ impl Session {
     /// The name of the cluster.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) {
-    /// println!("connected to {}", session.cluster_name());
-    /// # }
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) {
+    ///     println!("connected to {}", session.cluster_name());
+    /// }
     /// ```
     pub fn cluster_name(&self) -> String {
         self.theirs.get_cluster_state().cluster_name().to_owned()
@@ -348,14 +410,15 @@ impl Session {
 /// The result of a statement, fetched page by page.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-/// let mut pages = session.pages("SELECT owner, age FROM app.pets");
-/// while let Some(page) = pages.next().await? {
-///     page.rows.iter().for_each(|row| println!("{:?}", row.find("owner")));
+/// use starling_driver::{ExecuteError, Session};
+///
+/// async fn example(session: &Session) -> Result<(), ExecuteError> {
+///     let mut pages = session.pages("SELECT owner, age FROM app.pets");
+///     while let Some(page) = pages.next().await? {
+///         page.rows.iter().for_each(|row| println!("{:?}", row.find("owner")));
+///     }
+///     Ok(())
 /// }
-/// # Ok(())
-/// # }
 /// ```
 pub struct Pages<'a> {
     session: &'a Theirs,
@@ -375,15 +438,16 @@ impl Pages<'_> {
     /// Whether there is, or may be, another page.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let mut pages = session.pages("SELECT owner, age FROM app.pets");
-    /// let first = pages.next().await?;
-    /// if pages.has_more() {
-    ///     println!("--- more ---");
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let mut pages = session.pages("SELECT owner, age FROM app.pets");
+    ///     let first = pages.next().await?;
+    ///     if pages.has_more() {
+    ///         println!("--- more ---");
+    ///     }
+    ///     Ok(())
     /// }
-    /// # Ok(())
-    /// # }
     /// ```
     pub fn has_more(&self) -> bool {
         self.place.is_some()
@@ -395,14 +459,15 @@ impl Pages<'_> {
     /// After an error, the next call retries the same page.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let mut pages = session.pages("SELECT owner, age FROM app.pets");
-    /// while let Some(page) = pages.next().await? {
-    ///     println!("{} rows", page.rows.len());
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let mut pages = session.pages("SELECT owner, age FROM app.pets");
+    ///     while let Some(page) = pages.next().await? {
+    ///         println!("{} rows", page.rows.len());
+    ///     }
+    ///     Ok(())
     /// }
-    /// # Ok(())
-    /// # }
     /// ```
     pub async fn next(&mut self) -> Result<Option<Answer>, ExecuteError> {
         if self.place.is_none() { Ok(None) } else { self.fetch().await.map(Some) }
@@ -412,7 +477,7 @@ impl Pages<'_> {
         Answer::read(self.fetch_raw().await?)
     }
 
-    async fn fetch_raw(&mut self) -> Result<QueryResult, ExecuteError> {
+    pub(crate) async fn fetch_raw(&mut self) -> Result<QueryResult, ExecuteError> {
         let place = self.place.clone().unwrap_or_else(PagingState::start);
         let answered = match &self.statement {
             Planned::Text(statement) => {

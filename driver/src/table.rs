@@ -6,6 +6,8 @@
 //!        .read::<Cart>()         its Versions: siblings, newest first, and their context
 //!        .write(&cart, context)  replaces exactly the versions that the context covers
 //!        .update(|versions| …)   reads, merges and writes until one version is left
+//!        .partition(("alice",))  a RangeRef: the rows of one partition, or of a slice of it
+//!        .versions::<Line>()     a stream with the Versions of each row
 //! ```
 //!
 //! The columns that a type maps are determined once (`shape`, `statements`). Reads select only
@@ -16,6 +18,7 @@ mod error;
 mod handle;
 mod pace;
 mod place;
+mod range;
 mod shape;
 mod statements;
 mod stored;
@@ -27,6 +30,8 @@ use scylla::serialize::row::SerializeRow;
 pub(crate) use cells::KeyCells;
 pub use error::TableError;
 pub use handle::{Removal, RowRef, TableRef};
+pub use range::RangeRef;
+pub(crate) use shape::short_name;
 pub(crate) use statements::StatementCache;
 
 /// A Rust type that a row can be read into and written from: one that derives
@@ -42,13 +47,16 @@ pub(crate) use statements::StatementCache;
 /// while applications are running, call [`Session::refresh`](crate::Session::refresh) in them.
 ///
 /// ```
-/// use starling_driver::{DeserializeRow, SerializeRow, TypedRow, scylla};
+/// use std::collections::BTreeSet;
+///
+/// use starling_driver::{DeserializeRow, SerializeRow, TypedRow};
 ///
 /// #[derive(DeserializeRow, SerializeRow)]
+/// #[scylla(crate = starling_driver::scylla)]
 /// struct Cart {
 ///     owner: String,
 ///     #[scylla(default_when_null)]
-///     items: std::collections::BTreeSet<String>,
+///     items: BTreeSet<String>,
 /// }
 ///
 /// fn is_typed<T: TypedRow>() {}

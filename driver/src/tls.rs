@@ -31,14 +31,14 @@ const PEM_BYTES_MAX: u64 = 4 << 20;
 /// [`Tls::verify_name`] is used. The certificates that nodes derive from the cluster secret do.
 ///
 /// ```no_run
-/// # async fn example(password: String) -> Result<(), Box<dyn std::error::Error>> {
 /// use starling_driver::{Session, Tls};
 ///
-/// // starling secret ca > ca.pem
-/// let builder = Session::builder().contact("db1.example").tls(Tls::ca_file("ca.pem")?);
-/// let session = builder.user("shop", password).connect().await?;
-/// # Ok(())
-/// # }
+/// async fn example(password: String) -> Result<(), Box<dyn std::error::Error>> {
+///     // starling secret ca > ca.pem
+///     let builder = Session::builder().contact("db1.example").tls(Tls::ca_file("ca.pem")?);
+///     let session = builder.user("shop", password).connect().await?;
+///     Ok(())
+/// }
 /// ```
 #[derive(Clone)]
 pub struct Tls {
@@ -93,10 +93,12 @@ impl Tls {
     /// Trusts the CA certificates in a PEM text.
     ///
     /// ```no_run
-    /// # fn example(pem: &[u8]) -> Result<(), starling_driver::TlsError> {
-    /// let builder = starling_driver::Session::builder().tls(starling_driver::Tls::ca_pem(pem)?);
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{Session, Tls, TlsError};
+    ///
+    /// fn example(pem: &[u8]) -> Result<(), TlsError> {
+    ///     let builder = Session::builder().tls(Tls::ca_pem(pem)?);
+    ///     Ok(())
+    /// }
     /// ```
     pub fn ca_pem(pem: impl AsRef<[u8]>) -> Result<Self, TlsError> {
         let unusable = |why| TlsError::Roots { what: "the CA text".to_owned(), why };
@@ -106,10 +108,12 @@ impl Tls {
     /// Trusts the CAs of the operating system, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     ///
     /// ```no_run
-    /// # fn example() -> Result<(), starling_driver::TlsError> {
-    /// let tls = starling_driver::Tls::system_roots()?.verify_name("db.example.com")?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{Tls, TlsError};
+    ///
+    /// fn example() -> Result<(), TlsError> {
+    ///     let tls = Tls::system_roots()?.verify_name("db.example.com")?;
+    ///     Ok(())
+    /// }
     /// ```
     pub fn system_roots() -> Result<Self, TlsError> {
         let found = rustls_native_certs::load_native_certs();
@@ -128,10 +132,12 @@ impl Tls {
     /// node (SNI).
     ///
     /// ```no_run
-    /// # fn example() -> Result<(), starling_driver::TlsError> {
-    /// let tls = starling_driver::Tls::ca_file("ca.pem")?.verify_name("node.starling.invalid")?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{Tls, TlsError};
+    ///
+    /// fn example() -> Result<(), TlsError> {
+    ///     let tls = Tls::ca_file("ca.pem")?.verify_name("node.starling.invalid")?;
+    ///     Ok(())
+    /// }
     /// ```
     pub fn verify_name(self, name: &str) -> Result<Self, TlsError> {
         let invalid = |_| TlsError::Name { name: name.to_owned() };
@@ -141,11 +147,13 @@ impl Tls {
     /// Returns these settings as a `rustls` configuration, to be adjusted or used by another client.
     ///
     /// ```no_run
-    /// # fn example(tls: starling_driver::Tls) {
-    /// let mut config = tls.into_config();
-    /// config.resumption = starling_driver::rustls::client::Resumption::disabled();
-    /// let builder = starling_driver::Session::builder().tls(std::sync::Arc::new(config));
-    /// # }
+    /// use starling_driver::{Session, Tls};
+    ///
+    /// fn example(tls: Tls) {
+    ///     let mut config = tls.into_config();
+    ///     config.resumption = starling_driver::rustls::client::Resumption::disabled();
+    ///     let builder = Session::builder().tls(std::sync::Arc::new(config));
+    /// }
     /// ```
     pub fn into_config(self) -> ClientConfig {
         let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))

@@ -29,7 +29,8 @@ impl<T> Versions<T> {
     /// Creates a value from versions (newest first) and a context. Intended for application tests.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions};
+    /// use starling_driver::{Context, Versions};
+    ///
     /// let versions = Versions::new(vec!["new", "old"], Context::nothing());
     /// assert_eq!(versions.into_iter().collect::<Vec<_>>(), ["new", "old"]);
     /// ```
@@ -44,7 +45,8 @@ impl<T> Versions<T> {
     /// Returns the causal context. A write with it replaces exactly these versions.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions};
+    /// use starling_driver::{Context, Versions};
+    ///
     /// let seen = Context::from_bytes(vec![1, 2, 3]);
     /// assert_eq!(Versions::new(vec!["tea"], seen.clone()).context(), &seen);
     /// ```
@@ -55,7 +57,8 @@ impl<T> Versions<T> {
     /// Returns the number of live versions.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions};
+    /// use starling_driver::{Context, Versions};
+    ///
     /// let versions = Versions::new(vec!["new", "old"], Context::nothing());
     /// assert_eq!(versions.len(), 2);
     /// ```
@@ -66,7 +69,8 @@ impl<T> Versions<T> {
     /// Whether the row has no live version.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions};
+    /// use starling_driver::{Context, Versions};
+    ///
     /// let versions = Versions::<String>::new(vec![], Context::nothing());
     /// assert!(versions.is_empty());
     /// ```
@@ -77,7 +81,8 @@ impl<T> Versions<T> {
     /// Whether the row has more than one live version.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions};
+    /// use starling_driver::{Context, Versions};
+    ///
     /// assert!(Versions::new(vec!["new", "old"], Context::nothing()).is_conflict());
     /// assert!(!Versions::new(vec!["new"], Context::nothing()).is_conflict());
     /// ```
@@ -88,7 +93,8 @@ impl<T> Versions<T> {
     /// Returns the version that was written last, according to the nodes' clocks.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions};
+    /// use starling_driver::{Context, Versions};
+    ///
     /// let versions = Versions::new(vec!["new", "old"], Context::nothing());
     /// assert_eq!(versions.newest(), Some(&"new"));
     /// ```
@@ -99,7 +105,8 @@ impl<T> Versions<T> {
     /// The versions, newest first.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions};
+    /// use starling_driver::{Context, Versions};
+    ///
     /// let versions = Versions::new(vec![3, 7, 5], Context::nothing());
     /// assert_eq!(versions.iter().sum::<i32>(), 15);
     /// ```
@@ -111,15 +118,21 @@ impl<T> Versions<T> {
     /// consistency level.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # use driver::{DeserializeRow, SerializeRow, scylla};
-    /// # #[derive(DeserializeRow, SerializeRow)]
-    /// # struct Cart { items: std::collections::BTreeSet<String> }
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-    /// let versions = session.table("shop.carts").key(("alice",)).read::<Cart>().await?;
-    /// versions.warnings().iter().for_each(|warning| eprintln!("{warning}"));
-    /// # Ok(())
-    /// # }
+    /// use std::collections::BTreeSet;
+    ///
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
+    ///
+    /// #[derive(DeserializeRow, SerializeRow)]
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Cart {
+    ///     items: BTreeSet<String>,
+    /// }
+    ///
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let versions = session.table("shop.carts").key(("alice",)).read::<Cart>().await?;
+    ///     versions.warnings().iter().for_each(|warning| eprintln!("{warning}"));
+    ///     Ok(())
+    /// }
     /// ```
     pub fn warnings(&self) -> &[String] {
         &self.warnings
@@ -131,7 +144,8 @@ impl<T> Versions<T> {
     /// This writes nothing; see [`RowRef::update`](crate::RowRef::update) for that.
     ///
     /// ```
-    /// # use starling_driver::{Context, Versions, resolve};
+    /// use starling_driver::{Context, Versions, resolve};
+    ///
     /// let versions = Versions::new(vec![3, 7, 5], Context::nothing());
     /// assert_eq!(versions.resolve(&resolve::maximum()), Some(7));
     /// ```

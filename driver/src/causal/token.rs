@@ -81,10 +81,10 @@ impl Token {
     /// Returns the number of rows in the token.
     ///
     /// ```
-    /// # use starling_driver::{Token, TokenError};
+    /// use starling_driver::{Token, TokenError};
+    ///
     /// let hex = "0100000001000000036b2e7500000001000000016200000003020202";
-    /// assert_eq!(hex.parse::<Token>()?.len(), 1);
-    /// # Ok::<(), TokenError>(())
+    /// assert_eq!(hex.parse().map(|token: Token| token.len()), Ok::<_, TokenError>(1));
     /// ```
     pub fn len(&self) -> usize {
         self.0.len()
@@ -119,7 +119,8 @@ impl Token {
     /// Parses a token from its bytes.
     ///
     /// ```
-    /// # use starling_driver::{Token, TokenError};
+    /// use starling_driver::{Token, TokenError};
+    ///
     /// assert_eq!(Token::from_bytes(vec![1, 0, 0, 0, 0]), Ok(Token::default()));
     /// assert_eq!(Token::from_bytes(vec![1, 0]), Err(TokenError::Malformed));
     /// ```

@@ -14,15 +14,17 @@ use crate::TlsFailure;
 /// Why a session could not connect.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// use driver::{ConnectError, Session};
-/// # async fn example() {
-/// match Session::builder().contact("db1.example").connect().await {
-///     Ok(session) => println!("connected to {}", session.cluster_name()),
-///     Err(ConnectError::Refused { error, .. }) => eprintln!("not welcome: {}", error.message),
-///     Err(error) => eprintln!("{error}"),
+/// use starling_driver::{ConnectError, Session};
+///
+/// async fn example() {
+///     match Session::builder().contact("db1.example").connect().await {
+///         Ok(session) => println!("connected to {}", session.cluster_name()),
+///         Err(ConnectError::Refused { error, .. }) => {
+///             eprintln!("not welcome: {}", error.message)
+///         }
+///         Err(error) => eprintln!("{error}"),
+///     }
 /// }
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -76,7 +78,8 @@ impl ConnectError {
     /// Whether the cluster is unreachable or not ready, so that a later attempt may succeed.
     ///
     /// ```
-    /// # use starling_driver::ConnectError;
+    /// use starling_driver::ConnectError;
+    ///
     /// assert!(ConnectError::Unresolved { hosts: "db1.example".to_owned() }.is_unreachable());
     /// assert!(!ConnectError::NoContact.is_unreachable());
     /// ```

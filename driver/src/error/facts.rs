@@ -28,12 +28,12 @@ impl ExecuteError {
     /// Returns the consistency level that could not be met, if the node reported one.
     ///
     /// ```
-    /// use starling_driver::{ExecuteError, ServerError, ServerErrorKind};
-    /// use types::Consistency;
+    /// use starling_driver::{Consistency, ExecuteError, ServerError, ServerErrorKind};
     ///
     /// let kind =
     ///     ServerErrorKind::WriteTimeout { level: Consistency::Quorum, required: 2, received: 1 };
-    /// let error = ServerError { node: None, kind, message: "too few acknowledgements".to_owned() };
+    /// let error =
+    ///     ServerError { node: None, kind, message: "too few acknowledgements".to_owned() };
     /// let error = ExecuteError::from(Box::new(error));
     /// assert_eq!(error.level(), Some(Consistency::Quorum));
     /// assert_eq!((error.acknowledged(), error.required()), (Some(1), Some(2)));
@@ -46,9 +46,9 @@ impl ExecuteError {
     /// Returns how many replicas responded, if the node reported it. This is 0 for `Unavailable`.
     ///
     /// ```
-    /// # use starling_driver::{ExecuteError, ServerError, ServerErrorKind};
-    /// # use types::Consistency;
-    /// # let message = "too few replicas".to_owned();
+    /// use starling_driver::{Consistency, ExecuteError, ServerError, ServerErrorKind};
+    ///
+    /// let message = "too few replicas".to_owned();
     /// let kind = ServerErrorKind::Unavailable { level: Consistency::All, required: 3, alive: 2 };
     /// let error = ExecuteError::from(Box::new(ServerError { node: None, kind, message }));
     /// assert_eq!(error.acknowledged(), Some(0));
@@ -60,9 +60,9 @@ impl ExecuteError {
     /// Returns how many replicas the consistency level requires, if the node reported it.
     ///
     /// ```
-    /// # use starling_driver::{ExecuteError, ServerError, ServerErrorKind};
-    /// # use types::Consistency;
-    /// # let message = "too few replicas".to_owned();
+    /// use starling_driver::{Consistency, ExecuteError, ServerError, ServerErrorKind};
+    ///
+    /// let message = "too few replicas".to_owned();
     /// let kind = ServerErrorKind::Unavailable { level: Consistency::All, required: 3, alive: 2 };
     /// let error = ExecuteError::from(Box::new(ServerError { node: None, kind, message }));
     /// assert_eq!(error.required(), Some(3));
@@ -75,7 +75,8 @@ impl ExecuteError {
     /// are always safe to retry.
     ///
     /// ```
-    /// # use starling_driver::ExecuteError;
+    /// use starling_driver::ExecuteError;
+    ///
     /// assert!(ExecuteError::NotConnected { why: "refused".to_owned() }.is_retry_safe());
     /// assert!(!ExecuteError::Lost { node: None, why: "reset".to_owned() }.is_retry_safe());
     /// ```
@@ -87,7 +88,8 @@ impl ExecuteError {
     /// overloaded.
     ///
     /// ```
-    /// # use starling_driver::ExecuteError;
+    /// use starling_driver::ExecuteError;
+    ///
     /// assert!(ExecuteError::NotConnected { why: "refused".to_owned() }.is_passing());
     /// assert!(!ExecuteError::Unsent { why: "too long".to_owned() }.is_passing());
     /// ```
@@ -96,6 +98,7 @@ impl ExecuteError {
             Self::Server(error) => error.kind.is_passing(),
             Self::NotConnected { .. } | Self::Lost { .. } | Self::Silent { .. } => true,
             Self::Malformed { .. }
+            | Self::RowType { .. }
             | Self::Unsent { .. }
             | Self::Keyspace { .. }
             | Self::NotAgreed { .. } => false,
@@ -114,8 +117,7 @@ impl ServerErrorKind {
     /// Returns the consistency level of an unavailable, timeout or failure error.
     ///
     /// ```
-    /// use starling_driver::ServerErrorKind;
-    /// use types::Consistency;
+    /// use starling_driver::{Consistency, ServerErrorKind};
     ///
     /// let kind = ServerErrorKind::Unavailable { level: Consistency::All, required: 3, alive: 2 };
     /// assert_eq!(kind.level(), Some(Consistency::All));
@@ -136,8 +138,8 @@ impl ServerErrorKind {
     /// Returns the required replica count of an unavailable, timeout or failure error.
     ///
     /// ```
-    /// # use starling_driver::ServerErrorKind;
-    /// # use types::Consistency;
+    /// use starling_driver::{Consistency, ServerErrorKind};
+    ///
     /// let level = Consistency::Quorum;
     /// let kind = ServerErrorKind::ReadTimeout { level, required: 2, received: 1 };
     /// assert_eq!(kind.required(), Some(2));
@@ -157,8 +159,8 @@ impl ServerErrorKind {
     /// `Unavailable`, because no replica was contacted.
     ///
     /// ```
-    /// # use starling_driver::ServerErrorKind;
-    /// # use types::Consistency;
+    /// use starling_driver::{Consistency, ServerErrorKind};
+    ///
     /// let level = Consistency::Quorum;
     /// let kind = ServerErrorKind::ReadTimeout { level, required: 2, received: 1 };
     /// assert_eq!(kind.acknowledged(), Some(1));
@@ -177,7 +179,8 @@ impl ServerErrorKind {
     /// Whether the error is transient, so that the same request may succeed later.
     ///
     /// ```
-    /// # use starling_driver::ServerErrorKind;
+    /// use starling_driver::ServerErrorKind;
+    ///
     /// assert!(ServerErrorKind::Overloaded.is_passing());
     /// assert!(!ServerErrorKind::Syntax.is_passing());
     /// ```

@@ -41,7 +41,8 @@ impl<V: Ord> CausalSet<V> {
     /// Creates an empty set.
     ///
     /// ```
-    /// # use starling_driver::resolve::CausalSet;
+    /// use starling_driver::resolve::CausalSet;
+    ///
     /// let mut cart = CausalSet::new();
     /// assert!(cart.insert("tea"));
     /// ```
@@ -52,7 +53,8 @@ impl<V: Ord> CausalSet<V> {
     /// Adds an element. Returns `true` if it was absent.
     ///
     /// ```
-    /// # use starling_driver::resolve::CausalSet;
+    /// use starling_driver::resolve::CausalSet;
+    ///
     /// let mut cart = CausalSet::from_iter(["tea"]);
     /// assert!(cart.insert("milk"));
     /// assert!(!cart.insert("tea"));
@@ -69,7 +71,8 @@ impl<V: Ord> CausalSet<V> {
     /// Removes an element. Returns `true` if it was present.
     ///
     /// ```
-    /// # use starling_driver::resolve::CausalSet;
+    /// use starling_driver::resolve::CausalSet;
+    ///
     /// let mut cart = CausalSet::from_iter(["tea"]);
     /// assert!(cart.remove(&"tea"));
     /// assert!(!cart.remove(&"milk"));
@@ -87,7 +90,8 @@ impl<V: Ord> CausalSet<V> {
     /// Whether the set contains an element.
     ///
     /// ```
-    /// # use starling_driver::resolve::CausalSet;
+    /// use starling_driver::resolve::CausalSet;
+    ///
     /// let mut cart = CausalSet::from_iter(["tea", "milk"]);
     /// cart.remove(&"tea");
     /// assert!(cart.contains(&"milk") && !cart.contains(&"tea"));
@@ -99,7 +103,8 @@ impl<V: Ord> CausalSet<V> {
     /// The elements, in order.
     ///
     /// ```
-    /// # use starling_driver::resolve::CausalSet;
+    /// use starling_driver::resolve::CausalSet;
+    ///
     /// let cart = CausalSet::from_iter(["tea", "milk"]);
     /// assert_eq!(cart.iter().copied().collect::<Vec<_>>(), ["milk", "tea"]);
     /// ```
@@ -110,7 +115,8 @@ impl<V: Ord> CausalSet<V> {
     /// How many elements there are.
     ///
     /// ```
-    /// # use starling_driver::resolve::CausalSet;
+    /// use starling_driver::resolve::CausalSet;
+    ///
     /// let mut cart = CausalSet::from_iter(["tea", "milk"]);
     /// cart.remove(&"tea");
     /// assert_eq!(cart.len(), 1);
@@ -122,7 +128,8 @@ impl<V: Ord> CausalSet<V> {
     /// Whether the set is empty.
     ///
     /// ```
-    /// # use starling_driver::resolve::CausalSet;
+    /// use starling_driver::resolve::CausalSet;
+    ///
     /// let mut cart = CausalSet::from_iter(["tea"]);
     /// cart.remove(&"tea");
     /// assert!(cart.is_empty());

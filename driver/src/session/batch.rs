@@ -22,16 +22,16 @@ impl Session {
     /// be written twice.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// use bytes::Bytes;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// // `app.pets` is a last-write-wins table.
-    /// let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
-    /// let age = |years: i32| Some(Bytes::copy_from_slice(&years.to_be_bytes()));
-    /// let rows = vec![vec![Some("alice".into()), age(7)], vec![Some("bob".into()), None]];
-    /// session.execute_rows(&write, rows).await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     // `app.pets` is a last-write-wins table.
+    ///     let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
+    ///     let age = |years: i32| Some(years.to_be_bytes().to_vec().into());
+    ///     let rows = vec![vec![Some("alice".into()), age(7)], vec![Some("bob".into()), None]];
+    ///     session.execute_rows(&write, rows).await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn execute_rows(
         &self,
@@ -58,13 +58,14 @@ impl Session {
     /// list if they cannot be determined.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::ExecuteError> {
-    /// let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
-    /// let nodes = session.replicas_of(("app", "pets"), &write, &[Some("alice".into()), None]);
-    /// println!("alice's row is held by {nodes:?}");
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     let write = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
+    ///     let nodes = session.replicas_of(("app", "pets"), &write, &[Some("alice".into()), None]);
+    ///     println!("alice's row is held by {nodes:?}");
+    ///     Ok(())
+    /// }
     /// ```
     pub fn replicas_of(
         &self,
@@ -82,7 +83,7 @@ impl Session {
     }
 }
 
-type Bound = (scylla::statement::prepared::PreparedStatement, crate::request::Values);
+type Bound = (scylla::statement::prepared::PreparedStatement, crate::values::Values);
 
 fn bound(prepared: &Prepared, row: Vec<Option<Bytes>>) -> Result<Bound, ExecuteError> {
     match prepared.bind_raw(row) {

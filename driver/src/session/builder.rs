@@ -13,6 +13,7 @@ use crate::ConnectError;
 use crate::home::Home;
 use crate::login::Login;
 use crate::policies::Policies;
+use crate::request::theirs;
 use crate::table::StatementCache;
 
 /// The default request timeout. It is longer than the nodes' own timeouts.
@@ -31,15 +32,16 @@ const AGREEMENT_LIMIT: Duration = Duration::from_secs(10);
 /// Configures and connects a [`Session`].
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example() -> Result<(), driver::ConnectError> {
-/// let session = driver::Session::builder()
-///     .contact("db1.example")
-///     .consistency(types::Consistency::One)
-///     .connect()
-///     .await?;
-/// # Ok(())
-/// # }
+/// use starling_driver::{ConnectError, Consistency, Session};
+///
+/// async fn example() -> Result<(), ConnectError> {
+///     let session = Session::builder()
+///         .contact("db1.example")
+///         .consistency(Consistency::One)
+///         .connect()
+///         .await?;
+///     Ok(())
+/// }
 /// ```
 #[must_use]
 #[derive(Debug, Clone)]
@@ -81,7 +83,9 @@ impl Builder {
     /// Sets the default consistency level, which is initially QUORUM.
     ///
     /// ```
-    /// let builder = starling_driver::Session::builder().consistency(types::Consistency::One);
+    /// use starling_driver::{Consistency, Session};
+    ///
+    /// let builder = Session::builder().consistency(Consistency::One);
     /// ```
     pub fn consistency(self, level: Consistency) -> Self {
         Self { level, ..self }
@@ -131,16 +135,17 @@ impl Builder {
     /// Connects to the cluster.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example() -> Result<(), driver::ConnectError> {
-    /// let session = driver::Session::builder().contact("db1.example").connect().await?;
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{ConnectError, Session};
+    ///
+    /// async fn example() -> Result<(), ConnectError> {
+    ///     let session = Session::builder().contact("db1.example").connect().await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn connect(self) -> Result<Session, ConnectError> {
         let home = self.stays.then(|| Arc::new(Home::default()));
         let profile = ExecutionProfile::builder().request_timeout(Some(self.request_limit));
-        let mut profile = self.policies.of_requests(profile);
+        let mut profile = self.policies.of_requests(profile.consistency(theirs(self.level)));
         if let Some(home) = &home {
             profile = profile.load_balancing_policy(Arc::<Home>::clone(home));
         }

@@ -1,9 +1,10 @@
 //! Serializes Rust values into column bytes.
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use scylla::frame::response::result::ColumnSpec;
-use scylla::serialize::row::{RowSerializationContext, SerializeRow};
-use scylla::serialize::writers::RowWriter;
+use scylla::serialize::row::SerializeRow;
+
+use crate::values::{Cell, Values};
 
 /// The bytes of each column, or `None` for null.
 pub(super) type Cells = Vec<Option<Bytes>>;
@@ -17,15 +18,15 @@ pub(super) fn cells<T: SerializeRow + ?Sized>(
     value: &T,
     columns: &[ColumnSpec<'_>],
 ) -> Result<Cells, String> {
-    let mut written = Vec::new();
-    let mut writer = RowWriter::new(&mut written);
-    let context = RowSerializationContext::from_specs(columns);
-    value.serialize(&context, &mut writer).map_err(|error| error.to_string())?;
-    let mut rest = Bytes::from(written);
-    columns
-        .iter()
-        .map(|column| cell(&mut rest).map_err(|why| format!("{}: {why}", column.name())))
-        .collect()
+    let cell = |(cell, column): (Cell, &ColumnSpec<'_>)| match cell {
+        Cell::Value(bytes) => Ok(Some(bytes)),
+        Cell::Null => Ok(None),
+        Cell::Unset => Err(format!(
+            "{}: unset values are not supported: leave the column out of the type",
+            column.name()
+        )),
+    };
+    Values::serialized(value, columns)?.0.into_iter().zip(columns).map(cell).collect()
 }
 
 /// Serializes a key for these columns. Fails if a part is null.
@@ -37,22 +38,6 @@ pub(super) fn key_cells<K: SerializeRow + ?Sized>(
     let not_null =
         cells.map(|(cell, column)| cell.ok_or_else(|| format!("{} is null", column.name())));
     not_null.collect::<Result<_, _>>().map(KeyCells)
-}
-
-/// Reads the next value: a four-byte length followed by the bytes.
-fn cell(rest: &mut Bytes) -> Result<Option<Bytes>, &'static str> {
-    const NULL: i32 = -1;
-    const UNSET: i32 = -2;
-    match rest.try_get_i32() {
-        Ok(NULL) => Ok(None),
-        Ok(UNSET) => Err("unset values are not supported: leave the column out of the type"),
-        Ok(length) => {
-            let length = usize::try_from(length).map_err(|_| "negative length")?;
-            let is_whole = rest.len() >= length;
-            is_whole.then(|| Some(rest.split_to(length))).ok_or("truncated value")
-        }
-        Err(_) => Err("no value"),
-    }
 }
 
 #[cfg(test)]

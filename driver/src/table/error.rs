@@ -5,18 +5,23 @@ use crate::ExecuteError;
 /// Why an operation on a typed row failed.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// use driver::TableError;
-/// # use driver::{DeserializeRow, SerializeRow, scylla};
-/// # #[derive(DeserializeRow, SerializeRow)]
-/// # struct Cart { items: std::collections::BTreeSet<String> }
-/// # async fn example(session: &driver::Session) {
-/// match session.table("shop.carts").key(("alice",)).read::<Cart>().await {
-///     Ok(versions) => println!("{} versions", versions.len()),
-///     Err(TableError::NoTable { table }) => eprintln!("make {table} first"),
-///     Err(error) => eprintln!("{error}"),
+/// use std::collections::BTreeSet;
+///
+/// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
+///
+/// #[derive(DeserializeRow, SerializeRow)]
+/// #[scylla(crate = starling_driver::scylla)]
+/// struct Cart {
+///     items: BTreeSet<String>,
 /// }
-/// # }
+///
+/// async fn example(session: &Session) {
+///     match session.table("shop.carts").key(("alice",)).read::<Cart>().await {
+///         Ok(versions) => println!("{} versions", versions.len()),
+///         Err(TableError::NoTable { table }) => eprintln!("make {table} first"),
+///         Err(error) => eprintln!("{error}"),
+///     }
+/// }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -116,9 +121,11 @@ impl TableError {
     /// duplicate sibling.
     ///
     /// ```
-    /// # use std::time::Duration;
-    /// # use starling_driver::{ExecuteError, TableError};
-    /// # let table = "shop.carts".to_owned();
+    /// use std::time::Duration;
+    ///
+    /// use starling_driver::{ExecuteError, TableError};
+    ///
+    /// let table = "shop.carts".to_owned();
     /// let source = ExecuteError::Silent { node: None, waited: Duration::from_secs(3) };
     /// assert!(TableError::Write { table, source }.may_have_applied());
     /// ```
@@ -133,9 +140,11 @@ impl TableError {
     /// Whether the operation can be retried immediately without being applied twice.
     ///
     /// ```
-    /// # use std::time::Duration;
-    /// # use starling_driver::{ExecuteError, TableError};
-    /// # let table = "shop.carts".to_owned();
+    /// use std::time::Duration;
+    ///
+    /// use starling_driver::{ExecuteError, TableError};
+    ///
+    /// let table = "shop.carts".to_owned();
     /// let source = ExecuteError::Silent { node: None, waited: Duration::from_secs(3) };
     /// assert!(TableError::Read { table, source }.is_retry_safe());
     /// ```
@@ -147,9 +156,11 @@ impl TableError {
     /// overloaded.
     ///
     /// ```
-    /// # use std::time::Duration;
-    /// # use starling_driver::{ExecuteError, TableError};
-    /// # let table = "shop.carts".to_owned();
+    /// use std::time::Duration;
+    ///
+    /// use starling_driver::{ExecuteError, TableError};
+    ///
+    /// let table = "shop.carts".to_owned();
     /// let source = ExecuteError::Silent { node: None, waited: Duration::from_secs(3) };
     /// assert!(TableError::Read { table, source }.is_passing());
     /// assert!(!TableError::NoTable { table: "shop.carts".to_owned() }.is_passing());
@@ -162,9 +173,11 @@ impl TableError {
     /// and the replica counts.
     ///
     /// ```
-    /// # use std::time::Duration;
-    /// # use starling_driver::{ExecuteError, TableError};
-    /// # let table = "shop.carts".to_owned();
+    /// use std::time::Duration;
+    ///
+    /// use starling_driver::{ExecuteError, TableError};
+    ///
+    /// let table = "shop.carts".to_owned();
     /// let source = ExecuteError::Silent { node: None, waited: Duration::from_secs(3) };
     /// let error = TableError::Read { table, source: source.clone() };
     /// assert_eq!(error.execute_error(), Some(&source));

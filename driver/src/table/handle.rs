@@ -4,7 +4,7 @@ use scylla::serialize::row::SerializeRow;
 use types::Consistency;
 
 use super::place::RowAccess;
-use super::{TableError, TypedRow, update};
+use super::{RangeRef, TableError, TypedRow, update};
 use crate::causal::Memory;
 use crate::{Context, Resolve, Session, Versions};
 
@@ -13,17 +13,23 @@ use crate::{Context, Resolve, Session, Versions};
 /// accessed.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # use driver::{DeserializeRow, SerializeRow, scylla};
-/// # #[derive(DeserializeRow, SerializeRow)]
-/// # struct Cart { items: std::collections::BTreeSet<String> }
-/// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-/// let carts = session.table("shop.carts");
-/// for who in ["alice", "bob"] {
-///     println!("{who}: {} versions", carts.key((who,)).read::<Cart>().await?.len());
+/// use std::collections::BTreeSet;
+///
+/// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
+///
+/// #[derive(DeserializeRow, SerializeRow)]
+/// #[scylla(crate = starling_driver::scylla)]
+/// struct Cart {
+///     items: BTreeSet<String>,
 /// }
-/// # Ok(())
-/// # }
+///
+/// async fn example(session: &Session) -> Result<(), TableError> {
+///     let carts = session.table("shop.carts");
+///     for who in ["alice", "bob"] {
+///         println!("{who}: {} versions", carts.key((who,)).read::<Cart>().await?.len());
+///     }
+///     Ok(())
+/// }
 /// ```
 #[derive(Debug, Clone)]
 pub struct TableRef<'s> {
@@ -41,10 +47,11 @@ impl<'s> TableRef<'s> {
     /// Overrides the session's consistency level for this handle.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # fn example(session: &driver::Session) {
-    /// let carts = session.table("shop.carts").at(types::Consistency::One);
-    /// # }
+    /// use starling_driver::{Consistency, Session};
+    ///
+    /// fn example(session: &Session) {
+    ///     let carts = session.table("shop.carts").at(Consistency::One);
+    /// }
     /// ```
     #[must_use]
     pub fn at(self, level: Consistency) -> Self {
@@ -56,30 +63,48 @@ impl<'s> TableRef<'s> {
     /// [`SerializeRow`](macro@crate::SerializeRow).
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # fn example(session: &driver::Session) {
-    /// let alice = session.table("shop.carts").key(("alice",));
-    /// let monday = session.table("diary.pages").key(("alice", "monday"));
-    /// # }
+    /// use starling_driver::Session;
+    ///
+    /// fn example(session: &Session) {
+    ///     let alice = session.table("shop.carts").key(("alice",));
+    ///     let monday = session.table("diary.pages").key(("alice", "monday"));
+    /// }
     /// ```
     pub fn key<K: SerializeRow>(&self, key: K) -> RowRef<'s, K> {
         RowRef { table: self.clone(), key }
+    }
+
+    /// Returns a handle to all rows with this partition key. The key is a tuple with one value per
+    /// column of the partition key. See [`RangeRef`] for an example.
+    pub fn partition(&self, key: impl SerializeRow + Send + Sync + 's) -> RangeRef<'s> {
+        RangeRef::new(self.clone(), Some(Box::new(key)))
+    }
+
+    /// Returns a handle to all rows of the table, in token order.
+    pub fn scan(&self) -> RangeRef<'s> {
+        RangeRef::new(self.clone(), None)
     }
 }
 
 /// One row of a siblings table, by its primary key.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # use driver::{DeserializeRow, SerializeRow, scylla};
-/// # #[derive(DeserializeRow, SerializeRow)]
-/// # struct Cart { items: std::collections::BTreeSet<String> }
-/// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-/// let alice = session.table("shop.carts").key(("alice",));
-/// let versions = alice.read::<Cart>().await?;
-/// alice.delete(versions.context()).await?;
-/// # Ok(())
-/// # }
+/// use std::collections::BTreeSet;
+///
+/// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
+///
+/// #[derive(DeserializeRow, SerializeRow)]
+/// #[scylla(crate = starling_driver::scylla)]
+/// struct Cart {
+///     items: BTreeSet<String>,
+/// }
+///
+/// async fn example(session: &Session) -> Result<(), TableError> {
+///     let alice = session.table("shop.carts").key(("alice",));
+///     let versions = alice.read::<Cart>().await?;
+///     alice.delete(versions.context()).await?;
+///     Ok(())
+/// }
 /// ```
 #[derive(Debug, Clone)]
 pub struct RowRef<'s, K> {
@@ -90,15 +115,16 @@ pub struct RowRef<'s, K> {
 /// The result of a delete.
 ///
 /// ```no_run
-/// # use starling_driver as driver;
-/// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-/// let alice = session.table("shop.carts").key(("alice",));
-/// let removal = alice.delete(&driver::Context::nothing()).await?;
-/// if removal.left > 0 {
-///     println!("another client wrote too: {} versions", removal.left);
+/// use starling_driver::{Context, Session, TableError};
+///
+/// async fn example(session: &Session) -> Result<(), TableError> {
+///     let alice = session.table("shop.carts").key(("alice",));
+///     let removal = alice.delete(&Context::nothing()).await?;
+///     if removal.left > 0 {
+///         println!("another client wrote too: {} versions", removal.left);
+///     }
+///     Ok(())
 /// }
-/// # Ok(())
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Removal {
@@ -112,18 +138,22 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// Reads all versions of the row.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// use driver::{DeserializeRow, SerializeRow, scylla};
+    /// use std::collections::BTreeSet;
+    ///
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
     ///
     /// #[derive(DeserializeRow, SerializeRow)]
-    /// struct Cart { items: std::collections::BTreeSet<String> }
-    ///
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-    /// for sibling in session.table("shop.carts").key(("alice",)).read::<Cart>().await? {
-    ///     println!("{:?}", sibling.items);
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Cart {
+    ///     items: BTreeSet<String>,
     /// }
-    /// # Ok(())
-    /// # }
+    ///
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     for sibling in session.table("shop.carts").key(("alice",)).read::<Cart>().await? {
+    ///         println!("{:?}", sibling.items);
+    ///     }
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn read<T: TypedRow>(&self) -> Result<Versions<T>, TableError> {
         RowAccess::typed::<T, K>(self).await?.read().await
@@ -136,19 +166,23 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// latest context for the row ([`TableError::Outdated`]).
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # use driver::{DeserializeRow, SerializeRow, scylla};
-    /// # #[derive(DeserializeRow, SerializeRow)]
-    /// # struct Profile { name: String }
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-    /// let alice = session.table("shop.profiles").key(("alice",));
-    /// let seen = alice.read::<Profile>().await?;
-    /// let left = alice.write(&Profile { name: "Alice".to_owned() }, seen.context()).await?;
-    /// if left.is_conflict() {
-    ///     println!("another client wrote too: {} versions", left.len());
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
+    ///
+    /// #[derive(DeserializeRow, SerializeRow)]
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Profile {
+    ///     name: String,
     /// }
-    /// # Ok(())
-    /// # }
+    ///
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let alice = session.table("shop.profiles").key(("alice",));
+    ///     let seen = alice.read::<Profile>().await?;
+    ///     let left = alice.write(&Profile { name: "Alice".to_owned() }, seen.context()).await?;
+    ///     if left.is_conflict() {
+    ///         println!("another client wrote too: {} versions", left.len());
+    ///     }
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn write<T: TypedRow>(
         &self,
@@ -162,13 +196,14 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// that a read at the same consistency level finds.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-    /// let alice = session.table("shop.carts").key(("alice",));
-    /// let removal = alice.delete(&driver::Context::nothing()).await?;
-    /// assert_eq!(removal.left, 0, "no concurrent write");
-    /// # Ok(())
-    /// # }
+    /// use starling_driver::{Context, Session, TableError};
+    ///
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let alice = session.table("shop.carts").key(("alice",));
+    ///     let removal = alice.delete(&Context::nothing()).await?;
+    ///     assert_eq!(removal.left, 0, "no concurrent write");
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn delete(&self, seen: &Context) -> Result<Removal, TableError> {
         let (context, left) = RowAccess::untyped(self).await?.delete(seen).await?;
@@ -192,24 +227,28 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// join.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
     /// use std::collections::BTreeSet;
-    /// use driver::{DeserializeRow, SerializeRow, Versions, scylla};
+    ///
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError, Versions};
     ///
     /// #[derive(DeserializeRow, SerializeRow)]
-    /// struct Tags { tags: BTreeSet<String> }
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Tags {
+    ///     tags: BTreeSet<String>,
+    /// }
     ///
-    /// # async fn example(session: &driver::Session) -> Result<(), driver::TableError> {
-    /// let photo = session.table("album.photos").key((7,));
-    /// photo
-    ///     .update(|siblings: Versions<Tags>| {
-    ///         let mut tags: BTreeSet<_> = siblings.into_iter().flat_map(|it| it.tags).collect();
-    ///         tags.insert("sea".to_owned());
-    ///         Tags { tags }
-    ///     })
-    ///     .await?;
-    /// # Ok(())
-    /// # }
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let photo = session.table("album.photos").key((7,));
+    ///     photo
+    ///         .update(|siblings: Versions<Tags>| {
+    ///             let mut tags: BTreeSet<_> =
+    ///                 siblings.into_iter().flat_map(|it| it.tags).collect();
+    ///             tags.insert("sea".to_owned());
+    ///             Tags { tags }
+    ///         })
+    ///         .await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn update<T: TypedRow>(
         &self,
@@ -233,23 +272,30 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// been applied can apply the change twice.
     ///
     /// ```no_run
-    /// # use starling_driver as driver;
     /// use std::collections::BTreeMap;
-    /// use driver::{DeserializeRow, SerializeRow, resolve, scylla};
+    ///
+    /// use starling_driver::{CausalSession, DeserializeRow, SerializeRow, TableError, resolve};
     ///
     /// #[derive(Default, DeserializeRow, SerializeRow)]
-    /// struct Visits { by_server: BTreeMap<String, i64> }
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Visits {
+    ///     by_server: BTreeMap<String, i64>,
+    /// }
     ///
-    /// # async fn example(session: &driver::CausalSession) -> Result<(), driver::TableError> {
-    /// let greatest_of_each = resolve::columns()
-    ///     .column(|row: &mut Visits| &mut row.by_server, resolve::each_key(resolve::greatest));
-    /// session
-    ///     .table("site.visits")
-    ///     .key(("/",))
-    ///     .change(greatest_of_each, |visits| *visits.by_server.entry("me".to_owned()).or_default() += 1)
-    ///     .await?;
-    /// # Ok(())
-    /// # }
+    /// async fn example(session: &CausalSession) -> Result<(), TableError> {
+    ///     let greatest_of_each = resolve::columns().column(
+    ///         |row: &mut Visits| &mut row.by_server,
+    ///         resolve::each_key(resolve::greatest),
+    ///     );
+    ///     session
+    ///         .table("site.visits")
+    ///         .key(("/",))
+    ///         .change(greatest_of_each, |visits| {
+    ///             *visits.by_server.entry("me".to_owned()).or_default() += 1
+    ///         })
+    ///         .await?;
+    ///     Ok(())
+    /// }
     /// ```
     pub async fn change<T: TypedRow + Default, R>(
         &self,

@@ -10,7 +10,7 @@ use scylla::serialize::row::SerializeRow;
 use types::Consistency;
 
 use super::cells::{Cells, cells, key_cells};
-use super::handle::RowRef;
+use super::handle::{RowRef, TableRef};
 use super::shape::{Shape, short_name};
 use super::statements::{Statement, Statements, WriteForm};
 use super::stored::{self, Unreadable};
@@ -46,28 +46,12 @@ impl<'s> RowAccess<'s> {
         row: &RowRef<'s, K>,
         shape: impl FnOnce(&str, &str, &metadata::Table) -> Result<Shape, TypeCheckError>,
     ) -> Result<Self, TableError> {
-        let (session, name) = (row.table.session, &row.table.name);
-        let (keyspace, name) = full_name(name, session.keyspace())?;
-        let table = format!("{keyspace}.{name}");
-        if !session.knows_table(&keyspace, &name) {
-            let refreshed = session.refresh().await;
-            refreshed.map_err(|source| TableError::Read { table: table.clone(), source })?;
-        }
-        let statements = session.with_table(&keyspace, &name, |theirs| {
-            session.remembered().of::<T>(&table, theirs, || {
-                Ok(Statements::new(&keyspace, &name, shape(&keyspace, &name, theirs)?))
-            })
-        });
-        let statements = statements.ok_or_else(|| TableError::NoTable { table: table.clone() })?;
-        let statements = statements.map_err(|error| TableError::Type {
-            table: table.clone(),
-            type_name: short_name::<T>(),
-            why: error.to_string(),
-        })?;
+        let statements = statements_of::<T>(&row.table, shape).await?;
+        let (session, table) = (row.table.session, &statements.table);
         let key = key_cells(&row.key, &statements.shape.key)
             .map_err(|why| TableError::Key { table: table.clone(), why })?;
         let seen = match row.table.memory {
-            Some(memory) => memory.hold(&table, &key).await,
+            Some(memory) => memory.hold(table, &key).await,
             None => RowGuard::nothing(),
         };
         Ok(Self { session, statements, level: row.table.level, key, seen })
@@ -200,14 +184,33 @@ impl<'s> RowAccess<'s> {
     }
 
     fn unreadable<T>(&self, error: Unreadable, was_written: bool) -> TableError {
-        let table = self.statements.table.clone();
-        match error {
-            Unreadable::NoContext => TableError::NoSiblings { table },
-            Unreadable::Unfit(why) => {
-                TableError::Value { table, type_name: short_name::<T>(), why, was_written }
-            }
-        }
+        error.of_table::<T>(&self.statements.table, was_written)
     }
+}
+
+/// Finds a table in the session's schema, and returns the statements for its rows as a `T`.
+pub(super) async fn statements_of<T: 'static>(
+    table: &TableRef<'_>,
+    shape: impl FnOnce(&str, &str, &metadata::Table) -> Result<Shape, TypeCheckError>,
+) -> Result<Arc<Statements>, TableError> {
+    let session = table.session;
+    let (keyspace, name) = full_name(&table.name, session.keyspace())?;
+    let table = format!("{keyspace}.{name}");
+    if !session.knows_table(&keyspace, &name) {
+        let refreshed = session.refresh().await;
+        refreshed.map_err(|source| TableError::Read { table: table.clone(), source })?;
+    }
+    let statements = session.with_table(&keyspace, &name, |theirs| {
+        session.remembered().of::<T>(&table, theirs, || {
+            Ok(Statements::new(&keyspace, &name, shape(&keyspace, &name, theirs)?))
+        })
+    });
+    let statements = statements.ok_or_else(|| TableError::NoTable { table: table.clone() })?;
+    statements.map_err(|error| TableError::Type {
+        table,
+        type_name: short_name::<T>(),
+        why: error.to_string(),
+    })
 }
 
 /// Parses a CQL table name into keyspace and table. Unquoted identifiers are lowercased.

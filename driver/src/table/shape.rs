@@ -17,6 +17,8 @@ use super::TypedRow;
 pub(super) struct Shape {
     /// The primary key.
     pub(super) key: Vec<ColumnSpec<'static>>,
+    /// How many columns of the primary key are the partition key.
+    pub(super) partition_len: usize,
     /// The columns that the type maps, sorted by name.
     pub(super) named: Vec<ColumnSpec<'static>>,
     /// All columns that the table had when the type was compared with it.
@@ -42,7 +44,12 @@ impl Shape {
         let find = |wanted: &String| columns.iter().find(|column| column.name() == wanted).cloned();
         let key = table.partition_key.iter().chain(&table.clustering_key).filter_map(find);
         let all = columns.iter().map(|column| (column.name().to_owned(), column.typ().clone()));
-        Self { key: key.collect(), named: Vec::new(), all: all.collect() }
+        Self {
+            key: key.collect(),
+            partition_len: table.partition_key.len(),
+            named: Vec::new(),
+            all: all.collect(),
+        }
     }
 
     /// Whether the table still has the same columns.
@@ -109,7 +116,7 @@ fn strange_column(error: &TypeCheckError) -> Option<String> {
 }
 
 /// Returns a type's name without its module path.
-pub(super) fn short_name<T>() -> &'static str {
+pub(crate) fn short_name<T>() -> &'static str {
     let name = type_name::<T>();
     if name.contains('<') { name } else { name.rsplit("::").next().unwrap_or(name) }
 }
@@ -159,6 +166,7 @@ pub(super) mod tests {
         let find = |wanted| all.iter().find(|column| column.name() == wanted).cloned().unwrap();
         Shape {
             key: vec![find("who"), find("day")],
+            partition_len: 1,
             named: named::<T>(columns()).unwrap(),
             all: all.iter().map(|it| (it.name().to_owned(), it.typ().clone())).collect(),
         }

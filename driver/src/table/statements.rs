@@ -91,11 +91,16 @@ pub(super) struct Statements {
     pub(super) write_over: Statement,
     pub(super) delete: Statement,
     pub(super) delete_over: Statement,
+    /// The table name as CQL.
+    pub(super) quoted_table: String,
+    /// The reads of ranges, by their text. The clustering key limits how many there can be.
+    ranges: Mutex<BTreeMap<String, Arc<Statement>>>,
 }
 
 impl Statements {
     pub(super) fn new(keyspace: &str, name: &str, shape: Shape) -> Self {
-        let texts = Texts::new(&shape, &format!("{}.{}", quote(keyspace), quote(name)));
+        let quoted_table = format!("{}.{}", quote(keyspace), quote(name));
+        let texts = Texts::new(&shape, &quoted_table);
         let form = if shape.is_whole() { WriteForm::Insert } else { WriteForm::Update };
         Self {
             form,
@@ -106,8 +111,16 @@ impl Statements {
             write_over: Statement::new(texts.write_over),
             delete: Statement::new(texts.delete),
             delete_over: Statement::new(texts.delete_over),
+            quoted_table,
+            ranges: Mutex::default(),
             shape,
         }
+    }
+
+    /// Returns the statement that reads a range with this text.
+    pub(super) fn range(&self, text: String) -> Arc<Statement> {
+        let mut ranges = self.ranges.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(ranges.entry(text).or_insert_with_key(|it| Arc::new(Statement::new(it.clone()))))
     }
 }
 
@@ -156,7 +169,7 @@ impl StatementCache {
 }
 
 /// Quotes a name as a CQL identifier.
-fn quote(name: &str) -> String {
+pub(super) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

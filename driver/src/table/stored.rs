@@ -1,12 +1,16 @@
 //! Decodes typed results. Each row starts with the context and the sibling count, followed by the
 //! type's columns.
 
+use std::iter;
+
 use scylla::deserialize::row::{ColumnIterator, DeserializeRow};
 use scylla::deserialize::value::DeserializeValue;
 use scylla::deserialize::{DeserializationError, TypeCheckError};
 use scylla::frame::response::result::ColumnSpec;
 use scylla::response::query_result::QueryResult;
 
+use super::{TableError, short_name};
+use crate::stream::decode_page;
 use crate::{Context, Versions};
 
 /// How many columns precede the type's columns.
@@ -65,22 +69,44 @@ pub(super) enum Unreadable {
     Unfit(String),
 }
 
-/// Decodes the versions in a result.
+impl Unreadable {
+    /// Converts this to the error of an operation on a table's rows as a `T`.
+    pub(super) fn of_table<T>(self, table: &str, was_written: bool) -> TableError {
+        let table = table.to_owned();
+        match self {
+            Self::NoContext => TableError::NoSiblings { table },
+            Self::Unfit(why) => {
+                TableError::Value { table, type_name: short_name::<T>(), why, was_written }
+            }
+        }
+    }
+}
+
+/// Decodes the versions of the one row in a result.
 pub(super) fn versions<T>(answer: QueryResult) -> Result<Versions<T>, Unreadable>
 where
     T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
 {
-    let warnings = answer.warnings().map(str::to_owned).collect();
-    let rows = answer.into_rows_result().map_err(|error| unfit(&error))?;
-    let mut siblings = Vec::with_capacity(rows.rows_num());
-    let mut context = None;
-    for row in rows.rows::<Stored<T>>().map_err(|error| unfit(&error))? {
-        let row = row.map_err(|error| unfit(&error))?;
-        context = Some(row.whole.context.ok_or(Unreadable::NoContext)?);
-        siblings.extend(row.version);
+    rows(answer)?.pop().ok_or_else(|| Unreadable::Unfit("the result has no rows".to_owned()))
+}
+
+/// Decodes the versions of each row in a page. The server never splits a row between pages.
+pub(super) fn rows<T>(page: QueryResult) -> Result<Vec<Versions<T>>, Unreadable>
+where
+    T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
+{
+    let warnings: Vec<_> = page.warnings().map(str::to_owned).collect();
+    let stored = decode_page::<Stored<T>>(page).map_err(Unreadable::Unfit)?;
+    let mut stored = stored.into_iter().peekable();
+    let mut rows = Vec::new();
+    while let Some(Stored { whole, version }) = stored.next() {
+        // A context names its row, so only the versions of one row have equal contexts.
+        let others = iter::from_fn(|| stored.next_if(|it| it.whole.context == whole.context));
+        let siblings = version.into_iter().chain(others.filter_map(|it| it.version)).collect();
+        let context = Context::from_bytes(whole.context.ok_or(Unreadable::NoContext)?);
+        rows.push(Versions::new(siblings, context).with_warnings(warnings.clone()));
     }
-    let context = context.ok_or_else(|| Unreadable::Unfit("the result has no rows".to_owned()))?;
-    Ok(Versions::new(siblings, Context::from_bytes(context)).with_warnings(warnings))
+    Ok(rows)
 }
 
 /// Returns the context after a statement, and how many versions remain.

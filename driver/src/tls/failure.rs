@@ -9,11 +9,13 @@ use rustls::{AlertDescription as Alert, CertificateError as Flaw, Error};
 /// ```no_run
 /// use starling_driver::{Builder, ConnectError, TlsFailure};
 ///
-/// # async fn example(builder: Builder) {
-/// if let Err(ConnectError::Tls { failure: TlsFailure::UnknownCa, .. }) = builder.connect().await {
-///     eprintln!("the CA file is out of date");
+/// async fn example(builder: Builder) {
+///     if let Err(ConnectError::Tls { failure: TlsFailure::UnknownCa, .. }) =
+///         builder.connect().await
+///     {
+///         eprintln!("the CA file is out of date");
+///     }
 /// }
-/// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -1,5 +1,7 @@
 //! The client library on a real cluster: rows as values of Rust types.
 
+mod ranges;
+
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::Arc;

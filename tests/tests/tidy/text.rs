@@ -118,3 +118,23 @@ fn an_issue_is_a_number_in_parentheses() {
     assert!(names_issue("// DONE(#12): x", "DONE"));
     assert!(!names_issue("// DONE: x", "DONE") && !names_issue("// DONE(#): x", "DONE"));
 }
+
+/// A reader copies an example as it is shown, into a program that depends only on the driver.
+#[test]
+fn examples_of_the_driver_hide_nothing() {
+    let mut findings = Vec::new();
+    for source in rust_files(&["driver"]) {
+        let mut is_code = false;
+        for (at, line) in source.text.lines().enumerate() {
+            let line = line.trim_start();
+            let Some(text) = line.strip_prefix("/// ").or(line.strip_prefix("//! ")) else {
+                continue;
+            };
+            is_code ^= text.starts_with("```");
+            if is_code && (text.starts_with("# ") || text.starts_with("use types::")) {
+                findings.push(format!("{}:{}: {text}", source.path.display(), at + 1));
+            }
+        }
+    }
+    assert_none(&findings);
+}
