@@ -1,19 +1,21 @@
 //! The `starling` binary: parses the command line and calls the server or the shell.
 
 mod addresses;
+mod generate;
 mod processor;
 mod restore;
 mod serve;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use shell::{
     BackupArgs, BenchArgs, Exit, HintsArgs, LeaveArgs, PlaygroundArgs, RemoveArgs, RepairArgs,
     RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs, ShellArgs, StatusArgs, StayArgs,
     ViewArgs,
 };
 
+use generate::{CompletionsArgs, ManArgs};
 use serve::ServeArgs;
 
 /// RocksDB and the server share this allocator.
@@ -67,6 +69,10 @@ enum Command {
     Secret(SecretArgs),
     /// Secure a running cluster step by step, or show how far it is secured.
     Secure(SecureArgs),
+    /// Print the tab completion script for a shell.
+    Completions(CompletionsArgs),
+    /// Write the man pages of all commands into a directory.
+    Man(ManArgs),
 }
 
 fn main() -> ExitCode {
@@ -92,14 +98,14 @@ fn main() -> ExitCode {
         Command::Seed(args) => shell::seed(&args),
         Command::Secret(args) => shell::secret(&args),
         Command::Secure(args) => shell::secure(&args),
+        Command::Completions(args) => generate::completions(&args, Arguments::command()),
+        Command::Man(args) => generate::man(&args, Arguments::command()),
     };
     exit.into()
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     fn parse(line: &str) -> Result<Arguments, clap::Error> {

@@ -26,6 +26,7 @@ pub mod cql;
 pub mod damage;
 pub mod doors;
 pub mod guarantees;
+pub mod help;
 pub mod history;
 pub mod ledger;
 pub mod log;

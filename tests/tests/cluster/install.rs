@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use starling_tests::cluster::READY_LIMIT;
+use starling_tests::help::Help;
 use starling_tests::place::{self, Network};
 use starling_tests::{admin, wait};
 
@@ -23,13 +24,30 @@ fn packages_run_with_the_configuration_that_they_bring() -> Result<()> {
     succeed(Command::new("dpkg-deb").arg("--extract").args([&packages.debian, &root]))?;
     let settings = root.join("etc/starling/starling.toml");
     runs(&root.join("usr/bin/starling"), &settings).context("the Debian package")?;
+    has_help_files(&root.join("usr/share"), "1.gz", "vendor-completions")?;
 
     let mut unpack = Command::new("tar");
     unpack.current_dir(directory.path()).arg("-xzf").arg(&packages.tarball);
     succeed(&mut unpack)?;
     let name = packages.tarball.file_name().context("it has a name")?.to_string_lossy();
     let root = directory.path().join(name.trim_end_matches(".tar.gz"));
+    has_help_files(&root.join("share"), "1", "site-functions")?;
     runs(&root.join("starling"), &root.join("starling.toml")).context("the tarball")
+}
+
+#[test]
+fn man_pages_and_completions_report_bad_arguments() -> Result<()> {
+    let directory = place::scratch("man")?;
+    let file = directory.path().join("file");
+    fs::write(&file, "")?;
+    let outcome = wait::run(Command::new(place::binary()?).arg("man").arg(&file), LIMIT)?;
+    assert_eq!(outcome.status.code(), Some(1));
+    let wanted = format!("cannot write man pages to {}", file.display());
+    ensure!(outcome.stderr.contains(&wanted), "{}", outcome.stderr);
+    let outcome = wait::run(Command::new(place::binary()?).args(["completions", "csh"]), LIMIT)?;
+    assert_eq!(outcome.status.code(), Some(2));
+    ensure!(outcome.stderr.contains("bash"), "{}", outcome.stderr);
+    Ok(())
 }
 
 #[test]
@@ -83,6 +101,27 @@ fn architecture() -> &'static str {
         "aarch64" => "arm64",
         other => other,
     }
+}
+
+/// Checks the man pages and the completion scripts in a package's `share` directory.
+fn has_help_files(share: &Path, extension: &str, zsh_directory: &str) -> Result<()> {
+    for command in Help::of_all_commands()? {
+        let page = share.join(format!("man/man1/{}.{extension}", command.name.replace(' ', "-")));
+        let text = succeed(Command::new("gzip").arg("-cdf").arg(&page))?.replace("\\-", "-");
+        for option in command.long_options() {
+            ensure!(text.contains(option), "{} lacks {option}", page.display());
+        }
+    }
+    let complete = r#"source "$1"; COMP_WORDS=(starling repair --pre); COMP_CWORD=2
+        _starling starling --pre repair; echo "${COMPREPLY[@]}""#;
+    let script = share.join("bash-completion/completions/starling");
+    let completed = succeed(Command::new("bash").args(["-c", complete, "bash"]).arg(script))?;
+    assert_eq!(completed, "--preview\n");
+    let zsh = fs::read_to_string(share.join("zsh").join(zsh_directory).join("_starling"))?;
+    ensure!(zsh.starts_with("#compdef starling\n") && zsh.contains("--preview["), "{zsh}");
+    let fish = fs::read_to_string(share.join("fish/vendor_completions.d/starling.fish"))?;
+    ensure!(fish.contains("complete -c starling") && fish.contains("-l preview"), "{fish}");
+    Ok(())
 }
 
 /// Runs the playground, then starts a node and waits until it is ready.
