@@ -4,6 +4,7 @@
 #   make test             everything that must pass before a change is merged
 #   make unit             unit tests with incremental builds; ONLY='test(name)' selects some
 #   make cluster          the tests with real processes; ONLY='test(name)' selects some
+#   make reference        rewrites the generated parts of docs/reference, and checks the others
 #   SEED=7 make sim       one simulated run with its logs and its trace; SEEDS=1000 runs that many
 #   make prove            10 000 simulated runs, every planted bug, and the next five; resumable
 #   make prove-repair     anti-entropy on three nodes with a million rows each
@@ -30,7 +31,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -126,6 +127,10 @@ $(PROVED)/sim-planted.txt: $(SIM)
 
 cluster: deps build
 	cargo nextest run --release --locked --workspace --profile cluster -E '($(ONLY)) and '"$$(tests/runnable)"
+
+reference: deps build
+	REFERENCE=write cargo nextest run --release --locked --workspace --profile cluster --no-fail-fast \
+	    -E 'binary(=cluster) and test(/^(reference::|sql::scripts_return)/)'
 
 prove-repair: deps build
 	ANTI_ENTROPY_ROWS=1000000 cargo nextest run --release --locked --workspace --profile cluster \

@@ -31,6 +31,7 @@ mod page;
 mod prepared;
 mod protocol;
 mod reads;
+mod reference;
 mod scans;
 mod schema_size;
 mod security;

@@ -1,6 +1,6 @@
 //! CQL tests, as [scripts](script) of statements with their expected results.
 //!
-//! `sql/*.cql` and `DIFFERENCES.md` choose their own kind of table. `sql/language/*.cql` is a tour
+//! `sql/*.cql` and the [`PAGES`] choose their own kind of table. `sql/language/*.cql` is a tour
 //! of CQL, and `sql/schemas/*.cql` are typical application schemas. These two groups run on both
 //! kinds of tables. Their results match Cassandra's, except as `DIFFERENCES.md` describes. After a
 //! change, or for a new script, `SQL_ANSWERS=write` writes the current results into them for
@@ -14,9 +14,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
-use starling_tests::{Client, Cluster, Reply};
+use starling_tests::{Client, Cluster, Reply, place};
 
 use self::script::{Answer, Kind, Step, read, with_answers};
+
+/// The pages whose SQL blocks form a script.
+const PAGES: [&str; 3] = ["DIFFERENCES.md", "docs/reference/cql.md", "docs/reference/errors.md"];
 
 /// Executes a statement after substituting the script's variables.
 fn execute(
@@ -76,7 +79,7 @@ fn scripts_return_their_expected_results() -> Result<()> {
     let cluster = Cluster::builder("sql").nodes(1).seeds(0).start()?;
     let mut wrong = Vec::new();
     let mut scripts = scripts_in(&folder())?;
-    scripts.push(Path::new(env!("CARGO_MANIFEST_DIR")).join("../DIFFERENCES.md"));
+    scripts.extend(PAGES.map(|page| place::repository().join(page)));
     for script in scripts {
         let name = &keyspace_of(&script)?;
         cluster.define(&[&format!(
