@@ -41,7 +41,7 @@ mod scan;
 mod timeouts;
 mod write;
 
-pub use ack_count::AckCount;
+pub use ack_count::{AckCount, StandInNames};
 pub use ack_tracker::{KeepHint, SendTo, WriteTargets};
 pub use availability::{ClusterView, Extent};
 pub use batch_dots::BATCH_DOTS_MAX;

@@ -164,6 +164,32 @@ impl Snapshot {
     pub fn member(&self, host: HostId) -> Option<&Member> {
         self.value.member(host)
     }
+
+    /// Returns a node's name for messages: its IP address, with the internode port if another
+    /// member has the same address. A node that is not a member is named by its host id.
+    pub fn node_name(&self, host: HostId) -> String {
+        let Some(address) = self.member(host).map(|member| member.internode) else {
+            return host.to_string();
+        };
+        let shares_ip = |other: &Member| other.host != host && other.internode.ip() == address.ip();
+        if self.value.members.iter().any(shares_ip) {
+            address.to_string()
+        } else {
+            address.ip().to_string()
+        }
+    }
+
+    /// Returns the [names](Self::node_name) of nodes as a sorted list of bounded length.
+    pub fn node_names(&self, hosts: impl IntoIterator<Item = HostId>) -> String {
+        const NAMES_MAX: usize = 10;
+        let mut hosts: Vec<HostId> = hosts.into_iter().collect();
+        hosts.sort_by_key(|host| self.member(*host).map(|member| member.internode));
+        let names: Vec<_> = hosts.iter().take(NAMES_MAX).map(|it| self.node_name(*it)).collect();
+        match hosts.len() - names.len() {
+            0 => names.join(", "),
+            more => format!("{} and {more} more", names.join(", ")),
+        }
+    }
 }
 
 fn entry(keyspace: &Keyspace, placement: Arc<Placement>) -> KeyspaceEntry {

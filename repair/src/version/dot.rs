@@ -42,7 +42,7 @@ impl Dot {
 
 /// An actor has used up its counter for a row. Nothing was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the counter of {actor:?} overflowed")]
+#[error("the counter of store {} overflowed in actor epoch {}", actor.store, actor.epoch)]
 pub struct CounterOverflow {
     /// The actor that cannot stamp this row any more.
     pub actor: Actor,

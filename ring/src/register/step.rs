@@ -70,7 +70,7 @@ pub enum ProposeError {
     /// During formation, the unresponsive stores are either seeds that did not start, or lost
     /// acceptors of a value that was already accepted. If they are permanently lost, see
     /// [`Self::SeedsLost`].
-    #[error("the seeds did not agree in {attempts} attempts (not answering: {silent:?})")]
+    #[error("the seeds did not agree in {attempts} attempts")]
     NoAgreement {
         /// How many ballots were tried.
         attempts: u32,
@@ -94,7 +94,7 @@ pub enum ProposeError {
         flaw: BadChange,
     },
     /// A seed is configured with a different seed list. All seeds must use the same list.
-    #[error("the seed with store {store} has a different seed list: {seeds:?}")]
+    #[error("another seed has a different seed list: {}", seeds.as_slice().join(", "))]
     SeedsDiffer {
         /// The store of that seed.
         store: StoreId,
@@ -106,7 +106,8 @@ pub enum ProposeError {
     /// a cached value, [reform](super::Proposer::reform) from that node. Otherwise the cluster
     /// never served a request, and the data directories of all seeds can be wiped.
     #[error(
-        "seed {store} previously agreed to form a cluster of {stores:?}, most of which are lost"
+        "a seed previously agreed to form a cluster of the stores {}, most of which are lost",
+        listed(stores)
     )]
     SeedsLost {
         /// The store that made the promise.
@@ -138,6 +139,10 @@ impl ProposeError {
     }
 }
 
+fn listed(stores: &Stores) -> String {
+    stores.as_slice().iter().map(StoreId::to_string).collect::<Vec<_>>().join(", ")
+}
+
 /// How a change function broke its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
@@ -157,7 +162,7 @@ pub enum BadChange {
         change: ChangeId,
     },
     /// The acceptors are not the previous set, the given set, or the result of one replacement.
-    #[error("invalid acceptor set: {found:?}")]
+    #[error("invalid acceptor set: {}", listed(found.now()))]
     Acceptors {
         /// The actual acceptors.
         found: Acceptors,

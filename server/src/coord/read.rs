@@ -25,7 +25,7 @@ use schema::{Conflict, ReadDigest, RowCopy};
 use smallvec::SmallVec;
 use types::Consistency;
 
-use super::ack_count::AckCount;
+use super::ack_count::{AckCount, StandInNames};
 use super::error::ReadError;
 use super::gather::{Hosts, ReplicaSelector};
 
@@ -72,6 +72,8 @@ pub struct FoundRow {
     pub row: RowCopy,
     /// How many replicas and stand-ins responded.
     pub ack_count: AckCount,
+    /// The stand-ins, if any were needed.
+    pub stand_ins: StandInNames,
 }
 
 /// The nodes that a read may contact, and the conditions that it must meet.
@@ -310,7 +312,7 @@ impl ReadOp {
             }
         }
         let ack_count = self.ack_count();
-        let found = FoundRow { row: row.clone(), ack_count };
+        let found = FoundRow { row: row.clone(), ack_count, stand_ins: StandInNames::default() };
         let waits = repairs_first(self.gather.tally().level()) && !tally.is_met();
         if stale.is_empty() || !waits {
             self.answer(Ok(found), steps);

@@ -26,7 +26,7 @@ use repair::version::{Siblings, StampError, Stamped};
 use ring::HostId;
 use smallvec::{SmallVec, smallvec};
 
-use super::ack_count::AckCount;
+use super::ack_count::{AckCount, StandInNames};
 use super::ack_tracker::{AckTracker, KeepHint, SendTo, WriteOutcome, WriteTargets};
 use super::error::{RowError, WriteError};
 use super::gather::Hosts;
@@ -46,12 +46,22 @@ pub struct WrittenRow {
 }
 
 /// The result of a successful write.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WriteResult {
     /// The result of each change to a siblings table, in order.
     pub written: Vec<WrittenRow>,
     /// How many replicas and stand-ins acknowledged the write.
     pub ack_count: AckCount,
+    /// The stand-ins, if any were needed.
+    pub stand_ins: StandInNames,
+}
+
+impl WriteResult {
+    /// Includes the acknowledgements of another CQL partition of the same request.
+    pub fn add_acks(&mut self, ack_count: AckCount, stand_ins: StandInNames) {
+        self.ack_count = self.ack_count.and(ack_count);
+        self.stand_ins.add(stand_ins);
+    }
 }
 
 impl From<Stamped> for WrittenRow {

@@ -103,6 +103,9 @@ impl Front {
         if let Err(error @ ErrorReply { kind: ErrorKind::Unauthorized, .. }) = &done {
             self.audit_refusal(&request, error);
         }
+        if let Err(error @ ErrorReply { kind: ErrorKind::Unavailable { .. }, .. }) = &mut done {
+            self.name_down_nodes(error);
+        }
         let InFlightRequest { statement, context, series, .. } = &*request;
         let took = self.parts.clock.now().saturating_duration_since(context.begun);
         if let Some((operation, level)) = *series {

@@ -158,6 +158,17 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
 }
 
 impl Front {
+    /// Adds the nodes that are down to the message of an `Unavailable` error.
+    pub(super) fn name_down_nodes(&self, error: &mut ErrorReply) {
+        let cluster = &self.parts.cluster;
+        let (Some(snapshot), alive) = (cluster.snapshot(), cluster.alive()) else { return };
+        let members = snapshot.value.members.iter().map(|member| member.host);
+        let down = snapshot.node_names(members.filter(|host| !alive.contains(host)));
+        if !down.is_empty() {
+            error.message = format!("{}; down: {down}", error.message);
+        }
+    }
+
     /// If a read failed because no replica covers the client's context, adds the live replicas to
     /// the error's failure reasons. `table` is set only for reads with a context.
     pub(super) fn with_reasons(

@@ -97,10 +97,10 @@ impl Front {
             }
             None => read_with_static_row(read, &mut answer, coordinator).await,
         };
-        let FoundRow { row, ack_count } = found.map_err(|error| {
+        let FoundRow { row, ack_count, stand_ins } = found.map_err(|error| {
             self.with_reasons(errors::of_read(&error), with_context.as_ref(), &key)
         })?;
-        let (memory, warnings) = (self.memory.share(row.bytes())?, ack_count.warning());
+        let (memory, warnings) = (self.memory.share(row.bytes())?, ack_count.warning(&stand_ins));
         let warnings = warnings.into_iter().collect();
         Ok(Done { warnings, memory, ..Outcome::Row { answer, key, row }.into() })
     }

@@ -22,7 +22,7 @@ use wire::{ErrorKind, ErrorReply, WriteType};
 use super::request::{Done, Outcome};
 use super::static_row::Returning;
 use super::{Front, FrontCounters, errors};
-use crate::coord::{AckCount, Coordinator, RowError, WriteError, WriteResult, WrittenRow};
+use crate::coord::{Coordinator, RowError, WriteError, WriteResult, WrittenRow};
 
 /// How many CQL partitions of one request are written at once.
 const WRITES_AT_ONCE: usize = 32;
@@ -105,14 +105,14 @@ impl Front {
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         let until = self.parts.clock.now() + STEPS_TIME_MAX;
-        let (mut next, mut ack_count) = (Some(first), AckCount::default());
+        let (mut next, mut steps) = (Some(first), WriteResult::default());
         while let Some(read) = next {
             read_for(read, &mut plan.changes, coordinator).await?;
             if let Some(writes) = plan.changes.take_step() {
                 let rows = writes.iter().map(|write| write.changes.len()).sum();
                 FrontCounters::add(&self.counters.writes, rows);
                 let step = write_all(writes, &mut RowWarnings::default(), coordinator).await?;
-                ack_count = ack_count.and(step.ack_count);
+                steps.add_acks(step.ack_count, step.stand_ins);
                 *deleted += rows;
             }
             next = plan.changes.next_read();
@@ -124,7 +124,8 @@ impl Front {
             }
         }
         let mut done = self.ready_writes(plan).execute(coordinator).await?;
-        done.warnings.extend(ack_count.warning().filter(|it| !done.warnings.contains(it)));
+        let warning = steps.ack_count.warning(&steps.stand_ins);
+        done.warnings.extend(warning.filter(|it| !done.warnings.contains(it)));
         Ok(done)
     }
 }
@@ -167,9 +168,9 @@ impl ReadyWrites {
         Ok(self.finish(result))
     }
 
-    fn finish(self, WriteResult { written, ack_count }: WriteResult) -> Done {
+    fn finish(self, WriteResult { written, ack_count, stand_ins }: WriteResult) -> Done {
         let Self { returning, mut warnings, mut row_warnings, table, is_logged, .. } = self;
-        warnings.extend(ack_count.warning());
+        warnings.extend(ack_count.warning(&stand_ins));
         row_warnings.add(&written);
         let RowWarnings { texts, is_crowded } = row_warnings;
         warnings.extend(texts.into_iter().take(WARNINGS_MAX));
@@ -240,18 +241,18 @@ async fn write_all(
     let mut waiting = writes.into_iter();
     let mut running: FuturesUnordered<_> =
         waiting.by_ref().take(WRITES_AT_ONCE).map(&write).collect();
-    let mut all = WriteResult { written: Vec::new(), ack_count: AckCount::default() };
+    let mut all = WriteResult::default();
     let (mut done, mut failed) = (0, None);
     while let Some(outcome) = running.next().await {
         match outcome {
-            Ok(WriteResult { written, ack_count }) => {
+            Ok(WriteResult { written, ack_count, stand_ins }) => {
                 done += 1;
                 if partitions == 1 {
                     all.written = written;
                 } else {
                     warnings.add(&written);
                 }
-                all.ack_count = all.ack_count.and(ack_count);
+                all.add_acks(ack_count, stand_ins);
                 if failed.is_none() {
                     running.extend(waiting.next().map(&write));
                 }

@@ -6,6 +6,7 @@
 //! for safety: a change keeps its id wherever it is proposed, and the value records the ids of
 //! recent changes.
 
+mod failure;
 mod spread;
 mod stall;
 mod timeouts;
@@ -22,8 +23,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ring::StoreId;
 use ring::register::{
-    Acceptors, ChangeId, ProposalParams, ProposeError, Proposer, RegisterAnswer, RegisterValue,
-    RetrySchedule, SeedList, Step, Stores,
+    Acceptors, ChangeId, ProposalParams, Proposer, RegisterAnswer, RegisterValue, RetrySchedule,
+    SeedList, Step, Stores,
 };
 use schema::{
     ChangeDeclined, ChangeError, ClusterMetadata, InitialMetadata, Member, MetadataChange,
@@ -92,13 +93,6 @@ impl ProposeFailure {
             }
             other => other,
         }
-    }
-}
-
-impl From<ProposeError> for ProposeFailure {
-    fn from(error: ProposeError) -> Self {
-        let may_have_applied = error.may_have_applied();
-        Self::NoAgreement { why: error.to_string(), may_have_applied }
     }
 }
 
@@ -497,7 +491,7 @@ impl Proposals {
                     Step::Rejected { reject: ChangeDeclined::Refused(error) } => {
                         return Err(error.into());
                     }
-                    Step::Failed { error } => return Err(error.into()),
+                    Step::Failed { error } => return Err(self.explain(&error, addresses)),
                 }
             }
             self.counter.fetch_max(proposer.counter(), Ordering::Relaxed);

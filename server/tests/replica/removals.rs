@@ -9,7 +9,9 @@ use repair::version::{
 };
 use ring::{HostId, Strategy, Tally};
 use schema::{Conflict, RowCopy};
-use starling_server::coord::{AckCount, FoundRow, Hosts, ReadOp, ReadStep, ReadTargets};
+use starling_server::coord::{
+    AckCount, FoundRow, Hosts, ReadOp, ReadStep, ReadTargets, StandInNames,
+};
 use starling_server::replica::WriteFailure;
 use types::Consistency;
 use uuid::Uuid;
@@ -86,6 +88,10 @@ fn a_select_after_ones_own_delete_is_never_answered_by_a_replica_that_missed_it(
     let steps = read.on_row(hosts[1], copy(&second));
     let row = copy(&first).unwrap();
     let ack_count = AckCount { replicas: 2, stand_ins: 0 };
-    let found = ReadStep::Answer(Ok(FoundRow { row: row.clone(), ack_count }));
+    let found = ReadStep::Answer(Ok(FoundRow {
+        row: row.clone(),
+        ack_count,
+        stand_ins: StandInNames::default(),
+    }));
     assert_eq!(steps[..], [found, ReadStep::RepairLater { to: hosts[0], row }]);
 }

@@ -167,6 +167,7 @@ fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> 
     cluster.define(&[KEYSPACE, "CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;
+    let down = cluster.addresses().split_off(1);
     let mut client = cluster.node(0).client()?;
     for statement in [
         "CREATE TABLE app.u (k int PRIMARY KEY)",
@@ -176,6 +177,8 @@ fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> 
     ] {
         let refusal = client.refusal(statement)?;
         ensure!(refusal.message.contains("did not agree"), "{statement}: {refusal:?}");
+        let names_seeds = down.iter().all(|node| refusal.message.contains(&node.to_string()));
+        ensure!(names_seeds && !refusal.message.contains("StoreId"), "{refusal:?}");
         ensure!(refusal.message.contains("rows still work"), "{statement}: {refusal:?}");
     }
     client.run_at("INSERT INTO app.t (k, v) VALUES (1, 'x')", Consistency::One)?;

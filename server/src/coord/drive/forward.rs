@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use repair::version::{Change, SiblingLimits, Siblings, VersionVector, Write};
-use ring::Tally;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -135,7 +134,7 @@ impl Coordinator {
                 Err(CallError::Lost) => return Some(Err(WriteError::timeout(plan.tally()))),
             };
             match &reply.answer {
-                PeerAnswer::Written => return Some(read_outcome(&reply.body, plan.tally())),
+                PeerAnswer::Written => return Some(read_outcome(&reply.body, plan)),
                 PeerAnswer::Refused(refused) => {
                     tracing::debug!(%to, %refused, "a replica refused a forwarded write");
                     let newer = NewerEpoch::of(&reply, plan.snapshot.epoch());
@@ -238,12 +237,17 @@ pub(super) fn read_forwarded(
     Some(PartitionWrite { token, changes, level })
 }
 
-fn read_outcome(body: &[u8], tally: &Tally) -> Result<WriteResult, WriteError> {
+fn read_outcome(body: &[u8], plan: &ReplicaPlan) -> Result<WriteResult, WriteError> {
+    let tally = plan.tally();
     let outcome: Result<(Vec<ForwardedRow>, AckCount), WriteError> =
         postcard::from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
     let (written, ack_count) = outcome?;
     let written = written.into_iter().map(ForwardedRow::read).collect::<Option<Vec<_>>>();
     written
-        .map(|written| WriteResult { written, ack_count })
+        .map(|written| WriteResult {
+            written,
+            ack_count,
+            stand_ins: plan.stand_in_names(ack_count),
+        })
         .ok_or_else(|| WriteError::timeout(tally))
 }

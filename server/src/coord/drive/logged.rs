@@ -21,7 +21,6 @@ use schema::{EpochState, PartitionWrite, RowChange, RowKey, Snapshot, Table, Tab
 use types::Consistency;
 
 use super::Coordinator;
-use crate::coord::ack_count::AckCount;
 use crate::coord::error::{BatchError, WriteError};
 use crate::coord::write::WriteResult;
 use crate::faults::Fault;
@@ -71,13 +70,13 @@ impl Coordinator {
             self.forget_logged(id, &keepers).await;
         }
         let has_quorums = writes.iter().all(|write| is_quorum(write.level));
-        let ack_count = self.write_all_logged(writes, &needs).await?;
-        if ack_count.stand_ins == 0 {
+        let result = self.write_all_logged(writes, &needs).await?;
+        if result.ack_count.stand_ins == 0 {
             dots.settle(has_quorums);
         }
         let coordinator = self.clone();
         self.spawn(async move { coordinator.forget_logged(id, &keepers).await });
-        Ok(WriteResult { written, ack_count })
+        Ok(WriteResult { written, ..result })
     }
 
     /// Writes every CQL partition. A failure does not stop the others, because the batch is logged
@@ -86,17 +85,17 @@ impl Coordinator {
         &self,
         writes: Vec<LoggedWrite>,
         needs: &[u32],
-    ) -> Result<AckCount, BatchError> {
+    ) -> Result<WriteResult, BatchError> {
         let partitions = writes.len();
         let each = writes.into_iter().zip(needs.iter().copied());
         let each: Vec<_> = each.map(|(write, needs)| self.write_one_logged(write, needs)).collect();
         let mut running = stream::iter(each).buffer_unordered(WRITES_AT_ONCE);
-        let (mut all, mut done, mut failed) = (AckCount::default(), 0, None);
+        let (mut all, mut done, mut failed) = (WriteResult::default(), 0, None);
         while let Some(outcome) = running.next().await {
             match outcome {
-                Ok(ack_count) => {
+                Ok(result) => {
                     done += 1;
-                    all = all.and(ack_count);
+                    all.add_acks(result.ack_count, result.stand_ins);
                 }
                 Err(failure) => failed = failed.or(Some(failure)),
             }
@@ -115,7 +114,7 @@ impl Coordinator {
         &self,
         write: LoggedWrite,
         required: u32,
-    ) -> Result<AckCount, (Consistency, u32, u32)> {
+    ) -> Result<WriteResult, (Consistency, u32, u32)> {
         self.write_rows_logged(&write).await.map_err(|error| match error {
             WriteError::Timeout { level, received, required } => (level, received, required),
             // Every failure is reported as a timeout, because the replay will finish the write.
@@ -134,14 +133,14 @@ impl Coordinator {
     pub(super) async fn write_rows_logged(
         &self,
         write: &LoggedWrite,
-    ) -> Result<AckCount, WriteError> {
+    ) -> Result<WriteResult, WriteError> {
         for _ in 0..ATTEMPTS_MAX {
             let Some(living) = living(&self.metadata(), write)? else {
-                return Ok(AckCount::default());
+                return Ok(WriteResult::default());
             };
             match self.write(living).await {
                 Err(WriteError::Outdated) => {}
-                outcome => return outcome.map(|carried| carried.ack_count),
+                outcome => return outcome,
             }
         }
         Err(WriteError::Outdated)

@@ -164,8 +164,9 @@ impl Coordinator {
                     }
                 }
             }
-            if let Some(outcome) = outcome {
-                if let Ok(found) = &outcome {
+            if let Some(mut outcome) = outcome {
+                if let Ok(found) = &mut outcome {
+                    found.stand_ins = plan.stand_in_names(found.ack_count);
                     self.note_merged(&found.row);
                 }
                 if outcome.as_ref().is_ok_and(|found| found.ack_count.stand_ins > 0) {

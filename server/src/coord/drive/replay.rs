@@ -23,8 +23,8 @@ use tokio::time::sleep;
 use types::Consistency;
 
 use super::{CoordCounters, Coordinator};
-use crate::coord::ack_count::AckCount;
 use crate::coord::error::WriteError;
+use crate::coord::write::WriteResult;
 use crate::faults::Fault;
 
 /// The length of a replay round. [`BatchLog`](crate::replica::BatchLog) measures delays in rounds.
@@ -119,7 +119,7 @@ impl Coordinator {
 
     /// Writes one CQL partition at a level that this node can meet. It may be in a data center
     /// without replicas, and the replication factor may have been lowered since the batch began.
-    async fn replay_partition(&self, mut write: LoggedWrite) -> Result<AckCount, WriteError> {
+    async fn replay_partition(&self, mut write: LoggedWrite) -> Result<WriteResult, WriteError> {
         write.level = match write.level {
             Consistency::LocalOne => Consistency::One,
             Consistency::LocalQuorum => Consistency::Quorum,

@@ -21,6 +21,7 @@ use types::Consistency;
 use super::Coordinator;
 use super::local_read::DigestCandidates;
 use super::plan_cache::PlanKey;
+use crate::coord::ack_count::{AckCount, StandInNames};
 use crate::coord::ack_tracker::WriteTargets;
 use crate::coord::availability::{ClusterView, allows_stand_ins};
 use crate::coord::error::{PlacementError, ReadError};
@@ -167,6 +168,11 @@ impl ReplicaPlan {
     pub(super) fn newcomers(&self) -> impl Iterator<Item = HostId> {
         let replicas = self.targets.replicas.iter().copied();
         replicas.filter(|host| !self.stampers.contains(host))
+    }
+
+    /// Names the stand-ins for the client's warning, if `ack_count` includes any.
+    pub(super) fn stand_in_names(&self, ack_count: AckCount) -> StandInNames {
+        StandInNames::of(ack_count, &self.targets.stand_ins, &self.snapshot)
     }
 
     /// Returns the stand-ins for the down replicas.

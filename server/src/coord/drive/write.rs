@@ -135,7 +135,8 @@ impl Coordinator {
             Ok(ack_count) => {
                 let stamped = request.stamped.iter().flat_map(|rows| &rows.stamped);
                 let written = stamped.cloned().map(WrittenRow::from).collect();
-                return self.respond(request, Ok(WriteResult { written, ack_count }));
+                let stand_ins = plan.stand_in_names(ack_count);
+                return self.respond(request, Ok(WriteResult { written, ack_count, stand_ins }));
             }
             Err(error @ WriteError::NotReady) if request.needs_stamp() => {
                 return self.stamp_elsewhere(Arc::clone(plan), request, error);

@@ -60,7 +60,11 @@ fn repair_later(number: u128, row: RowCopy) -> ReadStep {
 }
 
 fn found(row: RowCopy, replicas: u32, stand_ins: u32) -> ReadStep {
-    ReadStep::Answer(Ok(FoundRow { row, ack_count: AckCount { replicas, stand_ins } }))
+    ReadStep::Answer(Ok(FoundRow {
+        row,
+        ack_count: AckCount { replicas, stand_ins },
+        stand_ins: StandInNames::default(),
+    }))
 }
 
 fn timeout(level: Consistency, received: u32, required: u32) -> ReadStep {

@@ -80,7 +80,7 @@ impl AntiEntropy {
             let asked = places.iter().map(|at| &rows[*at]);
             let Some(answers) = self.recall_at(snapshot, host, asked).await? else { continue };
             if answers.len() != places.len() {
-                return Err(format!("{host} sent an unexpected answer"));
+                return Err(format!("{} sent an unexpected response", snapshot.node_name(host)));
             }
             places.iter().zip(answers).for_each(|(at, recall)| recalls[*at].push(recall));
         }
@@ -105,13 +105,13 @@ impl AntiEntropy {
         let deadline = self.clock.now() + self.options.answer_wait;
         let call =
             self.pool.call(target, Class::Upkeep, epoch, PeerRequest::Recall, body, deadline);
-        let reply = call.await.map_err(|error| format!("{host}: {error}"))?;
+        let reply = call.await.map_err(|error| format!("{}: {error}", snapshot.node_name(host)))?;
         match reply.answer {
             PeerAnswer::Recall => {
                 Ok(Some(reply.body.iter().map(|byte| Recall::read(*byte)).collect()))
             }
             PeerAnswer::Refused(Refusal::Fenced) => Ok(None),
-            answer => Err(format!("{host} answered {answer:?}")),
+            answer => Err(format!("{} responded with {answer:?}", snapshot.node_name(host))),
         }
     }
 

@@ -19,7 +19,7 @@ const TABLES: [&str; 2] = [
 ];
 
 /// Returns the replicas of a row, in preference order.
-fn replicas(cluster: &Cluster, key: i32) -> Result<Vec<usize>> {
+pub(super) fn replicas(cluster: &Cluster, key: i32) -> Result<Vec<usize>> {
     let ring = admin::ring(cluster.nodes()[0].address())?;
     let placement = Placement::new(&ring, Strategy::Simple { replication_factor: 3 });
     let partition = ring.partition_of(Token::of_key(&key.to_be_bytes()));
@@ -56,10 +56,10 @@ fn held(cluster: &Cluster) -> Result<u64> {
     cluster.running().map(|node| held(node.address())).sum()
 }
 
-/// Returns the last response's stand-in warnings, without the sibling warnings of blind writes.
+/// Returns the counts in the last response's stand-in warnings.
 fn stood_in(client: &Client) -> Vec<&str> {
     let warnings = client.warnings().iter().map(String::as_str);
-    warnings.filter(|warning| warning.contains("stand-in")).collect()
+    warnings.filter(|it| it.contains("stand-in")).filter_map(|it| it.split(':').next()).collect()
 }
 
 /// Checks the last response's stand-in warning. A response waits for the coordinator's own fsync,

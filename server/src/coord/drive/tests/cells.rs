@@ -65,7 +65,7 @@ impl Restarted {
 
 /// The result of an LWW write that this many replicas have acknowledged.
 fn taken_by(replicas: u32) -> WriteResult {
-    WriteResult { written: Vec::new(), ack_count: AckCount { replicas, stand_ins: 0 } }
+    WriteResult { ack_count: AckCount { replicas, stand_ins: 0 }, ..WriteResult::default() }
 }
 
 #[tokio::test]
