@@ -27,6 +27,7 @@ mod members;
 mod metrics;
 mod outage;
 mod repair;
+mod replicas;
 mod secure;
 mod status;
 mod views;

@@ -24,6 +24,7 @@ mod framing;
 mod listen;
 mod memory;
 mod point_read;
+mod replicas;
 mod reply;
 mod request;
 mod requests;
@@ -49,6 +50,7 @@ use tokio_util::sync::CancellationToken;
 use wire::{ErrorKind, ErrorReply};
 
 pub use counters::FrontCounters;
+pub use replicas::RowReplicas;
 pub use requests::{Operation, RequestOutcome, Requests, Series};
 pub use views::{NodeViews, View, ViewFailure};
 
@@ -63,6 +65,7 @@ use crate::trace::Traces;
 use crate::upkeep::membership::Phase;
 use collectors::SiblingLog;
 use memory::Memory;
+use replicas::RowReporter;
 use slow::SlowQueries;
 use statement::StatementCache;
 
@@ -112,6 +115,8 @@ pub struct Front {
     memory: Arc<Memory>,
     counters: Arc<FrontCounters>,
     collectors: SiblingLog,
+    /// Serves the look-ups of all members for as long as it exists.
+    _row_reporter: Arc<RowReporter>,
     slow: SlowQueries,
     /// One permit per connection. On a node with a secret, a connection gets it when it is admitted.
     places: Arc<Semaphore>,
@@ -134,6 +139,7 @@ impl Front {
             memory: Memory::up_to(parts.config.cql.memory_max.as_len(), Arc::clone(&parts.clock)),
             counters: Arc::default(),
             collectors: SiblingLog::default(),
+            _row_reporter: RowReporter::register(&parts),
             slow: SlowQueries::default(),
             places,
             role_changes: Semaphore::new(1),

@@ -110,6 +110,8 @@ pub(crate) enum Show {
     Session(String),
     /// The replicas of a token in a keyspace.
     Replicas { token: i64, keyspace: Option<String> },
+    /// What each replica stores of one row. The table and the key are kept as the user typed them.
+    RowReplicas { table: String, key: String },
     /// All versions of one row. The table and the key values are kept as the user typed them.
     Siblings { table: String, key: String },
     /// The owner of each ring partition.
@@ -330,7 +332,8 @@ fn path(name: &str) -> PathBuf {
 }
 
 /// The syntax of SHOW.
-const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS token [keyspace], SIBLINGS table key, \
+const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS table key, \
+                    REPLICAS token [keyspace], SIBLINGS table key, \
                     RING, HINTS, REPAIR, TABLES or KEYSPACES";
 
 fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
@@ -348,6 +351,11 @@ fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
             if let (Ok(token), Some(keyspace)) = (token.parse(), keyspace(arguments[2])) =>
         {
             Show::Replicas { token, keyspace: Some(keyspace) }
+        }
+        ["REPLICAS", table, _, ..]
+            if !table.starts_with(|it: char| it == '-' || it.is_ascii_digit()) =>
+        {
+            Show::RowReplicas { table: arguments[1].to_owned(), key: arguments[2..].join(" ") }
         }
         ["SIBLINGS", _, _, ..] => {
             Show::Siblings { table: arguments[1].to_owned(), key: arguments[2..].join(" ") }

@@ -67,10 +67,13 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
             let topics = COMMANDS.iter().chain(STATEMENTS).map(|topic| topic.names[0]);
             Completion { start, candidates: fit(topics.collect()) }
         }
-        ["SHOW", "SIBLINGS"] | ["COPY" | "\\D" | "\\DT"] => {
+        ["SHOW", "REPLICAS" | "SIBLINGS"] | ["COPY" | "\\D" | "\\DT"] => {
             as_if(text, start, at, "SELECT * FROM ", names)
         }
-        ["SHOW", "REPLICAS", _] | ["\\L"] => as_if(text, start, at, "USE ", names),
+        ["SHOW", "REPLICAS", token] if token.parse::<i64>().is_ok() => {
+            as_if(text, start, at, "USE ", names)
+        }
+        ["\\L"] => as_if(text, start, at, "USE ", names),
         _ => match ARGUMENTS.iter().find(|(command, _)| *command == words.join(" ")) {
             Some((_, arguments)) => Completion { start, candidates: fit(arguments.to_vec()) },
             None => sql::complete(text, at, names),
@@ -143,6 +146,7 @@ mod tests {
             ("SERIAL CONSISTENCY L", &["LOCAL_SERIAL"]),
             ("SHOW R", &["REPLICAS", "RING", "REPAIR"]),
             ("SHOW SIBLINGS ca", &["carts"]),
+            ("SHOW REPLICAS ca", &["carts"]),
             ("SHOW REPLICAS 7 s", &["shop"]),
             ("HELP TRU", &["TRUNCATE"]),
             ("\\wa", &["\\watch"]),

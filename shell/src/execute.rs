@@ -6,6 +6,7 @@
 mod describe;
 mod error;
 mod paging;
+mod replicas;
 mod settings;
 mod show;
 mod statement;

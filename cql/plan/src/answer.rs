@@ -23,6 +23,7 @@ use schema::{RowCopy, RowKey, Secret};
 use types::key::decode_component;
 use types::{CqlType, with_all_fields};
 
+pub(crate) use self::evaluate::assembled;
 use self::evaluate::{Execution, ResultRow, RowCells, View};
 pub(super) use self::group::Group;
 use super::bind::BoundValues;
@@ -91,12 +92,16 @@ impl ResultFormat {
         terms: Vec<Option<Vec<u8>>>,
         request: &BindContext<'_>,
     ) -> Self {
-        let writers = if projection.shows(&|of| *of == ValueSource::WriteNode) {
-            Writers::of(request.snapshot)
-        } else {
-            Writers::default()
+        let names_writers = |of: &ValueSource| {
+            matches!(
+                of,
+                ValueSource::WriteNode | ValueSource::WriteDot | ValueSource::VersionVector
+            )
         };
+        let has_writers = projection.shows(&names_writers);
+        let writers = if has_writers { Writers::of(request.snapshot) } else { Writers::default() };
         let execution = Execution {
+            shows_vector: has_writers && projection.shows(&|of| *of == ValueSource::VersionVector),
             projection: Arc::clone(projection),
             now_us: request.now_us,
             terms,
@@ -322,7 +327,9 @@ impl ResultFormat {
         self.refill(key.as_bytes(), row);
         let siblings = if key.is_static() { self.living_static(row) } else { self.living(row) };
         let siblings = i32::try_from(siblings).unwrap_or(i32::MAX);
-        Ok(RowCells { context: self.context(key, row), siblings, ..self.key_cells(key)? })
+        let vector = row.as_siblings().filter(|_| self.execution.shows_vector);
+        let vector = vector.map(|row| self.execution.writers.vector(row.vector()).into_bytes());
+        Ok(RowCells { context: self.context(key, row), vector, siblings, ..self.key_cells(key)? })
     }
 
     /// Computes the shared values that derive from the key.

@@ -8,6 +8,7 @@ mod definition;
 mod describe;
 mod filter;
 mod group;
+mod lookup;
 mod operation;
 mod role;
 mod static_columns;
@@ -26,6 +27,7 @@ pub(crate) use definition::TABLE;
 pub use describe::DescribeError;
 pub use filter::FilterError;
 pub use group::GroupError;
+pub use lookup::LookupError;
 pub use operation::{ArithmeticError, JsonError};
 pub use role::RoleError;
 pub use static_columns::StaticError;
@@ -44,6 +46,9 @@ pub struct DamagedKey {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlanError {
+    /// The row that `system_views.replicas` should show is not named correctly.
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
     /// A language feature that is not implemented yet.
     #[error("{what} is not supported yet")]
     Unsupported {

@@ -142,6 +142,8 @@ impl Function {
                 | FunctionId::Sum
                 | FunctionId::Token
                 | FunctionId::Ttl
+                | FunctionId::VersionVector
+                | FunctionId::WriteDot
                 | FunctionId::WriteNode
                 | FunctionId::WriteTime
         )

@@ -70,7 +70,7 @@ pub use changes::{Changes, ChangesOp, ChangesRead};
 pub use context::{BindContext, Limits, LocalNode, TypeNames};
 pub use error::{
     ArithmeticError, DamagedKey, DefinitionError, DescribeError, FilterError, GroupError,
-    JsonError, OverBudget, PlanError, Resource, RoleError, StaticError,
+    JsonError, LookupError, OverBudget, PlanError, Resource, RoleError, StaticError,
 };
 pub use guard::{Guardrail, Guardrails};
 pub use page::{Page, PageOp, Round};
@@ -86,3 +86,4 @@ pub use system::{
     RELEASE_VERSION, Record, RepairStats, RequestStats, SizeEstimate, SlowQuery, TableSize,
     is_system, records, views,
 };
+pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};

@@ -8,7 +8,8 @@
 //!
 //! Result columns are named as in Cassandra: by alias, by column name, or by the text of the call
 //! (`writetime(v)`, `system.token(k)`, `count`). Starling adds `context()`, `sibling_count()`,
-//! `writenode()`, and `writetime()` without arguments for a whole version.
+//! `version_vector()`, `writedot()`, `writenode()`, and `writetime()` without arguments for a whole
+//! version.
 
 mod expression;
 mod write_time;
@@ -83,6 +84,10 @@ pub(super) enum ValueSource {
     VersionTime,
     /// The node that wrote the version.
     WriteNode,
+    /// The dot of the version.
+    WriteDot,
+    /// The row's version vector.
+    VersionVector,
     /// The remaining TTL of the column with this id, in seconds.
     Ttl(u32),
     /// The write time of one element of the column with this id.
@@ -370,6 +375,14 @@ impl Resolver<'_, '_> {
             Some(FunctionId::SiblingCount) => {
                 no_arguments(name, arguments)?;
                 Ok(Named::each(CqlType::Int, ValueSource::SiblingCount, "sibling_count()"))
+            }
+            Some(FunctionId::VersionVector) => {
+                no_arguments(name, arguments)?;
+                Ok(Named::each(CqlType::Text, ValueSource::VersionVector, "version_vector()"))
+            }
+            Some(FunctionId::WriteDot) => {
+                no_arguments(name, arguments)?;
+                Ok(Named::each(CqlType::Text, ValueSource::WriteDot, "writedot()"))
             }
             Some(FunctionId::WriteNode) => {
                 no_arguments(name, arguments)?;

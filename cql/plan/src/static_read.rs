@@ -65,6 +65,8 @@ fn is_of_stored_row(of: &ValueSource) -> bool {
         ValueSource::Context
             | ValueSource::SiblingCount
             | ValueSource::VersionTime
+            | ValueSource::VersionVector
+            | ValueSource::WriteDot
             | ValueSource::WriteNode
     )
 }

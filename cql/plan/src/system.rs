@@ -17,6 +17,7 @@ mod conflicts;
 mod describe;
 mod estimates;
 mod node;
+mod replicas;
 mod select;
 mod system_schema;
 mod table;
@@ -37,6 +38,7 @@ pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
 pub use node::NodeQuery;
+pub use replicas::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
 pub use schema::access::is_system_keyspace as is_system;
 pub use table::{NodeTable, Record};
 pub use views::{HintStats, RepairStats};
@@ -57,6 +59,7 @@ const TABLES: &[&[SystemTable]] = &[
     virtuals::VIEWS,
     views::TABLES,
     activity::TABLES,
+    replicas::TABLES,
     virtuals::SCHEMA,
 ];
 

@@ -1,36 +1,62 @@
-//! Identifies the node that wrote a version, for `writenode()` and `system_views.conflicts`.
+//! Names the node that wrote a version, and formats dots and version vectors for people.
 //!
 //! A version's dot holds the store id of the replica or stand-in that stamped it.
 
-use std::borrow::Cow;
+use std::net::SocketAddr;
 
+use repair::version::{Dot, VersionVector};
 use ring::StoreId;
 use schema::Snapshot;
 
 /// Maps each member's store id to its internode address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Writers(Vec<(StoreId, String)>);
+pub(super) struct Writers(Vec<(StoreId, SocketAddr)>);
 
 impl Writers {
     /// Builds the map from a metadata snapshot.
     pub(super) fn of(snapshot: &Snapshot) -> Self {
-        let members = snapshot.value.members.iter();
-        Self(members.map(|member| (member.store, member.internode.to_string())).collect())
+        Self(snapshot.value.members.iter().map(|member| (member.store, member.internode)).collect())
     }
 
     /// Returns the internode address of the member with this store id, or the id itself if no
     /// current member has it.
-    pub(super) fn name(&self, store: StoreId) -> Cow<'_, str> {
+    pub(super) fn name(&self, store: StoreId) -> String {
+        self.address(store).map_or_else(|| store.to_string(), |it| it.to_string())
+    }
+
+    /// Formats a dot as `(node,actor epoch):counter`. The node is an IP address, or the first
+    /// digits of a store id that no current member has.
+    pub(super) fn dot(&self, dot: Dot) -> String {
+        let store = dot.actor.store;
+        let node = match self.address(store) {
+            Some(address) => address.ip().to_string(),
+            None => format!("{:08x}", store.0 >> 96),
+        };
+        format!("({node},{}):{}", dot.actor.epoch, dot.counter)
+    }
+
+    /// Formats the entries of a version vector, sorted by node.
+    pub(super) fn dots(&self, vector: &VersionVector) -> Vec<String> {
+        let mut dots: Vec<Dot> = vector.dots().collect();
+        dots.sort_by_cached_key(|dot| self.address(dot.actor.store));
+        dots.into_iter().map(|dot| self.dot(dot)).collect()
+    }
+
+    /// Formats a version vector on one line.
+    pub(super) fn vector(&self, vector: &VersionVector) -> String {
+        self.dots(vector).join(" ")
+    }
+
+    fn address(&self, store: StoreId) -> Option<SocketAddr> {
         let is_writer = |it: &&(StoreId, _)| it.0 == store || store.is_of_batches_of(it.0);
-        match self.0.iter().find(is_writer) {
-            Some((_, address)) => address.into(),
-            None => store.to_string().into(),
-        }
+        self.0.iter().find(is_writer).map(|(_, address)| *address)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use repair::version::Actor;
+
     use super::*;
     use crate::fixture::Fixture;
 
@@ -39,5 +65,8 @@ mod tests {
         let writers = Writers::of(&Fixture::new().snapshot);
         assert_eq!(writers.name(StoreId(1)), "127.0.0.1:7000");
         assert_eq!(writers.name(StoreId(99)), StoreId(99).to_string());
+        let dot = |store| writers.dot(Dot::first_of(Actor { store: StoreId(store), epoch: 4 }));
+        assert_eq!(dot(1), "(127.0.0.1,4):1");
+        assert_eq!(dot(0xab << 120), "(ab000000,4):1");
     }
 }

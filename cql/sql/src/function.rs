@@ -133,6 +133,8 @@ pub enum FunctionId {
     Token,
     Ttl,
     Uuid,
+    VersionVector,
+    WriteDot,
     WriteNode,
     WriteTime,
 }
@@ -445,6 +447,20 @@ pub const FUNCTIONS: &[Function] = &[
         &[],
         &[form!(&[], ReturnType::Is(CqlType::Uuid))],
         "a new random uuid",
+    ),
+    function!(
+        FunctionId::VersionVector,
+        "version_vector",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Text))],
+        "the version vector of a row: the newest dot of each writer",
+    ),
+    function!(
+        FunctionId::WriteDot,
+        "writedot",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Text))],
+        "the dot of a sibling, which identifies its write: (node,actor epoch):counter",
     ),
     function!(
         FunctionId::WriteNode,

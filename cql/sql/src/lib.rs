@@ -46,7 +46,7 @@ pub use describe::{Describe, DescribeKind, DescribeSubject};
 pub use error::SyntaxError;
 pub use function::{FUNCTIONS, Form, Function, FunctionId, Parameter, ReturnType};
 pub use mask::mask_passwords;
-pub use parser::{DEPTH_MAX, parse};
+pub use parser::{DEPTH_MAX, parse, parse_table_name, parse_values};
 pub use position::{At, Position};
 pub use role::{
     Grant, Membership, PERMISSIONS, Password, ResourceName, RoleDefinition, RoleOptions,

@@ -24,7 +24,7 @@ use sqlparser::parser::Parser as Tokens;
 use sqlparser::tokenizer::Token;
 
 use crate::lex::{Cql, lex, position, shown, uuid_of};
-use crate::{Name, Position, PropertyValue, Qualified, Statement, SyntaxError};
+use crate::{Name, Position, PropertyValue, Qualified, Statement, SyntaxError, Term};
 use types::words::is_reserved;
 
 /// The maximum nesting depth of terms, types and selectors.
@@ -39,6 +39,36 @@ pub const DEPTH_MAX: usize = 64;
 /// password.
 pub fn parse(text: &str) -> Result<Statement, SyntaxError> {
     parse_whole(text).map_err(|error| error.masked(text))
+}
+
+/// Parses the name of a table, with or without its keyspace.
+///
+/// # Errors
+/// A [`SyntaxError`] if the text is anything else.
+pub fn parse_table_name(text: &str) -> Result<Qualified, SyntaxError> {
+    let mut parser = Parser::new(text)?;
+    let table = parser.qualified("a table name")?;
+    match parser.peek() {
+        Token::EOF => Ok(table),
+        _ => parser.refuse("the end of the table name"),
+    }
+}
+
+/// Parses one or more comma-separated values, such as a primary key.
+///
+/// # Errors
+/// A [`SyntaxError`] if the text is anything else, or has a bind marker.
+pub fn parse_values(text: &str) -> Result<Vec<Term>, SyntaxError> {
+    let mut parser = Parser::new(text)?;
+    let values = parser.list(|parser| {
+        let start = parser.index();
+        let value = parser.term()?;
+        if parser.markers > 0 { parser.refuse_since(start, "a constant") } else { Ok(value) }
+    })?;
+    match parser.peek() {
+        Token::EOF => Ok(values),
+        _ => parser.refuse("a comma or the end of the values"),
+    }
 }
 
 fn parse_whole(text: &str) -> Result<Statement, SyntaxError> {

@@ -286,6 +286,13 @@ impl Row {
         element.filter(|(_, cell)| cell.is_living(now))
     }
 
+    /// Returns the newest timestamp in a column, counting nulls and expired cells too.
+    pub fn written_at(&self, column: u32) -> Option<i64> {
+        let column = self.columns.get(&column)?;
+        let stamps = column.cell.iter().chain(column.elements.values()).map(|cell| cell.stamp);
+        stamps.chain(column.reset).map(|stamp| stamp.timestamp).max()
+    }
+
     /// The timestamp of the row tombstone, if any.
     pub fn deletion(&self) -> Option<i64> {
         self.deletion

@@ -34,6 +34,11 @@ const TOKEN_HOLDER: &str = "(admin token)";
 const REPEATED: [&str; 3] =
     ["/api/backup/export/read", "/api/backup/export/renew", "/api/restore/rows"];
 
+/// The role of an admitted request, for routes that check further permissions. It is `None` for the
+/// admin token and for an anonymous caller, which may read all tables.
+#[derive(Clone)]
+pub(super) struct CallerRole(pub(super) Option<Actor>);
+
 /// A request as the access check sees it.
 struct Asked {
     method: Method,
@@ -48,7 +53,7 @@ struct Refusal(StatusCode, String);
 pub(super) async fn check_access(
     State(state): State<AdminState>,
     Extension(caller): Extension<Caller>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let asked = Asked {
@@ -56,10 +61,17 @@ pub(super) async fn check_access(
         path: request.uri().path().to_owned(),
         authorization: request.headers().get(header::AUTHORIZATION).cloned(),
     };
-    let checked =
-        if asked.is_probe(&state) { Ok(()) } else { check(&state, &caller, &asked).await };
+    let checked = if asked.is_probe(&state) {
+        Ok(Actor::Anonymous)
+    } else {
+        check(&state, &caller, &asked).await
+    };
     let mut response = match checked {
-        Ok(()) => next.run(request).await,
+        Ok(actor) => {
+            let is_role = actor.role().is_some() && actor != token_holder();
+            request.extensions_mut().insert(CallerRole(is_role.then_some(actor)));
+            next.run(request).await
+        }
         Err(refusal) => refusal.response(&state, &caller),
     };
     // The connection would soon be closed anyway, perhaps in the middle of another request.
@@ -69,7 +81,7 @@ pub(super) async fn check_access(
     response
 }
 
-async fn check(state: &AdminState, caller: &Caller, asked: &Asked) -> Result<(), Refusal> {
+async fn check(state: &AdminState, caller: &Caller, asked: &Asked) -> Result<Actor, Refusal> {
     let audit = |event, actor: &Actor, outcome: &str| {
         let detail = format_args!("admin port: {} {}{outcome}", asked.method, asked.path);
         state.audit.record(event, actor, caller.address.ip(), &detail);
@@ -90,7 +102,7 @@ async fn check(state: &AdminState, caller: &Caller, asked: &Asked) -> Result<(),
     if !asked.only_inspects() && !REPEATED.contains(&asked.path.as_str()) {
         audit(Event::AdminCommand, &actor, "");
     }
-    Ok(())
+    Ok(actor)
 }
 
 /// Checks the credentials of a request. A cluster without roles ignores a password, as a proxy in

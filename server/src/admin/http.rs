@@ -43,6 +43,7 @@ pub(super) fn router(state: AdminState) -> Router {
         .route("/api/seed/reform", post(reform_seeds))
         .merge(super::repair::routes(&state))
         .merge(super::members::routes())
+        .merge(super::replicas::routes())
         .merge(super::backup::routes())
         .merge(super::secure::routes())
         .layer(middleware::from_fn_with_state(state.clone(), check_access))
@@ -164,7 +165,8 @@ async fn reform_seeds(State(state): State<AdminState>, Json(asked): Json<ReformS
     let Ok(stores) = stores else {
         return malformed();
     };
-    tracing::warn!(?stores, "replacing all seeds, as an operator asked (seed reform)");
+    let listed = asked.stores.join(",");
+    tracing::warn!(stores = %listed, "replacing all seeds, as an operator asked (seed reform)");
     let deadline = SystemClock.now() + CHANGE_WAIT;
     changed(&state, state.proposals.reform(&stores, deadline).await)
 }

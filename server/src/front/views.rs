@@ -81,6 +81,7 @@ impl Front {
             }
             NodeTable::Hints => records::hints(&views.hints().await.map_err(ErrorReply::from)?),
             NodeTable::Repair => records::repair(&views.exchanges()),
+            NodeTable::Replicas => return self.replica_rows(query).await,
             NodeTable::Ring => records::ring(&*self.snapshot()?, &cluster.alive()),
             NodeTable::Nodes => records::nodes(&*self.snapshot()?, &cluster.alive()),
             NodeTable::Requests => {

@@ -46,6 +46,10 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
         ("SHOW HINTS", Command::Show(Show::Hints)),
         ("SHOW REPAIR", Command::Show(Show::Repair)),
         ("SHOW SESSION aBc", Command::Show(Show::Session("aBc".to_owned()))),
+        (
+            "SHOW REPLICAS carts 'a b', 1",
+            Command::Show(Show::RowReplicas { table: "carts".into(), key: "'a b', 1".into() }),
+        ),
         ("SHOW REPLICAS -5", Command::Show(Show::Replicas { token: -5, keyspace: None })),
         (
             "SHOW REPLICAS 7 Shop",

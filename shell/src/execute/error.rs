@@ -65,9 +65,9 @@ pub(crate) enum ShellError {
         /// The name given.
         keyspace: String,
     },
-    /// SHOW SIBLINGS cannot be used with this table or key.
+    /// SHOW SIBLINGS or SHOW REPLICAS cannot be used with this table or key.
     #[error("{table}: {why}")]
-    Siblings {
+    Row {
         /// The table.
         table: String,
         /// The cause.

@@ -4,11 +4,11 @@ use driver::Request;
 use sql::{Name, Qualified};
 use types::Value;
 
-use super::statement::report_metadata;
+use super::statement::{is_invalid, report_metadata};
 use super::{Shell, ShellError};
 use crate::causal::SiblingsTable;
 use crate::command::{Show, terms};
-use crate::print::Expand;
+use crate::print::{Expand, Format};
 
 /// The owner of each ring partition, and the nodes that it is moving to.
 const RING: &str = "SELECT partition, end_token, address, port, data_center, rack, state, moves_to \
@@ -31,6 +31,7 @@ impl Shell {
                 Ok(self.output.data(&text)?)
             }
             Show::Replicas { token, keyspace } => self.show_replicas(token, keyspace),
+            Show::RowReplicas { table, key } => self.show_row_replicas(&table, &key).await,
             Show::Siblings { table, key } => self.show_siblings(&table, &key).await,
             Show::Ring => self.statement(RING).await,
             Show::Hints => self.statement(HINTS).await,
@@ -76,24 +77,28 @@ impl Shell {
     }
 
     /// Prints all versions of one row vertically, each with the node that wrote it and the time.
+    /// A terminal also shows the dots and the version vector.
     async fn show_siblings(&mut self, named: &str, key: &str) -> Result<(), ShellError> {
-        let refuse = |why: String| ShellError::Siblings { table: named.to_owned(), why };
-        let wrong = |error: sql::SyntaxError| refuse(error.to_string());
-        // Parse the name using the grammar of TRUNCATE, which takes only a table.
-        let truncate = sql::parse(&format!("TRUNCATE {named}")).map_err(wrong)?;
-        let sql::Statement::Truncate(table) = truncate else {
-            return Err(refuse("invalid table name".to_owned()));
-        };
+        let refuse = |why: String| ShellError::Row { table: named.to_owned(), why };
+        let table = sql::parse_table_name(named).map_err(|error| refuse(error.to_string()))?;
         let found = self.catalog.siblings_table(&self.session, &table).await?;
         let found =
             found.ok_or_else(|| refuse("no such table, or not a siblings table".to_owned()))?;
-        let text = select_row(&table, &found, key).map_err(refuse)?;
-        self.statement_as(&text, true, Expand::On).await
+        let row = row_clauses(&table, &found, key).map_err(refuse)?;
+        if self.output.is_watched() && matches!(self.format, Format::Table | Format::Vertical) {
+            let text = format!("SELECT *, writedot(), version_vector() {row}");
+            match self.statement_as(&text, true, Expand::On).await {
+                // The coordinator may run an earlier release, without these functions.
+                Err(ShellError::Execute(error)) if is_invalid(&error) => {}
+                shown => return shown,
+            }
+        }
+        self.statement_as(&format!("SELECT * {row}"), true, Expand::On).await
     }
 }
 
-/// Builds the SELECT for the row with this key. The key's values are CQL constants.
-fn select_row(table: &Qualified, found: &SiblingsTable, key: &str) -> Result<String, String> {
+/// Builds the FROM and WHERE clauses for a row. The key's values are CQL constants.
+fn row_clauses(table: &Qualified, found: &SiblingsTable, key: &str) -> Result<String, String> {
     let values = terms(key);
     let columns: Vec<String> =
         found.key.iter().map(|column| Name::from(column.name.as_str()).to_string()).collect();
@@ -103,7 +108,7 @@ fn select_row(table: &Qualified, found: &SiblingsTable, key: &str) -> Result<Str
     }
     let equals = columns.iter().zip(values).map(|(column, value)| format!("{column} = {value}"));
     let relations = equals.collect::<Vec<_>>().join(" AND ");
-    Ok(format!("SELECT * FROM {table} WHERE {relations}"))
+    Ok(format!("FROM {table} WHERE {relations}"))
 }
 
 #[cfg(test)]
@@ -124,10 +129,10 @@ mod tests {
         };
         let table = Qualified { keyspace: Some("k".into()), name: "t".into() };
         for key in ["'a b', 1", "'a b' 1", "'a b',1"] {
-            let text = select_row(&table, &found, key).unwrap();
-            assert_eq!(text, "SELECT * FROM k.t WHERE \"Who\" = 'a b' AND c = 1");
+            let text = row_clauses(&table, &found, key).unwrap();
+            assert_eq!(text, "FROM k.t WHERE \"Who\" = 'a b' AND c = 1");
         }
-        let error = select_row(&table, &found, "1").unwrap_err();
+        let error = row_clauses(&table, &found, "1").unwrap_err();
         assert_eq!(error, "1 values for the key (\"Who\", c)");
     }
 }

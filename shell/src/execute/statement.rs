@@ -349,7 +349,7 @@ fn cut(answer: &Answer, shown: Vec<Read>, appended: usize) -> Page {
     }
 }
 
-fn is_invalid(error: &ExecuteError) -> bool {
+pub(super) fn is_invalid(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
 }
 

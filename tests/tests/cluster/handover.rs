@@ -1,6 +1,7 @@
 //! How replicas catch up after downtime: hinted handoff, stand-ins and read repair.
 
 mod hints;
+mod inspect;
 mod purge;
 mod read_repair;
 mod stand_ins;

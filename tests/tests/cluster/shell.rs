@@ -27,7 +27,7 @@ fn starling(arguments: &[&str]) -> Result<Outcome> {
     wait::run(&mut command, LIMIT)
 }
 
-fn succeed(arguments: &[&str]) -> Result<String> {
+pub(crate) fn succeed(arguments: &[&str]) -> Result<String> {
     let outcome = starling(arguments)?;
     let (status, stderr) = (outcome.status, &outcome.stderr);
     ensure!(status.success(), "{arguments:?} ended with {status}: {stderr}");

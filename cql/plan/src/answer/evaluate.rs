@@ -34,8 +34,10 @@ pub(super) struct Execution {
     /// The values of the constants and markers among the selections.
     pub(super) terms: Vec<Option<Vec<u8>>>,
     pub(super) calls: Calls,
-    /// The node names for `writenode()`. Empty unless it is selected.
+    /// The node names. Empty unless a selected function shows them.
     pub(super) writers: Writers,
+    /// Whether `version_vector()` is selected.
+    pub(super) shows_vector: bool,
 }
 
 /// Values shared by all result rows of one stored row.
@@ -45,6 +47,8 @@ pub(super) struct RowCells {
     pub(super) clustering: Vec<Vec<u8>>,
     pub(super) token: i64,
     pub(super) context: Option<Vec<u8>>,
+    /// The version vector as text, if it is selected.
+    pub(super) vector: Option<Vec<u8>>,
     pub(super) siblings: i32,
     /// Whether this is the static row of its CQL partition.
     pub(super) is_static: bool,
@@ -164,9 +168,13 @@ impl ResultRow<'_> {
             ValueSource::VersionTime => {
                 self.of_version(|version| Cow::Owned(version.write_time.to_be_bytes().to_vec()))
             }
+            ValueSource::VersionVector => self.cells.vector.as_ref().map(known),
+            ValueSource::WriteDot => self.of_version(|version| {
+                Cow::Owned(self.execution.writers.dot(version.dot).into_bytes())
+            }),
             ValueSource::WriteNode => self.of_version(|version| {
                 let name = self.execution.writers.name(version.dot.actor.store);
-                Cow::Owned(name.into_owned().into_bytes())
+                Cow::Owned(name.into_bytes())
             }),
             ValueSource::Ttl(id) => {
                 let left = self.expiry(*id).and_then(|expiry| self.seconds_left(expiry));
@@ -386,7 +394,7 @@ fn with_living_fields(kind: &CqlType, row: &cells::Row, id: u32, now: i64) -> Op
 }
 
 /// Assembles a collection from its live elements, in canonical order. Returns `None` for null.
-fn assembled(kind: &CqlType, row: &cells::Row, id: u32, now: i64) -> Option<Vec<u8>> {
+pub(crate) fn assembled(kind: &CqlType, row: &cells::Row, id: u32, now: i64) -> Option<Vec<u8>> {
     if matches!(kind, CqlType::User(_)) {
         return with_living_fields(kind, row, id, now);
     }

@@ -13,6 +13,7 @@ use schema::{Snapshot, Table};
 use uuid::Uuid;
 
 use super::bound::BoundSelect;
+use super::replicas::RowLookup;
 use super::table::{NodeTable, Record};
 use crate::error::PlanError;
 use crate::rows::LocalRows;
@@ -39,6 +40,14 @@ impl NodeQuery {
     pub fn sessions(&self) -> Option<Vec<Uuid>> {
         let named = self.select.allowed("session_id")?.iter();
         Some(named.filter_map(|bytes| Uuid::from_slice(bytes).ok()).collect())
+    }
+
+    /// Returns the row that a query of `system_views.replicas` names, if it has a WHERE clause.
+    ///
+    /// # Errors
+    /// As [`RowLookup::new`].
+    pub fn row_lookup(&self, snapshot: &Snapshot) -> Result<Option<RowLookup>, PlanError> {
+        RowLookup::of_select(&self.select, snapshot, &self.rights)
     }
 
     /// Whether the client may read a trace: its role's own, or any with SELECT on the table.

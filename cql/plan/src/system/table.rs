@@ -98,6 +98,8 @@ pub enum NodeTable {
     Repair,
     /// `system_views.conflicts`.
     Conflicts,
+    /// `system_views.replicas`.
+    Replicas,
     /// `system_views.requests`.
     Requests,
     /// `system_views.clients`.

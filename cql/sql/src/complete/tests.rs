@@ -76,7 +76,7 @@ fn names_come_from_the_schema() {
         ("INSERT INTO carts (who, i|", &["items"]),
         ("UPDATE carts SET |", &["who", "items"]),
         ("DELETE FROM carts WHERE w|", &["who"]),
-        ("SELECT a, w|", &["who", "writenode()", "writetime("]),
+        ("SELECT a, w|", &["who", "writedot()", "writenode()", "writetime("]),
         ("SELECT | FROM other.t", &["a", "*"]),
         ("SELECT \"M| FROM \"Odd\"", &["\"MiXed\""]),
         ("ALTER TABLE carts DROP |", &["who", "items"]),

@@ -98,3 +98,35 @@ fn probes_are_open_looking_needs_a_grant_and_changing_needs_a_superuser() -> Res
     ensure!(request(node.address(), None, "GET /metrics", "")?.starts_with("HTTP/1.1 401"));
     cluster.finish()
 }
+
+#[test]
+fn the_replicas_of_a_row_need_select_on_its_table() -> Result<()> {
+    let cluster = Cluster::builder("replicas-login").nodes(1).secured().start()?;
+    let (node, secret) = (cluster.addresses()[0], cluster.secret().clone());
+    cluster.define(&[
+        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
+        "INSERT INTO app.t (k, v) VALUES (1, 'private')",
+        "CREATE USER u WITH PASSWORD 'p'",
+        "GRANT SELECT ON KEYSPACE system_views TO u",
+    ])?;
+    let (mut admin, mut user) = (cluster.nodes()[0].client()?, Client::log_in(node, "u", "p")?);
+    let select = "SELECT versions FROM system_views.replicas \
+                  WHERE keyspace_name = 'app' AND table_name = 't' AND key = '1'";
+    let get = |credentials: &str| {
+        request(node, Some(secret.trust()?), "GET /api/replicas?table=app.t&key=1", credentials)
+    };
+    let refusal = user.refusal(select)?;
+    ensure!(refusal.code == 0x2100 && refusal.message.contains("app.t"), "{refusal:?}");
+    ensure!(get("")?.starts_with("HTTP/1.1 401"));
+    ensure!(get(&basic("u", "p"))?.starts_with("HTTP/1.1 403"));
+    let bearer = format!("Authorization: Bearer {}\r\n", secret.first().admin_token());
+    ensure!(get(&bearer)?.starts_with("HTTP/1.1 200"));
+
+    admin.run("GRANT SELECT ON app.t TO u")?;
+    let response = get(&basic("u", "p"))?;
+    ensure!(response.contains("\"current\"") && !response.contains("private"), "{response}");
+    admin.run("REVOKE SELECT ON KEYSPACE system_views FROM u")?;
+    ensure!(user.rows(select)?.shown()?[0].contains("private"));
+    cluster.finish()
+}

@@ -1,0 +1,165 @@
+//! `SHOW REPLICAS table key`: prints `system_views.replicas` for one row.
+//!
+//! The layout has a table of the nodes, and then one block for each distinct copy of the row.
+
+use driver::{Request, Row};
+use types::Value;
+
+use super::statement::report_metadata;
+use super::{Shell, ShellError};
+use crate::command::terms;
+use crate::print::{Format, Table, harmless_lines};
+
+/// The width to which the lines of a copy are wrapped.
+const WIDTH: usize = 100;
+
+const COLUMNS: &str = "\"token\", partition, node, role, state, stands_in_for, copy, hints_for, \
+                       bytes, digest, version_vector, versions, cells, deleted_us, omitted";
+
+impl Shell {
+    /// Shows where a row lives and what each node stores. Other formats than the table print the
+    /// rows of the view.
+    pub(super) async fn show_row_replicas(
+        &mut self,
+        named: &str,
+        key: &str,
+    ) -> Result<(), ShellError> {
+        let command = format!("SHOW REPLICAS {named} {key}");
+        let table = sql::parse_table_name(named)
+            .map_err(|error| ShellError::Row { table: named.to_owned(), why: error.to_string() })?;
+        let keyspace = table.keyspace.map(|name| name.text).or_else(|| self.session.keyspace());
+        let [keyspace, table, key] =
+            [keyspace.ok_or(ShellError::NoKeyspace)?, table.name.text, terms(key).join(", ")]
+                .map(Value::Text);
+        let select = format!(
+            "SELECT {COLUMNS} FROM system_views.replicas \
+             WHERE keyspace_name = {keyspace} AND table_name = {table} AND key = {key}"
+        );
+        if self.format != Format::Table {
+            return self.statement(&select).await;
+        }
+        self.last = Some(command);
+        let answer = self.session.execute(Request::from(select.as_str()).idempotent()).await?;
+        report_metadata(&answer, &mut self.home);
+        Ok(self.output.data(&layout(&answer.rows))?)
+    }
+}
+
+fn layout(nodes: &[Row]) -> String {
+    let Some(first) = nodes.first() else { return "the row has no replicas\n".to_owned() };
+    let (token, partition) = (text(first, "token"), text(first, "partition"));
+    let mut table = Table::new(["node", "role", "state", "copy", "hints for"]);
+    let mut copies: Vec<Vec<&Row>> = Vec::new();
+    for node in nodes {
+        let role = match text(node, "stands_in_for") {
+            absent if absent.is_empty() => text(node, "role"),
+            absent => format!("stand-in for {absent}"),
+        };
+        let hints = texts(node, "hints_for").join(", ");
+        table.line([text(node, "node"), role, text(node, "state"), text(node, "copy"), hints]);
+        let digest = text(node, "digest");
+        match copies.iter_mut().find(|equal| text(equal[0], "digest") == digest) {
+            Some(equal) => equal.push(node),
+            None if digest.is_empty() => {}
+            None => copies.push(vec![node]),
+        }
+    }
+    let blocks: String = copies.iter().map(|equal| copy_block(equal)).collect();
+    format!("token {token}, ring partition {partition}\n{}{blocks}", table.text())
+}
+
+/// Describes the copy that all of `nodes` store.
+fn copy_block(nodes: &[&Row]) -> String {
+    let copy = nodes[0];
+    let names: Vec<_> = nodes.iter().map(|node| text(node, "node")).collect();
+    let mut lines =
+        vec![(0, format!("stored on {} ({} bytes)", names.join(", "), text(copy, "bytes")))];
+    let vector = texts(copy, "version_vector");
+    if !vector.is_empty() {
+        lines.push((2, format!("version vector {}", vector.join(" "))));
+    }
+    for (dot, written_us, columns) in entries(copy, "versions") {
+        lines.push((2, format!("dot {dot}, written {}", time(written_us))));
+        lines.push((4, columns));
+    }
+    for (column, written_us, value) in entries(copy, "cells") {
+        lines.push((2, format!("cell {column}, timestamp {written_us} ({})", time(written_us))));
+        lines.push((4, value));
+    }
+    if let Some(Value::Bigint(at)) = value(copy, "deleted_us") {
+        lines.push((2, format!("tombstone, timestamp {at} ({})", time(at))));
+    }
+    if let Some(Value::Int(omitted @ 1..)) = value(copy, "omitted") {
+        lines.push((2, format!("{omitted} more entries are not shown")));
+    }
+    let lines: String = lines.iter().map(|(indent, line)| wrapped(*indent, line)).collect();
+    format!("\n{lines}")
+}
+
+/// Escapes and indents a text, and wraps it at spaces where possible. Continued lines are indented
+/// further.
+fn wrapped(indent: usize, text: &str) -> String {
+    let text = harmless_lines(text).replace('\n', "\\n").replace('\t', "\\t");
+    let (mut lines, mut rest, mut margin) = (String::new(), text.as_str(), indent);
+    while !rest.is_empty() {
+        let end = match rest.char_indices().nth(WIDTH - margin) {
+            Some((full, _)) => rest[..full].rfind(' ').map_or(full, |space| space + 1),
+            None => rest.len(),
+        };
+        lines.extend([&" ".repeat(margin), rest[..end].trim_end(), "\n"]);
+        (rest, margin) = (&rest[end..], indent + 4);
+    }
+    lines
+}
+
+fn time(us: i64) -> String {
+    Value::Timestamp(us.div_euclid(1_000)).plain().to_string()
+}
+
+fn value(row: &Row, column: &str) -> Option<Value> {
+    row.find(column).ok()?
+}
+
+/// Returns a value as text, which is empty for null.
+fn text(row: &Row, column: &str) -> String {
+    value(row, column).map(|value| value.plain().to_string()).unwrap_or_default()
+}
+
+fn list(row: &Row, column: &str) -> Vec<Value> {
+    match value(row, column) {
+        Some(Value::List(elements)) => elements,
+        _ => Vec::new(),
+    }
+}
+
+fn texts(row: &Row, column: &str) -> Vec<String> {
+    list(row, column).iter().map(|element| element.plain().to_string()).collect()
+}
+
+/// Returns the versions or cells of a copy: a name, a write time and a value each.
+fn entries(row: &Row, column: &str) -> Vec<(String, i64, String)> {
+    let entry = |element: Value| {
+        let Value::Tuple(fields) = element else { return None };
+        match <[_; 3]>::try_from(fields).ok()? {
+            [Some(Value::Text(name)), Some(Value::Bigint(us)), Some(Value::Text(value))] => {
+                Some((name, us, value))
+            }
+            _ => None,
+        }
+    };
+    list(row, column).into_iter().filter_map(entry).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_text_is_wrapped_and_control_characters_are_escaped() {
+        assert_eq!(wrapped(2, "a\n\u{1b}"), "  a\\n\\u{1b}\n");
+        let text = format!("v = '{}', w = 1", "é".repeat(250));
+        let lines = wrapped(4, &text);
+        assert!(lines.lines().all(|line| line.chars().count() <= WIDTH), "{lines}");
+        assert_eq!(lines.replace([' ', '\n'], ""), text.replace(' ', ""));
+    }
+}
