@@ -114,6 +114,8 @@ pub struct ClusterConfig {
     /// The number of nodes that must register before the cluster serves clients. 0 means the number
     /// of seeds.
     pub nodes_min: u32,
+    /// Whether the first ring is ordered by the nodes' addresses, so that it is reproducible.
+    pub ordered_ring: bool,
 }
 
 impl Default for ClusterConfig {
@@ -124,6 +126,7 @@ impl Default for ClusterConfig {
             partitions: 256,
             claim_spread: 3,
             nodes_min: 0,
+            ordered_ring: false,
         }
     }
 }

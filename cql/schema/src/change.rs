@@ -186,6 +186,9 @@ pub enum MetadataChange {
         /// What it has asked for.
         change: Box<MetadataChange>,
     },
+    /// Like [`Self::Join`]. While the cluster is forming, it also orders the ring by address. This
+    /// change is never sent to another node.
+    JoinInOrder(Member),
 }
 
 /// The default weight of a member.
@@ -308,6 +311,7 @@ impl MetadataChange {
             | Self::CreateType { .. }
             | Self::AlterType { .. } => true,
             Self::Join(_)
+            | Self::JoinInOrder(_)
             | Self::AlterKeyspace { .. }
             | Self::DropKeyspace { .. }
             | Self::DropTable { .. }
@@ -330,6 +334,7 @@ impl MetadataChange {
     pub(crate) fn change(&self, next: &mut ClusterMetadata) -> Result<(), ChangeError> {
         match self {
             Self::Join(member) => moves::join(next, member),
+            Self::JoinInOrder(member) => moves::join_in_order(next, member),
             Self::CreateKeyspace { keyspace, if_not_exists } => {
                 create_keyspace(next, keyspace, *if_not_exists)
             }

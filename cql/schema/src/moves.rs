@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ring::{HostId, Node, PartitionId, Placement, StoreId, Strategy};
+use uuid::Uuid;
 
 use super::change::{ChangeError, WEIGHT};
 use super::layout::{DatacenterOwners, KeyspacePlacements, Layout, Leaving, PartitionState};
@@ -513,6 +514,38 @@ pub(super) fn join(next: &mut ClusterMetadata, member: &Member) -> Result<(), Ch
         return plan(next, &member.datacenter);
     }
     Ok(())
+}
+
+/// Like [`join`]. While the cluster is forming, the node's data center then gets a new claim that
+/// depends on its members' addresses, and not on their host ids or the order of their arrival.
+pub(super) fn join_in_order(
+    next: &mut ClusterMetadata,
+    member: &Member,
+) -> Result<(), ChangeError> {
+    let is_forming = !next.is_formed() && next.schema.keyspaces.is_empty();
+    join(next, member)?;
+    if !is_forming || !next.stays(member.host) {
+        return Ok(());
+    }
+    let is_near = |other: &&Member| other.datacenter == member.datacenter && next.stays(other.host);
+    let mut near: Vec<&Member> = next.members.iter().filter(is_near).collect();
+    near.sort_by_key(|member| member.internode);
+    // The claim orders nodes by host id, so each node takes part under an id made from its rank.
+    let ranked: BTreeMap<HostId, &Member> =
+        (0..).map(|rank| HostId(Uuid::from_u128(rank))).zip(near).collect();
+    let nodes: Vec<Node> =
+        ranked.iter().map(|(&host, member)| Node { host, ..member.node() }).collect();
+    let weight = |rank| next.weight_of(ranked[&rank].host);
+    let unowned = vec![None; next.places.len()];
+    let ranks = ring::claim_by_weight(&nodes, weight, &unowned, next.claim_spread as usize);
+    let ranks = ranks.expect("the nodes are distinct, and include the one that joined");
+    let mut owners = next.layouts[usize::from(next.goal())].owners.clone();
+    for known in owners.iter_mut().filter(|it| it.datacenter.as_ref() == Some(&member.datacenter)) {
+        known.hosts = ranks.iter().map(|rank| ranked[rank].host).collect();
+    }
+    next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
+    advance_moves(next);
+    is_bounded(next)
 }
 
 #[cfg(test)]

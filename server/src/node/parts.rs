@@ -362,6 +362,7 @@ impl Parts {
                 partitions: cluster.partitions,
                 claim_spread: cluster.claim_spread,
                 nodes_min: cluster.nodes_needed(),
+                is_ring_ordered: cluster.ordered_ring,
                 is_secured: self.auth.is_strict(),
             },
             weight: self.config.node.weight,

@@ -369,7 +369,9 @@ impl Proposals {
 
     /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
-        let Some(to) = self.lowest_acceptor() else {
+        // An acceptor of an earlier release could not decode this change.
+        let is_local = matches!(named.change, MetadataChange::JoinInOrder(_));
+        let Some(to) = self.lowest_acceptor().filter(|_| !is_local) else {
             return Forwarded::Open { may_have_applied: false };
         };
         let body = postcard::to_stdvec(named).expect("serializing to memory cannot fail");

@@ -105,6 +105,8 @@ pub struct FormationSettings {
     pub claim_spread: u32,
     /// The number of members that must own ring partitions before the first keyspace is created.
     pub nodes_min: u32,
+    /// Whether the first ring is ordered by the members' addresses.
+    pub is_ring_ordered: bool,
     /// Whether the cluster requires TLS and a login. Such a node joins no open cluster either.
     pub is_secured: bool,
 }
@@ -374,7 +376,7 @@ impl Membership {
     }
 
     fn founding(&self) -> InitialMetadata {
-        let FormationSettings { name, partitions, claim_spread, nodes_min, is_secured } =
+        let FormationSettings { name, partitions, claim_spread, nodes_min, is_secured, .. } =
             self.terms.clone();
         let key = self.random.next_key();
         InitialMetadata {
@@ -490,7 +492,12 @@ impl Membership {
             // Set the weight first, so that the node's initial share of the ring is correct.
             self.ask_for_weight().await;
         }
-        match self.proposals.propose(MetadataChange::Join(member), deadline).await {
+        let join = if self.terms.is_ring_ordered && !snapshot.value.is_formed() {
+            MetadataChange::JoinInOrder(member)
+        } else {
+            MetadataChange::Join(member)
+        };
+        match self.proposals.propose(join, deadline).await {
             Ok(_) => Phase::Member,
             Err(error) => Phase::Registering { obstacle: Some(error.to_string()) },
         }

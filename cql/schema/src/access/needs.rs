@@ -52,6 +52,7 @@ impl MetadataChange {
             Self::DropType { keyspace, .. } => (Drop, tables_in(keyspace)),
             Self::Role(_)
             | Self::Join(_)
+            | Self::JoinInOrder(_)
             | Self::ReplaceAcceptor { .. }
             | Self::SetWeight { .. }
             | Self::SetLeaving { .. }

@@ -369,3 +369,27 @@ proptest! {
         prop_assert!(carried_out(value).is_settled());
     }
 }
+
+#[test]
+fn an_ordered_ring_depends_only_on_the_addresses() {
+    // Each pair is a host id and the last byte of its address, in the order of arrival.
+    for arrivals in [[(2, 2), (3, 3), (4, 4)], [(4, 2), (2, 4), (3, 3)], [(2, 4), (3, 2), (4, 3)]] {
+        let joins = arrivals.map(|(host, at)| {
+            MetadataChange::JoinInOrder(Member { host: member(host).host, ..member(at) })
+        });
+        let value = after(founded(4), &joins);
+        assert!(value.is_formed() && value.is_settled());
+        let owners = value.layouts[0].owners[0].hosts.iter();
+        let owners: Vec<_> = owners.map(|host| value.member(*host).unwrap().internode).collect();
+        assert_eq!(owners, [1, 2, 3, 4, 1, 2, 3, 4].map(|number| member(number).internode));
+    }
+}
+
+#[test]
+fn the_ring_of_a_formed_cluster_is_not_reordered() {
+    let layouts = |join| after(cluster(4), &[join]).layouts;
+    assert_eq!(
+        layouts(MetadataChange::JoinInOrder(member(5))),
+        layouts(MetadataChange::Join(member(5)))
+    );
+}
