@@ -79,7 +79,7 @@ impl Catalog {
 }
 
 /// Whether this is a system keyspace. System tables have no siblings.
-fn is_of_the_server(keyspace: &str) -> bool {
+pub(crate) fn is_of_the_server(keyspace: &str) -> bool {
     keyspace == "system" || keyspace.starts_with("system_")
 }
 

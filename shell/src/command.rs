@@ -4,6 +4,7 @@
 //! forms of SHOW are specific to Starling. [`help`](crate::help) describes each command to the
 //! user.
 
+mod node;
 mod pattern;
 mod words;
 
@@ -20,6 +21,7 @@ use crate::print::Expand;
 
 use words::words;
 
+pub(crate) use node::{NodeAction, NodeCommand};
 pub(crate) use pattern::Pattern;
 pub(crate) use words::{terms, unquoted};
 
@@ -52,6 +54,8 @@ pub(crate) enum Command {
     Capture(Capture),
     /// A SHOW command.
     Show(Show),
+    /// List or control the nodes of a playground.
+    Node(NodeCommand),
     /// Repeat the last statement at this interval.
     Watch(Duration),
     /// Switch to another role. Without a password, the shell prompts for it.
@@ -114,8 +118,10 @@ pub(crate) enum Show {
     RowReplicas { table: String, key: String },
     /// All versions of one row. The table and the key values are kept as the user typed them.
     Siblings { table: String, key: String },
-    /// The owner of each ring partition.
+    /// The ring: a summary by node on a terminal, and otherwise every ring partition.
     Ring,
+    /// The owner of each ring partition.
+    WholeRing,
     /// The pending hints for each node.
     Hints,
     /// The progress of anti-entropy.
@@ -195,6 +201,7 @@ impl Command {
             "\\L" => find(SearchTarget::Keyspaces, arguments),
             "SHOW" if matches!(rest, ["TABLES" | "KEYSPACES"]) => Ok(described(rest[0])),
             "SHOW" => show(rest, arguments).map(Self::Show),
+            "\\NODE" => node::parse(rest).map(Self::Node),
             "\\WATCH" => watch(rest),
             "LOGIN" => login(arguments),
             "HISTORY" => history(rest),
@@ -341,6 +348,7 @@ fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
         ["VERSION"] => Show::Version,
         ["HOST"] => Show::Host,
         ["RING"] => Show::Ring,
+        ["RING", "ALL"] => Show::WholeRing,
         ["HINTS"] => Show::Hints,
         ["REPAIR"] => Show::Repair,
         ["SESSION", _] => Show::Session(arguments[1].to_owned()),

@@ -3,7 +3,7 @@
 use sql::{Completion, Names};
 use types::Consistency;
 
-use crate::help::{COMMANDS, STATEMENTS};
+use crate::help::{COMMANDS, CONCEPTS, STATEMENTS};
 
 /// The keywords that may follow each command prefix, in upper case.
 const ARGUMENTS: &[(&str, &[&str])] = &[
@@ -29,7 +29,9 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
             "REPAIR",
         ],
     ),
+    ("SHOW RING", &["ALL"]),
     ("TRACING", &["ON", "OFF"]),
+    ("\\NODE", &["add", "kill", "pause", "resume", "start", "stop", "wipe"]),
 ];
 
 /// Returns the completions at byte offset `at` of the input.
@@ -64,7 +66,8 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
             Completion { start, candidates: fit(levels.map(Consistency::name).collect()) }
         }
         ["HELP" | "?"] => {
-            let topics = COMMANDS.iter().chain(STATEMENTS).map(|topic| topic.names[0]);
+            let topics =
+                COMMANDS.iter().chain(STATEMENTS).chain(CONCEPTS).map(|topic| topic.names[0]);
             Completion { start, candidates: fit(topics.collect()) }
         }
         ["SHOW", "REPLICAS" | "SIBLINGS"] | ["COPY" | "\\D" | "\\DT"] => {
@@ -149,6 +152,8 @@ mod tests {
             ("SHOW REPLICAS ca", &["carts"]),
             ("SHOW REPLICAS 7 s", &["shop"]),
             ("HELP TRU", &["TRUNCATE"]),
+            ("HELP QUO", &["QUORUM"]),
+            ("\\node st", &["start", "stop"]),
             ("\\wa", &["\\watch"]),
             ("USE shop; EXPAND A", &["AUTO"]),
             ("SELECT * FROM ca", &["carts"]),

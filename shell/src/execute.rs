@@ -5,14 +5,17 @@
 
 mod describe;
 mod error;
+mod node;
 mod paging;
 mod replicas;
+mod ring;
 mod settings;
 mod show;
 mod statement;
 mod trace;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use driver::{Builder, Coordinator, Session};
@@ -25,6 +28,7 @@ use crate::causal::Contexts;
 use crate::command::Command;
 use crate::copy::{Copier, CopyCommand};
 use crate::help::help;
+use crate::playground::Playground;
 use crate::print::{Expand, Format};
 use crate::screen::{Output, Screen, data};
 
@@ -62,6 +66,8 @@ pub(crate) struct Shell {
     last: Option<String>,
     /// Whether statements are read from standard input.
     input_is_taken: bool,
+    /// The nodes that `\node` controls, if this is the shell of a playground.
+    playground: Option<Arc<Playground>>,
 }
 
 /// The shell's startup options.
@@ -124,6 +130,7 @@ impl Shell {
             contexts: Contexts::new(options.contexts_max),
             last: None,
             input_is_taken: false,
+            playground: None,
         })
     }
 
@@ -182,6 +189,7 @@ impl Shell {
             Command::Describe(text) => self.describe(&text).await?,
             Command::Find(sought, pattern) => self.find(sought, &pattern).await?,
             Command::Show(what) => self.show(what).await?,
+            Command::Node(command) => self.node(command).await?,
             Command::Help(topic) => match help(&topic) {
                 Some(text) => self.output.screen.say(&text)?,
                 None => return Err(ShellError::NoTopic { topic }),
@@ -209,16 +217,20 @@ impl Shell {
             Some(password) => password,
             None => Password::ask(&role)?.ok_or(ShellError::LoginWithoutPassword)?,
         };
-        let builder = builder(self.session.keyspace()).consistency(self.session.consistency());
         // The shell stays with its coordinator.
         let home = self.home.map(|home| vec![home.address.to_string()]);
         let hosts = home.unwrap_or_else(|| self.hosts.clone());
         let (session, access) =
-            self.access.as_role(role, password).connect(builder, &hosts).await?;
+            self.access.as_role(role, password).connect(self.same_settings(), &hosts).await?;
         let said = format!("logged in as {}", session.user().ok_or(ShellError::NoRoles)?);
         (self.home, self.session, self.access) = (session.home(), session, access);
         self.catalog.clear();
         Ok(self.output.screen.say(&said)?)
+    }
+
+    /// Returns the settings of a session that replaces the current one.
+    fn same_settings(&self) -> Builder {
+        builder(self.session.keyspace()).consistency(self.session.consistency())
     }
 
     /// Reserves standard input for statements, so that nothing else reads it.

@@ -1,8 +1,12 @@
 //! The HELP texts for commands and statements.
 
+mod concepts;
+
 use std::fmt::Write as _;
 
 use sql::{FUNCTIONS, Form, Function};
+
+pub(crate) use concepts::CONCEPTS;
 
 /// A help topic.
 pub(crate) struct Topic {
@@ -116,6 +120,15 @@ pub(crate) const COMMANDS: &[Topic] = &[
         &["\\E"],
         "\\e",
         "opens what you are entering, or the last statement, in $EDITOR, and runs what you save",
+    ),
+    topic(
+        &["\\NODE"],
+        "\\node [add | stop|kill|pause|resume|start|wipe number]",
+        "in a playground, lists the nodes or controls one, and waits until the cluster has \
+         noticed\n\
+         stop shuts a node down, kill crashes it, and start starts it again with its data. pause \
+         freezes a node with its connections open, until resume. wipe erases a node's data and \
+         restarts it, so that anti-entropy refills it. add starts a new node, which joins the ring.",
     ),
     topic(
         &["\\WATCH"],
@@ -252,13 +265,6 @@ pub(crate) const STATEMENTS: &[Topic] = &[
 /// Topics that are neither commands nor statements.
 const OTHERS: &[Topic] = &[
     topic(
-        &["SIBLINGS", "CONTEXT", "CONTEXTS"],
-        "SELECT context(), …;  … USING CONTEXT blob;  CAUSAL [ON|OFF];  SHOW SIBLINGS table key",
-        "concurrent writes to a row leave several versions of it, called siblings. To resolve \
-         them, read the row and write it again: the causal context from the read determines which \
-         versions the write replaces. The shell stores and sends contexts for you",
-    ),
-    topic(
         &["TYPES"],
         "ascii bigint blob boolean date decimal double duration float inet int list<t> map<t, u> \
          set<t> smallint text time timestamp timeuuid tinyint tuple<t, …> uuid varchar varint \
@@ -279,7 +285,7 @@ pub(crate) fn help(asked: &str) -> Option<String> {
     if asked.is_empty() {
         return Some(overview());
     }
-    let all = || COMMANDS.iter().chain(STATEMENTS).chain(OTHERS);
+    let all = || COMMANDS.iter().chain(STATEMENTS).chain(CONCEPTS).chain(OTHERS);
     let named: Vec<&Topic> = all().filter(|topic| topic.names.contains(&asked)).collect();
     let begun = || all().filter(|topic| topic.names[0].split(' ').next() == Some(asked));
     let found = if named.is_empty() { begun().collect() } else { named };
@@ -314,27 +320,20 @@ fn overview() -> String {
     list(&mut text, names.iter().map(String::as_str));
     text.push_str("CQL statements (end with a semicolon, may span lines):\n");
     list(&mut text, STATEMENTS.iter().map(|topic| topic.names[0]));
-    text.push_str("Type HELP and a name for details. Also: SIBLINGS, TYPES, FUNCTIONS, KEYS.");
+    text.push_str("Concepts:\n");
+    list(&mut text, CONCEPTS.iter().map(|topic| topic.names[0]));
+    text.push_str("Type HELP and a name for details. Also: TYPES, FUNCTIONS, KEYS.");
     text
 }
 
 /// The width of help text.
 const WIDTH: usize = 78;
 
-/// Wraps a text to `WIDTH`, indenting the first line by `first` and the rest by `others`.
+/// Wraps each paragraph of a text to `WIDTH`, indenting its first line by `first` and the rest by
+/// `others`.
 fn wrapped(text: &str, first: usize, others: usize) -> String {
-    let mut lines = vec![" ".repeat(first)];
-    for word in text.split(' ') {
-        let line = lines.last_mut().expect("there is always one");
-        let is_begun = !line.trim_start().is_empty();
-        if is_begun && line.chars().count() + 1 + word.chars().count() > WIDTH {
-            lines.push(" ".repeat(others) + word);
-        } else {
-            line.push_str(if is_begun { " " } else { "" });
-            line.push_str(word);
-        }
-    }
-    lines.join("\n")
+    let wrap = |paragraph| crate::print::wrapped(paragraph, WIDTH, first, others);
+    text.lines().map(wrap).collect::<Vec<_>>().join("\n\n")
 }
 
 fn list<'a>(text: &mut String, names: impl Iterator<Item = &'a str>) {
@@ -404,7 +403,7 @@ mod tests {
 
     #[test]
     fn each_topic_fits_a_screen() {
-        for topic in COMMANDS.iter().chain(STATEMENTS).chain(OTHERS) {
+        for topic in COMMANDS.iter().chain(STATEMENTS).chain(CONCEPTS).chain(OTHERS) {
             let text = help(topic.names[0]).unwrap();
             assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
         }

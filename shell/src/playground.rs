@@ -3,16 +3,22 @@
 //! The nodes are child processes of this binary on 127.0.0.1, 127.0.0.2, and so on. Each has a
 //! separate process group, so that Ctrl-C at the terminal reaches only the shell.
 //!
+//! The shell's `\node` commands stop, start and add nodes ([`control`]).
+//!
 //! Invariant: unless `--detach` is given, the playground stops its nodes when it ends, whether by
 //! shell exit, error, SIGTERM or SIGHUP.
 
+mod control;
 mod node;
 mod place;
+mod plan;
+mod probe;
 mod tour;
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -27,8 +33,10 @@ use crate::print::Format;
 use crate::repl::{CQL_PORT, Repl, ended, interruptible};
 use crate::screen::{Screen, note};
 
-use node::{Nodes, Plan};
 use place::PlaceError;
+use plan::Plan;
+
+pub(crate) use control::{NodeError, NodeSummary, Playground};
 
 /// `starling playground`.
 #[derive(Debug, Clone, clap::Args)]
@@ -40,6 +48,9 @@ pub struct PlaygroundArgs {
     /// `~/.local/share/starling/playground-NODES`].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
+    /// The loopback address of the first node. The other nodes take the following addresses.
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = place::first_address)]
+    listen: Ipv4Addr,
     /// Statements to run instead of opening a shell; may be repeated.
     #[arg(short, value_name = "STATEMENT")]
     execute: Vec<String>,
@@ -69,18 +80,9 @@ enum PlaygroundError {
     /// Its directory or addresses cannot be used.
     #[error(transparent)]
     Place(#[from] PlaceError),
-    /// A node exited before it was ready.
-    #[error("{node} exited with {status}; the end of {log}:\n{tail}", log = log.display())]
-    Ended {
-        /// The node's address.
-        node: String,
-        /// Its exit status.
-        status: String,
-        /// Its log file.
-        log: PathBuf,
-        /// The last lines of the log.
-        tail: String,
-    },
+    /// A node could not be started.
+    #[error(transparent)]
+    Node(#[from] NodeError),
     /// The nodes did not become ready in time.
     #[error("not ready within {limit:?}: {why}; logs are in {dir}", dir = dir.display())]
     NotReady {
@@ -118,18 +120,24 @@ pub fn playground(args: &PlaygroundArgs, version: &str) -> Exit {
 
 fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
     let runtime = Runtime::new()?;
-    let addresses = place::addresses(args.nodes);
-    let dir = place::prepare(args.dir.as_deref(), args.nodes)?;
+    let home = place::prepare(args.dir.as_deref(), args.nodes)?;
+    let plan = Plan {
+        dir: home.dir,
+        first: args.listen,
+        founders: home.founders,
+        conflict: args.conflict,
+        processors: std::thread::available_parallelism().map_or(1, usize::from),
+    };
+    let addresses: Vec<_> = (0..home.nodes).map(|index| plan.node(index).address).collect();
     place::check_ports(&addresses)?;
-    note(&format!("the playground is in {}", dir.display()));
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let plan = Plan { dir, addresses, conflict: args.conflict, processors };
-    let nodes = Arc::new(Mutex::new(Nodes::default()));
-    runtime.spawn(stop_on_signal(Arc::clone(&nodes)));
-    locked(&nodes).start(&plan)?;
-    runtime.block_on(interruptible(wait_ready(&nodes, &plan)))??;
+    note(&format!("the playground is in {}", plan.dir.display()));
+    let playground = Arc::new(Playground::new(plan));
+    runtime.spawn(stop_on_signal(Arc::clone(&playground)));
+    (0..home.nodes).try_for_each(|index| playground.nodes().start(playground.plan(), index))?;
+    runtime.block_on(interruptible(wait_ready(&playground)))??;
 
-    let hosts: Vec<_> = plan.addresses.iter().map(|it| format!("{it}:{CQL_PORT}")).collect();
+    // With one contact point, the driver reads the metadata from the node that the shell uses.
+    let hosts = [format!("{}:{CQL_PORT}", args.listen)];
     let options = Options {
         version: version.to_owned(),
         format: args.format,
@@ -139,36 +147,35 @@ fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
         contexts_max: CONTEXTS_MAX,
     };
     let mut shell = runtime.block_on(interruptible(Shell::connect(&hosts, options)))?;
+    shell.control(Arc::clone(&playground));
     let mut talk = Repl::new(&runtime, &mut shell);
     if args.detach {
         if !args.execute.is_empty() {
             talk.statements_or_input(&args.execute)?;
         }
-        note(&locked(&nodes).detach(&plan));
+        note(&playground.nodes().detach(playground.plan()));
         return Ok(());
     }
     if args.execute.is_empty() && Screen::new().is_terminal() {
-        note(&tour::banner(args.nodes));
+        note(&tour::banner(home.nodes, args.listen));
     }
     let outcome = talk.statements_or_input(&args.execute);
-    locked(&nodes).stop();
+    playground.nodes().stop();
     Ok(outcome?)
 }
 
 /// Waits until every node is ready.
-async fn wait_ready(
-    nodes: &Mutex<Nodes>,
-    plan: &Plan,
-) -> Result<Result<(), PlaygroundError>, ShellError> {
-    let progress = progress(plan.addresses.len());
-    let agent = node::agent();
+async fn wait_ready(playground: &Playground) -> Result<Result<(), PlaygroundError>, ShellError> {
+    let (plan, nodes) = (playground.plan(), playground.running());
+    let progress = progress(playground.nodes().count());
     let mut rested = Duration::ZERO;
     loop {
-        if let Err(error) = locked(nodes).check(plan) {
-            return Ok(Err(error));
+        let count = playground.nodes().count();
+        if let Err(error) = (0..count).try_for_each(|it| playground.nodes().check(plan, it)) {
+            return Ok(Err(error.into()));
         }
-        let waiting = node::waiting(&agent, &plan.addresses);
-        progress.set_position((plan.addresses.len() - waiting.len()) as u64);
+        let waiting: Vec<_> = nodes.iter().filter_map(|it| probe::unready(it.address)).collect();
+        progress.set_position((count - waiting.len()) as u64);
         let Some(why) = waiting.first() else {
             progress.finish_and_clear();
             return Ok(Ok(()));
@@ -194,7 +201,7 @@ fn progress(nodes: usize) -> ProgressBar {
 }
 
 /// Stops the nodes and exits on SIGTERM or SIGHUP.
-async fn stop_on_signal(nodes: Arc<Mutex<Nodes>>) -> io::Result<()> {
+async fn stop_on_signal(playground: Arc<Playground>) -> io::Result<()> {
     let mut end = signal(SignalKind::terminate())?;
     let mut hang_up = signal(SignalKind::hangup())?;
     tokio::select! {
@@ -202,10 +209,8 @@ async fn stop_on_signal(nodes: Arc<Mutex<Nodes>>) -> io::Result<()> {
         _ = end.recv() => {}
         _ = hang_up.recv() => {}
     }
-    locked(&nodes).stop();
+    // Holding the lock until the exit keeps the shell from starting another node.
+    let mut nodes = playground.nodes();
+    nodes.stop();
     std::process::exit(Exit::Failed.code().into());
-}
-
-fn locked(nodes: &Mutex<Nodes>) -> MutexGuard<'_, Nodes> {
-    nodes.lock().unwrap_or_else(PoisonError::into_inner)
 }

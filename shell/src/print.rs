@@ -11,6 +11,7 @@ mod ink;
 mod json;
 mod table;
 mod vertical;
+mod wrap;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -22,10 +23,17 @@ use types::{CqlType, Value};
 
 pub(crate) use ink::Ink;
 pub(crate) use table::Table;
+pub(crate) use wrap::wrapped;
 
 /// `1 row`, `2 rows`.
 pub(crate) fn count_of_rows(count: u64) -> String {
     format!("{count} row{}", if count == 1 { "" } else { "s" })
+}
+
+/// Formats `part` as a percentage of `whole`, such as `33.3%`.
+pub(crate) fn percentage(part: usize, whole: usize) -> String {
+    let tenths = (part * 1_000 + whole / 2).checked_div(whole).unwrap_or(0);
+    format!("{}.{}%", tenths / 10, tenths % 10)
 }
 
 /// How results are printed.
@@ -129,6 +137,20 @@ impl Page {
     pub(crate) fn of(answer: &Answer, width: usize) -> Self {
         let lines = answer.rows.iter().map(|row| Line::of(row, width, None)).collect();
         Self { columns: answer.columns.iter().take(width).cloned().collect(), lines }
+    }
+
+    /// Makes a page of values that the shell has computed.
+    pub(crate) fn computed<const N: usize>(
+        columns: [(&str, CqlType); N],
+        rows: impl IntoIterator<Item = [Option<Value>; N]>,
+    ) -> Self {
+        let columns =
+            columns.map(|(name, kind)| Column { name: name.to_owned(), kind: Some(kind) });
+        let line = |values: [Option<Value>; N]| Line {
+            cells: values.map(|value| value.map_or(Cell::Null, Cell::Value)).into(),
+            sibling: None,
+        };
+        Self { columns: columns.into(), lines: rows.into_iter().map(line).collect() }
     }
 
     fn has_siblings(&self) -> bool {

@@ -47,6 +47,13 @@ impl Screen {
         Some(usize::from(size.ws_col)).filter(|width| *width > 0)
     }
 
+    /// Returns the width at which reports are wrapped, or `None` if the output is not a terminal.
+    pub(crate) fn report_width(self) -> Option<usize> {
+        /// Longer lines are hard to read, even if the terminal has room for them.
+        const WIDTH_MAX: usize = 100;
+        self.is_terminal.then(|| self.width().unwrap_or(WIDTH_MAX).min(WIDTH_MAX))
+    }
+
     /// Prints a message. If standard output is redirected, it goes to standard error instead.
     pub(crate) fn say(self, line: &str) -> io::Result<()> {
         if self.is_terminal {

@@ -8,7 +8,8 @@ use serde::Deserialize;
 use super::http::Answer;
 use super::{AdminArgs, ended};
 use crate::Exit;
-use crate::print::Table;
+use crate::print::{Table, harmless_lines, percentage, wrapped};
+use crate::screen::Screen;
 
 /// `starling status`.
 #[derive(Debug, Clone, clap::Args)]
@@ -18,6 +19,9 @@ pub struct StatusArgs {
     /// Only report whether the node is serving clients. For supervisors and health checks.
     #[arg(long)]
     ready: bool,
+    /// Show all columns on a terminal too, including CQL addresses and store ids.
+    #[arg(long)]
+    wide: bool,
 }
 
 /// Runs `starling status`. Fails if the node is not serving clients, or a node is down or refused.
@@ -29,7 +33,12 @@ pub fn status(args: &StatusArgs) -> Exit {
     match answer {
         Ok((status, json)) => {
             let is_well = status.is_well();
-            match ended(Ok(if args.admin.json { json } else { status.text() })) {
+            let text = match Screen::new().report_width() {
+                _ if args.admin.json => json,
+                Some(width) if !args.wide => status.narrow_text(width),
+                _ => status.text(),
+            };
+            match ended(Ok(text)) {
                 Exit::Done if !is_well => Exit::Failed,
                 exit => exit,
             }
@@ -97,6 +106,18 @@ impl Status {
     }
 
     fn text(&self) -> String {
+        format!("{}\n{}", self.head(usize::MAX), self.members())
+    }
+
+    /// Returns the text for a terminal: wrapped, and with fewer columns.
+    fn narrow_text(&self, width: usize) -> String {
+        format!("{}\n{}", self.head(width), self.members_by_rack())
+    }
+
+    /// Returns the lines above the members, wrapped at `width`.
+    fn head(&self, width: usize) -> String {
+        /// The width of the labels, with the space after them.
+        const LABEL: usize = 9;
         let id = self.cluster_id.as_deref().unwrap_or("none");
         let formed = if self.formed { "formed" } else { "not formed yet" };
         let seeds = self.acceptors.iter().map(|store| {
@@ -112,14 +133,12 @@ impl Status {
             ("seeds", seeds.join(", ")),
             ("asked", format!("{me}, version {}", self.version)),
         ];
-        for (name, value) in head {
-            writeln!(text, "{name:8} {value}").expect("writing to a String cannot fail");
+        let findings = self.findings().into_iter().map(|line| ("", line));
+        for (name, value) in head.into_iter().chain(findings) {
+            let value = wrapped(&value, width, LABEL, LABEL + 2);
+            writeln!(text, "{name:LABEL$}{}", &value[LABEL..])
+                .expect("writing to a String cannot fail");
         }
-        for line in self.findings() {
-            writeln!(text, "{:8} {line}", "").expect("writing to a String cannot fail");
-        }
-        text.push('\n');
-        text.push_str(&self.members());
         text
     }
 
@@ -149,9 +168,6 @@ impl Status {
         ]);
         for member in &self.members {
             let is_seed = self.acceptors.contains(&member.store_id);
-            // Round to one decimal. Adding 0.0 turns a negative zero into a positive one.
-            let skew = self.clock_skew_ms.get(&member.host_id);
-            let skew = skew.map(|skew| (skew * 10.0).round() / 10.0 + 0.0);
             table.line([
                 member.state.as_str(),
                 &member.address,
@@ -161,7 +177,7 @@ impl Status {
                 &member.partitions.to_string(),
                 &member.role,
                 if is_seed { "yes" } else { "" },
-                &skew.map(|skew| format!("{skew:+.1}")).unwrap_or_default(),
+                &self.skew(member),
                 &member.host_id,
                 &member.store_id,
             ]);
@@ -170,6 +186,45 @@ impl Status {
             table.align_right(numbers);
         }
         table.text()
+    }
+
+    /// Lists the members under a heading for each rack, with their shares of their data center.
+    fn members_by_rack(&self) -> String {
+        let mut members: Vec<&Member> = self.members.iter().collect();
+        members.sort_by_key(|member| (&member.datacenter, &member.rack));
+        let mut table = Table::new(["state", "address", "owns", "role", "clock ms", "host id"]);
+        for member in &members {
+            let near = members.iter().filter(|other| other.datacenter == member.datacenter);
+            let whole = near.map(|other| other.partitions as usize).sum();
+            table.line([
+                &member.state,
+                &member.address,
+                &percentage(member.partitions as usize, whole),
+                &member.role,
+                &self.skew(member),
+                &member.host_id,
+            ]);
+        }
+        for numbers in [2, 4] {
+            table.align_right(numbers);
+        }
+        let table = table.text();
+        let mut rows = table.split_inclusive('\n');
+        let mut text: String = rows.by_ref().take(2).collect();
+        for rack in members.chunk_by(|a, b| (&a.datacenter, &a.rack) == (&b.datacenter, &b.rack)) {
+            let heading = format!(" {}, {}:\n", rack[0].datacenter, rack[0].rack);
+            text.push_str(&harmless_lines(&heading));
+            text.extend(rows.by_ref().take(rack.len()));
+        }
+        text
+    }
+
+    /// Formats how far a member's clock is ahead, in milliseconds.
+    fn skew(&self, member: &Member) -> String {
+        // Round to one decimal. Adding 0.0 turns a negative zero into a positive one.
+        let skew = self.clock_skew_ms.get(&member.host_id);
+        let skew = skew.map(|skew| (skew * 10.0).round() / 10.0 + 0.0);
+        skew.map(|skew| format!("{skew:+.1}")).unwrap_or_default()
     }
 }
 
@@ -211,6 +266,29 @@ asked    127.0.0.1:7000, version 0.1.0
 ";
         assert_eq!(status.text(), expected);
         assert!(!status.is_well());
+    }
+
+    #[test]
+    fn a_terminal_gets_wrapped_lines_and_fewer_columns() {
+        let mut status: Status = serde_json::from_str(ANSWER).unwrap();
+        status.members[0].rack = "rack2".to_owned();
+        let expected = "\
+cluster  starling, formed, epoch 12, id c1
+seeds    127.0.0.1:7000
+asked    127.0.0.1:7000, version 0.1.0
+         ready
+         1 of 2 nodes is down (127.0.0.2:7000):
+           ALL fails
+         127.0.0.1:7000 has 1 of 2 copies
+
+ state | address        |   owns | role        | clock ms | host id
+-------+----------------+--------+-------------+----------+---------
+ datacenter1, rack1:
+ down  | 127.0.0.2:7000 |   0.0% | coordinator |     -3.2 | h2
+ datacenter1, rack2:
+ up    | 127.0.0.1:7000 | 100.0% | replica     |     +0.0 | h1
+";
+        assert_eq!(status.narrow_text(50), expected);
     }
 
     #[test]

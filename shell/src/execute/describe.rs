@@ -13,6 +13,7 @@ use types::Value;
 
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
+use crate::catalog::is_of_the_server;
 use crate::command::{Pattern, SearchTarget, unquoted};
 use crate::print::{Format, Page, Printer, harmless_lines};
 
@@ -28,9 +29,10 @@ impl Shell {
     pub(super) async fn describe(&mut self, text: &str) -> Result<(), ShellError> {
         let request = Request::from(text).idempotent();
         let answered = self.session.execute(request).await.map_err(ShellError::from);
-        let answer = answered.map_err(|error| error.within(text))?;
+        let mut answer = answered.map_err(|error| error.within(text))?;
         report_metadata(&answer, &mut self.home);
-        self.show_described(&answer, answer.columns.len())
+        let columns = answer.columns.len();
+        self.show_described(&mut answer, columns)
     }
 
     /// Prints the keyspaces, tables or table definitions whose names match a pattern.
@@ -57,13 +59,17 @@ impl Shell {
             return Err(ShellError::NothingFits { kind });
         }
         let width = if sought == SearchTarget::Definitions { answer.columns.len() } else { NAMES };
-        self.show_described(&answer, width)
+        self.show_described(&mut answer, width)
     }
 
     /// Prints the first `columns` columns of a DESCRIBE result.
-    fn show_described(&mut self, answer: &Answer, columns: usize) -> Result<(), ShellError> {
+    fn show_described(&mut self, answer: &mut Answer, columns: usize) -> Result<(), ShellError> {
         let look = self.look();
         let printed = if self.format == Format::Table {
+            if look.is_terminal {
+                // The user's objects come first. The sort is stable, so the rest of the order stays.
+                answer.rows.sort_by_key(|row| is_of_the_server(&text(row, "keyspace_name")));
+            }
             let is_of_one = self.session.keyspace().is_some();
             let text = described(answer, columns, is_of_one, look.width.unwrap_or(WIDTH));
             // Statements written to a file are not escaped, because they may be run later.

@@ -11,6 +11,7 @@ use crate::caret::caret;
 use crate::command::CommandError;
 use crate::copy::CopyError;
 use crate::input::{TooLong, has_password};
+use crate::playground::NodeError;
 
 /// Why a command or statement failed.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +33,12 @@ pub(crate) enum ShellError {
     /// A command is invalid.
     #[error(transparent)]
     Command(#[from] CommandError),
+    /// `\node` was used in a shell that has started no nodes.
+    #[error("\\node works only in the shell of `starling playground`, which runs the nodes")]
+    NoPlayground,
+    /// A node of the playground could not be controlled.
+    #[error(transparent)]
+    Node(#[from] NodeError),
     /// There is no such topic.
     #[error("no help on {topic}; HELP lists all topics")]
     NoTopic {

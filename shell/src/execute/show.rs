@@ -10,9 +10,6 @@ use crate::causal::SiblingsTable;
 use crate::command::{Show, terms};
 use crate::print::{Expand, Format};
 
-/// The owner of each ring partition, and the nodes that it is moving to.
-const RING: &str = "SELECT partition, end_token, address, port, data_center, rack, state, moves_to \
-                    FROM system_views.ring";
 /// The pending hints for each node.
 const HINTS: &str = "SELECT address, port, state, pending, delivered, is_stuck, seconds_left \
                      FROM system_views.hints";
@@ -27,13 +24,15 @@ impl Shell {
             Show::Version => self.show_version().await,
             Show::Host => self.show_host().await,
             Show::Session(id) => {
-                let text = self.trace(&id).await?;
+                let width = self.output.screen.report_width().filter(|_| self.output.is_watched());
+                let text = self.trace(&id, width).await?;
                 Ok(self.output.data(&text)?)
             }
             Show::Replicas { token, keyspace } => self.show_replicas(token, keyspace),
             Show::RowReplicas { table, key } => self.show_row_replicas(&table, &key).await,
             Show::Siblings { table, key } => self.show_siblings(&table, &key).await,
-            Show::Ring => self.statement(RING).await,
+            Show::Ring => self.show_ring().await,
+            Show::WholeRing => self.show_whole_ring().await,
             Show::Hints => self.statement(HINTS).await,
             Show::Repair => self.statement(REPAIR).await,
         }

@@ -2,6 +2,8 @@
 //!
 //! A trace is complete once its session has a duration. Until then the shell polls it, for as long
 //! as cqlsh would.
+//!
+//! A terminal gets a narrow timeline. Other output has the columns of cqlsh.
 
 use std::time::Duration;
 
@@ -19,12 +21,16 @@ const REST: Duration = Duration::from_millis(50);
 impl Shell {
     /// Prints a trace.
     pub(super) async fn tell_trace(&mut self, id: &str) -> Result<(), ShellError> {
-        let text = self.trace(id).await?;
+        let text = self.trace(id, self.output.screen.report_width()).await?;
         Ok(self.output.screen.say(text.trim_end())?)
     }
 
-    /// Fetches a trace and formats it as a table.
-    pub(super) async fn trace(&mut self, id: &str) -> Result<String, ShellError> {
+    /// Fetches a trace and formats it as a table, for a terminal if it has a `width`.
+    pub(super) async fn trace(
+        &mut self,
+        id: &str,
+        width: Option<usize>,
+    ) -> Result<String, ShellError> {
         let sessions = format!("SELECT * FROM system_traces.sessions WHERE session_id = {id}");
         let events = format!("SELECT * FROM system_traces.events WHERE session_id = {id}");
         let mut waited = Duration::ZERO;
@@ -36,7 +42,11 @@ impl Shell {
                     return Err(ShellError::NoTrace { id: id.to_owned() });
                 };
                 let events = self.look_up(&events).await?;
-                return Ok(format!("Tracing session: {id}\n\n{}", table(session, &events.rows)));
+                let table = match width {
+                    Some(width) => timeline(session, &events.rows, width),
+                    None => table(session, &events.rows),
+                };
+                return Ok(format!("Tracing session: {id}\n\n{table}"));
             }
             tokio::time::sleep(REST).await;
             waited += REST;
@@ -46,6 +56,33 @@ impl Shell {
     async fn look_up(&self, text: &str) -> Result<Answer, ShellError> {
         Ok(self.session.execute(Request::from(text).idempotent()).await?)
     }
+}
+
+/// Formats the request, its events and its completion in time order, with the milliseconds since
+/// the request arrived. A replica that the client did not wait for responds after the completion.
+fn timeline(session: &Row, events: &[Row], width: usize) -> String {
+    let coordinator = shown(session, "coordinator");
+    let written_us = |event: &Row| written_ns(event).map(|ns| ns / 1_000);
+    // `started_at` has only milliseconds, so the start is taken from the coordinator's first event.
+    let own = events.iter().filter(|event| shown(event, "source") == coordinator);
+    let first = own.filter_map(|event| written_us(event).zip(int(event, "source_elapsed"))).min();
+    let begun_us = first.map(|(written_us, elapsed_us)| written_us - i64::from(elapsed_us));
+    let begun_us = begun_us.or_else(|| events.iter().filter_map(written_us).min());
+    let mut steps = vec![(0, coordinator.clone(), shown(session, "request"))];
+    steps.extend(events.iter().map(|event| {
+        let at_us = written_us(event).zip(begun_us).map_or(0, |(at, begun)| (at - begun).max(0));
+        (at_us, shown(event, "source"), shown(event, "activity"))
+    }));
+    let took_us = int(session, "duration").map(i64::from);
+    steps.extend(took_us.map(|us| (us, coordinator, "Request complete".to_owned())));
+    steps.sort_by_key(|(at_us, ..)| *at_us);
+    let mut table = Table::new(["ms", "node", "activity"]);
+    for (at_us, node, activity) in steps {
+        table.line([format!("{}.{:03}", at_us / 1_000, at_us % 1_000), node, activity]);
+    }
+    table.align_right(0);
+    table.wrap_column(2, width);
+    table.text()
 }
 
 /// Formats the request, its events in time order, and its completion.
@@ -134,6 +171,28 @@ mod tests {
             ("source", CqlType::Inet, Value::Inet("127.0.0.2".parse().unwrap())),
             ("source_elapsed", CqlType::Int, Value::Int(elapsed)),
         ])
+    }
+
+    #[test]
+    fn a_timeline_fits_its_width_and_puts_late_events_after_the_completion() {
+        let session = row(&[
+            ("coordinator", CqlType::Inet, Value::Inet("127.0.0.2".parse().unwrap())),
+            ("duration", CqlType::Int, Value::Int(500)),
+            ("request", CqlType::Text, text("Execute CQL3 query")),
+        ]);
+        // The second id is 1 ms after the first.
+        let early = event("13814000-1dd2-11b2-8080-808080808080", "a step with a long text", 10);
+        let late = event("13816710-1dd2-11b2-8080-808080808080", "late", 1_010);
+        let expected = concat!(
+            "    ms | node      | activity\n",
+            "-------+-----------+--------------------\n",
+            " 0.000 | 127.0.0.2 | Execute CQL3 query\n",
+            " 0.010 | 127.0.0.2 | a step with a long\n",
+            "       |           | text\n",
+            " 0.500 | 127.0.0.2 | Request complete\n",
+            " 1.010 | 127.0.0.2 | late\n",
+        );
+        assert_eq!(timeline(&session, &[late, early], 40), expected);
     }
 
     #[test]

@@ -1,7 +1,11 @@
 //! The playground's welcome tour: five lines that create a conflict and resolve it.
 
+use std::net::Ipv4Addr;
+
+use crate::admin::ADMIN_PORT;
+
 /// Returns the five lines, ready to paste.
-fn lines(nodes: u8) -> [String; 5] {
+fn lines(nodes: usize) -> [String; 5] {
     let copies = nodes.min(3);
     [
         format!(
@@ -20,11 +24,13 @@ fn lines(nodes: u8) -> [String; 5] {
 }
 
 /// Returns the text shown before the first prompt.
-pub(super) fn banner(nodes: u8) -> String {
+pub(super) fn banner(nodes: usize, first: Ipv4Addr) -> String {
     format!(
         "\n{nodes} real node{plural}. To create a conflict between two writes and resolve it, \
          paste these lines:\n\n  {tour}\n\nThe fourth line shows both carts, and the fifth \
-         resolves them. http://127.0.0.1:7080 shows the cluster in a browser. Leaving the shell \
+         resolves them.\n\\node lists the nodes, and \\node kill 1 crashes one; HELP \\node \
+         has the other actions.\ndocs/tutorial.md shows quorums, hinted handoff and repair in ten \
+         minutes.\nhttp://{first}:{ADMIN_PORT} shows the cluster in a browser.\nLeaving the shell \
          stops the nodes; their data is kept.\n",
         plural = if nodes == 1 { "" } else { "s" },
         tour = lines(nodes).join("\n  "),

@@ -85,6 +85,18 @@ impl Table {
         true
     }
 
+    /// Wraps the values of one column, so that the table is at most `width` characters wide.
+    pub(crate) fn wrap_column(&mut self, wrapped: usize, width: usize) {
+        let widths = self.0.column_max_content_widths();
+        let others = widths.iter().enumerate().filter(|(place, _)| *place != wrapped);
+        let taken: usize = others.map(|(_, width)| usize::from(*width) + 3).sum();
+        let left = width.saturating_sub(taken).max(COLUMN_WIDTH_MIN);
+        if let Some(column) = self.0.column_mut(wrapped) {
+            let left = Width::Fixed(u16::try_from(left).unwrap_or(u16::MAX));
+            column.set_constraint(ColumnConstraint::UpperBoundary(left));
+        }
+    }
+
     /// Returns the length of the longest word in each column. Words are never broken, because an id
     /// that is split across lines cannot be copied.
     fn longest_words(&mut self) -> Vec<usize> {

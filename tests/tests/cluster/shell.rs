@@ -2,7 +2,9 @@
 
 mod editing;
 mod failover;
+mod layouts;
 mod operators;
+mod playground;
 mod readme;
 mod results;
 mod tracing;

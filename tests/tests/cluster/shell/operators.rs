@@ -72,7 +72,7 @@ fn a_node_and_its_tools_speak_over_ipv6() -> Result<()> {
     Ok(())
 }
 
-/// The one test on 127.0.0.1 to 127.0.0.3, which belong to the playground.
+/// Runs on the playground's default addresses, which begin with 127.0.0.1.
 #[test]
 fn a_playground_serves_statements_and_leaves_nothing_running() -> Result<()> {
     let _lock = place::lock("playground")?;

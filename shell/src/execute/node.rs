@@ -1,0 +1,100 @@
+//! Executes `\node`, and keeps the shell connected to a node that runs.
+//!
+//! The driver fails over by itself, but it takes seconds to give up on a paused node, and the
+//! outcome of a write that it sent there is unknown. The shell therefore leaves a node before it
+//! takes that node down.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use types::{CqlType, Value};
+
+use super::{Shell, ShellError};
+use crate::command::{NodeAction, NodeCommand};
+use crate::playground::{NodeSummary, Playground};
+use crate::print::{Page, Printer};
+use crate::repl::CQL_PORT;
+use crate::screen::note;
+
+impl Shell {
+    /// Lets `\node` control the nodes of this playground.
+    pub(crate) fn control(&mut self, playground: Arc<Playground>) {
+        self.playground = Some(playground);
+    }
+
+    /// Executes a `\node` command.
+    pub(super) async fn node(&mut self, command: NodeCommand) -> Result<(), ShellError> {
+        let playground = self.playground.clone().ok_or(ShellError::NoPlayground)?;
+        let outcome = match command {
+            NodeCommand::List => return self.list_nodes(&playground),
+            NodeCommand::Add => playground.add().await?,
+            NodeCommand::Act(action, number) => self.act(&playground, action, number).await?,
+        };
+        Ok(self.output.screen.say(&outcome)?)
+    }
+
+    async fn act(
+        &mut self,
+        playground: &Playground,
+        action: NodeAction,
+        number: usize,
+    ) -> Result<String, ShellError> {
+        let node = playground.check(action, number)?;
+        let home = self.home.map(|home| home.address.ip());
+        let comes_up = matches!(action, NodeAction::Start | NodeAction::Resume);
+        if !comes_up && home.is_none_or(|home| home == node.address) {
+            let other = playground.serving().into_iter().find(|other| *other != node.address);
+            self.move_to(other.map(|other| (other, CQL_PORT).into())).await?;
+        }
+        let home = self.home.map(|home| home.address.ip());
+        let was_connected = home.is_some_and(|home| playground.is_running(home));
+        let outcome = playground.act(action, node).await?;
+        if comes_up && !was_connected {
+            // The driver would reconnect only after its backoff.
+            self.move_to(playground.serving().first().map(|it| (*it, CQL_PORT).into())).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Replaces the session with one whose coordinator is `node`. After a failure, the driver's own
+    /// failover remains.
+    async fn move_to(&mut self, node: Option<SocketAddr>) -> Result<(), ShellError> {
+        let Some(node) = node else { return Ok(()) };
+        match self.access.connect(self.same_settings(), &[node.to_string()]).await {
+            Ok((session, _)) => {
+                (self.home, self.session) = (session.home(), session);
+                self.output.screen.say(&format!("the shell is now connected to {node}"))?;
+            }
+            Err(error) => note(&format!("warning: {error}")),
+        }
+        Ok(())
+    }
+
+    fn list_nodes(&mut self, playground: &Playground) -> Result<(), ShellError> {
+        let home = self.home.map(|home| home.address.ip());
+        let columns = [
+            ("node", CqlType::Int),
+            ("address", CqlType::Inet),
+            ("state", CqlType::Text),
+            ("role", CqlType::Text),
+            ("partitions", CqlType::Int),
+            ("pid", CqlType::Int),
+            ("shell", CqlType::Text),
+        ];
+        let row = |summary: NodeSummary| {
+            let is_home = home == Some(summary.node.address) && summary.state == "up";
+            [
+                i32::try_from(summary.node.number()).ok().map(Value::Int),
+                Some(Value::Inet(summary.node.address)),
+                Some(Value::Text(summary.state.to_owned())),
+                summary.role.map(Value::Text),
+                summary.partitions.map(Value::Int),
+                summary.pid.map(Value::Int),
+                Some(Value::Text(if is_home { "connected" } else { "" }.to_owned())),
+            ]
+        };
+        let page = Page::computed(columns, playground.list().into_iter().map(row));
+        let text = Printer::new(self.format, self.look()).page(&page);
+        Ok(self.output.data(&text)?)
+    }
+}
