@@ -18,6 +18,7 @@
 //! Source: Dynamo §4.6. See [`repair::hint`] for the rule and `replica::hints` for the storage.
 
 mod batch;
+mod log;
 mod progress;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use schema::{KeyRange, Order, Snapshot};
 use tokio::time::{sleep, timeout};
 
 use self::batch::{Batch, Receiver, Sender};
+use self::log::HandOffLog;
 pub use self::progress::{HandOffProgress, TargetProgress};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -70,7 +72,10 @@ pub struct HandOff {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     /// Delivery can continue with the next batch.
-    Done,
+    Done {
+        /// The number of deleted hints. A stand-in keeps a hint until all owners have its row.
+        delivered: usize,
+    },
     /// A receiver did not respond or rejected the rows. A later round retries.
     Stuck,
 }
@@ -80,12 +85,13 @@ impl HandOff {
     pub async fn run(&self) {
         let mut liveness = self.cluster.watch_liveness();
         let mut recounts = true;
+        let log = HandOffLog::default();
         loop {
             liveness.mark_unchanged();
             // A fenced store may hold rows that the other replicas have already purged.
             if !self.replica.is_fenced()
                 && let Some(snapshot) = self.cluster.snapshot()
-                && let Err(error) = self.round(&snapshot, recounts).await
+                && let Err(error) = self.round(&snapshot, recounts, &log).await
             {
                 tracing::warn!(%error, "could not deliver hints, will retry");
             }
@@ -94,9 +100,15 @@ impl HandOff {
     }
 
     /// Delivers the pending hints to all live targets concurrently.
-    async fn round(&self, snapshot: &Arc<Snapshot>, recounts: bool) -> Result<(), EngineError> {
+    async fn round(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        recounts: bool,
+        log: &HandOffLog,
+    ) -> Result<(), EngineError> {
         let targets = self.targets()?;
         self.progress.retain(&targets);
+        log.finish_except(&targets, self.clock.now());
         if recounts || targets.is_empty() {
             self.replica.stand_in_quota().set(self.held_bytes(snapshot)?);
         }
@@ -106,7 +118,10 @@ impl HandOff {
             alive.contains(host) || snapshot.member(**host).is_none() || self.is_leaving(snapshot)
         };
         let deliveries = targets.iter().filter(is_served);
-        let deliveries = deliveries.map(|host| self.deliver_to(*host));
+        let deliveries = deliveries.map(|host| {
+            log.begin(snapshot, *host, self.clock.now());
+            self.deliver_to(*host, log)
+        });
         join_all(deliveries).await.into_iter().collect()
     }
 
@@ -153,7 +168,7 @@ impl HandOff {
     }
 
     /// Delivers all hints for one host in batches, and stops at the first batch that fails.
-    async fn deliver_to(&self, host: HostId) -> Result<(), EngineError> {
+    async fn deliver_to(&self, host: HostId, log: &HandOffLog) -> Result<(), EngineError> {
         let mut rest = KeyRange::prefix(Hint::prefix(host).to_vec());
         let engine = self.replica.engine();
         self.progress.begin(host, self.clock.now());
@@ -171,11 +186,13 @@ impl HandOff {
             let batch = Batch::read(engine.as_ref(), &snapshot, sender, host, &hints)?;
             let (count, bytes) = (batch.hints(), batch.bytes());
             rest = rest.after(&hints[count - 1].0);
-            let outcome = self.deliver(&snapshot, host, batch).await;
-            self.progress.note(host, count, bytes, outcome == Outcome::Stuck);
-            if outcome == Outcome::Stuck {
+            let Outcome::Done { delivered } = self.deliver(&snapshot, host, batch).await else {
+                self.progress.note(host, 0, 0, true);
+                log.interrupt(host);
                 return Ok(());
-            }
+            };
+            self.progress.note(host, delivered, bytes, false);
+            log.note(host, delivered, bytes, self.clock.now());
             let wanted = Duration::from_micros(bytes as u64 * 1_000_000 / self.rate.max(1));
             sleep(wanted.saturating_sub(self.clock.now().saturating_duration_since(begun))).await;
         }
@@ -201,7 +218,8 @@ impl HandOff {
             };
         let is_stuck = !batch.receivers().all(|to| reached.contains(to));
         let delivered: Vec<DeliveredHint> = batch.delivered_to(&reached);
-        if !delivered.is_empty()
+        let count = delivered.len();
+        if count > 0
             && let Err(error) = self.replica.forget(delivered).await
         {
             tracing::warn!(%error, "could not delete delivered hints, will retry");
@@ -212,7 +230,7 @@ impl HandOff {
         if host_is_stuck || (is_stuck && !self.cluster.alive().contains(&host)) {
             Outcome::Stuck
         } else {
-            Outcome::Done
+            Outcome::Done { delivered: count }
         }
     }
 

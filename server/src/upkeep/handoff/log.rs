@@ -1,0 +1,132 @@
+//! Logs the start and the end of each hinted handoff.
+//!
+//! A handoff to a target lasts from the first delivery attempt until no hints for it are left.
+//!
+//! Invariant: a handoff logs at most three lines, and at most [`LOGGED_MAX`] handoffs per target are
+//! logged in one [`WINDOW`]. An overloaded replica can cause a short handoff every second.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ring::HostId;
+use schema::Snapshot;
+use tokio::time::Instant;
+
+const LOGGED_MAX: u32 = 10;
+const WINDOW: Duration = Duration::from_mins(10);
+
+/// The state of the log, by target.
+#[derive(Debug, Default)]
+pub(super) struct HandOffLog(Mutex<BTreeMap<HostId, TargetLog>>);
+
+#[derive(Debug)]
+struct TargetLog {
+    window_start: Instant,
+    /// The number of handoffs that have started in the window.
+    started: u32,
+    running: Option<Running>,
+}
+
+#[derive(Debug)]
+struct Running {
+    /// The target's address, or its host id if it is no longer a member.
+    name: String,
+    is_logged: bool,
+    was_interrupted: bool,
+    start: Instant,
+    last_batch: Instant,
+    hints: usize,
+    bytes: usize,
+}
+
+impl HandOffLog {
+    /// Records a delivery attempt, which starts a handoff unless one is running.
+    pub(super) fn begin(&self, snapshot: &Snapshot, host: HostId, now: Instant) {
+        let mut targets = self.targets();
+        let new = TargetLog { window_start: now, started: 0, running: None };
+        let target = targets.entry(host).or_insert(new);
+        if target.running.is_some() {
+            return;
+        }
+        let member = snapshot.member(host);
+        let name = member.map_or_else(|| host.to_string(), |it| it.internode.to_string());
+        let is_logged = target.admit(now);
+        if is_logged {
+            tracing::info!(to = %name, "hinted handoff started");
+        } else if target.started == LOGGED_MAX + 1 {
+            tracing::info!(to = %name, "hinted handoffs are frequent: the next ones are not logged");
+        }
+        target.running = Some(Running {
+            name,
+            is_logged,
+            was_interrupted: false,
+            start: now,
+            last_batch: now,
+            hints: 0,
+            bytes: 0,
+        });
+    }
+
+    /// Records a batch that has delivered `hints`, with `bytes` of rows.
+    pub(super) fn note(&self, host: HostId, hints: usize, bytes: usize, now: Instant) {
+        if let Some(running) = self.targets().get_mut(&host).and_then(|it| it.running.as_mut()) {
+            running.hints += hints;
+            running.bytes += bytes;
+            running.last_batch = now;
+        }
+    }
+
+    /// Records a batch that the target did not accept.
+    pub(super) fn interrupt(&self, host: HostId) {
+        if let Some(running) = self.targets().get_mut(&host).and_then(|it| it.running.as_mut())
+            && !std::mem::replace(&mut running.was_interrupted, true)
+            && running.is_logged
+        {
+            let Running { name, hints, .. } = &*running;
+            tracing::info!(to = %name, hints, "hinted handoff was interrupted, will retry");
+        }
+    }
+
+    /// Ends the handoffs to all hosts except those that have `pending` hints.
+    pub(super) fn finish_except(&self, pending: &[HostId], now: Instant) {
+        self.targets().retain(|host, target| {
+            let finished = target.running.take_if(|_| !pending.contains(host));
+            if let Some(running) = finished.filter(|running| running.is_logged) {
+                let Running { name, hints, bytes, start, last_batch, .. } = running;
+                let took_ms = last_batch.saturating_duration_since(start).as_millis();
+                tracing::info!(to = %name, hints, bytes, took_ms, "hinted handoff finished");
+            }
+            target.running.is_some() || now < target.window_start + WINDOW
+        });
+    }
+
+    fn targets(&self) -> MutexGuard<'_, BTreeMap<HostId, TargetLog>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl TargetLog {
+    /// Counts a new handoff, and returns whether to log it.
+    fn admit(&mut self, now: Instant) -> bool {
+        if now >= self.window_start + WINDOW {
+            (self.window_start, self.started) = (now, 0);
+        }
+        self.started += 1;
+        self.started <= LOGGED_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
+    fn a_handoff_every_second_is_logged_only_a_few_times_per_window() {
+        let start = Instant::now();
+        let mut target = TargetLog { window_start: start, started: 0, running: None };
+        let logged = (0..1_200).filter(|at| target.admit(start + Duration::from_secs(*at)));
+        assert!(logged.eq((0..10).chain(600..610)));
+    }
+}
