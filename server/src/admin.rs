@@ -4,6 +4,7 @@
 //! GET  /                                          the admin page
 //!      /live /ready /metrics /api/status /api/ring /api/epochs /api/hints /api/repair
 //!      /api/digests /api/view /api/view/NAME      views are the tables of system_views
+//!      /api/hints?cluster=true /api/repair/pairs?table=k.t      gathered from all members
 //! POST /api/seed/replace {"old": store, "new": store}
 //!      /api/seed/reform  {"stores": [store, ..]}
 //!      /api/repair       {"table": "k.t", "preview": bool}
@@ -27,13 +28,14 @@ mod members;
 mod metrics;
 mod outage;
 mod repair;
+mod repair_pairs;
 mod replicas;
 mod secure;
 mod status;
 mod views;
 
 pub use guard::AllowedHosts;
-pub use hints::{HintTarget, Hints};
+pub use hints::{ClusterHints, HintTarget, Hints};
 pub use listen::serve;
 pub use status::{AdminState, MemberStatus, RingPartition, Status};
 pub use views::Views;

@@ -52,7 +52,7 @@ use wire::{ErrorKind, ErrorReply};
 pub use counters::FrontCounters;
 pub use replicas::RowReplicas;
 pub use requests::{Operation, RequestOutcome, Requests, Series};
-pub use views::{NodeViews, View, ViewFailure};
+pub use views::{Coverage, MissingNode, NodeViews, View, ViewFailure, ViewQuery, ViewRows};
 
 use crate::auth::{Audit, Clients, Logins, Security};
 use crate::clock::{Clock, HybridClock, Random};

@@ -124,8 +124,8 @@ pub(crate) enum Show {
     WholeRing,
     /// The pending hints for each node.
     Hints,
-    /// The progress of anti-entropy.
-    Repair,
+    /// Whether the replicas of a table, or of all tables, agree. The name is kept as typed.
+    Repair(Option<String>),
 }
 
 /// Why a command is invalid.
@@ -341,7 +341,7 @@ fn path(name: &str) -> PathBuf {
 /// The syntax of SHOW.
 const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS table key, \
                     REPLICAS token [keyspace], SIBLINGS table key, \
-                    RING, HINTS, REPAIR, TABLES or KEYSPACES";
+                    RING, HINTS, REPAIR [table], TABLES or KEYSPACES";
 
 fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
     Ok(match rest {
@@ -350,7 +350,7 @@ fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
         ["RING"] => Show::Ring,
         ["RING", "ALL"] => Show::WholeRing,
         ["HINTS"] => Show::Hints,
-        ["REPAIR"] => Show::Repair,
+        ["REPAIR"] | ["REPAIR", _] => Show::Repair(arguments.get(1).map(|it| (*it).to_owned())),
         ["SESSION", _] => Show::Session(arguments[1].to_owned()),
         ["REPLICAS", token] if let Ok(token) = token.parse() => {
             Show::Replicas { token, keyspace: None }

@@ -70,7 +70,7 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
                 COMMANDS.iter().chain(STATEMENTS).chain(CONCEPTS).map(|topic| topic.names[0]);
             Completion { start, candidates: fit(topics.collect()) }
         }
-        ["SHOW", "REPLICAS" | "SIBLINGS"] | ["COPY" | "\\D" | "\\DT"] => {
+        ["SHOW", "REPLICAS" | "SIBLINGS" | "REPAIR"] | ["COPY" | "\\D" | "\\DT"] => {
             as_if(text, start, at, "SELECT * FROM ", names)
         }
         ["SHOW", "REPLICAS", token] if token.parse::<i64>().is_ok() => {

@@ -11,6 +11,7 @@ mod replicas;
 mod ring;
 mod settings;
 mod show;
+mod show_cluster;
 mod statement;
 mod trace;
 

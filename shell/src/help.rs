@@ -96,11 +96,11 @@ pub(crate) const COMMANDS: &[Topic] = &[
     topic(
         &["SHOW"],
         "SHOW TABLES | KEYSPACES | VERSION | HOST | SESSION id | REPLICAS table key | REPLICAS \
-         token [keyspace] | SIBLINGS table key | RING | HINTS | REPAIR",
+         token [keyspace] | SIBLINGS table key | RING | HINTS | REPAIR [table]",
         "shows, respectively: the tables, the keyspaces, the software versions, the coordinator, \
          a request trace, what each replica stores of a row, the replicas of a token, all versions \
          of a row with their dots, the owner of each ring \
-         partition, the pending hints, or the progress of anti-entropy repair",
+         partition, the pending hints of all nodes, or whether the replicas agree",
     ),
     topic(&["SOURCE", "\\I"], "SOURCE 'file'", "runs the statements and commands in a file"),
     topic(

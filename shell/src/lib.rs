@@ -28,6 +28,7 @@ mod input;
 mod json_file;
 mod playground;
 mod print;
+mod repair_pairs;
 mod repl;
 mod screen;
 mod secret;

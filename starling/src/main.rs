@@ -47,7 +47,7 @@ enum Command {
     Status(StatusArgs),
     /// Show which node owns each ring partition.
     Ring(RingArgs),
-    /// Show pending hints and the progress of hinted handoff.
+    /// Show the pending hints of all nodes and the progress of hinted handoff.
     Hints(HintsArgs),
     /// Show a table of `system_views`: requests, slow queries, disk usage, settings and more.
     View(ViewArgs),

@@ -82,8 +82,8 @@ pub use remove::{Removal, RemoveOp};
 pub use rows::LocalRows;
 pub use seal::SealError;
 pub use system::{
-    CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, NodeQuery, NodeTable,
-    RELEASE_VERSION, Record, RepairStats, RequestStats, SizeEstimate, SlowQuery, TableSize,
-    is_system, records, views,
+    CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, NodeQuery, NodeRows,
+    NodeTable, RELEASE_VERSION, Record, RepairPair, RepairStats, RequestStats, SizeEstimate,
+    SlowQuery, TableSize, is_gathered, is_system, records, views,
 };
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};

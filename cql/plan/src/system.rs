@@ -16,7 +16,9 @@ mod computed;
 mod conflicts;
 mod describe;
 mod estimates;
+mod gathered;
 mod node;
+mod repair_pairs;
 mod replicas;
 mod select;
 mod system_schema;
@@ -37,7 +39,9 @@ pub use activity::{ConnectedClient, RequestStats, SlowQuery, TableSize};
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
+pub use gathered::{NodeRows, is_gathered};
 pub use node::NodeQuery;
+pub use repair_pairs::RepairPair;
 pub use replicas::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
 pub use schema::access::is_system_keyspace as is_system;
 pub use table::{NodeTable, Record};
@@ -47,6 +51,7 @@ pub use views::{HintStats, RepairStats};
 pub mod records {
     pub use crate::system::activity::{clients, disk_usage, requests, settings, slow_queries};
     pub use crate::system::estimates::{size_estimates, table_estimates};
+    pub use crate::system::repair_pairs::repair_pairs;
     pub use crate::system::traces::{events, sessions};
     pub use crate::system::views::{hints, nodes, repair, ring};
 }
@@ -59,6 +64,8 @@ const TABLES: &[&[SystemTable]] = &[
     virtuals::VIEWS,
     views::TABLES,
     activity::TABLES,
+    gathered::TABLES,
+    repair_pairs::TABLES,
     replicas::TABLES,
     virtuals::SCHEMA,
 ];

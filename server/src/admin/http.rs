@@ -38,7 +38,7 @@ pub(super) fn router(state: AdminState) -> Router {
         .route("/api/status", get(async |State(state): State<AdminState>| Json(state.status())))
         .route("/api/ring", get(ring))
         .route("/api/epochs", get(epochs))
-        .route("/api/hints", get(hints))
+        .route("/api/hints", get(super::hints::serve))
         .route("/api/seed/replace", post(replace_seed))
         .route("/api/seed/reform", post(reform_seeds))
         .merge(super::repair::routes(&state))
@@ -106,13 +106,6 @@ async fn ring(State(state): State<AdminState>) -> Response {
 async fn epochs(State(state): State<AdminState>) -> Response {
     match MetadataCache::history(state.engine.as_ref()) {
         Ok(records) => Json(json!({ "epochs": records })).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
-    }
-}
-
-async fn hints(State(state): State<AdminState>) -> Response {
-    match state.hints().await {
-        Ok(hints) => Json(hints).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }
 }

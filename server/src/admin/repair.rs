@@ -18,8 +18,10 @@ use crate::upkeep::anti_entropy::{RoundRefusal, RoundRequest};
 
 /// Returns the repair routes.
 pub(super) fn routes(state: &AdminState) -> Router<AdminState> {
-    let routes =
-        Router::new().route("/api/repair", get(show).post(ask)).route("/api/digests", get(digests));
+    let routes = Router::new()
+        .route("/api/repair", get(show).post(ask))
+        .route("/api/repair/pairs", get(pairs))
+        .route("/api/digests", get(digests));
     if state.faults.on(Fault::ForgetRows) {
         routes.route("/api/testing/forget", post(forget))
     } else {
@@ -32,11 +34,40 @@ pub(super) fn routes(state: &AdminState) -> Router<AdminState> {
 struct Shown {
     /// `false` leaves out the history, which has an entry per table, peer and ring partition.
     exchanges: Option<bool>,
+    /// The id of a recent round to show instead of the last one.
+    round: Option<u64>,
+}
+
+/// The query of `GET /api/repair/pairs`.
+#[derive(Debug, Deserialize)]
+struct PairsQuery {
+    /// A table, as `keyspace.table`. `None` means all tables.
+    table: Option<String>,
+}
+
+/// Serves `system_views.repair_pairs`, for one table or all.
+async fn pairs(State(state): State<AdminState>, Query(query): Query<PairsQuery>) -> Response {
+    let mut filters = Vec::new();
+    if let Some(name) = &query.table {
+        let snapshot = state.cluster.snapshot();
+        let table = name.split_once('.').and_then(|(of, it)| snapshot.as_ref()?.table(of, it));
+        let Some(table) = table else {
+            let why = format!("there is no table {name}: expected KEYSPACE.TABLE\n");
+            return (StatusCode::NOT_FOUND, why).into_response();
+        };
+        filters.push(("keyspace_name".to_owned(), vec![table.keyspace.clone()]));
+        filters.push(("table_name".to_owned(), vec![table.name.clone()]));
+    }
+    match state.front.view_where("repair_pairs", &filters).await {
+        Ok(view) => Json(view).into_response(),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
+    }
 }
 
 async fn show(State(state): State<AdminState>, Query(shown): Query<Shown>) -> Response {
     let all = &state.anti_entropy;
-    let mut body = json!({ "round": all.last_round() });
+    let round = shown.round.map_or_else(|| all.last_round(), |id| all.round_numbered(id));
+    let mut body = json!({ "round": round });
     if shown.exchanges != Some(false) {
         body["exchanges"] = json!(all.exchanges_by_partition());
     }

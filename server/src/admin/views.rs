@@ -7,16 +7,20 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use plan::{HintStats, RepairStats, TableSize};
+use plan::{HintStats, RepairPair, RepairStats, TableSize};
 use repair::hint::Hint;
 use ring::HostId;
 use schema::{KeyRange, Order, Table, TableEpoch};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::hints::HintsReport;
+use super::repair_pairs::RootsReport;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::front::{NodeViews, ViewFailure};
+use crate::front::{Coverage, NodeViews, ViewFailure};
+use crate::replica::Replica;
+use crate::reports::Reports;
 use crate::store::engine::{Engine, EngineError, Family};
 use crate::upkeep::anti_entropy::{AntiEntropy, PeerRepairStatus};
 use crate::upkeep::handoff::HandOffProgress;
@@ -33,6 +37,10 @@ pub struct Views {
     pub cluster: Arc<Cluster>,
     /// The storage engine.
     pub engine: Arc<dyn Engine>,
+    /// The local replica.
+    pub replica: Arc<Replica>,
+    /// Requests the reports of other members.
+    pub reports: Arc<Reports>,
     /// The progress of hinted handoff.
     pub handoff: Arc<HandOffProgress>,
     /// The anti-entropy service.
@@ -44,6 +52,14 @@ pub struct Views {
 }
 
 impl Views {
+    /// Makes these views the source of this node's reports on hints and Merkle roots.
+    pub fn register(self) -> Arc<Self> {
+        let views = Arc::new(self);
+        views.reports.register::<HintsReport>(&views);
+        views.reports.register::<RootsReport>(&views);
+        views
+    }
+
     /// Returns the number of pending hints per node. Concurrent callers share one scan.
     async fn pending(&self) -> Result<BTreeMap<HostId, u64>, EngineError> {
         let mut counted = self.counted.lock().await;
@@ -107,6 +123,10 @@ impl NodeViews for Views {
             })
         };
         self.anti_entropy.exchanges().into_iter().filter_map(shown).collect()
+    }
+
+    async fn repair_pairs(&self, tables: Vec<Arc<Table>>) -> (Vec<RepairPair>, Coverage) {
+        self.compare_roots(tables).await
     }
 
     fn table_sizes(&self) -> Vec<TableSize> {

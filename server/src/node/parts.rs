@@ -185,7 +185,7 @@ impl Parts {
     }
 
     pub(super) fn front(&self) -> Arc<Front> {
-        Arc::new(Front::new(FrontParts {
+        let front = Arc::new(Front::new(FrontParts {
             config: self.config.clone(),
             cluster: Arc::clone(&self.cluster),
             coordinator: Arc::clone(&self.coordinator),
@@ -196,25 +196,30 @@ impl Parts {
             phase: Arc::clone(&self.phase),
             local: self.local_node(),
             traces: Arc::clone(&self.traces),
-            views: Arc::new(self.views()),
+            views: self.views(),
             reports: Arc::clone(&self.reports),
             security: self.auth.security.clone(),
             logins: Arc::clone(&self.auth.logins),
             clients: Arc::clone(&self.auth.clients),
             audit: Arc::clone(&self.auth.audit),
-        }))
+        }));
+        self.reports.register::<crate::front::ViewRows>(&front);
+        front
     }
 
     /// The source of the `system_views` tables.
-    fn views(&self) -> Views {
-        Views {
+    fn views(&self) -> Arc<Views> {
+        let views = Views {
+            replica: Arc::clone(&self.replica),
+            reports: Arc::clone(&self.reports),
             cluster: Arc::clone(&self.cluster),
             engine: Arc::clone(&self.engine),
             handoff: Arc::clone(&self.handoff),
             anti_entropy: Arc::clone(&self.anti_entropy),
             clock: Arc::clone(&self.clock),
             counted: Mutex::default(),
-        }
+        };
+        views.register()
     }
 
     /// This node's entry in the system tables.

@@ -497,7 +497,7 @@ impl Digests {
 
     /// Returns the cached tree of a ring partition if it can be trusted without checking each
     /// bucket.
-    fn unchanged(
+    pub fn unchanged(
         &self,
         table_epoch: TableEpoch,
         partition: u16,

@@ -24,6 +24,7 @@ mod budget;
 mod fenced;
 mod history;
 mod moved;
+mod roots;
 mod round;
 mod session;
 mod shared_ranges;
@@ -62,6 +63,7 @@ use crate::upkeep::scrub::Scrub;
 pub use answer::RepairRequestHeader;
 pub use history::PeerRepairStatus;
 pub use moved::CopyOutcome;
+pub use roots::{PeerHistory, TableRoots};
 pub use round::{PeerRound, Round, RoundRefusal, RoundRequest};
 pub use urgent::UrgentRepairs;
 
@@ -449,6 +451,7 @@ impl AntiEntropy {
         }
         let failure = failure.map(ToString::to_string);
         self.history.note(share, self.clock.wall_us(), outcome.found.differences, failure);
+        self.history.note_repaired(share, outcome.found.pulled + outcome.found.pushed);
     }
 
     /// Drops the digests and history of table epochs that have ended.

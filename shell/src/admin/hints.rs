@@ -1,5 +1,4 @@
-//! `starling hints`: shows the hints that a node stores for other nodes, and the progress of hinted
-//! handoff.
+//! `starling hints`: shows the hints that all nodes store, and the progress of hinted handoff.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -7,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::http::Answer;
-use super::{AdminArgs, ended};
+use super::{AdminArgs, ended, warn};
 use crate::Exit;
 use crate::print::Table;
 
@@ -16,15 +15,51 @@ use crate::print::Table;
 pub struct HintsArgs {
     #[command(flatten)]
     admin: AdminArgs,
+    /// Show only the hints that this node stores.
+    #[arg(long)]
+    local: bool,
 }
 
 /// Runs `starling hints`.
 pub fn hints(args: &HintsArgs) -> Exit {
-    let answer = Answer::get(&args.admin, "/api/hints");
-    ended(answer.and_then(|answer| answer.text(&args.admin, |hints: Hints| hints.text())))
+    let path = if args.local { "/api/hints" } else { "/api/hints?cluster=true" };
+    let text = |response: Response| {
+        let Some(ClusterHints { total, warnings }) = response.cluster else {
+            if !args.local {
+                warn(&[ONLY_LOCAL.to_owned()]);
+            }
+            return response.local.text("this node stores no hints");
+        };
+        warn(&warnings);
+        total.text(if warnings.is_empty() {
+            "all nodes are up to date"
+        } else {
+            "the nodes that responded store no hints"
+        })
+    };
+    ended(Answer::get(&args.admin, path).and_then(|answer| answer.text(&args.admin, text)))
 }
 
-/// The hints that a node keeps.
+const ONLY_LOCAL: &str =
+    "The result covers only this node, which runs an earlier release or has not joined a cluster";
+
+/// The response of the node.
+#[derive(Debug, Deserialize)]
+struct Response {
+    #[serde(flatten)]
+    local: Hints,
+    cluster: Option<ClusterHints>,
+}
+
+/// The sums over all nodes that responded. A warning names the others.
+#[derive(Debug, Deserialize)]
+struct ClusterHints {
+    #[serde(flatten)]
+    total: Hints,
+    warnings: Vec<String>,
+}
+
+/// The hints on one node or on several.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 struct Hints {
     targets: Vec<Target>,
@@ -47,10 +82,12 @@ struct Target {
 }
 
 impl Hints {
-    fn text(&self) -> String {
+    /// Formats the hints, or the line `if_none` if there are none.
+    fn text(&self, if_none: &str) -> String {
         let mut text = String::new();
         if self.targets.is_empty() {
-            text.push_str("all nodes are up to date\n");
+            text.push_str(if_none);
+            text.push('\n');
         } else {
             let mut table =
                 Table::new(["for", "state", "pending", "delivered", "time left", "host id"]);
@@ -129,10 +166,10 @@ mod tests {
     fn hints_are_shown_by_the_node_that_has_missed_the_rows() {
         let targets = vec![target("up", Some(2.0), false)];
         let hints = Hints { targets, held_bytes: 5, delivered: 3, delivered_bytes: 99 };
-        let text = hints.text();
+        let text = hints.text("none");
         assert!(text.contains("pending") && text.contains('7') && text.contains("2s"), "{text}");
         assert!(text.ends_with("99 bytes of rows; 5 bytes held for others\n"), "{text}");
         let none = Hints { targets: Vec::new(), ..hints };
-        assert!(none.text().starts_with("all nodes are up to date"), "{}", none.text());
+        assert!(none.text("none").starts_with("none\n3 delivered"));
     }
 }

@@ -84,7 +84,18 @@ pub(super) struct Answer {
 impl Answer {
     /// Sends a GET request.
     pub(super) fn get(args: &AdminArgs, path: &str) -> Result<Self, AdminError> {
-        Self::request(args, path, LIMIT, |agent, url| agent.get(url).call())
+        Self::get_with(args, path, &[])
+    }
+
+    /// Sends a GET request with query parameters, which it escapes.
+    pub(super) fn get_with(
+        args: &AdminArgs,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Self, AdminError> {
+        let send =
+            |agent: &Agent, url: String| agent.get(url).query_pairs(query.iter().copied()).call();
+        Self::request(args, path, LIMIT, send)
     }
 
     /// Sends a POST request with a JSON body.

@@ -1,4 +1,5 @@
-//! `starling repair`: makes a node run anti-entropy with all other replicas immediately.
+//! `starling repair`: makes a node run anti-entropy with all other replicas immediately, or
+//! shows whether the replicas in the whole cluster agree.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,10 +10,11 @@ use serde_json::Value;
 
 use super::http::{AdminError, Answer};
 use super::names::Names;
-use super::{AdminArgs, ended};
+use super::{AdminArgs, ended, warn};
 use crate::Exit;
 use crate::print::Table;
-use crate::screen::note;
+use crate::repair_pairs::{Pair, layout, summary};
+use crate::screen::{Screen, note};
 
 /// The polling interval of `--wait`.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -24,6 +26,9 @@ const SILENT_MAX: usize = 120;
 const GONE: &str = "the node restarted, and the repair round was lost. A node restarts when it \
      finds corruption on its disk (see its log). It then recovers its rows from the other \
      replicas, and `starling status` shows when it has finished";
+
+/// How many rounds of other commands `--wait` waits for before it gives up.
+const OTHER_ROUNDS_MAX: usize = 16;
 
 /// Progress is printed once per this many polls.
 const TELL_EVERY: usize = 8;
@@ -40,8 +45,12 @@ pub struct RepairArgs {
     #[arg(long)]
     preview: bool,
     /// Wait for the repair to finish and show its progress. Fail if some data was not compared.
+    /// If a repair is already running, join it, or start another one after it.
     #[arg(long)]
     wait: bool,
+    /// Repair nothing, and show whether each pair of replicas in the cluster agrees.
+    #[arg(long, conflicts_with_all = ["preview", "wait"])]
+    status: bool,
 }
 
 /// The request body.
@@ -63,10 +72,18 @@ struct RepairStatus {
     round: Option<Round>,
 }
 
+/// The comparison of all pairs of replicas.
+#[derive(Debug, Deserialize)]
+struct Pairs {
+    rows: Vec<Pair>,
+    warnings: Vec<String>,
+}
+
 /// The progress of a repair round.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 struct Round {
     id: u64,
+    table: Option<String>,
     preview: bool,
     is_done: bool,
     partitions: u64,
@@ -94,22 +111,62 @@ struct Peer {
 
 /// Runs `starling repair`.
 pub fn repair(args: &RepairArgs) -> Exit {
-    match begin(args) {
-        Ok((begun, text)) if !args.wait => {
-            let said =
-                format!("repair round {begun} started; use --wait to wait for a round to finish\n");
-            ended(Ok(if args.admin.json { text } else { said }))
-        }
-        Ok((begun, _)) => match wait(args, begun) {
-            Ok((round, json)) => {
-                let text = |round: &Round| round.text(&Names::ask(&args.admin));
-                let exit = ended(Ok(if args.admin.json { json } else { text(&round) }));
-                if round.failures.is_empty() { exit } else { Exit::Failed }
-            }
-            Err(error) => ended(Err(error)),
-        },
-        Err(error) => ended(Err(error)),
+    if args.status {
+        let text = |pairs: Pairs| {
+            warn(&pairs.warnings);
+            layout(&pairs.rows)
+        };
+        return ended(pairs(args).and_then(|answer| answer.text(&args.admin, text)));
     }
+    if !args.wait {
+        let started =
+            |id| format!("repair round {id} started; use --wait to wait for a round to finish\n");
+        return ended(
+            begin(args).map(|(id, json)| if args.admin.json { json } else { started(id) }),
+        );
+    }
+    let (round, json) = match begin_or_join(args).and_then(|id| wait(args, id)) {
+        Ok(finished) => finished,
+        Err(error) => return ended(Err(error)),
+    };
+    let exit = ended(Ok(if args.admin.json { json } else { round.text(&Names::ask(&args.admin)) }));
+    // A round covers only the pairs of one node, so a person also gets the state of the others. The
+    // round's result stands if that request fails, as it does with an earlier release.
+    if !args.admin.json
+        && Screen::new().is_terminal()
+        && let Ok((pairs, _)) = pairs(args).and_then(Answer::read_as::<Pairs>)
+    {
+        warn(&pairs.warnings);
+        note(&format!("{:>16}: {}", "whole cluster", summary(&pairs.rows).trim_end()));
+    }
+    if round.failures.is_empty() { exit } else { Exit::Failed }
+}
+
+/// Requests the comparison of all pairs of replicas.
+fn pairs(args: &RepairArgs) -> Result<Answer, AdminError> {
+    let query = args.table.iter().map(|table| ("table", table.as_str()));
+    Answer::get_with(&args.admin, "/api/repair/pairs", &query.collect::<Vec<_>>())
+}
+
+/// Returns the number of a round that does what `args` asks: a running one, or else a new one.
+fn begin_or_join(args: &RepairArgs) -> Result<u64, AdminError> {
+    for _ in 0..OTHER_ROUNDS_MAX {
+        match begin(args) {
+            Err(AdminError::Refused { message, .. }) if message.contains("already running") => {}
+            begun => return begun.map(|(id, _)| id),
+        }
+        let answer = Answer::get(&args.admin, "/api/repair?exchanges=false")?;
+        let (RepairStatus { round }, _) = answer.read_as()?;
+        let Some(running) = round.filter(|round| !round.is_done) else { continue };
+        let has_tables = running.table.is_none() || running.table == args.table;
+        if has_tables && running.preview == args.preview {
+            note(&format!("joining repair round {}, which is already running", running.id));
+            return Ok(running.id);
+        }
+        note(&format!("waiting for repair round {}, which has other options", running.id));
+        wait(args, running.id)?;
+    }
+    begin(args).map(|(id, _)| id)
 }
 
 /// Starts a round. Returns its number and the raw response.
@@ -123,8 +180,9 @@ fn begin(args: &RepairArgs) -> Result<(u64, String), AdminError> {
 /// Polls the round until it ends, printing its progress periodically.
 fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
     let mut silent = 0;
+    let path = format!("/api/repair?exchanges=false&round={id}");
     for look in 0_usize.. {
-        let answer = match Answer::get(&args.admin, "/api/repair?exchanges=false") {
+        let answer = match Answer::get(&args.admin, &path) {
             // A node restarts when it finds disk corruption.
             Err(AdminError::Unreachable { .. }) if silent < SILENT_MAX => {
                 silent += 1;
@@ -134,7 +192,7 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
             answer => answer?,
         };
         let (told, text): (RepairStatus, String) = answer.read_as()?;
-        // A different round means that the node restarted or that a later round was started.
+        // An earlier release ignores the id and sends its last round.
         let round = told.round.filter(|round| round.id == id);
         let Some(round) = round else {
             return Err(Answer::gone(&args.admin, GONE));

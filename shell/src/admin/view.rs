@@ -1,12 +1,16 @@
 //! `starling view`: prints one of a node's `system_views` tables, as `SELECT` would.
+//!
+//! On a terminal, the name of a per-node view selects its cluster-wide view if it has one. Scripts
+//! get exactly the view that they name.
 
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
-use super::http::Answer;
-use super::{AdminArgs, ended};
+use super::http::{AdminError, Answer};
+use super::{AdminArgs, ended, warn};
 use crate::Exit;
 use crate::print::Table;
+use crate::screen::{Screen, note};
 
 /// `starling view`.
 #[derive(Debug, Clone, clap::Args)]
@@ -15,11 +19,14 @@ pub struct ViewArgs {
     admin: AdminArgs,
     /// The view to show. Omit it to list all views.
     name: Option<String>,
+    /// On a terminal, show only this node's rows instead of the view `cluster_NAME`.
+    #[arg(long)]
+    local: bool,
 }
 
 /// Runs `starling view`.
 pub fn view(args: &ViewArgs) -> Exit {
-    let ViewArgs { admin, name } = args;
+    let ViewArgs { admin, name, local } = args;
     let Some(name) = name else {
         let answer = Answer::get(admin, "/api/view");
         return ended(answer.and_then(|answer| answer.text(admin, |views: Views| views.text())));
@@ -27,8 +34,26 @@ pub fn view(args: &ViewArgs) -> Exit {
     // Keep invalid view names out of the URL path.
     let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
     let name = if is_plain { name.as_str() } else { "unknown" };
-    let answer = Answer::get(admin, &format!("/api/view/{name}"));
-    ended(answer.and_then(|answer| answer.text(admin, |view: View| view.text())))
+    let name = if *local || admin.json { Ok(name.to_owned()) } else { widest(admin, name) };
+    let answer = name.and_then(|name| Answer::get(admin, &format!("/api/view/{name}")));
+    let text = |view: View| {
+        warn(&view.warnings);
+        view.text()
+    };
+    ended(answer.and_then(|answer| answer.text(admin, text)))
+}
+
+/// Returns the view to show for `name`. Tells a script's user if there is a cluster-wide view.
+fn widest(admin: &AdminArgs, name: &str) -> Result<String, AdminError> {
+    let (Views { views }, _) = Answer::get(admin, "/api/view")?.read_as()?;
+    let of_cluster = format!("cluster_{name}");
+    if views.iter().any(|view| view.name == of_cluster) {
+        if Screen::new().is_terminal() {
+            return Ok(of_cluster);
+        }
+        note(&format!("the view {name} covers one node; {of_cluster} covers all nodes"));
+    }
+    Ok(name.to_owned())
 }
 
 /// The views that a node has.
@@ -49,6 +74,8 @@ struct View {
     columns: Vec<String>,
     rows: Vec<Map<String, Json>>,
     is_complete: bool,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 impl Views {

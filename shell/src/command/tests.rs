@@ -44,7 +44,8 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
         ("SHOW HOST", Command::Show(Show::Host)),
         ("SHOW RING", Command::Show(Show::Ring)),
         ("SHOW HINTS", Command::Show(Show::Hints)),
-        ("SHOW REPAIR", Command::Show(Show::Repair)),
+        ("SHOW REPAIR", Command::Show(Show::Repair(None))),
+        ("SHOW REPAIR k.T", Command::Show(Show::Repair(Some("k.T".to_owned())))),
         ("SHOW SESSION aBc", Command::Show(Show::Session("aBc".to_owned()))),
         (
             "SHOW REPLICAS carts 'a b', 1",

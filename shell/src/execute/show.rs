@@ -10,13 +10,6 @@ use crate::causal::SiblingsTable;
 use crate::command::{Show, terms};
 use crate::print::{Expand, Format};
 
-/// The pending hints for each node.
-const HINTS: &str = "SELECT address, port, state, pending, delivered, is_stuck, seconds_left \
-                     FROM system_views.hints";
-/// The progress of anti-entropy between the node and its peers.
-const REPAIR: &str = "SELECT keyspace_name, table_name, address, port, partitions, complete, \
-                      oldest_seconds, differences, failure FROM system_views.repair";
-
 impl Shell {
     /// Executes a SHOW command.
     pub(super) async fn show(&mut self, what: Show) -> Result<(), ShellError> {
@@ -33,8 +26,8 @@ impl Shell {
             Show::Siblings { table, key } => self.show_siblings(&table, &key).await,
             Show::Ring => self.show_ring().await,
             Show::WholeRing => self.show_whole_ring().await,
-            Show::Hints => self.statement(HINTS).await,
-            Show::Repair => self.statement(REPAIR).await,
+            Show::Hints => self.show_hints().await,
+            Show::Repair(table) => self.show_repair(table.as_deref()).await,
         }
     }
 

@@ -44,3 +44,4 @@ mod timeouts;
 mod typed_rows;
 mod types;
 mod upgrade;
+mod views;

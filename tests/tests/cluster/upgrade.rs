@@ -22,6 +22,7 @@ use crate::chaos::settle;
 use crate::growth::application::{Application, DEFINITIONS, Refused};
 use crate::growth::wait_settled;
 use crate::schema_size::{KEYSPACE, commented, problems};
+use crate::views::succeed;
 
 /// The error for a membership change while a node of the first release is live.
 const UPGRADE_FIRST: &str = "needs a newer release on all nodes: upgrade";
@@ -225,10 +226,32 @@ fn serve_together(release: &str) -> Result<()> {
             node.client()?.run(&commented(&format!("t{upgraded}_{number}"), 1_000))?;
         }
         cluster.wait_schema()?;
+        name_the_outdated(&cluster, upgraded + 1)?;
     }
     // A schema change needs a quorum of the upgraded nodes.
     cluster.define(&["ALTER TABLE app.kept ADD w int"])?;
     cluster.finish()
+}
+
+/// Checks that cluster-wide views name the nodes after the first `upgraded` ones as missing, and
+/// that the commands say so if such a node can show only itself.
+fn name_the_outdated(cluster: &Cluster, upgraded: usize) -> Result<()> {
+    let nodes = cluster.addresses();
+    wait::until_ok("the outdated nodes to be named", READY_LIMIT, || {
+        let mut client = cluster.nodes()[0].client()?;
+        let select = "SELECT node FROM system_views.cluster_disk_usage WHERE table_name = 'kept'";
+        let (reported, warning) = (client.rows(select)?.count(), client.warnings().concat());
+        let is_named = |node| warning.contains(&format!("{node} (earlier release)"));
+        ensure!(reported == upgraded && nodes[upgraded..].iter().all(is_named), "{warning}");
+        Ok(())
+    })?;
+    let Some(outdated) = nodes.get(upgraded) else { return Ok(()) };
+    for node in [nodes[0], *outdated] {
+        let shown = succeed(node, &["hints"])?;
+        let is_honest = !shown.stdout.contains("up to date");
+        ensure!(is_honest && shown.stderr.contains("earlier release"), "{shown:?}");
+    }
+    Ok(())
 }
 
 /// Writes a row through each running node, and reads all rows through each.

@@ -36,7 +36,15 @@ impl BoundSelect {
     /// # Errors
     /// Returns the error of a failed function call.
     pub(super) fn rows(&self, records: Vec<Record>) -> Result<LocalRows, PlanError> {
-        let rows = cells(self.table, records).filter(|cells| self.passes(cells));
+        self.rows_of(cells(self.table, records))
+    }
+
+    /// Like [`Self::rows`], for rows that are already serialized.
+    pub(super) fn rows_of(
+        &self,
+        rows: impl Iterator<Item = Cells>,
+    ) -> Result<LocalRows, PlanError> {
+        let rows = rows.filter(|cells| self.passes(cells));
         // The result is not paged, so all its rows share one budget.
         let budget = Budget::of_values(self.bytes_max);
         let rows = if self.group_by.is_empty() {

@@ -13,6 +13,7 @@ use schema::{Snapshot, Table};
 use uuid::Uuid;
 
 use super::bound::BoundSelect;
+use super::gathered::{NodeRows, combine};
 use super::replicas::RowLookup;
 use super::table::{NodeTable, Record};
 use crate::error::PlanError;
@@ -58,13 +59,38 @@ impl NodeQuery {
 
     /// Returns the user tables about which the query may select rows, and that the client may read.
     pub fn selected_tables(&self, snapshot: &Snapshot) -> Vec<Arc<Table>> {
+        let mut tables = self.named_tables(snapshot);
+        tables.retain(|it| self.may_select(&it.keyspace, &it.name));
+        tables
+    }
+
+    /// Returns the user tables about which the query may select rows.
+    pub fn named_tables(&self, snapshot: &Snapshot) -> Vec<Arc<Table>> {
         let allows = |column, name: &str| {
             self.select.allowed(column).is_none_or(|allowed| allowed.contains(name.as_bytes()))
         };
         let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
         let selected = tables
             .filter(|it| allows("keyspace_name", &it.keyspace) && allows("table_name", &it.name));
-        selected.filter(|it| self.may_select(&it.keyspace, &it.name)).cloned().collect()
+        selected.cloned().collect()
+    }
+
+    /// Returns the allowed values of `keyspace_name` and `table_name`, where they are restricted.
+    pub fn table_filters(&self) -> Vec<(String, Vec<String>)> {
+        let filter = |column: &str| {
+            let names = self.select.allowed(column)?.iter();
+            let names = names.filter_map(|name| String::from_utf8(name.clone()).ok());
+            Some((column.to_owned(), names.collect()))
+        };
+        ["keyspace_name", "table_name"].into_iter().filter_map(filter).collect()
+    }
+
+    /// Computes the result of a [`NodeTable::Cluster`] table from the rows of its per-node view.
+    ///
+    /// # Errors
+    /// Returns the error of a failed function call.
+    pub fn answer_of_nodes(&self, nodes: Vec<NodeRows>) -> Result<LocalRows, PlanError> {
+        self.select.rows_of(combine(self.select.table, nodes).into_iter())
     }
 
     /// Computes the result from the table's [records](super::records).

@@ -28,7 +28,7 @@ pub(super) enum Rows {
 }
 
 /// A column of a system table.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct SystemColumn {
     pub(super) name: &'static str,
     pub(super) part: Part,
@@ -96,6 +96,10 @@ pub enum NodeTable {
     Hints,
     /// `system_views.repair`.
     Repair,
+    /// `system_views.repair_pairs`.
+    RepairPairs,
+    /// `system_views.cluster_NAME`: the rows of the view with this name from all members.
+    Cluster(&'static str),
     /// `system_views.conflicts`.
     Conflicts,
     /// `system_views.replicas`.

@@ -2,7 +2,7 @@
 //! with siblings.
 //!
 //! Except for `ring` and `nodes`, they show only local state: the hints that this node stores, the
-//! repairs that it started, and its local data.
+//! repairs that it started, and its local data. `gathered` combines them for all nodes.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -260,10 +260,10 @@ fn state(is_up: bool) -> Value {
     text(if is_up { "up" } else { "down" })
 }
 
-fn count(count: usize) -> Value {
+pub(super) fn count(count: usize) -> Value {
     Value::Int(count.try_into().unwrap_or(i32::MAX))
 }
 
-fn many(count: u64) -> Value {
+pub(super) fn many(count: u64) -> Value {
     Value::Bigint(count.try_into().unwrap_or(i64::MAX))
 }

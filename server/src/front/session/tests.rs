@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Faults;
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
-use crate::front::{FrontParts, NodeViews, ViewFailure};
+use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
 use crate::network::TcpNetwork;
 use crate::peer::{Class, Handshake, Hello, PROTOCOL, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
@@ -57,6 +57,10 @@ impl NodeViews for NoViews {
 
     fn exchanges(&self) -> Vec<RepairStats> {
         Vec::new()
+    }
+
+    async fn repair_pairs(&self, _: Vec<Arc<schema::Table>>) -> (Vec<plan::RepairPair>, Coverage) {
+        Default::default()
     }
 
     fn table_sizes(&self) -> Vec<TableSize> {

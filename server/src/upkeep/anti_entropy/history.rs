@@ -33,6 +33,7 @@ struct Entries {
     /// `equal`. All times are in wall clock microseconds.
     complete_us: BTreeMap<u16, i64>,
     differences: u64,
+    rows_repaired: u64,
     failure: Option<String>,
 }
 
@@ -67,6 +68,8 @@ pub struct PeerRepairStatus {
     pub complete_ms: BTreeMap<u16, i64>,
     /// Rows found to differ since the node started.
     pub differences: u64,
+    /// Rows sent and received to repair them.
+    pub rows_repaired: u64,
     /// Why the last session failed. `None` if it succeeded.
     pub failure: Option<String>,
 }
@@ -96,6 +99,11 @@ impl RepairHistory {
         }
         entry.differences += differences;
         entry.failure = failure;
+    }
+
+    /// Counts the rows that a session has sent and received.
+    pub(super) fn note_repaired(&self, share: &SharedRanges, rows: u64) {
+        self.entries().entry((share.table_epoch, share.peer)).or_default().rows_repaired += rows;
     }
 
     /// Records that a peer had the same Merkle root for a ring partition as this node.
@@ -229,6 +237,7 @@ impl RepairHistory {
                     .map(|(number, us)| (number, us / 1_000))
                     .collect(),
                 differences: entry.map_or(0, |entry| entry.differences),
+                rows_repaired: entry.map_or(0, |entry| entry.rows_repaired),
                 failure: entry.and_then(|entry| entry.failure.clone()),
             }
         };

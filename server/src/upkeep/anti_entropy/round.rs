@@ -3,7 +3,7 @@
 //! Both sides read every bucket from disk. The node compares with every live replica, regardless of
 //! which of the two starts background sessions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +25,9 @@ const SPREADS_MAX: usize = 2;
 
 /// The maximum number of failures that a round reports.
 const FAILURES_MAX: usize = 20;
+
+/// The number of earlier rounds that are kept for the commands that wait for them.
+const EARLIER_MAX: usize = 16;
 
 /// The parameters of a requested round.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -103,12 +106,18 @@ pub struct PeerRound {
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     last: Mutex<Option<Round>>,
+    /// The rounds before `last`, newest first. Lock `last` first.
+    earlier: Mutex<VecDeque<Round>>,
     is_asked: Notify,
 }
 
 impl Rounds {
     fn last(&self) -> MutexGuard<'_, Option<Round>> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn earlier(&self) -> MutexGuard<'_, VecDeque<Round>> {
+        self.earlier.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn update(&self, change: impl FnOnce(&mut Round)) {
@@ -166,7 +175,11 @@ impl AntiEntropy {
             return Err(RoundRefusal::Busy);
         }
         let id = last.as_ref().map_or(0, |round| round.id) + 1;
-        *last = Some(Round { id, request, ..Round::default() });
+        if let Some(finished) = last.replace(Round { id, request, ..Round::default() }) {
+            let mut earlier = self.rounds.earlier();
+            earlier.push_front(finished);
+            earlier.truncate(EARLIER_MAX);
+        }
         self.rounds.is_asked.notify_one();
         Ok(id)
     }
@@ -174,6 +187,13 @@ impl AntiEntropy {
     /// Returns the progress of the most recently requested round, if any.
     pub fn last_round(&self) -> Option<Round> {
         self.rounds.last().clone()
+    }
+
+    /// Returns the progress of a recent round.
+    pub fn round_numbered(&self, id: u64) -> Option<Round> {
+        let last = self.rounds.last();
+        let earlier = self.rounds.earlier();
+        last.iter().chain(earlier.iter()).find(|round| round.id == id).cloned()
     }
 
     /// Runs the scrubber and the requested rounds until the task is dropped.

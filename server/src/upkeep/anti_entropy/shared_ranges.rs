@@ -46,6 +46,12 @@ pub(super) fn shares_with(snapshot: &Snapshot, me: HostId, peer: HostId) -> Vec<
     shares_where(snapshot, me, |host| host == peer)
 }
 
+/// Returns the ranges of one table that `me` shares with other nodes, one entry per peer.
+pub(super) fn shares_of_table(snapshot: &Snapshot, me: HostId, table: &Table) -> Vec<SharedRanges> {
+    let by_peer = partitions_by_peer(snapshot, &table.keyspace, me, |_| true);
+    by_peer.iter().map(|(peer, partitions)| SharedRanges::new(table, *peer, partitions)).collect()
+}
+
 /// Returns `partitions` of each table of a keyspace, whichever nodes are their replicas.
 pub(super) fn keyspace_shares(
     snapshot: &Snapshot,
@@ -63,21 +69,33 @@ fn shares_where(
     is_wanted: impl Fn(HostId) -> bool,
 ) -> Vec<SharedRanges> {
     let mut shares = Vec::new();
-    for entry in snapshot.keyspaces.values() {
-        let mut by_peer: BTreeMap<HostId, Vec<u16>> = BTreeMap::new();
-        for partition in snapshot.ring.partitions().iter() {
-            let replicas = entry.placement.replicas(partition);
-            if replicas.contains(&me) {
-                for peer in replicas.iter().filter(|host| **host != me && is_wanted(**host)) {
-                    by_peer.entry(*peer).or_default().push(partition.number());
-                }
-            }
-        }
+    for (keyspace, entry) in &snapshot.keyspaces {
+        let by_peer = partitions_by_peer(snapshot, keyspace, me, &is_wanted);
         for table in entry.tables.values() {
             shares.extend(by_peer.iter().map(|(peer, it)| SharedRanges::new(table, *peer, it)));
         }
     }
     shares
+}
+
+/// Returns the ring partitions of a keyspace that `me` shares with each wanted peer.
+fn partitions_by_peer(
+    snapshot: &Snapshot,
+    keyspace: &str,
+    me: HostId,
+    is_wanted: impl Fn(HostId) -> bool,
+) -> BTreeMap<HostId, Vec<u16>> {
+    let mut by_peer: BTreeMap<HostId, Vec<u16>> = BTreeMap::new();
+    let Some(entry) = snapshot.keyspaces.get(keyspace) else { return by_peer };
+    for partition in snapshot.ring.partitions().iter() {
+        let replicas = entry.placement.replicas(partition);
+        if replicas.contains(&me) {
+            for peer in replicas.iter().filter(|host| **host != me && is_wanted(**host)) {
+                by_peer.entry(*peer).or_default().push(partition.number());
+            }
+        }
+    }
+    by_peer
 }
 
 /// Returns the ring partitions that `me` is a replica of, for each table.

@@ -17,6 +17,14 @@ pub(super) fn check(node: &Node) -> Result<()> {
         let text = |column| rows.text(row, column);
         let (view, name, kind) = (text("table_name")?, text("column_name")?, text("type")?);
         let key = text("kind")?.trim_end_matches("_key").replace("regular", "");
+        // One section describes all cluster-wide views, by the columns that they share.
+        if let Some(per_node) = view.strip_prefix("cluster_") {
+            views.insert(format!("[`{view}`](#cluster-wide-views)"));
+            if (name, kind, key.as_str()) != ("node", "text", "clustering") {
+                columns.insert(format!("{per_node}: {name} | {kind} | {key}"));
+            }
+            continue;
+        }
         views.insert(format!("[`{view}`](#{view})"));
         columns.insert(format!("{view}: {name} | {kind} | {key}"));
     }

@@ -54,7 +54,15 @@ fn probes_are_open_looking_needs_a_grant_and_changing_needs_a_superuser() -> Res
     ])?;
     let token = secret.first().admin_token();
     let bearer = |token: &str| format!("Authorization: Bearer {token}\r\n");
-    let looks = ["GET /", "GET /api/status", "GET /api/view/clients", "GET /api/secure"];
+    let looks = [
+        "GET /",
+        "GET /api/status",
+        "GET /api/view/clients",
+        "GET /api/secure",
+        "GET /api/view/cluster_hints",
+        "GET /api/hints?cluster=true",
+        "GET /api/repair/pairs",
+    ];
     let change = "POST /api/secure/reset-admin";
     for (credentials, may_look, may_change) in [
         (String::new(), 401, 401),

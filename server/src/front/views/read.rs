@@ -1,0 +1,148 @@
+//! Reads a `system_views` table without a CQL client: for the admin port and for other nodes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use plan::{LocalRows, Plan, TypeNames};
+use schema::access::Rights;
+use serde::Serialize;
+use serde_json::{Map, Value as Json};
+use sql::Name;
+use types::{Consistency, CqlType, Value};
+use wire::{ErrorKind, ErrorReply, QueryParams, Values};
+
+use super::gathered::{Coverage, MissingNode};
+use crate::front::Front;
+use crate::front::statement::parse;
+
+/// The time limit of [`Front::view`].
+const VIEW_TIME: Duration = Duration::from_secs(2);
+/// No further page is read once there are this many rows.
+const VIEW_ROWS: usize = 10_000;
+
+/// The contents of a `system_views` table, for the admin API.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct View {
+    /// The column names, in order.
+    pub columns: Vec<&'static str>,
+    /// The rows, each with all columns.
+    pub rows: Vec<Map<String, Json>>,
+    /// Whether no limit of time or size has cut `rows` short.
+    pub is_complete: bool,
+    /// The nodes that a cluster-wide view does not include.
+    pub missing: Vec<MissingNode>,
+    /// The warnings that a CQL client would get.
+    pub warnings: Vec<String>,
+}
+
+/// The serialized rows of a view.
+pub(super) struct RawView {
+    pub(super) columns: Vec<(&'static str, CqlType)>,
+    pub(super) rows: Vec<Vec<Option<Bytes>>>,
+    /// Whether pages were left unread.
+    pub(super) has_more: bool,
+    pub(super) coverage: Coverage,
+}
+
+impl Front {
+    /// Returns the result of `SELECT * FROM system_views.name`, or `None` if there is no such
+    /// table.
+    ///
+    /// # Errors
+    /// The error that a CQL client would get.
+    pub async fn view(&self, name: &str) -> Result<Option<View>, ErrorReply> {
+        self.view_where(name, &[]).await
+    }
+
+    /// Like [`Self::view`], but each of `filters` restricts a text column to some values.
+    pub async fn view_where(
+        &self,
+        name: &str,
+        filters: &[(String, Vec<String>)],
+    ) -> Result<Option<View>, ErrorReply> {
+        let Some(view) = self.read_view(name, filters, VIEW_TIME).await? else { return Ok(None) };
+        let RawView { columns, rows, has_more, coverage } = view;
+        let object = |row: Vec<Option<Bytes>>| {
+            let cells = columns.iter().zip(row).map(|((name, ty), cell)| {
+                let value = cell.and_then(|bytes| Value::decode(ty, &bytes).ok());
+                ((*name).to_owned(), value.as_ref().map_or(Json::Null, Value::to_json))
+            });
+            cells.collect()
+        };
+        Ok(Some(View {
+            columns: columns.iter().map(|(name, _)| *name).collect(),
+            rows: rows.into_iter().map(object).collect(),
+            is_complete: !has_more && coverage.limits.is_empty(),
+            missing: coverage.missing.iter().map(MissingNode::from).collect(),
+            warnings: coverage.warnings(),
+        }))
+    }
+
+    /// Reads pages of a view until it ends, or `time_max` or the row limit is reached.
+    pub(super) async fn read_view(
+        &self,
+        name: &str,
+        filters: &[(String, Vec<String>)],
+        time_max: Duration,
+    ) -> Result<Option<RawView>, ErrorReply> {
+        let Some((name, _, columns)) = plan::views().find(|(known, ..)| *known == name) else {
+            return Ok(None);
+        };
+        let names: Vec<&str> = columns.iter().map(|(name, _)| *name).collect();
+        // Quote the names, because some are CQL keywords.
+        let quoted = format!("\"{}\"", names.join("\", \""));
+        let clause = where_clause(filters);
+        let select = parse(&format!("SELECT {quoted} FROM system_views.{name}{clause}"))?;
+        let until = self.parts.clock.now() + time_max;
+        let (mut rows, mut paging_state) = (Vec::new(), None);
+        loop {
+            let (page, coverage) = self.page_of_view(&select, paging_state).await?;
+            rows.extend(page.rows);
+            paging_state = page.paging_state;
+            let has_more = paging_state.is_some();
+            if !has_more || rows.len() >= VIEW_ROWS || self.parts.clock.now() >= until {
+                return Ok(Some(RawView { columns, rows, has_more, coverage }));
+            }
+        }
+    }
+
+    async fn page_of_view(
+        &self,
+        select: &sql::Statement,
+        paging_state: Option<Bytes>,
+    ) -> Result<(LocalRows, Coverage), ErrorReply> {
+        let params = QueryParams {
+            consistency: Consistency::One,
+            values: Values::default(),
+            skip_metadata: false,
+            page_size: None,
+            paging_state,
+            serial_consistency: None,
+            timestamp_us: None,
+            overrides: None,
+        };
+        let snapshot = self.snapshot()?;
+        let prepared = plan::prepare(select, None, &snapshot)?;
+        let peer_metadata = self.parts.cluster.peer_metadata();
+        // The admin port or the requesting node has checked its client. These rights allow every
+        // view.
+        let (names, rights) = (TypeNames::Quoted, Rights::anonymous());
+        let request = self.bind_context(&params, names, &snapshot, &rights, &peer_metadata);
+        match prepared.bind(&params.values, &request)? {
+            Plan::Rows(rows) => Ok((rows, Coverage::default())),
+            Plan::Node(query) => self.query_view(*query).await,
+            Plan::Conflicts(op) => Ok((self.scan_conflicts(*op).await?, Coverage::default())),
+            _ => Err(ErrorKind::Server.into()),
+        }
+    }
+}
+
+/// Formats restrictions of text columns. Names and values are quoted as CQL requires.
+fn where_clause(filters: &[(String, Vec<String>)]) -> String {
+    let relation = |(column, values): &(String, Vec<String>)| {
+        let values: Vec<_> = values.iter().map(|it| Value::Text(it.clone()).to_string()).collect();
+        format!("{} IN ({})", Name::new(column), values.join(", "))
+    };
+    let relations: Vec<_> = filters.iter().map(relation).collect();
+    if relations.is_empty() { String::new() } else { format!(" WHERE {}", relations.join(" AND ")) }
+}

@@ -1,0 +1,78 @@
+//! This replica's Merkle roots and repair history, for a node that compares all replicas.
+//!
+//! The types are sent between nodes. A change of their fields needs a new name of the report.
+
+use std::collections::BTreeMap;
+
+use repair::merkle::Digest;
+use ring::HostId;
+use schema::{TableEpoch, TableId};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::AntiEntropy;
+use super::moved::STREAMING_AGE_MAX;
+use super::shared_ranges::{shares_of_table, tokens_of};
+
+/// The anti-entropy state of one table on one replica.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct TableRoots {
+    /// The current Merkle roots, by ring partition.
+    pub roots: BTreeMap<u16, Digest>,
+    /// Whether `roots` has every ring partition that the node replicates.
+    pub is_complete: bool,
+    /// The repair history with each other replica.
+    pub peers: BTreeMap<HostId, PeerHistory>,
+}
+
+/// The repair history of one table with one peer.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PeerHistory {
+    /// Seconds since all shared ring partitions were last compared, if they ever were.
+    pub compared_s: Option<u64>,
+    /// Rows sent and received in the sessions that this node started, since its startup.
+    pub rows_repaired: u64,
+    /// Why the last session failed. `None` if it succeeded.
+    pub failure: Option<String>,
+}
+
+impl AntiEntropy {
+    /// Returns the state of each current table epoch among `tables`, by table id.
+    ///
+    /// No scan starts after `deadline`, and only cached roots are used from then on. The scanned
+    /// roots stay cached, so a repeated request gets further.
+    pub async fn table_roots(
+        &self,
+        tables: &[TableEpoch],
+        deadline: Instant,
+    ) -> BTreeMap<u32, TableRoots> {
+        let mut all = BTreeMap::new();
+        let Some(snapshot) = self.cluster.snapshot() else { return all };
+        let (me, store) = (self.cluster.me(), self.replica.store_identity().store);
+        for &table_epoch in tables {
+            let table = snapshot.table_by_id(TableId(table_epoch.table));
+            let Some(table) = table.filter(|it| it.epoch == table_epoch.epoch) else { continue };
+            let (mut roots, mut is_complete) = (BTreeMap::new(), true);
+            for partition in snapshot.ring.partitions().iter() {
+                let number = partition.number();
+                let Some(tokens) = tokens_of(&snapshot, table_epoch, number, me) else { continue };
+                let held = if self.clock.now() < deadline {
+                    Some(self.digests.of(table_epoch, number, &tokens, STREAMING_AGE_MAX).await)
+                } else {
+                    self.digests.unchanged(table_epoch, number, &tokens, STREAMING_AGE_MAX)
+                };
+                is_complete &= held.is_some();
+                roots.extend(held.map(|held| (number, held.tree.root())));
+            }
+            let shares = shares_of_table(&snapshot, me, table);
+            let statuses = self.history.show(store, &shares, self.clock.wall_us(), false);
+            let peers = shares.iter().zip(statuses).map(|(share, status)| {
+                let (compared_s, rows_repaired) = (status.oldest_s, status.rows_repaired);
+                (share.peer, PeerHistory { compared_s, rows_repaired, failure: status.failure })
+            });
+            all.insert(table.id.0, TableRoots { roots, is_complete, peers: peers.collect() });
+            tokio::task::yield_now().await;
+        }
+        all
+    }
+}
