@@ -22,6 +22,7 @@
 #   make prove-kubernetes runs docker/k8s on a local Kubernetes; needs root, see docker/test/kubernetes
 #   make package          a tarball and a Debian package, in target/package or OUT=DIRECTORY
 #   make prove-install    follows the install guide, with cargo and on a fresh Debian; needs root
+#   make prove-examples   the manual's Java and Go examples; JAVA_DRIVER=DIRECTORY has the driver's jars
 #   make deny             licences, advisories and sources of the dependencies
 #   make deps             installs what a Debian 12 with git, make and curl lacks
 #
@@ -31,7 +32,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -202,6 +203,13 @@ prove-kubernetes: image
 prove-install: build-deps
 	$(call apt,debootstrap systemd-container)
 	package/prove $(PROVED)/install
+
+prove-examples: deps build
+	@[ -d '$(JAVA_DRIVER)' ] || { echo 'Set JAVA_DRIVER to a directory with the jars of' \
+	    'org.apache.cassandra:java-driver-core and its dependencies.'; exit 1; }
+	$(call apt,default-jdk-headless golang-go golang-github-gocql-gocql-dev)
+	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) cargo nextest run --release --locked --workspace --profile prove \
+	    --run-ignored only -E 'binary(=cluster) and test(/^examples::/)'
 
 deny:
 	@cargo deny --version >/dev/null 2>&1 || \

@@ -1,5 +1,7 @@
 //! The commands and options of a page of the manual, and which of them a test has run.
 
+pub mod examples;
+
 use std::cell::RefCell;
 use std::fs;
 
@@ -91,15 +93,20 @@ impl Manual {
     }
 
     /// Returns the lines of all shell blocks, without comments.
-    fn commands(&self) -> impl Iterator<Item = String> {
-        let lines =
-            self.blocks("sh").flat_map(str::lines).filter_map(|line| line.split('#').next());
-        let lines = lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
-        lines.filter(|line| !line.is_empty())
+    pub fn commands(&self) -> impl Iterator<Item = String> {
+        self.blocks("sh").flat_map(command_lines)
     }
 
     fn blocks(&self, language: &str) -> impl Iterator<Item = &str> {
         let blocks = self.text.split("```").skip(1).step_by(2);
         blocks.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
     }
+}
+
+/// Splits a shell block into its commands, without comments and with single spaces.
+pub fn command_lines(block: &str) -> Vec<String> {
+    let joined = block.replace("\\\n", "");
+    let lines = joined.lines().filter_map(|line| line.split('#').next());
+    let lines = lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
+    lines.filter(|line| !line.is_empty()).collect()
 }

@@ -16,6 +16,7 @@ mod ddl;
 mod durability;
 mod estimates;
 mod events;
+mod examples;
 mod failure;
 mod formation;
 mod growth;

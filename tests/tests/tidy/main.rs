@@ -3,6 +3,7 @@
 mod architecture;
 mod circles;
 mod crates;
+mod manual;
 mod purity;
 mod rooms;
 mod text;

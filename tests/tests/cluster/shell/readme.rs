@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
+use starling_tests::manual::examples;
 use starling_tests::python::{self, Python};
-use starling_tests::{Cluster, Reply, place, wait};
+use starling_tests::{Cluster, place, wait};
 
 use super::{rows, succeed};
 
@@ -16,14 +17,6 @@ use super::{rows, succeed};
 const LIMIT: Duration = Duration::from_mins(1);
 /// Timeout for a cold build of a crate that uses the driver.
 const BUILD_LIMIT: Duration = Duration::from_mins(9);
-
-/// The blocks of one language on a page of the manual, in order.
-fn blocks(page: &str, language: &str) -> Result<Vec<String>> {
-    let text = fs::read_to_string(place::repository().join(page))?;
-    let blocks = text.split("\n```").skip(1).step_by(2);
-    let of_language = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
-    Ok(of_language.map(str::to_owned).collect())
-}
 
 /// A cluster with the tables of the tour.
 fn shop(name: &str) -> Result<Cluster> {
@@ -42,7 +35,7 @@ fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
     let host = cluster.addresses()[0].to_string();
     let directory = place::scratch("tour")?;
     let script = directory.path().join("tour.cql");
-    fs::write(&script, blocks("README.md", "sql")?.first().context("README has a tour")?)?;
+    fs::write(&script, examples::code("README.md", "sql")?.first().context("README has a tour")?)?;
     let script = script.to_str().context("the name is not UTF-8")?;
     let stdout = succeed(&["shell", &host, "-f", script, "--format", "json"])?;
 
@@ -52,21 +45,6 @@ fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
     siblings.sort_by_key(Value::to_string);
     assert_eq!(siblings, [serde_json::json!(["milk"]), serde_json::json!(["tea"])]);
     assert_eq!(items[2], serde_json::json!(["milk", "tea"]));
-    cluster.finish()
-}
-
-#[test]
-fn statements_that_the_manual_shows_to_drivers_are_understood() -> Result<()> {
-    let cluster = shop("manual")?;
-    let mut client = cluster.nodes()[0].client()?;
-    let statements = blocks("docs/concepts/siblings.md", "sql")?;
-    for line in statements.first().context("the page has statements")?.lines() {
-        if line.starts_with("--") {
-            continue;
-        }
-        let reply = client.prepare(line)?;
-        ensure!(matches!(reply, Reply::Prepared(_)), "{line}: {reply:?}");
-    }
     cluster.finish()
 }
 
@@ -106,7 +84,7 @@ fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> 
 
 /// Returns the README's two programs in one language, pointed at this cluster.
 fn here(language: &str, host: &str) -> Result<[String; 2]> {
-    let programs = blocks("README.md", language)?;
+    let programs = examples::code("README.md", language)?;
     let programs: Vec<_> = programs.iter().map(|it| it.replace("127.0.0.1", host)).collect();
     programs.try_into().map_err(|all: Vec<_>| anyhow::anyhow!("{} programs", all.len()))
 }
