@@ -33,6 +33,8 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/from-cassandra.md", &["java", "go"], JAVA_AND_GO),
     ("docs/how-to/containers.md", &["sh"], "tests/tests/cluster/containers.rs"),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),
+    ("docs/reference/cql.md", &["sql"], "tests/tests/cluster/sql.rs"),
+    ("docs/reference/errors.md", &["sql"], "tests/tests/cluster/sql.rs"),
     ("docs/reference/roles.md", &["sql"], SECURED),
     ("docs/reference/shell.md", &["sh"], GENERAL),
     (
