@@ -113,7 +113,8 @@ pub fn of_page(page: &str) -> Result<Vec<Example>> {
         let Some(language) = fence.trim_start().strip_prefix("```") else { continue };
         let indent = &fence[..fence.len() - fence.trim_start().len()];
         let code = lines.by_ref().map(|(code, _)| code).take_while(|code| code.trim() != "```");
-        let text = code.flat_map(|code| [code.strip_prefix(indent).unwrap_or(code), "\n"]).collect();
+        let text =
+            code.flat_map(|code| [code.strip_prefix(indent).unwrap_or(code), "\n"]).collect();
         if language != "text" {
             examples.push(Example { page: page.into(), line, language: language.into(), text });
         }

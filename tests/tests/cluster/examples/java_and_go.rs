@@ -29,7 +29,8 @@ fn java_and_go_merge_siblings() -> Result<()> {
         ("java", "Cart.java", JAVA, "jam", &["coffee", "jam", "milk", "tea"][..]),
         ("go", "main.go", GO, "oil", &["coffee", "honey", "jam", "milk", "oil", "tea"]),
     ] {
-        let insert = format!("INSERT INTO shop.carts (who, items) VALUES ('alice', {{'{sibling}'}})");
+        let insert =
+            format!("INSERT INTO shop.carts (who, items) VALUES ('alice', {{'{sibling}'}})");
         client.run_at(&insert, Consistency::All)?;
         let program = first("docs/from-cassandra.md", language)?;
         reader.write(file, &reader.pointed_here(&program, "127.0.0.1")?)?;
