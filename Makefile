@@ -22,7 +22,7 @@
 #   make prove-kubernetes runs docker/k8s on a local Kubernetes; needs root, see docker/test/kubernetes
 #   make package          a tarball and a Debian package, in target/package or OUT=DIRECTORY
 #   make prove-install    follows the install guide, with cargo and on a fresh Debian; needs root
-#   make prove-examples   the manual's Java and Go examples; JAVA_DRIVER=DIRECTORY has the driver's jars
+#   make prove-examples   the manual's Java, Go and benchmark examples; JAVA_DRIVER=DIRECTORY of jars
 #   make deny             licences, advisories and sources of the dependencies
 #   make deps             installs what a Debian 12 with git, make and curl lacks
 #

@@ -17,6 +17,9 @@ pub const GENERAL: &str = "tests/tests/cluster/examples.rs";
 /// The test that runs examples on a secured cluster.
 pub const SECURED: &str = "tests/tests/cluster/examples/secured.rs";
 
+/// The test of the benchmark commands, which `make prove-examples` runs.
+pub const BENCHMARKS: &str = "tests/tests/cluster/examples/benchmarks.rs";
+
 /// The test of the Java and Go examples, which `make prove-examples` runs.
 const JAVA_AND_GO: &str = "tests/tests/cluster/examples/java_and_go.rs";
 
@@ -33,7 +36,10 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/from-cassandra.md", &["java", "go"], JAVA_AND_GO),
     ("docs/how-to/containers.md", &["sh"], "tests/tests/cluster/containers.rs"),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),
+    ("docs/performance.md", &["sh"], BENCHMARKS),
     ("docs/reference/cql.md", &["sql"], "tests/tests/cluster/sql.rs"),
+    ("docs/reference/driver.md", &["rust"], "driver/src/lib.rs"),
+    ("docs/reference/driver.md", &["toml"], "tests/tests/cluster/shell/readme.rs"),
     ("docs/reference/errors.md", &["sql"], "tests/tests/cluster/sql.rs"),
     ("docs/reference/roles.md", &["sql"], SECURED),
     ("docs/reference/shell.md", &["sh"], GENERAL),

@@ -3,6 +3,7 @@
 //! The README comes first, because the other pages use its tables. Only the addresses of nodes are
 //! replaced. `starling_tests::manual::examples` lists the pages that have their own tests.
 
+mod benchmarks;
 mod java_and_go;
 mod secured;
 
