@@ -65,7 +65,7 @@ use crate::trace::Traces;
 use crate::upkeep::membership::Phase;
 use collectors::SiblingLog;
 use memory::Memory;
-use replicas::RowReporter;
+use replicas::RowLookups;
 use slow::SlowQueries;
 use statement::StatementCache;
 
@@ -115,8 +115,7 @@ pub struct Front {
     memory: Arc<Memory>,
     counters: Arc<FrontCounters>,
     collectors: SiblingLog,
-    /// Serves the look-ups of all members for as long as it exists.
-    _row_reporter: Arc<RowReporter>,
+    row_lookups: Arc<RowLookups>,
     slow: SlowQueries,
     /// One permit per connection. On a node with a secret, a connection gets it when it is admitted.
     places: Arc<Semaphore>,
@@ -139,7 +138,7 @@ impl Front {
             memory: Memory::up_to(parts.config.cql.memory_max.as_len(), Arc::clone(&parts.clock)),
             counters: Arc::default(),
             collectors: SiblingLog::default(),
-            _row_reporter: RowReporter::register(&parts),
+            row_lookups: RowLookups::register(&parts),
             slow: SlowQueries::default(),
             places,
             role_changes: Semaphore::new(1),

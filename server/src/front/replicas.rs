@@ -14,6 +14,7 @@ use ring::HostId;
 use schema::access::{Actor, Rights};
 use schema::{Conflict, ReadDigest, RowCopy, RowKey, Snapshot};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 use wire::{ErrorKind, ErrorReply};
 
 use super::request::{Done, Outcome};
@@ -23,6 +24,9 @@ use crate::reports::{Gathered, Report, Reporter, missing_warning};
 
 /// Of a larger row, a member sends only the size and the digest.
 const ROW_BYTES_MAX: usize = 1 << 20;
+
+/// How many look-ups a node runs at once. Each can hold a copy of the row from every member.
+const LOOKUPS_MAX: usize = 16;
 
 /// The result of a look-up.
 #[derive(Debug)]
@@ -35,9 +39,12 @@ pub struct RowReplicas {
     pub warnings: Vec<String>,
 }
 
-/// Reports this node's copy of a row.
+/// Reports this node's copy of a row, and limits the look-ups that this node runs.
 #[derive(Debug)]
-pub(super) struct RowReporter(Arc<Coordinator>);
+pub(super) struct RowLookups {
+    coordinator: Arc<Coordinator>,
+    running: Semaphore,
+}
 
 #[derive(Serialize, Deserialize)]
 struct RowQuery {
@@ -94,6 +101,7 @@ impl Front {
     }
 
     async fn look_up(&self, snapshot: &Snapshot, lookup: RowLookup) -> RowReplicas {
+        let _turn = self.row_lookups.running.acquire().await;
         let conflict = lookup.table.conflict;
         let query = RowQuery { conflict, key: lookup.key.as_bytes().clone() };
         let Gathered { reports, mut missing } =
@@ -111,19 +119,22 @@ impl Front {
     }
 }
 
-impl RowReporter {
+impl RowLookups {
     /// Creates the reporter and registers it. It serves reports until it is dropped.
     pub(super) fn register(parts: &FrontParts) -> Arc<Self> {
-        let reporter = Arc::new(Self(Arc::clone(&parts.coordinator)));
+        let reporter = Arc::new(Self {
+            coordinator: Arc::clone(&parts.coordinator),
+            running: Semaphore::new(LOOKUPS_MAX),
+        });
         parts.reports.register::<RowReport>(&reporter);
         reporter
     }
 }
 
 #[async_trait]
-impl Reporter<RowReport> for RowReporter {
+impl Reporter<RowReport> for RowLookups {
     async fn report(&self, query: RowQuery) -> Result<RowReport, String> {
-        let (replica, cluster) = (&self.0.replica, &self.0.cluster);
+        let (replica, cluster) = (&self.coordinator.replica, &self.coordinator.cluster);
         let snapshot = cluster.snapshot().filter(|_| !replica.is_fenced()).ok_or("catching up")?;
         let key = RowKey::read(query.key).map_err(|_| "malformed query")?;
         let row = replica.fetch(query.conflict, &key).map_err(|_| "unreadable row")?;

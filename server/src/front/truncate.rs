@@ -79,9 +79,8 @@ fn require_all_live(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Result<(),
         required: count(members.len()),
         alive: count(members.len() - absent.len()),
     };
-    let names: Vec<String> = absent.iter().map(|member| member.internode.to_string()).collect();
-    let text = format!("TRUNCATE needs every node, and {} is down", names.join(", "));
-    Err(ErrorReply::new(kind, text))
+    // `Front::finish` adds the names of the nodes that are down.
+    Err(ErrorReply::new(kind, "TRUNCATE needs every node"))
 }
 
 fn unconfirmed_truncate(table: &str, snapshot: &Snapshot, lacking: &[HostId]) -> ErrorReply {

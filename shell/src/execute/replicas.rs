@@ -10,7 +10,7 @@ use super::{Shell, ShellError};
 use crate::command::terms;
 use crate::print::{Format, Table, harmless_lines};
 
-/// The width to which the lines of a copy are wrapped.
+/// The width of the layout, in characters.
 const WIDTH: usize = 100;
 
 const COLUMNS: &str = "\"token\", partition, node, role, state, stands_in_for, copy, hints_for, \
@@ -48,15 +48,12 @@ impl Shell {
 fn layout(nodes: &[Row]) -> String {
     let Some(first) = nodes.first() else { return "the row has no replicas\n".to_owned() };
     let (token, partition) = (text(first, "token"), text(first, "partition"));
-    let mut table = Table::new(["node", "role", "state", "copy", "hints for"]);
+    let mut table = node_table(nodes, usize::MAX);
+    if table.lines().any(|line| line.len() > WIDTH) {
+        table = node_table(nodes, 1);
+    }
     let mut copies: Vec<Vec<&Row>> = Vec::new();
     for node in nodes {
-        let role = match text(node, "stands_in_for") {
-            absent if absent.is_empty() => text(node, "role"),
-            absent => format!("stand-in for {absent}"),
-        };
-        let hints = texts(node, "hints_for").join(", ");
-        table.line([text(node, "node"), role, text(node, "state"), text(node, "copy"), hints]);
         let digest = text(node, "digest");
         match copies.iter_mut().find(|equal| text(equal[0], "digest") == digest) {
             Some(equal) => equal.push(node),
@@ -65,7 +62,23 @@ fn layout(nodes: &[Row]) -> String {
         }
     }
     let blocks: String = copies.iter().map(|equal| copy_block(equal)).collect();
-    format!("token {token}, ring partition {partition}\n{}{blocks}", table.text())
+    format!("token {token}, ring partition {partition}\n{table}{blocks}")
+}
+
+fn node_table(nodes: &[Row], hints_per_line: usize) -> String {
+    let mut table = Table::new(["node", "role", "state", "copy", "hints for"]);
+    for node in nodes {
+        let role = match text(node, "stands_in_for") {
+            absent if absent.is_empty() => text(node, "role"),
+            absent => format!("stand-in for {absent}"),
+        };
+        let hints = texts(node, "hints_for");
+        let mut hints = hints.chunks(hints_per_line).map(|names| names.join(", "));
+        let first = hints.next().unwrap_or_default();
+        table.line([text(node, "node"), role, text(node, "state"), text(node, "copy"), first]);
+        hints.for_each(|more| table.line(["", "", "", "", &more]));
+    }
+    table.text()
 }
 
 /// Describes the copy that all of `nodes` store.

@@ -151,6 +151,8 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
     })?;
     let refusal = client.refusal("TRUNCATE app.t")?;
     assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((3, 2))), "{refusal:?}");
+    let down = cluster.addresses()[2];
+    assert_eq!(refusal.message, format!("TRUNCATE needs every node; down: {down}"));
     assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.texts("v")?, ["kept"]);
     cluster.node(2).start()?;
     cluster.wait_ready()?;

@@ -7,6 +7,12 @@ pub enum LookupError {
     /// The query does not name exactly one row.
     #[error("system_views.replicas needs one value each for keyspace_name, table_name and key")]
     Restrictions,
+    /// The table or its keyspace does not exist.
+    #[error("table {table} does not exist")]
+    UnknownTable {
+        /// The table, with its keyspace.
+        table: String,
+    },
     /// The table is a system table.
     #[error("{table} is a system table, and has no replicas")]
     SystemTable {

@@ -13,7 +13,7 @@ mod nodes;
 use std::sync::Arc;
 
 use ring::PartitionId;
-use schema::access::Rights;
+use schema::access::{Permission, Resource, Rights, is_system_keyspace};
 use schema::{Column, RowKey, Snapshot, Table};
 use sql::{Name, Qualified};
 use types::Value;
@@ -21,11 +21,9 @@ use types::Value;
 use super::bound::BoundSelect;
 use super::table::{NodeTable, Record, Rows, SystemTable, clustering, partition, regular, text};
 use crate::bind::{BoundValues, Markers};
-use crate::catalog::{PrepareContext, Source};
 use crate::column::has_static;
 use crate::error::{LookupError, PlanError};
 use crate::key::KeyPlan;
-use crate::needs::Needs;
 
 pub use content::{CopyContent, CopyEntry};
 pub use nodes::{LocalCopy, NodeCopy};
@@ -90,11 +88,13 @@ impl RowLookup {
         table: &Qualified,
         key_text: &str,
     ) -> Result<Self, PlanError> {
-        let Source::Stored(table) = PrepareContext { keyspace: None, snapshot }.source(table)?
-        else {
+        let keyspace = table.keyspace.as_ref().ok_or(PlanError::NoKeyspace)?.text.clone();
+        if is_system_keyspace(&keyspace) {
             return Err(LookupError::SystemTable { table: table.to_string() }.into());
-        };
-        Needs::of_read(&table).check(rights)?;
+        }
+        let unknown = || LookupError::UnknownTable { table: table.to_string() };
+        let table = Arc::clone(snapshot.table(&keyspace, &table.name.text).ok_or_else(unknown)?);
+        rights.require(Permission::Select, &Resource::table(&keyspace, &table.name))?;
         let key = row_key(&table, key_text)?;
         let partition = snapshot.ring.partition_of(key.token());
         Ok(Self { table, key, partition, key_text: key_text.to_owned() })

@@ -1,11 +1,12 @@
 //! `SHOW REPLICAS`, `system_views.replicas` and `/api/replicas`, and the messages that name nodes.
 
+use std::fs;
 use std::net::IpAddr;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 use starling_tests::cluster::settle;
-use starling_tests::{Client, Cluster, Consistency, admin};
+use starling_tests::{Client, Cluster, Consistency, admin, place};
 
 use super::stand_ins::replicas;
 use super::{cluster, values, wait_alive};
@@ -59,7 +60,13 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
     for statement in [insert, &batch, "SELECT v FROM app.flock WHERE k = 1"] {
         for client in [&mut client, &mut forwarder] {
             client.query_at(statement, Consistency::Three)?;
-            ensure!(client.warnings().contains(&warning), "{statement}: {:?}", client.warnings());
+            // The batch's other row may have another stand-in.
+            let is_named = |it: &String| {
+                let has_pair = it.contains(&format!(": {stand_in} stands in for {down}"))
+                    || it.contains(&format!(", {stand_in} for {down}"));
+                *it == warning || (statement == batch && has_pair)
+            };
+            ensure!(client.warnings().iter().any(is_named), "{:?}", client.warnings());
         }
     }
     for statement in [insert, "SELECT v FROM app.flock WHERE k = 1", "SELECT v FROM app.latest"] {
@@ -89,6 +96,8 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
     ensure!(!answer.to_string().contains("sloppy"), "the API shows a value: {answer}");
 
     cluster.node(owners[2]).start()?;
+    cluster.wait_ready()?;
+    wait_alive(&cluster, 4)?;
     settle("the stand-in to hand the row off", || {
         let copies = client.rows(&select("copy", "flock", "1"))?.texts("copy")?;
         ensure!(copies == ["current", "current", "current", "none"], "{copies:?}");
@@ -96,7 +105,27 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
     })?;
     check_partition_keys_and_large_rows(&mut client)?;
     check_errors(&mut client, first)?;
+    check_the_manual(&cluster)?;
     cluster.finish()
+}
+
+/// Runs the statements of the how-to page.
+fn check_the_manual(cluster: &Cluster) -> Result<()> {
+    cluster.define(&[
+        "CREATE KEYSPACE shop WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
+    ])?;
+    let insert = "INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})";
+    cluster.nodes()[0].client()?.run_at(insert, Consistency::All)?;
+    let page = fs::read_to_string(place::repository().join("docs/how-to/inspect.md"))?;
+    let statements = page.split("```").filter_map(|block| block.strip_prefix("sql\n"));
+    let shown = statements.map(|it| shell(cluster, 0, it.trim())).collect::<Result<Vec<_>>>()?;
+    let [replicas, row, view] = &shown[..] else { bail!("the page has other examples: {shown:?}") };
+    let placement = replicas.lines().next().unwrap_or_default();
+    ensure!(page.contains(placement) && replicas.contains("items = {'tea'}"), "{replicas}");
+    ensure!(row.contains("{'tea'}") && view.matches("current").count() == 3, "{row}{view}");
+    Ok(())
 }
 
 fn check_partition_keys_and_large_rows(client: &mut Client) -> Result<()> {
@@ -124,7 +153,7 @@ fn check_partition_keys_and_large_rows(client: &mut Client) -> Result<()> {
 
 fn check_errors(client: &mut Client, node: IpAddr) -> Result<()> {
     for (table, key, message) in [
-        ("gone", "1", "gone"),
+        ("gone", "1", "table app.gone does not exist"),
         ("flock", "1, 2", "the primary key of app.flock is (k), but the number of values is 2"),
         ("flock", "'one'", "Invalid STRING constant (one)"),
         ("flock", "null", "null"),
@@ -184,7 +213,10 @@ fn a_stale_replica_is_shown_and_stays_stale_until_a_read_repairs_it() -> Result<
     for (table, before) in [("latest", "stale"), ("flock", "missing")] {
         assert_eq!(of_node(&mut client, stale, "copy", table)?, before);
         assert_eq!(values(&mut client, table, 1, Consistency::All)?, ["new"]);
-        assert_eq!(of_node(&mut client, stale, "copy", table)?, "current");
+        settle("read repair", || {
+            ensure!(of_node(&mut client, stale, "copy", table)? == "current");
+            Ok(())
+        })?;
     }
     cluster.finish()
 }
