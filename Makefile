@@ -13,6 +13,7 @@
 #   make prove-power      500 power cuts and 100 damaged files; resumable
 #   make prove-growth     a million rows go from three nodes to four while clients are timed
 #   make prove-soak       30 minutes of expiring, deleted and hot rows, in which nothing may grow
+#   make prove-console    load time and CPU cost of the web console, with 20 nodes and 1 000 tables
 #   make bench            three nodes, compared with raw RocksDB, a raw connection and a secured cluster
 #   make bench-parts      microbenchmarks of merges, plans, frames and commits
 #   make fuzz             every fuzz target for FUZZ_S seconds
@@ -32,7 +33,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-console prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -154,6 +155,11 @@ prove-growth: deps build
 prove-soak: deps build
 	SOAK_S=$(or $(SOAK_S),1800) cargo nextest run --release --locked --workspace --profile prove \
 	    --run-ignored only --no-capture -E 'binary(=cluster) and test(/^soak::/)'
+
+# CONSOLE_NODES, CONSOLE_TABLES and CONSOLE_S change the size and the duration.
+prove-console: deps build
+	cargo nextest run --release --locked --workspace --profile prove \
+	    --run-ignored only --no-capture -E 'binary(=cluster) and test(/^page::scale::/)'
 
 # Results that are older than the program are discarded.
 prove-power: deps build

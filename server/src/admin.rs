@@ -1,7 +1,7 @@
 //! The admin HTTP port: readiness, metrics, and this node's view of the cluster as JSON.
 //!
 //! ```text
-//! GET  /                                          the admin page
+//! GET  / /console/… /api/console/…                see `admin/console`
 //!      /live /ready /metrics /api/status /api/ring /api/epochs /api/hints /api/repair
 //!      /api/digests /api/view /api/view/NAME      views are the tables of system_views
 //!      /api/hints?cluster=true /api/repair/pairs?table=k.t      gathered from all members
@@ -20,6 +20,7 @@
 mod access;
 mod authorization;
 mod backup;
+mod console;
 mod guard;
 mod hints;
 mod http;
@@ -34,6 +35,7 @@ mod secure;
 mod status;
 mod views;
 
+pub use console::Console;
 pub use guard::AllowedHosts;
 pub use hints::{ClusterHints, HintTarget, Hints};
 pub use listen::serve;

@@ -9,6 +9,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 /// The upper bound of the first octave is `1 << FIRST` µs.
 const FIRST: u32 = 6;
 
@@ -34,6 +36,11 @@ pub struct DurationsSnapshot {
     counts: [u64; BUCKETS],
     sum_us: u64,
 }
+
+/// The non-empty buckets of a histogram with their counts. Nodes send these to each other, so the
+/// bounds of the buckets must not change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SparseDurations(Box<[(u8, u32)]>);
 
 impl Default for Durations {
     fn default() -> Self {
@@ -101,6 +108,20 @@ impl DurationsSnapshot {
         Self {
             counts: std::array::from_fn(since),
             sum_us: self.sum_us.wrapping_sub(earlier.sum_us),
+        }
+    }
+
+    /// Returns the non-empty buckets.
+    pub fn sparse(&self) -> SparseDurations {
+        let used = (0..=u8::MAX).zip(self.counts).filter(|(_, count)| *count > 0);
+        let narrow = |(bucket, count)| (bucket, u32::try_from(count).unwrap_or(u32::MAX));
+        SparseDurations(used.map(narrow).collect())
+    }
+
+    /// Adds the counts of `other`. [`Self::sum_s`] does not include them.
+    pub fn add_sparse(&mut self, other: &SparseDurations) {
+        for (bucket, count) in &other.0 {
+            self.counts[usize::from(*bucket).min(BUCKETS - 1)] += u64::from(*count);
         }
     }
 

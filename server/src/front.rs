@@ -169,6 +169,11 @@ impl Front {
         self.slow.count()
     }
 
+    /// Returns the slow query log, oldest first.
+    pub fn slow_queries(&self) -> Vec<plan::SlowQuery> {
+        self.slow.all()
+    }
+
     /// Stops accepting requests for good, and waits up to `most` for those in flight.
     pub async fn drain(&self, most: Duration) {
         self.draining.cancel();

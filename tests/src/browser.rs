@@ -55,15 +55,20 @@ impl Browser {
         let target = browser.call("Target.createTarget", &json!({ "url": "about:blank" }))?;
         let attach = json!({ "targetId": target["targetId"], "flatten": true });
         browser.session = browser.call("Target.attachToTarget", &attach)?["sessionId"].take();
-        let screen = json!({
-            "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600
-        });
-        browser.call("Emulation.setDeviceMetricsOverride", &screen)?;
+        browser.resize(width, height)?;
         for domain in ["Network.enable", "Runtime.enable", "Log.enable", "Page.enable"] {
             browser.call(domain, &json!({}))?;
         }
         browser.go_to(url)?;
         Ok(browser)
+    }
+
+    /// Changes the size of the screen. A narrow screen is that of a phone.
+    pub fn resize(&mut self, width: u32, height: u32) -> Result<()> {
+        let screen = json!({
+            "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600
+        });
+        self.call("Emulation.setDeviceMetricsOverride", &screen).map(drop)
     }
 
     /// Opens another page in the same tab.

@@ -16,6 +16,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::access::check_access;
+use super::console::Console;
 use super::guard::guard_browsers;
 use super::metrics::render;
 use super::status::AdminState;
@@ -26,10 +27,9 @@ use crate::register::{MetadataCache, ProposeFailure, Proposed};
 pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns all routes, behind the browser guard and the access check.
-pub(super) fn router(state: AdminState) -> Router {
+pub(super) fn router(state: AdminState, console: Console) -> Router {
     let guard = middleware::from_fn_with_state(Arc::clone(&state.names), guard_browsers);
     Router::new()
-        .route("/", get(page))
         .route("/api/view", get(list_views))
         .route("/api/view/{name}", get(view))
         .route("/live", get(async || "alive\n"))
@@ -42,6 +42,7 @@ pub(super) fn router(state: AdminState) -> Router {
         .route("/api/seed/replace", post(replace_seed))
         .route("/api/seed/reform", post(reform_seeds))
         .merge(super::repair::routes(&state))
+        .merge(console.routes())
         .merge(super::members::routes())
         .merge(super::replicas::routes())
         .merge(super::backup::routes())
@@ -60,19 +61,6 @@ async fn ready(State(state): State<AdminState>) -> Response {
         Some(remark) => format!("ready: {remark}\n").into_response(),
         None => "ready\n".into_response(),
     }
-}
-
-/// Serves the admin page.
-async fn page() -> Response {
-    // The page may connect only to this node, and may load no external script.
-    let policy = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
-                  img-src data:; connect-src 'self'; frame-ancestors 'none'";
-    let headers = [
-        ("content-type", "text/html; charset=utf-8"),
-        ("content-security-policy", policy),
-        ("cache-control", "no-cache"),
-    ];
-    (headers, include_str!("page.html")).into_response()
 }
 
 /// Lists the tables of `system_views`.

@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::task::JoinSet;
 
+use super::console::Console;
 use super::http::router;
 use super::status::AdminState;
 use crate::auth::{PendingConnections, Security, Ticket};
@@ -34,9 +35,10 @@ pub(super) struct Caller {
 pub async fn serve(
     port: Box<dyn ListenSocket>,
     state: AdminState,
+    console: Console,
     pending: Arc<PendingConnections>,
 ) {
-    let (security, router) = (state.security.clone(), router(state));
+    let (security, router) = (state.security.clone(), router(state, console));
     let mut connections = JoinSet::new();
     loop {
         let Ok(connection) = port.accept().await else {

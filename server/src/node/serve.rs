@@ -303,7 +303,9 @@ impl Parts {
             let exports = Arc::clone(&backups);
             jobs.start("backup exports", async move { exports.expire_exports().await });
             let admin = self.admin(front, backups);
-            jobs.start("admin port", admin::serve(port, admin, pending("admin")));
+            let console = admin::Console::new(&admin, self.config.admin_bind().port());
+            jobs.start("console samples", console.clone().keep_samples());
+            jobs.start("admin port", admin::serve(port, admin, console, pending("admin")));
         }
         let requests = Arc::clone(&front.counters().requests_for_rows);
         jobs.start("request rates", requests.keep_samples(Arc::clone(&self.clock)));

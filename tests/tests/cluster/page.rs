@@ -1,4 +1,8 @@
-//! The admin page in a real browser, and the same information on the command line.
+//! The web console in a real browser, and the same information on the command line.
+
+mod scale;
+mod totals;
+mod views;
 
 use std::net::IpAddr;
 use std::process::Output;
@@ -19,42 +23,14 @@ fn starling(node: IpAddr, command: &[&str]) -> Result<Output> {
     Ok(program.args(command).args(["--host", &node.to_string()]).output()?)
 }
 
-#[test]
-fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
-    let mut cluster = Cluster::builder("page").nodes(3).start()?;
-    cluster.define(DEFINITIONS)?;
-    let mut client = cluster.node(0).client()?;
-    for v in 0..2 {
-        client.run(&format!("INSERT INTO app.t (k, v) VALUES ('<b id=x>bold</b>', {v})"))?;
-    }
-    let url = format!("http://{}:{}/", cluster.node(0).address(), place::ADMIN_PORT);
-    let mut wide = Browser::open(&url, 1200, 900)?;
-    for text in ["✓ ready", "3 of 3", "writes per second", "app.t", "all nodes are up to date"] {
-        wide.wait_for(text)?;
-    }
-    wide.value("document.querySelectorAll('details').forEach((it) => { it.open = true; })")?;
-    for text in ["k = '<b id=x>bold</b>'", "256 of 256", "traces.slow"] {
-        wide.wait_for(text)?;
-    }
-    ensure!(wide.value("document.getElementById('x')")?.is_null(), "a key became markup");
-    let mut narrow = Browser::open(&url, 390, 800)?;
-    narrow.wait_for("app.t")?;
-    let widths = narrow.value("[document.documentElement.scrollWidth, innerWidth]")?;
-    ensure!(widths == json!([390, 390]), "the page overflows a phone screen: {widths}");
-    cluster.node(1).kill()?;
-    cluster.node(2).kill()?;
-    wide.wait_for("2 of 3 nodes are down")?;
-    wide.wait_for("QUORUM and ALL fail, the schema cannot change")?;
-    for page in [&wide, &narrow] {
-        let strange: Vec<_> = page
-            .requests()
-            .into_iter()
-            .filter(|it| !it.starts_with(&url) && *it != "data:,")
-            .collect();
-        ensure!(strange.is_empty(), "the page made external requests: {strange:?}");
-        ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
-    }
-    cluster.finish()
+fn console_url(node: IpAddr) -> String {
+    format!("http://{node}:{}/", place::ADMIN_PORT)
+}
+
+/// Opens a view of the console, and waits until it shows all `texts`.
+fn visit(page: &mut Browser, view: &str, texts: &[&str]) -> Result<()> {
+    page.value(&format!("location.hash = {}", json!(format!("#/{view}"))))?;
+    texts.iter().try_for_each(|text| page.wait_for(text))
 }
 
 #[test]
@@ -65,14 +41,12 @@ fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
     (0..3).try_for_each(|node| cluster.node(node).start())?;
     cluster.wait_ready()?;
     cluster.define(DEFINITIONS)?;
-    let url = format!("http://{}:{}/", cluster.node(0).address(), place::ADMIN_PORT);
-    let mut page = Browser::open(&url, 1200, 900)?;
-    page.wait_for("3 of 3")?;
+    let mut page = Browser::open(&console_url(cluster.node(0).address()), 1200, 900)?;
+    visit(&mut page, "ring", &["3 of 3", "ring partitions"])?;
     assert_eq!(page.value("document.body.innerText.includes('Streaming in progress')")?, false);
     cluster.node(3).start()?;
-    page.value("document.querySelector('[data-view=ring]').open = true")?;
     let progress = format!("{}:7000 has 0 of 192 copies", cluster.node(3).address());
-    for text in ["joining", "Streaming in progress", &progress, "streaming to"] {
+    for text in ["joining", "Streaming in progress", &progress, "Streaming to", " moving"] {
         page.wait_for(text)?;
     }
     ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
@@ -88,7 +62,7 @@ fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<(
     let mut cluster = builder.set("admin.hosts=console.example").start()?;
     let node = cluster.node(0).address();
     let url = |name: &str| format!("http://{name}:{}/", place::ADMIN_PORT);
-    Browser::open_rebound(&url("console.example"), node)?.wait_for("✓ ready")?;
+    Browser::open_rebound(&url("console.example"), node)?.wait_for("✓ 1 of 1 node ready")?;
     let mut page = Browser::open_rebound(&url("stranger.example"), node)?;
     page.wait_for("\"stranger.example\" is not a known name of this node")?;
     page.wait_for("admin.hosts")?;
@@ -162,14 +136,22 @@ fn the_page_of_a_secured_cluster_works_after_the_browser_has_logged_in() -> Resu
     cluster.define(&[
         "CREATE ROLE watcher WITH LOGIN = true AND PASSWORD = 'watches'",
         "GRANT SELECT ON KEYSPACE system_views TO watcher",
+        "CREATE KEYSPACE app WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        DEFINITIONS[1],
     ])?;
     let address = format!("{}:{}/", cluster.addresses()[0], place::ADMIN_PORT);
     // A headless browser has no login dialog, but remembers the credentials of a URL.
     let mut browser = Browser::open(&format!("http://watcher:watches@{address}"), 1200, 900)?;
     browser.wait_for("Starling")?;
     browser.go_to(&format!("http://{address}"))?;
-    for text in ["✓ ready", "1 of 1"] {
-        browser.wait_for(text)?;
+    visit(&mut browser, "", &["✓ 1 of 1 node ready", "ring partitions"])?;
+    visit(&mut browser, "tables", &["app.t"])?;
+    visit(&mut browser, "key?table=app.t&key='a'", &["watcher has no SELECT permission"])?;
+    ensure!(browser.complaints().is_empty(), "{:?}", browser.complaints());
+    for path in ["overview", "tables", "slow_queries"] {
+        let anonymous = admin::api(cluster.addresses()[0], &format!("console/{path}"));
+        ensure!(anonymous.is_err_and(|error| error.to_string().contains("with 401")), "{path}");
     }
     cluster.finish()
 }

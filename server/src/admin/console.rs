@@ -1,0 +1,87 @@
+//! The web console: its files, and the cluster-wide data that it shows.
+//!
+//! ```text
+//! sampler (every node, an hour in memory) -> activity report -> timeline -> /api/console/overview
+//! table_usage (measured on demand) -------------------------------------> /api/console/tables
+//! slow_queries ---------------------------------------------------------> /api/console/slow_queries
+//! ```
+//!
+//! The page itself is in `console/web`. The simulation has no admin port, so none of this runs there.
+//!
+//! Invariant: every response names the members that it does not include.
+//!
+//! Invariant: all pages on a node share one cached result per route, so the work for the cluster does
+//! not grow with their number.
+
+mod activity;
+mod assets;
+mod cache;
+mod overview;
+mod sampler;
+mod slow_queries;
+mod table_scan;
+mod table_usage;
+mod timeline;
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::get;
+
+use super::status::AdminState;
+use activity::ActivityReporter;
+use overview::Overviews;
+use sampler::Sampler;
+use slow_queries::SlowQueries;
+use table_usage::TableUsage;
+
+/// A node's part of the web console.
+#[derive(Clone)]
+pub struct Console {
+    activity: Arc<ActivityReporter>,
+    overviews: Arc<Overviews>,
+    tables: Arc<TableUsage>,
+    slow_queries: Arc<SlowQueries>,
+}
+
+impl Console {
+    /// Creates the console and registers its reports. [`Self::keep_samples`] must run for the charts.
+    pub fn new(state: &AdminState, admin_port: u16) -> Self {
+        let sampler = Sampler::new(state.clone());
+        let console = Self {
+            activity: Arc::new(ActivityReporter { state: state.clone(), sampler, admin_port }),
+            overviews: Arc::new(Overviews::new(state.clone())),
+            tables: Arc::new(TableUsage::new(state.clone())),
+            slow_queries: Arc::new(SlowQueries::new(state.clone())),
+        };
+        state.reports.register::<activity::Activity>(&console.activity);
+        state.reports.register::<table_usage::TablesReport>(&console.tables);
+        state.reports.register::<slow_queries::SlowReport>(&console.slow_queries);
+        console
+    }
+
+    /// Records this node's history. Never returns.
+    pub async fn keep_samples(self) {
+        self.activity.sampler.run().await;
+    }
+
+    /// Returns the routes of the page and of its data.
+    pub(super) fn routes(self) -> Router<AdminState> {
+        Router::new()
+            .route("/", get(assets::page))
+            .route("/console/{*path}", get(assets::file))
+            .route("/api/console/overview", get(overview::serve).with_state(self.overviews))
+            .route("/api/console/tables", get(table_usage::serve).with_state(self.tables))
+            .route(
+                "/api/console/slow_queries",
+                get(slow_queries::serve).with_state(self.slow_queries),
+            )
+    }
+}
+
+impl fmt::Debug for Console {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Console")
+    }
+}
