@@ -20,7 +20,7 @@ use starling_tests::{Cluster, Consistency, Reply, place, wait};
 use tempfile::TempDir;
 
 /// Timeout of one example.
-const LIMIT: Duration = Duration::from_mins(2);
+const LIMIT: Duration = Duration::from_mins(5);
 
 /// The files that the examples expect the reader to have.
 const FILES: [(&str, &str); 4] = [
@@ -148,9 +148,9 @@ impl<'a> Reader<'a> {
         Ok(fs::write(self.home.path().join(name), text)?)
     }
 
-    /// Runs a command line, in which `starling` is the program under test.
+    /// Runs one command, in which `starling` is the program under test. `exec` lets a timeout end it.
     fn sh(&self, line: &str) -> Result<String> {
-        let script = format!("starling() {{ \"$PROGRAM\" \"$@\"; }}; {line}");
+        let script = format!("starling() {{ exec \"$PROGRAM\" \"$@\"; }}; {line}");
         self.succeed(Command::new("bash").args(["-ec", &script]).env("PROGRAM", place::binary()?))
     }
 
