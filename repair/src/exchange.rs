@@ -113,6 +113,8 @@ pub struct ExchangeOp {
     has_pushed: bool,
     state: State,
     found: ExchangeStats,
+    /// The number of rows that were requested by digest and have not arrived.
+    outstanding: usize,
 }
 
 /// What the operation waits for.
@@ -163,6 +165,7 @@ impl ExchangeOp {
             has_pushed: false,
             state: State::Roots,
             found: ExchangeStats::default(),
+            outstanding: 0,
         };
         (op, ask)
     }
@@ -170,6 +173,12 @@ impl ExchangeOp {
     /// Returns the statistics so far.
     pub fn found(&self) -> ExchangeStats {
         self.found
+    }
+
+    /// Whether the peer has not returned a requested row. That happens if the row was overwritten
+    /// after the peer had sent its digest. The next exchange compares the row again.
+    pub fn has_skipped_rows(&self) -> bool {
+        self.outstanding > 0
     }
 
     /// Handles the peer's response.
@@ -330,8 +339,12 @@ impl ExchangeOp {
         // A pull-only exchange makes a single pass, so it requests all unknown rows. A concurrent
         // write changes a row's digest, and a request by digest would then miss that row's earlier
         // writes too.
-        let wanted =
-            if self.mode == Mode::Pull { Wanted::AllBut(known) } else { Wanted::These(missing) };
+        let wanted = if self.mode == Mode::Pull {
+            Wanted::AllBut(known)
+        } else {
+            self.outstanding += missing.len();
+            Wanted::These(missing)
+        };
         self.pull(page, wanted, None)
     }
 
@@ -362,6 +375,7 @@ impl ExchangeOp {
             self.found.differences += rows.len() as u64;
         } else {
             page.keys.extend(rows.iter().map(|(key, _)| key.clone()));
+            self.outstanding = self.outstanding.saturating_sub(rows.len());
         }
         let is_merged = self.mode != Mode::Preview && !rows.is_empty();
         if is_merged {

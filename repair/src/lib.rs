@@ -8,6 +8,7 @@ mod renumber;
 
 pub mod bucket;
 pub mod cells;
+pub mod completeness;
 pub mod exchange;
 pub mod expiry;
 pub mod hint;

@@ -17,6 +17,7 @@
 //! | `page`, `scan` | range reads within a CQL partition and across the ring |
 //! | `batch_dots`, `log_holders` | logged batches |
 //! | `availability`, `ack_count`, `latency` | which nodes count, responded, and are fast |
+//! | `staleness` | how long after the answer each replica acknowledges a write |
 //! | `drive` | executes the steps |
 //!
 //! Terms:
@@ -38,6 +39,7 @@ mod log_holders;
 mod page;
 mod read;
 mod scan;
+mod staleness;
 mod timeouts;
 mod write;
 
@@ -55,5 +57,6 @@ pub use latency::{Kind, Latencies};
 pub use page::{MergedPage, merge_pages};
 pub use read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
 pub use scan::{Piece, ScanOp, ScanStep, ScanSteps, cut};
+pub use staleness::{DelayHistogram, DelayTotals, ReplicationDelays};
 pub use timeouts::Timeouts;
 pub use write::{WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};

@@ -92,6 +92,12 @@ impl DurationsSnapshot {
         octaves.map(|(octave, count)| (end(octave), count)).collect()
     }
 
+    /// Returns the upper bound in microseconds and the count of each bucket that is not empty.
+    pub fn occupied_buckets_us(&self) -> impl Iterator<Item = (u64, u64)> {
+        let occupied = self.counts.iter().enumerate().filter(|(_, count)| **count > 0);
+        occupied.map(|(bucket, count)| (begin_us(bucket + 1), *count))
+    }
+
     /// Returns the sum of both histograms.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {

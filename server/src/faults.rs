@@ -135,6 +135,10 @@ planted_bugs! {
     KeepRights = "keep_rights",
     /// The register does not check the rights of a client again.
     TrustCoordinator = "trust_coordinator",
+    /// The staleness measurement leaves out acknowledgements that arrive after the answer.
+    IgnoreLateAcks = "ignore_late_acks",
+    /// The staleness measurement leaves out replicas that do not respond.
+    IgnoreSilentReplicas = "ignore_silent_replicas",
 }
 
 /// The set of faults that a node has.

@@ -31,6 +31,7 @@ mod requests;
 mod roles;
 mod session;
 mod slow;
+mod staleness;
 mod statement;
 mod statement_id;
 mod static_row;
@@ -52,6 +53,7 @@ use wire::{ErrorKind, ErrorReply};
 pub use counters::FrontCounters;
 pub use replicas::RowReplicas;
 pub use requests::{Operation, RequestOutcome, Requests, Series};
+pub use staleness::StalenessReport;
 pub use views::{Coverage, MissingNode, NodeViews, View, ViewFailure, ViewQuery, ViewRows};
 
 use crate::auth::{Audit, Clients, Logins, Security};

@@ -108,6 +108,8 @@ pub(crate) enum Capture {
 pub(crate) enum Show {
     /// The versions of the shell and the node.
     Version,
+    /// How soon reads at ONE see a write.
+    Staleness,
     /// The current coordinator.
     Host,
     /// A trace, by its session id.
@@ -341,11 +343,12 @@ fn path(name: &str) -> PathBuf {
 /// The syntax of SHOW.
 const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS table key, \
                     REPLICAS token [keyspace], SIBLINGS table key, \
-                    RING, HINTS, REPAIR [table], TABLES or KEYSPACES";
+                    RING, HINTS, REPAIR [table], STALENESS, TABLES or KEYSPACES";
 
 fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
     Ok(match rest {
         ["VERSION"] => Show::Version,
+        ["STALENESS"] => Show::Staleness,
         ["HOST"] => Show::Host,
         ["RING"] => Show::Ring,
         ["RING", "ALL"] => Show::WholeRing,

@@ -24,6 +24,7 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
             "SESSION",
             "REPLICAS",
             "SIBLINGS",
+            "STALENESS",
             "RING",
             "HINTS",
             "REPAIR",

@@ -12,6 +12,7 @@ mod ring;
 mod settings;
 mod show;
 mod show_cluster;
+mod staleness;
 mod statement;
 mod trace;
 

@@ -84,6 +84,6 @@ pub use seal::SealError;
 pub use system::{
     CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, NodeQuery, NodeRows,
     NodeTable, RELEASE_VERSION, Record, RepairPair, RepairStats, RequestStats, SizeEstimate,
-    SlowQuery, TableSize, is_gathered, is_system, records, views,
+    SlowQuery, StalenessStats, TableSize, is_gathered, is_system, records, views,
 };
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};

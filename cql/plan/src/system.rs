@@ -21,6 +21,7 @@ mod node;
 mod repair_pairs;
 mod replicas;
 mod select;
+mod staleness;
 mod system_schema;
 mod table;
 mod traces;
@@ -44,6 +45,7 @@ pub use node::NodeQuery;
 pub use repair_pairs::RepairPair;
 pub use replicas::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
 pub use schema::access::is_system_keyspace as is_system;
+pub use staleness::StalenessStats;
 pub use table::{NodeTable, Record};
 pub use views::{HintStats, RepairStats};
 
@@ -52,6 +54,7 @@ pub mod records {
     pub use crate::system::activity::{clients, disk_usage, requests, settings, slow_queries};
     pub use crate::system::estimates::{size_estimates, table_estimates};
     pub use crate::system::repair_pairs::repair_pairs;
+    pub use crate::system::staleness::staleness;
     pub use crate::system::traces::{events, sessions};
     pub use crate::system::views::{hints, nodes, repair, ring};
 }
@@ -67,6 +70,7 @@ const TABLES: &[&[SystemTable]] = &[
     gathered::TABLES,
     repair_pairs::TABLES,
     replicas::TABLES,
+    staleness::TABLES,
     virtuals::SCHEMA,
 ];
 

@@ -3,6 +3,8 @@
 //! Each request builds a new registry. There is no global state, so several nodes in one process
 //! have separate metrics.
 
+mod staleness;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -28,6 +30,7 @@ pub(super) async fn render(state: &AdminState) -> String {
     coordination(&mut registry, state);
     hints(&mut registry, state).await;
     repair(&mut registry, state);
+    staleness::register(&mut registry, state);
     clients(&mut registry, state);
     audit(&mut registry, state);
     let mut text = String::new();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use plan::{HintStats, RepairPair, RepairStats, TableSize};
+use repair::completeness::CompletenessByPeer;
 use repair::hint::Hint;
 use ring::HostId;
 use schema::{KeyRange, Order, Table, TableEpoch};
@@ -127,6 +128,10 @@ impl NodeViews for Views {
 
     async fn repair_pairs(&self, tables: Vec<Arc<Table>>) -> (Vec<RepairPair>, Coverage) {
         self.compare_roots(tables).await
+    }
+
+    fn completeness(&self) -> CompletenessByPeer {
+        self.anti_entropy.completeness()
     }
 
     fn table_sizes(&self) -> Vec<TableSize> {

@@ -80,6 +80,8 @@ struct Target {
     /// The replica that misses the write if this send fails.
     replica: HostId,
     fate: SendState,
+    /// Whether [`AckTracker::take_response`] has returned this target.
+    is_taken: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,12 +104,12 @@ impl AckTracker {
             if let Some(StandIn { host, .. }) = stand_in {
                 let missed = Hosts::from_elem(replica, 1);
                 let send = SendTo { to: *host, as_stand_in: true, missed };
-                targets.push(Target { send, replica, fate: SendState::Open });
+                targets.push(Target { send, replica, fate: SendState::Open, is_taken: false });
             } else if write_targets.down.contains(&replica) {
                 unhinted.push(replica);
             } else {
                 let send = SendTo { to: replica, as_stand_in: false, missed: Hosts::new() };
-                targets.push(Target { send, replica, fate: SendState::Open });
+                targets.push(Target { send, replica, fate: SendState::Open, is_taken: false });
             }
         }
         let at = targets.iter().position(|target| target.send.to == keeper);
@@ -171,6 +173,16 @@ impl AckTracker {
     /// Whether every target has acknowledged or failed.
     pub(super) fn is_over(&self) -> bool {
         self.targets.iter().all(|target| target.fate != SendState::Open)
+    }
+
+    /// Returns a replica that has responded or failed, and whether it has the write. Each is
+    /// returned once. Stand-ins and replicas that are down are never returned.
+    pub(super) fn take_response(&mut self) -> Option<(HostId, bool)> {
+        let is_new =
+            |it: &&mut Target| it.fate != SendState::Open && !it.is_taken && !it.send.as_stand_in;
+        let target = self.targets.iter_mut().find(is_new)?;
+        target.is_taken = true;
+        Some((target.replica, target.fate == SendState::Acknowledged))
     }
 
     /// Returns the hints that remain to be stored once the write has finished.

@@ -10,13 +10,14 @@
 //! | `speculation` | speculative retry |
 //! | `logged`, `stamp_ahead`, `replay` | logged batches |
 //! | `client` | one interface to the local replica and to remote ones |
-//! | `tracing`, `counters` | trace events and metrics |
+//! | `tracing`, `counters`, `delays` | trace events and metrics |
 
 mod background;
 mod batch_turns;
 mod client;
 mod counters;
 mod deadlines;
+mod delays;
 mod faults;
 mod forward;
 mod future_set;

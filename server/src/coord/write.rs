@@ -212,6 +212,12 @@ impl WriteOp {
         self.stage == Stage::Finished
     }
 
+    /// Returns a live replica that has responded or failed, and whether it has the write. Each is
+    /// returned once.
+    pub fn take_response(&mut self) -> Option<(HostId, bool)> {
+        self.acks.take_response()
+    }
+
     fn new(me: HostId, acks: AckTracker, stage: Stage) -> Self {
         Self { me, acks, has_learnt: false, may_have_applied: false, stage }
     }

@@ -11,6 +11,7 @@ use plan::{
     ConflictsOp, HintStats, LocalRows, NodeQuery, NodeTable, RepairPair, RepairStats, TableSize,
     records,
 };
+use repair::completeness::CompletenessByPeer;
 use schema::{Order, Table};
 use wire::{ErrorKind, ErrorReply};
 
@@ -38,6 +39,9 @@ pub trait NodeViews: fmt::Debug + Send + Sync {
 
     /// Compares the Merkle roots of these tables on all their replicas. Repairs nothing.
     async fn repair_pairs(&self, tables: Vec<Arc<Table>>) -> (Vec<RepairPair>, Coverage);
+
+    /// Returns the times up to which this node and each peer have each other's writes.
+    fn completeness(&self) -> CompletenessByPeer;
 
     /// Returns the disk usage of each table.
     fn table_sizes(&self) -> Vec<TableSize>;
@@ -83,6 +87,9 @@ impl Front {
                 return Ok((query.answer(records::repair_pairs(&pairs))?, coverage));
             }
             NodeTable::Cluster(view) => return self.gather_view(view, query).await,
+            NodeTable::Staleness | NodeTable::ClusterStaleness => {
+                return self.staleness_rows(query).await;
+            }
             NodeTable::Ring => records::ring(&*self.snapshot()?, &cluster.alive()),
             NodeTable::Nodes => records::nodes(&*self.snapshot()?, &cluster.alive()),
             NodeTable::Requests => {

@@ -204,6 +204,7 @@ impl Parts {
             audit: Arc::clone(&self.auth.audit),
         }));
         self.reports.register::<crate::front::ViewRows>(&front);
+        self.reports.register::<crate::front::StalenessReport>(&front);
         front
     }
 

@@ -31,6 +31,7 @@ mod shared_ranges;
 mod summary;
 mod suspect_ranges;
 mod urgent;
+mod verified;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,6 +53,7 @@ use self::round::Rounds;
 use self::session::{SessionFailure, SessionOutcome};
 use self::shared_ranges::{SharedRanges, held, shares, shares_with};
 use self::summary::Scope;
+use self::verified::VerifiedRounds;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::Faults;
@@ -140,6 +142,7 @@ pub struct AntiEntropy {
     moves_budget: Budget,
     urgent: UrgentRepairs,
     history: RepairHistory,
+    verified: VerifiedRounds,
     rounds: Rounds,
     counters: AntiEntropyCounters,
     /// Held for the duration of a round, so that background and requested rounds never overlap.
@@ -208,6 +211,7 @@ impl AntiEntropy {
             budget,
             moves_budget,
             urgent: UrgentRepairs::default(),
+            verified: VerifiedRounds::default(),
             rounds: Rounds::default(),
             counters: AntiEntropyCounters::default(),
             lane: tokio::sync::Mutex::default(),
@@ -342,6 +346,7 @@ impl AntiEntropy {
 
     /// Runs the urgent repairs, then all sessions that this node is responsible for starting.
     async fn round(&self) {
+        let start = self.begin_verifying();
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let (me, alive) = (self.cluster.me(), self.cluster.alive());
         for host in self.replica.missed_unhinted().take(&alive) {
@@ -363,7 +368,8 @@ impl AntiEntropy {
             }
         }
         let peers: Vec<_> = alive.iter().copied().filter(|peer| me < *peer).collect();
-        let differing = stream::iter(peers).map(|peer| self.shares_to_repair(&snapshot, peer));
+        let differing =
+            stream::iter(peers.clone()).map(|peer| self.shares_to_repair(&snapshot, peer));
         let differing: Vec<_> = differing.buffered(self.options.concurrency.max(1)).collect().await;
         let mut differing: Vec<_> = differing.into_iter().flatten().flatten().collect();
         // The sessions of one table run side by side, so that they share the scans of its rows.
@@ -374,6 +380,7 @@ impl AntiEntropy {
             .buffer_unordered(self.options.concurrency.max(1))
             .for_each(|_| std::future::ready(()))
             .await;
+        self.finish_verifying(start, &snapshot, &peers);
         self.keep_times(&shares(&snapshot, me)).await;
         self.counters.rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     }
@@ -393,6 +400,7 @@ impl AntiEntropy {
                 for share in &shares {
                     self.history.note(share, begun_us, 0, Some(failure.to_string()));
                 }
+                self.verified.note_failed(peer);
                 return None;
             }
             Err(_) => return Some(shares),
@@ -449,6 +457,7 @@ impl AntiEntropy {
             }
             None => {}
         }
+        self.verified.note_session(peer, outcome);
         let failure = failure.map(ToString::to_string);
         self.history.note(share, self.clock.wall_us(), outcome.found.differences, failure);
         self.history.note_repaired(share, outcome.found.pulled + outcome.found.pushed);

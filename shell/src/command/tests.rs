@@ -41,6 +41,7 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
         ("CAPTURE OFF", Command::Capture(Capture::End)),
         ("CAPTURE \"/tmp/Out\"", Command::Capture(Capture::Begin("/tmp/Out".into()))),
         ("show version", Command::Show(Show::Version)),
+        ("show staleness", Command::Show(Show::Staleness)),
         ("SHOW HOST", Command::Show(Show::Host)),
         ("SHOW RING", Command::Show(Show::Ring)),
         ("SHOW HINTS", Command::Show(Show::Hints)),

@@ -14,6 +14,7 @@ impl Shell {
     /// Executes a SHOW command.
     pub(super) async fn show(&mut self, what: Show) -> Result<(), ShellError> {
         match what {
+            Show::Staleness => self.show_staleness().await,
             Show::Version => self.show_version().await,
             Show::Host => self.show_host().await,
             Show::Session(id) => {

@@ -37,7 +37,7 @@ const PARTITIONS: u32 = 16;
 const EPOCH_US: i64 = 1_790_000_000_000_000;
 
 /// Maximum skew of a node's wall clock.
-const SKEW_MAX: Duration = Duration::from_millis(200);
+pub(crate) const SKEW_MAX: Duration = Duration::from_millis(200);
 
 /// Maximum duration of a group commit.
 const SYNC_MAX: Duration = Duration::from_millis(3);
@@ -210,6 +210,11 @@ impl Host {
     /// Moves the wall clock forward or back by `by_us`. The monotonic clock is not affected.
     pub(crate) fn jump(&self, by_us: i64) {
         self.clock.skew_us.fetch_add(by_us, Ordering::Relaxed);
+    }
+
+    /// Reads the node's wall clock.
+    pub(crate) fn wall_us(&self) -> i64 {
+        self.clock.wall_us()
     }
 
     /// Adds `by` to the duration of every group commit.

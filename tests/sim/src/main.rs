@@ -13,6 +13,7 @@
 //!                 trouble   : how each fault is injected and healed
 //!                 members   : membership and replication changes
 //!                 scenarios : scripted fault sequences that random faults rarely produce
+//!                 staleness : an experiment that checks the staleness views
 //!                 copies    : inspection of the disks
 //!                 ledger    : the clients' history, checked by tests::promise
 //! ```
@@ -38,6 +39,7 @@ mod plan;
 mod record;
 mod run;
 mod scenarios;
+mod staleness;
 mod tables;
 mod tls;
 mod trouble;
@@ -48,7 +50,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use server::faults::Fault;
 
 /// Command-line options.
@@ -62,20 +64,22 @@ struct Options {
     is_search: bool,
     /// The bug to plant in the nodes.
     planted: Option<(Fault, &'static str)>,
+    /// The number of rows of the staleness experiment, which then replaces the ordinary run.
+    staleness: Option<u32>,
     /// The file to write the trace to.
     trace: Option<PathBuf>,
     /// Filter for the nodes' logs, such as `debug`. Logged errors are always checked.
     log: Option<String>,
 }
 
-const USAGE: &str = "--seed N [--trace FILE] [--log FILTER] [--planted BUG] | \
+const USAGE: &str = "--seed N [--trace FILE] [--log FILTER] [--planted BUG] [--staleness ROWS] | \
                      --seeds FIRST-LAST [--search] [--planted BUG] | --bugs";
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Result<Self> {
-        let (seeds, planted) = (None, None);
+        let (seeds, planted, staleness) = (None, None, None);
         let mut options =
-            Self { seed: 1, seeds, is_search: false, planted, trace: None, log: None };
+            Self { seed: 1, seeds, is_search: false, planted, staleness, trace: None, log: None };
         while let Some(word) = words.next() {
             let mut value = || words.next().with_context(|| format!("{word} needs a value"));
             match word.as_str() {
@@ -83,11 +87,16 @@ impl Options {
                 "--seeds" => options.seeds = Some(range(&value()?)?),
                 "--search" => options.is_search = true,
                 "--planted" => options.planted = Some(planted_bug(&value()?)?),
+                "--staleness" => options.staleness = Some(value()?.parse()?),
                 "--trace" => options.trace = Some(value()?.into()),
                 "--log" => options.log = Some(value()?),
                 _ => bail!("unknown option {word}; usage: {USAGE}"),
             }
         }
+        ensure!(
+            options.seeds.is_none() || options.staleness.is_none(),
+            "--staleness runs one seed: use --seed"
+        );
         Ok(options)
     }
 }

@@ -22,6 +22,7 @@ use crate::ledger::{Ledger, Stage};
 use crate::plan::Plan;
 use crate::record::Tracer;
 use crate::scenarios::Testbed;
+use crate::staleness;
 use crate::trouble::LATENCY_MAX;
 use crate::writer::{self, WRITERS, Writer};
 
@@ -43,6 +44,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Memory limit of a run, generous for its few rows.
 const MEMORY_MIB_MAX: u64 = 100;
 
+/// The staleness experiment may use one more MiB for this many rows.
+const ROWS_PER_MIB: u64 = 200;
+
 /// Faults continue until the clients finish and at least this many have been injected.
 const FAULTS_MIN: u32 = 5;
 
@@ -57,7 +61,10 @@ const LISTED: [&str; 3] = [
 pub(crate) fn run(options: &Options) -> Result<RunStats> {
     let errors = log(options)?;
     let record = Tracer::new(options.trace.is_some());
-    let outcome = simulate(options, &record);
+    let outcome = match options.staleness {
+        Some(rows) => staleness::simulate(options, rows, &record),
+        None => simulate(options, &record),
+    };
     if let Some(path) = &options.trace {
         std::fs::write(path, record.text())?;
     }
@@ -67,7 +74,11 @@ pub(crate) fn run(options: &Options) -> Result<RunStats> {
     ensure!(unlisted.is_none(), "a node logged {}", unlisted.unwrap_or_default());
     let figures = figures.with_costs();
     let memory_mib = figures.memory_mib;
-    ensure!(memory_mib < MEMORY_MIB_MAX, "the nodes took {memory_mib} MiB of memory");
+    let for_rows_mib = options.staleness.map_or(0, |rows| u64::from(rows) / ROWS_PER_MIB);
+    ensure!(
+        memory_mib < MEMORY_MIB_MAX + for_rows_mib,
+        "the nodes took {memory_mib} MiB of memory"
+    );
     Ok(figures)
 }
 

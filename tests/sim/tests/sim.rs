@@ -10,6 +10,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use server::faults::Fault;
 use tests::place::scratch;
+use tests::wait::count_of;
 
 /// Default number of seeds. `SIM_SEEDS` overrides it.
 const SEEDS: u64 = 300;
@@ -23,6 +24,13 @@ const SEARCHED: u64 = 1_000;
 /// The seed that last found each planted bug. Code changes alter what a seed does. If a seed no
 /// longer finds its bug, the test searches again and prints the seed to record.
 const RECORDED: &str = include_str!("../planted.txt");
+
+/// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
+const STALENESS_ROWS: usize = 10_000;
+
+/// The bugs that only the staleness experiment exposes, and the rows that suffice for any seed.
+const STALENESS_BUGS: [Fault; 2] = [Fault::IgnoreLateAcks, Fault::IgnoreSilentReplicas];
+const STALENESS_BUG_ROWS: &str = "1500";
 
 /// The output of the simulator, and whether it succeeded.
 struct Outcome {
@@ -87,10 +95,20 @@ fn read(path: &Path) -> Result<String> {
 }
 
 #[test]
+fn staleness_views_predict_reads_at_one() -> Result<()> {
+    let rows = count_of("STALENESS_ROWS", STALENESS_ROWS)?.to_string();
+    let outcome = sim(&["--seed", "1", "--staleness", &rows])?;
+    ensure!(outcome.is_good, "{}", outcome.text);
+    eprintln!("{}", outcome.text);
+    Ok(())
+}
+
+#[test]
 fn planted_bugs_are_found() -> Result<()> {
     let mut missed = Vec::new();
-    for (_, bug) in Fault::BUGS {
-        match find(bug)? {
+    for (fault, bug) in Fault::BUGS {
+        let found = if STALENESS_BUGS.contains(fault) { find_by_reads(bug) } else { find(bug) };
+        match found? {
             Some(line) => eprintln!("{bug}: {line}"),
             None => missed.push(bug),
         }
@@ -111,6 +129,14 @@ fn find(bug: &str) -> Result<Option<String>> {
     let outcome = sim(&["--seeds", &seeds, "--search", "--planted", bug])?;
     let first = outcome.text.lines().next().unwrap_or_default();
     Ok(outcome.is_good.then(|| format!("(to be noted in tests/sim/planted.txt) {first}")))
+}
+
+/// Like [`find`], but runs the staleness experiment.
+fn find_by_reads(bug: &str) -> Result<Option<String>> {
+    let seed = recorded(bug)?.with_context(|| format!("no seed is recorded for {bug}"))?;
+    let outcome = sim(&["--seed", seed, "--planted", bug, "--staleness", STALENESS_BUG_ROWS])?;
+    let is_found = !outcome.is_good && outcome.last().contains("reads were stale");
+    Ok(is_found.then(|| outcome.last().to_owned()))
 }
 
 fn recorded(bug: &str) -> Result<Option<&'static str>> {

@@ -40,6 +40,7 @@ mod shell;
 mod siblings;
 mod soak;
 mod sql;
+mod staleness;
 mod tables;
 mod timeouts;
 mod typed_rows;

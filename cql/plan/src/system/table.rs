@@ -100,6 +100,10 @@ pub enum NodeTable {
     RepairPairs,
     /// `system_views.cluster_NAME`: the rows of the view with this name from all members.
     Cluster(&'static str),
+    /// `system_views.staleness`.
+    Staleness,
+    /// `system_views.cluster_staleness`.
+    ClusterStaleness,
     /// `system_views.conflicts`.
     Conflicts,
     /// `system_views.replicas`.

@@ -1,6 +1,9 @@
-//! Coordinator metrics: sloppy quorums, read repairs, dropped hints and batch replays.
+//! Coordinator metrics: sloppy quorums, read repairs, dropped hints, batch replays and replication
+//! delays.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::coord::staleness::ReplicationDelays;
 
 /// Totals since the node started.
 #[derive(Debug, Default)]
@@ -20,6 +23,8 @@ pub struct CoordCounters {
     pub hints_past_window: AtomicU64,
     /// Logged batches that this node has replayed from its batch log.
     pub batches_replayed: AtomicU64,
+    /// How long after the answer each replica acknowledged the writes.
+    pub delays: ReplicationDelays,
 }
 
 impl CoordCounters {

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
+use super::delays::WriteAnswer;
 use super::replica_plan::{NewerEpoch, ReplicaPlan};
 use super::write::WriteRequest;
 use super::{CoordCounters, Coordinator};
@@ -50,6 +51,8 @@ struct State {
     newer: NewerEpoch,
     /// Enforces the deadline if the deadline queue was full.
     timer: Option<AbortHandle>,
+    /// Set from a successful answer until the delays of all replicas are recorded.
+    answer: Option<WriteAnswer>,
 }
 
 /// One target's response to a write.
@@ -149,7 +152,7 @@ impl WriteInFlight {
             coordinator: coordinator.clone(),
             plan,
             deadline,
-            state: Mutex::new(State { op, request, keys, newer, timer: None }),
+            state: Mutex::new(State { op, request, keys, newer, timer: None, answer: None }),
             is_finished: AtomicBool::new(false),
         });
         if !coordinator.watch(&write) {
@@ -180,6 +183,7 @@ impl WriteInFlight {
     fn advance(self: &Arc<Self>, rows: &Rows, event: impl FnOnce(&mut State) -> WriteSteps) {
         let mut state = self.state();
         let steps = event(&mut state);
+        self.measure(&mut state, &steps);
         state.keys.extend(rows.iter().map(|(key, _)| key.clone()));
         self.is_finished.store(state.op.is_finished(), Ordering::Relaxed);
         let (mut request, newer) = (None, state.newer);
@@ -211,6 +215,21 @@ impl WriteInFlight {
                     self.coordinator.finish_in_background(&self.plan, hints, keys);
                 }
             }
+        }
+    }
+
+    /// Records the replication delays that are known after an event.
+    fn measure(&self, state: &mut State, steps: &[WriteStep]) {
+        let State { op, request, answer, .. } = state;
+        if let Some(answer) = *answer {
+            self.coordinator.measure_late_responses(op, answer);
+        } else if steps.iter().any(|step| matches!(step, WriteStep::Answer(Ok(_))))
+            && let Some(request) = request.as_ref().filter(|it| !it.is_restore())
+        {
+            *answer = Some(self.coordinator.measure_answer(&self.plan, op, request.write.level));
+        }
+        if op.is_finished() {
+            *answer = None;
         }
     }
 
@@ -277,6 +296,18 @@ impl WriteInFlight {
         }
         let checked = coordinator.check_epoch_after_fetch(self.plan.plan_epoch(), reply, deadline);
         of_acknowledgement(checked.await)
+    }
+}
+
+impl Drop for WriteInFlight {
+    /// A write that did not fit into the deadline queue has no deadline event after its answer. The
+    /// replicas that never responded to it are recorded here.
+    fn drop(&mut self) {
+        let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if let Some(answer) = state.answer {
+            state.op.on_deadline();
+            self.coordinator.measure_late_responses(&mut state.op, answer);
+        }
     }
 }
 

@@ -205,6 +205,11 @@ impl WriteRequest {
         Self { write, deadline, stamped: None, origin, earlier_error: None, callback }
     }
 
+    /// Whether the rows come from a backup instead of a client.
+    pub(super) fn is_restore(&self) -> bool {
+        self.origin == WriteOrigin::Restore
+    }
+
     fn needs_stamp(&self) -> bool {
         self.stamped.is_none() && !self.write.is_blind()
     }

@@ -63,6 +63,10 @@ impl NodeViews for NoViews {
         Default::default()
     }
 
+    fn completeness(&self) -> repair::completeness::CompletenessByPeer {
+        std::collections::BTreeMap::new()
+    }
+
     fn table_sizes(&self) -> Vec<TableSize> {
         Vec::new()
     }

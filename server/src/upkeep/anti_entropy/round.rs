@@ -221,6 +221,7 @@ impl AntiEntropy {
             let failure = format!("the files of this node could not be read from disk: {error}");
             self.rounds.update(|round| round.failures.push(failure));
         }
+        let start = self.begin_verifying();
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let mut shares = shares(&snapshot, self.cluster.me());
         shares.retain(|share| request.table.as_ref().is_none_or(|table| *table == share.table));
@@ -238,6 +239,10 @@ impl AntiEntropy {
         }
         let mode = if request.preview { Mode::Preview } else { Mode::Repair };
         let mut sources = self.compare(&shares, mode, Some(started)).await;
+        if mode == Mode::Repair && request.table.is_none() {
+            let peers: Vec<_> = alive.iter().copied().collect();
+            self.finish_verifying(start, &snapshot, &peers);
+        }
         for _ in 0..SPREADS_MAX {
             if mode == Mode::Preview || sources.is_empty() {
                 break;

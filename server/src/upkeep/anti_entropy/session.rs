@@ -41,6 +41,8 @@ pub(super) struct SessionOutcome {
     pub(super) received: u64,
     /// Whether the peer reported that it may have lost rows.
     pub(super) is_peer_lacking: bool,
+    /// Whether rows changed on the peer before they could be pulled.
+    pub(super) has_skipped_rows: bool,
     /// Why the session failed. `None` if it completed.
     pub(super) failure: Option<SessionFailure>,
 }
@@ -100,6 +102,7 @@ impl SessionOutcome {
         self.sent += other.sent;
         self.received += other.received;
         self.is_peer_lacking |= other.is_peer_lacking;
+        self.has_skipped_rows |= other.has_skipped_rows;
         self.failure = other.failure;
     }
 }
@@ -210,6 +213,10 @@ impl AntiEntropy {
         let deadline = self.clock.now() + self.options.answer_wait;
         let (epoch, body) = (snapshot.epoch(), Body::from_iter([body]));
         let reply = self.pool.call(target, Class::Upkeep, epoch, request, body, deadline).await?;
+        if reply.epoch > epoch {
+            // The peer may have tables that `snapshot` lacks.
+            self.verified.note_unreceived(peer);
+        }
         let PeerAnswer::Refused(refusal) = reply.answer else {
             return Ok((reply.answer, reply.body));
         };
@@ -285,6 +292,7 @@ impl RepairSession<'_> {
             };
             // Update after every step, so that a failed session still reports its progress.
             self.outcome.found = op.found();
+            self.outcome.has_skipped_rows = op.has_skipped_rows();
         }
     }
 

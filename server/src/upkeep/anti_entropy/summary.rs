@@ -92,6 +92,7 @@ impl AntiEntropy {
         }
         let (scope, groups): Request =
             postcard::from_bytes(request).map_err(|_| Refusal::Damaged)?;
+        let start = self.round_start();
         let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
         let me = self.cluster.me();
         let mut shares = match &scope {
@@ -103,6 +104,7 @@ impl AntiEntropy {
                 keyspace_shares(&snapshot, name, from, partitions)
             }
         };
+        let tables = shares.len();
         shares.retain(|share| groups.contains(share.table_epoch.table));
         let begun_us = self.clock.wall_us();
         let equal =
@@ -110,6 +112,9 @@ impl AntiEntropy {
         if scope == Scope::Shared && !is_fenced {
             shares.retain(|share| equal.contains(&groups.group_of(share.table_epoch.table)));
             self.history.note_equal_tables(&shares, begun_us);
+            if shares.len() == tables {
+                self.verified.note_equal(start, &snapshot, from);
+            }
         }
         Ok(postcard::to_stdvec(&equal).expect("serializing to memory cannot fail"))
     }
