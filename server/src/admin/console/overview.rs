@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::activity::{Activity, NodeState};
 use super::cache::Cached;
 use super::sampler::{INTERVAL_MS, SAMPLES_MAX};
-use super::timeline::{Point, interval_start, points};
+use super::timeline::{Point, common_end, interval_start, points};
 use crate::admin::status::{AdminState, Status};
 use crate::front::MissingNode;
 
@@ -44,6 +44,8 @@ pub(super) struct Parameters {
 struct Overview {
     /// The end of the latest interval.
     end_ms: i64,
+    /// The end of the latest interval that this node has sampled. `end_ms` may be one earlier.
+    settled_ms: i64,
     status: Status,
     nodes: Vec<NodeOverview>,
     missing: Vec<MissingNode>,
@@ -85,7 +87,7 @@ pub(super) async fn serve(
     let body = Body {
         interval_ms: INTERVAL_MS,
         end_ms: overview.end_ms,
-        refresh_in_ms: overviews.lifetime_ms(overview.end_ms),
+        refresh_in_ms: overviews.lifetime_ms(overview.settled_ms),
         status: &overview.status,
         nodes: &overview.nodes,
         missing: &overview.missing,
@@ -111,19 +113,21 @@ impl Overviews {
         // A node that has just started waits here. The wait must not shift the ages of the samples.
         self.state.cluster.snapshot_with_liveness(self.state.clock.as_ref()).await;
         let now_ms = self.now_ms();
-        let end_ms = interval_start(now_ms - SETTLE_MS);
+        let settled_ms = interval_start(now_ms - SETTLE_MS);
         // The margin keeps the oldest wanted interval complete if a member responds late.
         let gathered = self.state.reports.gather::<Activity>(&((samples + 2) * INTERVAL_MS)).await;
         let missing = gathered.missing.iter().map(MissingNode::from).collect();
-        let all = points(gathered.reports.iter().map(|(_, it)| &it.samples[..]), now_ms, end_ms);
+        let each = || gathered.reports.iter().map(|(_, it)| &it.samples[..]);
+        let end_ms = common_end(each(), now_ms, settled_ms);
+        let all = points(each(), now_ms, end_ms);
         let nodes = gathered.reports.into_iter().map(|(member, activity)| {
             let points = points([&activity.samples[..]], now_ms, end_ms);
             let latest = points.last().cloned();
             NodeOverview { host_id: member.host, state: activity.node, latest, points }
         });
         let (status, nodes) = (self.state.status(), nodes.collect());
-        let overview = Overview { end_ms, status, nodes, missing, points: all };
-        (overview, Duration::from_millis(self.lifetime_ms(end_ms)))
+        let overview = Overview { end_ms, settled_ms, status, nodes, missing, points: all };
+        (overview, Duration::from_millis(self.lifetime_ms(settled_ms)))
     }
 
     /// Returns the time until the interval after `end_ms` can be shown.

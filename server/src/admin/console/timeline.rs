@@ -50,13 +50,32 @@ pub(super) fn points<'a>(
     let mut sums: BTreeMap<i64, Sum> = BTreeMap::new();
     for (node, samples) in nodes.into_iter().enumerate() {
         for (age_ms, sample) in samples {
-            let time_ms = interval_start(now_ms - i64::from(*age_ms) + i64::from(INTERVAL_MS / 2));
+            let time_ms = sample_time(now_ms, *age_ms);
             if time_ms <= end_ms {
                 sums.entry(time_ms).or_default().add(node, sample);
             }
         }
     }
     sums.iter().map(|(time_ms, sum)| sum.point(*time_ms)).collect()
+}
+
+/// Returns the end of the latest interval to show. That is `settled_ms`, unless a node is about to
+/// take its sample for that interval, because its clock is behind.
+pub(super) fn common_end<'a>(
+    nodes: impl IntoIterator<Item = &'a [(u32, Sample)]>,
+    now_ms: i64,
+    settled_ms: i64,
+) -> i64 {
+    let previous_ms = settled_ms - i64::from(INTERVAL_MS);
+    let is_behind = |samples: &[(u32, Sample)]| {
+        samples.iter().map(|(age_ms, _)| sample_time(now_ms, *age_ms)).max() == Some(previous_ms)
+    };
+    if nodes.into_iter().any(is_behind) { previous_ms } else { settled_ms }
+}
+
+/// Returns the interval boundary that is nearest to a sample.
+fn sample_time(now_ms: i64, age_ms: u32) -> i64 {
+    interval_start(now_ms - i64::from(age_ms) + i64::from(INTERVAL_MS / 2))
 }
 
 /// Rounds a time down to a multiple of the interval.
@@ -127,6 +146,15 @@ mod tests {
             "{point:?}"
         );
         assert_eq!(point.write_p50_ms, None);
+    }
+
+    #[test]
+    fn the_charts_wait_one_interval_for_a_node_whose_clock_is_behind() {
+        let end = |age_ms| {
+            let (punctual, other) = ([(500, sample(1, 1))], [(age_ms, sample(1, 1))]);
+            common_end([&punctual[..], &other, &[]], 100_500, 100_000)
+        };
+        assert_eq!([400, 4_000, 11_000].map(end), [100_000, 95_000, 100_000]);
     }
 
     #[test]

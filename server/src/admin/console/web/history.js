@@ -12,6 +12,8 @@ export class History {
   endMs;
   intervalMs;
   #node;
+  /** The host ids of the members that the last response lacked. */
+  #missing = [];
 
   /** `node` is a host id, or undefined for the whole cluster. */
   constructor(node) {
@@ -21,7 +23,12 @@ export class History {
   /** Fetches the new points, and returns the whole response. */
   async refresh() {
     const since = this.endMs && this.endMs - OVERLAP_INTERVALS * this.intervalMs;
-    const overview = await get("console/overview", { since_ms: since, node: this.#node });
+    let overview = await get("console/overview", { since_ms: since, node: this.#node });
+    // A member that reports again may have samples of the time in which it was missing.
+    if (since && overview.nodes.some((node) => this.#missing.includes(node.host_id))) {
+      overview = await get("console/overview", { node: this.#node });
+    }
+    this.#missing = overview.missing.map((node) => node.host_id);
     const byTime = new Map(this.points.map((point) => [point.time_ms, point]));
     for (const point of overview.points) {
       // A node that has gone down since must not take its part out of a known point.
