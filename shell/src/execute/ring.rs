@@ -32,6 +32,7 @@ impl Shell {
         if !self.output.is_watched() || self.format != Format::Table {
             return self.show_whole_ring().await;
         }
+        self.last = Some("SHOW RING".to_owned());
         let answer = self.session.execute(Request::from(RING).idempotent()).await?;
         report_metadata(&answer, &mut self.home);
         Ok(self.output.data(&summary(&shares(&answer.rows)))?)

@@ -37,6 +37,7 @@ impl Shell {
             Some(table) => self.table_clause(table).await?,
             None => String::new(),
         };
+        let of_node = format!("SELECT {REPAIR_COLUMNS} FROM system_views.repair{clause}");
         let shown = if self.output.is_watched() && self.format == Format::Table {
             let shown = self.show_pairs(&format!("{PAIRS}{clause}")).await;
             self.last = Some(table.map_or("SHOW REPAIR".into(), |it| format!("SHOW REPAIR {it}")));
@@ -44,13 +45,11 @@ impl Shell {
         } else if table.is_some() {
             self.statement(&format!("{PAIRS}{clause}")).await
         } else {
-            self.statement(&format!(
-                "SELECT {REPAIR_COLUMNS}, node FROM system_views.cluster_repair"
-            ))
-            .await
+            self.statement(&of_node).await?;
+            note("these rows cover one node; system_views.cluster_repair covers all nodes");
+            return Ok(());
         };
-        self.or_of_node(shown, &format!("SELECT {REPAIR_COLUMNS} FROM system_views.repair{clause}"))
-            .await
+        self.or_of_node(shown, &of_node).await
     }
 
     async fn show_pairs(&mut self, select: &str) -> Result<(), ShellError> {

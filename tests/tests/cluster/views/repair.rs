@@ -1,11 +1,13 @@
 //! SHOW REPAIR shows a difference without repairing it, and then shows the agreement.
 
 use std::net::IpAddr;
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use starling_tests::cluster::settle;
-use starling_tests::{Client, Cluster, Consistency, admin, log};
+use starling_tests::{Client, Cluster, Consistency, Node, admin, log};
 
 use super::{KEYSPACE, on_terminal, run, succeed};
 
@@ -58,9 +60,9 @@ fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
     let status = succeed(nodes[2], &["repair", "--status"])?.stdout;
     ensure!(status.ends_with("agree in 6 of 6 replica pairs\n"), "{status}");
 
-    scripts_get_the_released_columns_for_all_nodes(nodes[0])?;
+    scripts_get_the_released_rows_and_a_note(nodes[0])?;
     unknown_tables_are_refused(nodes[0])?;
-    wait_joins_or_follows_a_running_round(nodes[0])?;
+    wait_joins_or_follows_a_running_round(nodes[0], &cluster.nodes()[2])?;
     cluster.finish()
 }
 
@@ -84,12 +86,14 @@ fn partitions_with_rows(client: &mut Client) -> Result<Vec<usize>> {
     Ok(partitions)
 }
 
-fn scripts_get_the_released_columns_for_all_nodes(node: IpAddr) -> Result<()> {
-    let shown = succeed(node, &["shell", "--format", "csv", "-e", "SHOW REPAIR"])?.stdout;
+fn scripts_get_the_released_rows_and_a_note(node: IpAddr) -> Result<()> {
+    let shown = succeed(node, &["shell", "--format", "csv", "-e", "SHOW REPAIR"])?;
+    let lines: Vec<_> = shown.stdout.lines().collect();
     let head = "keyspace_name,table_name,address,port,partitions,complete,oldest_seconds,\
-                differences,failure,node";
-    // Two tables on three nodes with two peers each.
-    ensure!(shown.lines().next() == Some(head) && shown.lines().count() == 1 + 12, "{shown}");
+                differences,failure";
+    // Two tables with two peers each.
+    ensure!(lines.len() == 1 + 4 && lines[0] == head, "{shown:?}");
+    ensure!(shown.stderr.contains("cluster_repair covers all nodes"), "{shown:?}");
     Ok(())
 }
 
@@ -105,22 +109,30 @@ fn unknown_tables_are_refused(node: IpAddr) -> Result<()> {
     Ok(())
 }
 
-fn wait_joins_or_follows_a_running_round(node: IpAddr) -> Result<()> {
-    // A round may end before the command has found it. Then the attempt is repeated.
+fn wait_joins_or_follows_a_running_round(node: IpAddr, peer: &Node) -> Result<()> {
     for (preview, said, later) in [(false, "joining", 0), (true, "waiting for", 1)] {
+        // A paused peer keeps the round running. If the command starts late, this is repeated.
         settle("the command to meet a running round", || {
-            let started = admin::change(node, "repair", &json!({ "preview": preview }))?;
-            let running = started["round"].as_u64().context("no round")?;
-            let outcome = succeed(node, &["repair", "--wait", "--json"])?;
+            peer.pause()?;
+            let (started, outcome) = thread::scope(|scope| {
+                let resumed = scope.spawn(|| {
+                    thread::sleep(Duration::from_millis(700));
+                    peer.resume()
+                });
+                let started = admin::change(node, "repair", &json!({ "preview": preview }));
+                let outcome = succeed(node, &["repair", "--wait", "--json"]);
+                resumed.join().expect("a signal does not panic").map(|()| (started, outcome))
+            })?;
+            let (running, outcome) = (started?["round"].as_u64().context("no round")?, outcome?);
             ensure!(outcome.stderr.contains(&format!("{said} repair round {running},")));
             let round: Value = serde_json::from_str(&outcome.stdout)?;
             ensure!(round["id"] == running + later && round["is_done"] == true, "{round}");
             ensure!(round["preview"] == false, "{round}");
+            // A command still finds its round after a later one has started.
+            let first = admin::api(node, &format!("repair?exchanges=false&round={running}"))?;
+            ensure!(first["round"]["preview"] == preview, "{first}");
             Ok(())
         })?;
     }
-    // A command still finds its round after a later one has started.
-    let first = admin::api(node, "repair?exchanges=false&round=1")?;
-    ensure!(first["round"]["mended_there"] == ROWS, "{first}");
     Ok(())
 }
