@@ -75,6 +75,7 @@ impl Operator {
             ("starling status --host 10.0.0.1", "10.0.0.4"),
             ("starling ring --host 10.0.0.1", "10.0.0.4"),
             ("starling hints --host 10.0.0.1", ""),
+            ("starling repair --status --host 10.0.0.1", "replica pairs"),
             ("starling status --json --host 10.0.0.1", "store_id"),
             ("starling view --host 10.0.0.1", "slow_queries"),
             ("starling view slow_queries --host 10.0.0.1", ""),
