@@ -20,19 +20,20 @@ fn packages_run_with_the_configuration_that_they_bring() -> Result<()> {
     let directory = place::scratch("install")?;
     let packages = Packages::build(&directory.path().join("packages"))?;
 
-    let root = directory.path().join("debian");
-    succeed(Command::new("dpkg-deb").arg("--extract").args([&packages.debian, &root]))?;
-    let settings = root.join("etc/starling/starling.toml");
-    runs(&root.join("usr/bin/starling"), &settings).context("the Debian package")?;
-    has_help_files(&root.join("usr/share"), "1.gz", "vendor-completions")?;
+    let debian = directory.path().join("debian");
+    succeed(Command::new("dpkg-deb").arg("--extract").args([&packages.debian, &debian]))?;
+    has_help_files(&debian.join("usr/share"), "1.gz", "vendor-completions")?;
 
     let mut unpack = Command::new("tar");
     unpack.current_dir(directory.path()).arg("-xzf").arg(&packages.tarball);
     succeed(&mut unpack)?;
     let name = packages.tarball.file_name().context("it has a name")?.to_string_lossy();
-    let root = directory.path().join(name.trim_end_matches(".tar.gz"));
-    has_help_files(&root.join("share"), "1", "site-functions")?;
-    runs(&root.join("starling"), &root.join("starling.toml")).context("the tarball")
+    let tarball = directory.path().join(name.trim_end_matches(".tar.gz"));
+    has_help_files(&tarball.join("share"), "1", "site-functions")?;
+
+    let settings = debian.join("etc/starling/starling.toml");
+    runs(&debian.join("usr/bin/starling"), &settings).context("the Debian package")?;
+    runs(&tarball.join("starling"), &tarball.join("starling.toml")).context("the tarball")
 }
 
 #[test]
