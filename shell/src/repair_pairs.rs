@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use serde::Deserialize;
 
-use crate::print::{Table, harmless_lines};
+use crate::print::{Table, harmless_lines, wrapped};
 
 /// The width that the layout fits into, unless the nodes have very long addresses.
 const WIDTH: usize = 100;
@@ -85,7 +85,8 @@ fn section(pairs: &[Pair], lists_all: bool) -> String {
     for pair in pairs {
         if let Some(failure) = &pair.failure {
             let (node, peer) = (name(pair.node), name(pair.peer));
-            let _ = writeln!(text, "the last repair of {node} and {peer} failed:\n  {failure}");
+            let line = format!("the last repair of {node} and {peer} failed: {failure}");
+            let _ = writeln!(text, "{}", wrapped(&line, WIDTH, 0, 2));
         }
     }
     harmless_lines(&text).into_owned()
@@ -106,20 +107,15 @@ impl Pair {
             [first, .., last] => format!("{first}-{last}"),
             _ => run[0].to_string(),
         });
-        let width = if lists_all { width } else { width - MORE.len() };
-        let mut lines = Vec::new();
-        let mut line = format!("{} of {}:", self.differing.len(), self.partitions);
-        for run in runs {
-            if line.len() + 1 + run.len() <= width {
-                line = format!("{line} {run}");
-            } else if lists_all {
-                lines.push(std::mem::replace(&mut line, run));
-            } else {
-                return vec![line + MORE];
-            }
+        let runs = runs.collect::<Vec<_>>().join(" ");
+        let text = format!("{} of {}: {runs}", self.differing.len(), self.partitions);
+        let is_cut = !lists_all && text.len() > width;
+        let text = wrapped(&text, if is_cut { width - MORE.len() } else { width }, 0, 0);
+        if is_cut {
+            text.lines().take(1).map(|line| format!("{line}{MORE}")).collect()
+        } else {
+            text.lines().map(str::to_owned).collect()
         }
-        lines.push(line);
-        lines
     }
 }
 
@@ -161,7 +157,9 @@ mod tests {
 
     #[test]
     fn long_lists_wrap_for_one_table_and_are_cut_for_several() {
-        let scattered = |table| pair(table, (0..256).step_by(2).collect());
+        let failure = Some("the peer refused ".repeat(9));
+        let scattered =
+            |table| Pair { failure: failure.clone(), ..pair(table, (0..256).step_by(2).collect()) };
         let (one, several) = (layout(&[scattered("a")]), layout(&[scattered("a"), scattered("b")]));
         assert!(one.contains(" 254\n") && !one.contains("..."), "{one}");
         assert_eq!(several.matches(" ...\n").count(), 2, "{several}");

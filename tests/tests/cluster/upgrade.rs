@@ -251,6 +251,8 @@ fn name_the_outdated(cluster: &Cluster, upgraded: usize) -> Result<()> {
         let is_honest = !shown.stdout.contains("up to date");
         ensure!(is_honest && shown.stderr.contains("earlier release"), "{shown:?}");
     }
+    let shown = succeed(*outdated, &["shell", "-e", "SHOW HINTS; SHOW REPAIR app.kept"])?;
+    ensure!(shown.stderr.matches("covers only the connected node").count() == 2, "{shown:?}");
     Ok(())
 }
 
