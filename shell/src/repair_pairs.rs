@@ -10,7 +10,7 @@ use crate::print::{Table, harmless_lines, wrapped};
 /// The width that the layout fits into, unless the nodes have very long addresses.
 const WIDTH: usize = 100;
 /// The least width of the column of differing ring partitions.
-const DIFFERING_WIDTH_MIN: usize = DIFFERING.len();
+const DIFFERING_WIDTH_MIN: usize = 16;
 const DIFFERING: &str = "differing ring partitions";
 
 /// One row of the view.
@@ -74,7 +74,8 @@ fn section(pairs: &[Pair], lists_all: bool) -> String {
     let width_of = |at: usize| rows.iter().chain([&head]).map(|row| row[at].len() + 3).max();
     let used: usize = (0..head.len()).filter_map(width_of).sum();
     let width = WIDTH.saturating_sub(used + 2).max(DIFFERING_WIDTH_MIN);
-    let mut table = Table::new(head.iter().map(String::as_str).chain([DIFFERING]));
+    let differing = if width < DIFFERING.len() { "differing" } else { DIFFERING };
+    let mut table = Table::new(head.iter().map(String::as_str).chain([differing]));
     for (pair, mut row) in pairs.iter().zip(rows) {
         for line in pair.differing_lines(width, lists_all) {
             table.line(std::mem::take(&mut row).into_iter().chain([line]));
