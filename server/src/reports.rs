@@ -213,7 +213,9 @@ impl<R> Gathered<R> {
 
 /// Returns a warning that names these members, if there are any.
 pub fn missing_warning(missing: &[MissingMember]) -> Option<String> {
-    let names: Vec<_> = missing.iter().map(MissingMember::to_string).collect();
+    let mut missing: Vec<_> = missing.iter().collect();
+    missing.sort_by_key(|member| member.address);
+    let names: Vec<_> = missing.into_iter().map(MissingMember::to_string).collect();
     (!names.is_empty()).then(|| format!("The result does not include {}", names.join(", ")))
 }
 
