@@ -149,8 +149,8 @@ impl Shell {
         let role = self.session.user().map(|role| format!(", role {role}")).unwrap_or_default();
         let tls = if self.access.tls().is_some() { " over TLS" } else { "" };
         format!(
-            "starling {}, cluster {cluster}{at}{tls}{role}, consistency {level}. Type HELP for \
-             help.",
+            "starling {}, cluster {cluster}{at}{tls}{role}, consistency {level}.\nType HELP \
+             for help.",
             self.version
         )
     }

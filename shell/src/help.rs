@@ -96,11 +96,11 @@ pub(crate) const COMMANDS: &[Topic] = &[
     topic(
         &["SHOW"],
         "SHOW TABLES | KEYSPACES | VERSION | HOST | SESSION id | REPLICAS table key | REPLICAS \
-         token [keyspace] | SIBLINGS table key | RING | HINTS | REPAIR [table] | STALENESS",
+         token [keyspace] | SIBLINGS table key | RING [ALL] | HINTS | REPAIR [table] | STALENESS",
         "shows, respectively: the tables, the keyspaces, the software versions, the coordinator, \
          a request trace, what each replica stores of a row, the replicas of a token, all versions \
-         of a row with their dots, the owner of each ring \
-         partition, the pending hints of all nodes, whether the replicas agree, or how soon reads \
+         of a row with their dots, each node's share of the ring (with ALL, the owner of each ring \
+         partition), the pending hints of all nodes, whether the replicas agree, or how soon reads \
          at ONE see a write",
     ),
     topic(&["SOURCE", "\\I"], "SOURCE 'file'", "runs the statements and commands in a file"),

@@ -42,12 +42,12 @@ impl Shell {
         let node = playground.check(action, number)?;
         let home = self.home.map(|home| home.address.ip());
         let comes_up = matches!(action, NodeAction::Start | NodeAction::Resume);
+        let serving = playground.serving();
+        let was_connected = home.is_some_and(|home| serving.contains(&home));
         if !comes_up && home.is_none_or(|home| home == node.address) {
-            let other = playground.serving().into_iter().find(|other| *other != node.address);
+            let other = serving.into_iter().find(|other| *other != node.address);
             self.move_to(other.map(|other| (other, CQL_PORT).into())).await?;
         }
-        let home = self.home.map(|home| home.address.ip());
-        let was_connected = home.is_some_and(|home| playground.is_running(home));
         let outcome = playground.act(action, node).await?;
         if comes_up && !was_connected {
             // The driver would reconnect only after its backoff.

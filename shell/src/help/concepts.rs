@@ -17,7 +17,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
         &["QUORUM", "QUORUMS", "SLOPPY QUORUM"],
         "CONSISTENCY [level];  … USING CONSISTENCY level;  SHOW REPLICAS table key",
         "Each row is stored on several nodes, its replicas. The consistency level says how many of \
-         them must respond to a statement. QUORUM is a majority, such as 2 of 3. Two majorities \
+         them must respond to a statement. QUORUM is a majority: two of three. Two majorities \
          always overlap, so a read at QUORUM sees every write that a quorum of replicas has \
          acknowledged. ONE is faster, but may return stale data.\n\
          With a sloppy quorum, other nodes stand in for replicas that are down. The write succeeds \

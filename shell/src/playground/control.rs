@@ -68,11 +68,6 @@ impl Playground {
         self.all().filter(|node| self.state(*node) == ProcessState::Running).collect()
     }
 
-    /// Whether the node at this address is neither stopped nor paused.
-    pub(crate) fn is_running(&self, address: IpAddr) -> bool {
-        self.running().iter().any(|node| node.address == address)
-    }
-
     /// Returns the addresses of the nodes that serve clients.
     pub(crate) fn serving(&self) -> Vec<IpAddr> {
         let running = self.running().into_iter().map(|node| node.address);
@@ -140,14 +135,15 @@ impl Playground {
             }
             NodeAction::Resume => {
                 self.nodes().signal(node.index, Signal::CONT)?;
-                self.wait_until_up(node).await?;
-                return Ok(format!("resumed {node}; it is up"));
+                return Ok(format!("resumed {node}; {}", self.wait_until_up(node).await?));
             }
-            NodeAction::Start => {
-                self.start(node).await?;
-                return Ok(format!("started {node}; it is up"));
-            }
+            NodeAction::Start => return Ok(format!("started {node}; {}", self.start(node).await?)),
             NodeAction::Wipe => {
+                // An earlier wipe may have been interrupted.
+                self.wait(node, || {
+                    Ok(self.are_others_ready(node).and_then(|()| self.restore_votes()))
+                })
+                .await?;
                 self.end(node, Signal::KILL).await?;
                 place::erase_rows(&self.plan.data(node.index))?;
                 self.start(node).await?;
@@ -217,21 +213,28 @@ impl Playground {
         self.wait(node, || Ok(has_exited())).await
     }
 
-    async fn start(&self, node: NodeName) -> Result<(), NodeError> {
+    /// Starts a node. Returns a description of its state.
+    async fn start(&self, node: NodeName) -> Result<&'static str, NodeError> {
         self.nodes().start(&self.plan, node.index)?;
-        self.wait_until_up(node).await?;
-        if self.running().len() == self.nodes().count() {
+        let state = self.wait_until_up(node).await?;
+        if self.all().all(|node| self.state(node) == ProcessState::Running) {
             self.wait(node, || Ok(self.restore_votes())).await?;
         }
-        Ok(())
+        Ok(state)
     }
 
-    async fn wait_until_up(&self, node: NodeName) -> Result<(), NodeError> {
+    /// Waits until a node is up, or as close to that as it can get. Returns a description of its
+    /// state.
+    async fn wait_until_up(&self, node: NodeName) -> Result<&'static str, NodeError> {
+        // A restarted node is not ready until a peer has confirmed that it was not rolled back.
+        let is_alone = self.all().count() > 1 && self.running().iter().all(|it| *it == node);
         self.wait(node, || {
             self.nodes().check(&self.plan, node.index)?;
-            Ok(self.is_seen_up(node))
+            Ok(if is_alone { probe::view(node.address).map(drop) } else { self.is_seen_up(node) })
         })
-        .await
+        .await?;
+        let is_waiting = is_alone && probe::unready(node.address).is_some();
+        Ok(if is_waiting { "it is not ready until a second node runs" } else { "it is up" })
     }
 
     /// Polls until `progress` reports the end of the wait, fails, or the time is over.
@@ -272,6 +275,11 @@ impl Playground {
         })
     }
 
+    fn are_others_ready(&self, node: NodeName) -> Progress {
+        let mut others = self.all().filter(|other| *other != node);
+        others.find_map(|other| probe::unready(other.address)).map_or(Ok(()), Err)
+    }
+
     fn has_joined(&self, node: NodeName) -> Progress {
         self.running().into_iter().try_for_each(|other| {
             let view = probe::view(other.address)?;
@@ -286,12 +294,14 @@ impl Playground {
 
     /// Gives each wiped seed its vote back. Otherwise two wipes would leave no majority of seeds.
     fn restore_votes(&self) -> Progress {
-        self.all().take(self.plan.seed_count()).try_for_each(|seed| {
-            let view = probe::view(seed.address)?;
-            match view.lost_vote().filter(|_| !view.acceptors.contains(&view.store_id)) {
-                Some(old) => probe::replace_seed(seed.address, old, &view.store_id),
-                None => Ok(()),
-            }
-        })
+        self.running().into_iter().filter(|node| node.index < self.plan.seed_count()).try_for_each(
+            |seed| {
+                let view = probe::view(seed.address)?;
+                match view.lost_vote().filter(|_| !view.acceptors.contains(&view.store_id)) {
+                    Some(old) => probe::replace_seed(seed.address, old, &view.store_id),
+                    None => Ok(()),
+                }
+            },
+        )
     }
 }

@@ -136,13 +136,15 @@ fn nodes_are_stopped_paused_wiped_and_added_while_the_shell_keeps_working() -> R
 }
 
 #[test]
-fn the_shell_outlives_its_only_node() -> Result<()> {
-    let (network, directory) = (Network::take()?, place::scratch("only-node")?);
-    let (mut shell, _) = Playground::open(command(directory.path(), &network)?.arg("--nodes=1"))?;
+fn the_shell_outlives_all_nodes() -> Result<()> {
+    let (network, directory) = (Network::take()?, place::scratch("all-nodes")?);
+    let (mut shell, _) = Playground::open(command(directory.path(), &network)?.arg("--nodes=2"))?;
     shell.expect("\\node wipe 1", "is the only seed")?;
+    shell.expect("\\node kill 2", "the cluster sees it down")?;
     shell.expect("\\node kill 1", "no node is running")?;
-    assert_eq!(shell.column(STATE)?, ["stopped"]);
-    shell.expect("\\node start 1", "it is up")?;
+    shell.expect("\\node start 1", "not ready until a second node runs")?;
+    assert_eq!(shell.column(STATE)?, ["not ready", "stopped"]);
+    shell.expect("\\node start 2", "it is up")?;
     shell.expect("SELECT key FROM system.local;", "(1 row")?;
     shell.close()
 }
