@@ -49,6 +49,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
         "tests/tests/cluster/security/manual.rs",
     ),
     ("docs/security.md", &["hocon", "go"], JAVA_AND_GO),
+    ("docs/tutorial.md", &["sh", "sql"], "tests/tests/cluster/shell/tutorial.rs"),
 ];
 
 /// A fenced code block.

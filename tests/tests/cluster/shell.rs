@@ -9,6 +9,7 @@ mod readme;
 mod results;
 mod tracing;
 mod transcripts;
+mod tutorial;
 
 use std::path::Path;
 use std::process::Command;
