@@ -27,7 +27,16 @@ pub(super) struct Progress {
     pub(super) partitions: usize,
 }
 
-/// Returns the reply to a failed write. `error` is that of the first CQL partition that failed.
+/// Keeps the failure that a write to several CQL partitions reports. That is the first one, unless
+/// a later partition may have been written. The error must not imply that nothing was.
+pub(super) fn keep_decisive<T>(kept: &mut Option<(WriteError, T)>, failure: (WriteError, T)) {
+    let is_uncertain = |error: &_| matches!(error, WriteError::Timeout { .. } | WriteError::Store);
+    if kept.as_ref().is_none_or(|(first, _)| !is_uncertain(first) && is_uncertain(&failure.0)) {
+        *kept = Some(failure);
+    }
+}
+
+/// Returns the reply to a failed write. `error` is the one that [`keep_decisive`] has chosen.
 pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) -> ErrorReply {
     let Progress { level, done, partitions } = progress;
     let write_type = if partitions > 1 { WriteType::UnloggedBatch } else { WriteType::Simple };
@@ -225,5 +234,27 @@ fn of_change(refused: &ChangeError) -> ErrorKind {
         ChangeError::NoDatacenter { .. } => ErrorKind::Config,
         ChangeError::Access(error) if error.is_unauthorized() => ErrorKind::Unauthorized,
         _ => ErrorKind::Invalid,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_may_have_been_written_decides_the_error() {
+        let level = Consistency::Quorum;
+        let unavailable = WriteError::Unavailable { level, required: 2, alive: 1 };
+        let timeout = WriteError::Timeout { level, received: 1, required: 2 };
+        let reported = |errors: &[&WriteError]| {
+            let mut kept = None;
+            for (at, error) in errors.iter().enumerate() {
+                keep_decisive(&mut kept, ((*error).clone(), at));
+            }
+            kept.map(|(_, at)| at)
+        };
+        assert_eq!(reported(&[&unavailable, &WriteError::Overloaded]), Some(0));
+        assert_eq!(reported(&[&unavailable, &timeout, &WriteError::Store]), Some(1));
+        assert_eq!(reported(&[&WriteError::Store, &unavailable]), Some(0));
     }
 }

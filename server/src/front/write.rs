@@ -235,7 +235,7 @@ async fn write_all(
 ) -> Result<WriteResult, ErrorReply> {
     let write = |write: PartitionWrite| async {
         let (level, table) = (write.level, Arc::clone(&write.changes[0].table));
-        coordinator.write(write).await.map_err(|error| (error, level, table))
+        coordinator.write(write).await.map_err(|error| (error, (level, table)))
     };
     let partitions = writes.len();
     let mut waiting = writes.into_iter();
@@ -257,12 +257,12 @@ async fn write_all(
                     running.extend(waiting.next().map(&write));
                 }
             }
-            Err(failure) => failed = failed.or(Some(failure)),
+            Err(failure) => errors::keep_decisive(&mut failed, failure),
         }
     }
     match failed {
         None => Ok(all),
-        Some((error, level, table)) => {
+        Some((error, (level, table))) => {
             Err(errors::of_write(&error, &table, errors::Progress { level, done, partitions }))
         }
     }
