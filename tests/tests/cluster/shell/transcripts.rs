@@ -61,7 +61,7 @@ fn masked(text: &str) -> String {
         let line = words.concat();
         // `12.3 ms` is two words.
         let line = line.replace("NUMBER ms", "TIME").replace("NUMBER s)", "TIME)");
-        let line = mask_rate(line);
+        let line = mask_rate(mask_whole_ms(line));
         masked.push_str(line.trim_end());
         masked.push('\n');
     }
@@ -78,6 +78,14 @@ fn mask_version(line: &str) -> String {
     match (line.strip_prefix("starling "), line.split_once(", cluster ")) {
         (Some(_), Some((_, rest))) => format!("starling VERSION, cluster {rest}"),
         _ => line.to_owned(),
+    }
+}
+
+/// Masks a statement's duration of 100 ms or more, which the shell prints without a fraction.
+fn mask_whole_ms(line: String) -> String {
+    match line.strip_suffix(" ms)").and_then(|rest| rest.rsplit_once(", ")) {
+        Some((result, ms)) if ms.parse::<u32>().is_ok() => format!("{result}, TIME)"),
+        _ => line,
     }
 }
 
@@ -156,4 +164,12 @@ fn siblings_are_marked_resolved_and_counted() -> Result<()> {
 #[test]
 fn everything_is_described() -> Result<()> {
     check("describe")
+}
+
+#[test]
+fn durations_are_masked_in_every_format() {
+    for took in ["0.4 ms", "217 ms", "9999 ms", "12.3 s"] {
+        assert_eq!(masked(&format!("(done, {took})")), "(done, TIME)\n");
+        assert_eq!(masked(&format!("(2 rows, {took})")), "(2 rows, TIME)\n");
+    }
 }
