@@ -2,7 +2,8 @@
 //!
 //! An expired value must keep covering older values until it is purged, but its bytes are not
 //! needed for that. An LWW cell becomes a null cell with the same stamp. A version of a siblings
-//! row is removed, and its dot stays in the version vector.
+//! row is removed, and its dot stays in the version vector. So is a cell of a merge table, once all
+//! concurrent values of its column or element have expired.
 //!
 //! Invariant: the result is above the original row in the order of the merge. Replicas that drop a
 //! value at different times end with the same bytes, and a merge with a replica that still has the
@@ -14,7 +15,7 @@
 use bytes::Bytes;
 
 use crate::cells::{Kind, Row, kind_of};
-use crate::version::{Expiry, Siblings, Version};
+use crate::version::{CellContent, Expiry, Siblings, Version};
 
 /// A row is rewritten only if that frees this many bytes. An expired collection element always
 /// qualifies, because only null elements can be purged from a live row.
@@ -31,8 +32,13 @@ pub fn worth_dropping_at(value: &Bytes) -> Option<i64> {
             Row::decode(value).ok()?.expiring().map(weigh).collect()
         }
         Kind::Siblings => {
-            let weigh = |it: &Version| Some((end_of(it)?, it.columns.as_bytes().len()));
-            Siblings::decode(value).ok()?.versions().iter().filter_map(weigh).collect()
+            let row = Siblings::decode(value).ok()?;
+            if row.has_cells() {
+                row.expiring_cells().into_iter().map(|(at, it)| (at, weight_of_cell(it))).collect()
+            } else {
+                let weigh = |it: &Version| Some((end_of(it)?, it.columns.as_bytes().len()));
+                row.versions().iter().filter_map(weigh).collect()
+            }
         }
         Kind::Ranges | Kind::Poisoned => return None,
     };
@@ -57,6 +63,13 @@ pub fn drop_expired(value: &Bytes, now: i64) -> Option<Vec<u8>> {
             row.drop_expired(now).then(|| row.encode())
         }
         Kind::Ranges | Kind::Poisoned => None,
+    }
+}
+
+fn weight_of_cell(version: &Version) -> usize {
+    match version.cell().map(|cell| cell.content) {
+        Some(CellContent::Element { .. }) => WORTH_BYTES,
+        _ => version.columns.as_bytes().len(),
     }
 }
 

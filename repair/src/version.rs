@@ -1,4 +1,4 @@
-//! Rows of siblings tables, which track causality with dotted version vectors.
+//! Rows of siblings tables and merge tables, which track causality with dotted version vectors.
 //!
 //! A row consists of a [`VersionVector`], which summarizes the writes that this replica has seen,
 //! and its current versions (siblings). Each version carries the [`Dot`] of the write that created
@@ -12,17 +12,25 @@
 //! client --Write--> replica a: stamp(row, write) --row'--> replicas b, c: apply(row, row')
 //! ```
 //!
+//! In a siblings table, a version is a whole row. In a merge table, it is one cell
+//! ([`MergeCell`]), and a read folds the cells into one row ([`Siblings::fold`]).
+//!
 //! Source: Preguiça, Baquero, Almeida, Fonte, Gonçalves, *Dotted Version Vectors*, arXiv:1011.5808,
 //! in the variant that keeps one dot per version.
 
 mod apply;
+mod cell;
+mod cell_write;
 mod codec;
 mod columns;
+mod counter;
 mod dot;
+mod fold;
 mod rewrite;
 mod rule;
 mod siblings;
 mod stamp;
+mod stamp_cells;
 mod update;
 mod vector;
 mod write;
@@ -31,9 +39,12 @@ mod write;
 pub(crate) mod samples;
 
 pub use apply::{ApplyResult, apply};
+pub use cell::{CellContent, MergeCell};
+pub use cell_write::{CellEdit, CellWrite, IdempotencyKey, RowEdit};
 pub use codec::DecodeError;
 pub use columns::{Columns, ColumnsIter, Expiry, VersionColumn};
 pub use dot::{Actor, CounterOverflow, Dot};
+pub use fold::RowConflicts;
 pub use rewrite::RewrittenBytes;
 pub use rule::{ActorRule, EpochSource, MintContext, Minter, SafeRule};
 pub use siblings::{Merged, Siblings, Version};

@@ -40,9 +40,11 @@ const SECONDS: u32 = 4;
 const KEYS: u32 = 30_000;
 const IN_FLIGHT: u32 = 256;
 
-const WORKLOADS: [&str; 3] = ["write", "read", "siblings"];
-/// The names under which the same workloads are recorded for the program in `BASELINE`.
-const BASELINE_WORKLOADS: [&str; 3] = ["baseline write", "baseline read", "baseline siblings"];
+const WORKLOADS: &[&str] =
+    &["write", "read", "siblings", "merge-write", "merge-read", "increment", "hot-increment"];
+/// The names under which the first workloads are recorded for the program in `BASELINE`. It skips
+/// the others, because it may not have merge tables.
+const BASELINE_WORKLOADS: &[&str] = &["baseline write", "baseline read", "baseline siblings"];
 
 /// How many rows are written with one fsync.
 const GROUP: u32 = 64;
@@ -127,6 +129,10 @@ fn show(costs: &Costs) {
         ("write", "a write, three copies", Some(("put", "raw writes"))),
         ("read", "a read at QUORUM", Some(("get", "raw reads"))),
         ("siblings", "a read and a write with its context", Some(("put", "raw writes"))),
+        ("merge-write", "a write to a merge table", Some(("write", "LWW writes"))),
+        ("merge-read", "a read of a merge table", Some(("read", "LWW reads"))),
+        ("increment", "an increment", Some(("write", "LWW writes"))),
+        ("hot-increment", "an increment of one hot counter", Some(("write", "LWW writes"))),
         ("baseline write", "a write, baseline", Some(("write", "this build's"))),
         ("baseline read", "a read, baseline", Some(("read", "this build's"))),
         ("baseline siblings", "a read and a write, baseline", Some(("siblings", "this build's"))),

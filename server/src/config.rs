@@ -63,6 +63,8 @@ pub struct Config {
     pub standin: StandInConfig,
     /// Tombstone retention.
     pub gc: GcConfig,
+    /// Counters.
+    pub counters: CounterConfig,
     /// Anti-entropy repair.
     pub repair: RepairConfig,
     /// Streaming of ring partitions when nodes join or leave.
@@ -326,6 +328,8 @@ pub enum DefaultConflict {
     /// Concurrent writes are kept until a client that has seen them resolves them.
     #[default]
     Siblings,
+    /// Causality orders the writes of each cell, and a read shows one row.
+    Merge,
     /// The latest write is kept.
     Lww,
 }
@@ -335,6 +339,7 @@ impl DefaultConflict {
     pub fn name(self) -> &'static str {
         match self {
             Self::Siblings => "siblings",
+            Self::Merge => "merge",
             Self::Lww => "lww",
         }
     }
@@ -523,6 +528,21 @@ pub struct GcConfig {
 impl Default for GcConfig {
     fn default() -> Self {
         Self { age: Duration::from_hours(10 * 24) }
+    }
+}
+
+/// Counters.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CounterConfig {
+    /// The minimum time for which an increment can be repeated with its idempotency key.
+    #[serde(with = "units::duration")]
+    pub receipt_age: Duration,
+}
+
+impl Default for CounterConfig {
+    fn default() -> Self {
+        Self { receipt_age: Duration::from_mins(10) }
     }
 }
 

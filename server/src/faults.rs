@@ -139,6 +139,22 @@ planted_bugs! {
     IgnoreLateAcks = "ignore_late_acks",
     /// The staleness measurement leaves out replicas that do not respond.
     IgnoreSilentReplicas = "ignore_silent_replicas",
+    /// A write to a merge table does not read the row first.
+    SkipReadFirst = "skip_read_first",
+    /// A write to a merge table takes only the version vector of the row that it has read.
+    VectorWithoutCells = "vector_without_cells",
+    /// All cells of a statement get the same dot.
+    OneDotPerStatement = "one_dot_per_statement",
+    /// A DELETE removes the shards of a counter without leaving resets.
+    DeleteDropsShards = "delete_drops_shards",
+    /// A table with counters sends rows during their fsync, and keeps its actors after a crash.
+    SendBeforeFsync = "send_before_fsync",
+    /// A forwarded write whose response is lost goes to the next replica.
+    StampAgain = "stamp_again",
+    /// A crash loses the receipts of increments.
+    ReceiptInMemory = "receipt_in_memory",
+    /// Expiry drops every cell that is not live, including nulls, resets and expired winners.
+    DropExpiredWinner = "drop_expired_winner",
 }
 
 /// The set of faults that a node has.

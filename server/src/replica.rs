@@ -2,15 +2,16 @@
 //!
 //! ```text
 //! write   a client's write to one CQL partition, in one commit
-//!           rows of siblings tables   read, stamped and stored inside the commit loop
-//!           cells of LWW tables       merged without a read
+//!           rows of siblings and merge tables   read, stamped and stored inside the commit loop
+//!           cells of LWW tables                 merged without a read
 //! apply   rows from another replica, merged in one commit, with or without a read
 //! fetch   a row, its digest, or a key range, read inline from committed data
 //! hints   records of which replicas have missed local rows
 //! ```
 //!
 //! Invariant: no write is acknowledged before its fsync. Stamped rows may be sent to the other
-//! replicas while the fsync runs, so after a crash each row gets a fresh actor epoch.
+//! replicas while the fsync runs, so after a crash each row gets a fresh actor epoch. Rows of tables
+//! with counters are sent afterwards, and keep their actors.
 //!
 //! Invariant: an unreadable row is an error, never a missing row.
 //!
@@ -35,6 +36,7 @@ mod hints;
 mod missed_unhinted;
 mod occupied;
 mod purge;
+mod receipts;
 mod repair_rows;
 mod rewrite;
 mod seek;
@@ -60,6 +62,7 @@ pub use hints::{DeliveredHint, Missed};
 pub use missed_unhinted::MissedUnhinted;
 pub(crate) use occupied::occupied_partitions;
 pub use purge::PurgeCandidates;
+pub use receipts::ReceiptError;
 pub use repair_rows::RepairRows;
 pub use stamp::{Stamp, StampListener, StampedRows};
 pub use stand_in_quota::StandInQuota;
@@ -110,6 +113,14 @@ pub struct ReplicaCounters {
     pub cleaned_up_rows: AtomicU64,
     /// Writes of rows whose version vector has more actors than it should.
     pub long_vectors: AtomicU64,
+    /// Hidden values of merge tables that a write has replaced.
+    pub hidden_values_overwritten: AtomicU64,
+    /// Receipts that were stored for increments with an idempotency key.
+    pub receipts_stored: AtomicU64,
+    /// Receipts that were deleted because of their age.
+    pub receipts_deleted: AtomicU64,
+    /// Increments that were not counted again, because they had a receipt.
+    pub increments_repeated: AtomicU64,
 }
 
 impl std::fmt::Debug for Replica {

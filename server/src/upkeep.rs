@@ -13,4 +13,5 @@ pub mod liveness;
 pub mod membership;
 pub mod moves;
 pub mod purge;
+pub mod receipts;
 pub mod scrub;

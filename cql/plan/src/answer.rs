@@ -1,8 +1,8 @@
 //! Converts stored rows into result rows.
 //!
 //! In a siblings table, each live version of a row is one result row, newest first. In an LWW
-//! table, the live cells of a row form one result row. A row with nothing live yields no result
-//! row, with two exceptions: RETURNING, and a SELECT of one full primary key that includes
+//! table, the live cells of a row form one result row. So do the folded cells of a merge table's
+//! row. A row with nothing live yields no result row, with two exceptions: RETURNING, and a SELECT of one full primary key that includes
 //! `context()`. These return one row with the key, its causal context, a `sibling_count()` of 0 and
 //! null elsewhere. A client can then write with the context of a deleted or never written row.
 //!
@@ -15,9 +15,11 @@ mod evaluate;
 mod group;
 mod static_row;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::cells;
 use repair::version::VersionVector;
 use schema::{RowCopy, RowKey, Secret};
 use types::key::decode_component;
@@ -167,6 +169,12 @@ impl ResultFormat {
         &self.execution.projection.columns
     }
 
+    /// Prepares a stored row to be shown. Only the rows of merge tables need this.
+    #[inline]
+    pub(super) fn fold(&self, row: &mut RowCopy) {
+        row.fold(self.execution.projection.table.conflict);
+    }
+
     /// Appends the result rows of a query that reads a single stored row.
     ///
     /// # Errors
@@ -178,6 +186,11 @@ impl ResultFormat {
         key: &RowKey,
         row: &RowCopy,
     ) -> Result<(), PlanError> {
+        let mut folded = None;
+        if self.execution.projection.table.conflict.is_merge() {
+            self.fold(folded.insert(row.clone()));
+        }
+        let row = folded.as_ref().unwrap_or(row);
         if !self.is_total() {
             return self.write_versions(out, key, row, self.limit);
         }
@@ -329,7 +342,22 @@ impl ResultFormat {
         let siblings = i32::try_from(siblings).unwrap_or(i32::MAX);
         let vector = row.as_siblings().filter(|_| self.execution.shows_vector);
         let vector = vector.map(|row| self.execution.writers.vector(row.vector()).into_bytes());
-        Ok(RowCells { context: self.context(key, row), vector, siblings, ..self.key_cells(key)? })
+        let (context, hidden) = (self.context(key, row), self.hidden(key, row));
+        Ok(RowCells { context, vector, siblings, hidden, ..self.key_cells(key)? })
+    }
+
+    /// Returns the hidden values of the columns whose `conflicts()` are selected.
+    fn hidden(&self, key: &RowKey, row: &RowCopy) -> BTreeMap<u32, Vec<cells::Row>> {
+        let Projection { conflicts, statics, .. } = &*self.execution.projection;
+        let of_column = |id: &u32| {
+            let is_beside = statics.contains(id) && !key.is_static();
+            let RowCopy::Folded(row) = (if is_beside { self.static_row.as_ref()? } else { row })
+            else {
+                return None;
+            };
+            Some((*id, row.stored.hidden_values(&row.shown, *id, self.execution.now_us)))
+        };
+        conflicts.iter().filter_map(of_column).collect()
     }
 
     /// Computes the shared values that derive from the key.

@@ -1,13 +1,14 @@
-//! The column operations of INSERT, UPDATE and DELETE, in a form common to both table kinds.
+//! The column operations of INSERT, UPDATE and DELETE, in a form common to all table kinds.
 //!
 //! ```text
 //! c = a       c = c + a    c = c - a    c = a + c    c[k] = a    DELETE c    DELETE c[k]
 //! any type    collections  collections  lists        maps, lists any type    collections
+//!             and counters and counters
 //! ```
 //!
 //! Binding a request's values turns an [`Operation`] into an [`Edit`]. In a siblings table, the
 //! edits of a column become one [`ColumnChange`], which the stamping replica applies to the base
-//! version. In an LWW table they become cells (see `cells`).
+//! version. In other tables they become edits of single cells (see `cell_edits`).
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ use types::collection::{elements, normalise};
 
 use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::column;
-use super::error::PlanError;
+use super::error::{CounterError, PlanError};
 
 /// A column and the operations that a statement applies to it.
 #[derive(Debug, Clone)]
@@ -55,6 +56,11 @@ enum Operation {
     TakeField {
         place: u16,
     },
+    /// Adds to a counter. `sign` is 1 or -1.
+    Increment {
+        by: Expression,
+        sign: i8,
+    },
 }
 
 /// An operation on a column, with its values bound.
@@ -77,6 +83,8 @@ pub(super) enum Edit {
         /// The new value, or `None` to remove the element.
         value: Option<Bytes>,
     },
+    /// Adds to a counter.
+    Increment(i128),
 }
 
 /// The edits of one column in one execution.
@@ -96,6 +104,11 @@ impl ColumnAssignment {
     /// Whether the column is static.
     pub(super) fn is_static(&self) -> bool {
         self.column.kind == ColumnKind::Static
+    }
+
+    /// Whether the column is a counter that the statement adds to.
+    pub(super) fn increments(&self) -> bool {
+        matches!(self.operations[0], Operation::Increment { .. })
     }
 
     /// Assigns `value` to `column`.
@@ -203,7 +216,7 @@ fn add(
     // The operations in between were checked against the first one when they were added.
     let mut ends = same.operations.first().into_iter().chain(same.operations.last());
     let are_joined = match table.conflict {
-        Conflict::Lww => !ends.any(overwrites),
+        Conflict::Lww | Conflict::Merge | Conflict::MergeWithCounters => !ends.any(overwrites),
         // The base version is changed once, so the operations must combine into one change.
         Conflict::Siblings if matches!(column.ty, CqlType::Map(..)) => !ends.any(overwrites),
         Conflict::Siblings => {
@@ -239,6 +252,15 @@ fn operation_of(
             Ok(Operation::Put { at, value })
         }
         (Target::Element { .. }, _) => Err(no_such(column, format!("{name}[…] = {name}[…] + …"))),
+        (Target::Column(_), change) if column.ty.is_counter() => match change {
+            sql::Change::Add(by) => Ok(Operation::Increment { by: term(by, &column.ty)?, sign: 1 }),
+            sql::Change::Subtract(by) => {
+                Ok(Operation::Increment { by: term(by, &column.ty)?, sign: -1 })
+            }
+            sql::Change::Set(_) | sql::Change::Prepend(_) => {
+                Err(CounterError::Set { column: name.to_owned() }.into())
+            }
+        },
         (Target::Column(_), sql::Change::Set(value)) => {
             Ok(Operation::Set(term(value, &column.ty)?))
         }
@@ -323,6 +345,14 @@ impl Operation {
                 let at = Bytes::copy_from_slice(&place.to_be_bytes());
                 Some(Edit::Put { at, value: None })
             }
+            Self::Increment { by, sign } => match by.bind(values)? {
+                Bound::Unset => None,
+                by => {
+                    let by = owned(by).and_then(|by| by[..].try_into().ok());
+                    let by = i64::from_be_bytes(by.ok_or(CounterError::Null)?);
+                    Some(Edit::Increment(i128::from(by) * i128::from(*sign)))
+                }
+            },
             Self::Take { at, is_index: true } if at.bind(values)? == Bound::Unset => None,
             Self::Take { at: key, .. } => Some(Edit::Put { at: at(key)?, value: None }),
         })
@@ -363,6 +393,7 @@ impl ColumnEdits<'_> {
                 ColumnChange::ListAdd { elements, end, of: of(kind), expiry }
             }
             (Edit::Clear | Edit::Put { .. }, _) => ColumnChange::Clear,
+            (Edit::Increment(_), _) => unreachable!("only merge tables have counters"),
         })
     }
 }
@@ -432,7 +463,7 @@ fn put_parts(
                 out.insert(entries.slice_ref(key?), Some(entries.slice_ref(value?)));
             }
         }
-        Edit::Set(_) | Edit::Clear | Edit::Extend(..) => {}
+        Edit::Set(_) | Edit::Clear | Edit::Extend(..) | Edit::Increment(_) => {}
     }
     Ok(())
 }

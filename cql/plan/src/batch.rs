@@ -1,8 +1,8 @@
 //! Plans a BATCH: several statements that are executed together.
 //!
 //! All changes to one CQL partition are one commit on each replica. An UNLOGGED batch is not atomic
-//! across partitions. A LOGGED batch is, by means of a batch log on other nodes. Among statements
-//! with the same timestamp, the later one wins because it has the greater operation id.
+//! across partitions. A LOGGED batch is, by means of a batch log on other nodes. A COUNTER batch is
+//! an UNLOGGED batch on tables with counters. Among statements with the same timestamp, the later one wins because it has the greater operation id.
 
 use sql::{BatchKind, BatchStatement};
 
@@ -11,7 +11,7 @@ use super::catalog::PrepareContext;
 use super::changes::ChangesOp;
 use super::context::BindContext;
 use super::delete::DeletePlan;
-use super::error::PlanError;
+use super::error::{CounterError, PlanError};
 use super::functions::Calls;
 use super::insert::InsertPlan;
 use super::modification::Modification;
@@ -71,6 +71,11 @@ impl BatchPlan {
         self.statements.first()
     }
 
+    /// Whether a statement adds to a counter.
+    pub(super) fn increments(&self) -> bool {
+        self.statements.iter().any(Modification::increments)
+    }
+
     /// The target of each statement.
     pub(super) fn targets(&self) -> impl Iterator<Item = &WriteTarget> {
         self.statements.iter().map(Modification::target)
@@ -98,9 +103,6 @@ pub(super) fn together<'a>(
     statements: impl ExactSizeIterator<Item = (&'a Modification, &'a BoundValues<'a>)>,
     request: &BindContext<'_>,
 ) -> Result<Plan, PlanError> {
-    if kind == BatchKind::Counter {
-        return Err(PlanError::unsupported("a COUNTER BATCH"));
-    }
     let (count, max) = (statements.len(), request.limits.batch_statements_max);
     if count > (max as usize).min(STATEMENTS_MAX) {
         return Err(PlanError::BatchTooLong { count, max });
@@ -115,6 +117,16 @@ pub(super) fn together<'a>(
         }
         if target.using.has_level() {
             return Err(PlanError::InBatch { what: "USING CONSISTENCY of a statement" });
+        }
+        if target.using.has_idempotency_key() {
+            return Err(PlanError::InBatch { what: "USING IDEMPOTENCY KEY" });
+        }
+        match kind {
+            BatchKind::Logged if statement.increments() => return Err(CounterError::Logged.into()),
+            BatchKind::Counter if !target.table.conflict.has_counters() => {
+                return Err(CounterError::OtherTable.into());
+            }
+            _ => {}
         }
         if let Some((calls, earlier)) = values.calls().zip(earlier) {
             calls.advance_past(earlier);

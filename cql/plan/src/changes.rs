@@ -37,7 +37,7 @@ use super::error::{PlanError, Resource};
 use super::guard::Warnings;
 use super::key::{RowRange, span_bytes};
 use super::page::Round;
-use super::remove::{Removal, RemoveOp};
+use super::remove::{Removal, RemoveOp, has_data};
 
 /// The number of rows per commit when a single statement deletes many rows.
 const REMOVALS_A_COMMIT: usize = 100;
@@ -173,7 +173,7 @@ impl ChangesOp {
         self.items.is_empty()
     }
 
-    /// Adds a write to a row of a siblings table.
+    /// Adds a write to a row of a siblings table or a merge table.
     pub(super) fn write(
         &mut self,
         table: &Arc<Table>,
@@ -216,7 +216,7 @@ impl ChangesOp {
         Ok(())
     }
 
-    /// Adds a delete of all rows in these ranges of a siblings table.
+    /// Adds a delete of all rows in these ranges of a siblings table or a merge table.
     pub(super) fn removal(
         &mut self,
         table: &Arc<Table>,
@@ -226,7 +226,7 @@ impl ChangesOp {
         // `RemoveOp` holds each range twice.
         let bytes = row_ranges.iter().map(|it| 2 * (CHANGE_BYTES + span_bytes(&it.range())));
         self.budget.spend(bytes.sum())?;
-        let rows = RemoveOp::new(row_ranges, request, self.is_batch);
+        let rows = RemoveOp::new(row_ranges, request, self.is_batch).of_table(table.conflict);
         self.items.push(Item::Removal { table: Arc::clone(table), rows });
         Ok(())
     }
@@ -295,7 +295,7 @@ impl ChangesOp {
                 let rows: Vec<_> = rows.into_iter().filter_map(siblings).collect();
                 // Outside a batch, the size of a step bounds the memory.
                 if self.is_batch {
-                    let removed = rows.iter().filter(|(_, row)| !row.versions().is_empty());
+                    let removed = rows.iter().filter(|(_, row)| has_data(row));
                     self.budget.spend(removed.map(|(key, _)| CHANGE_BYTES + key.len()).sum())?;
                 }
                 removal.on_rows(rows, resume_after)

@@ -4,6 +4,7 @@
 //! register checks whether a keyspace or table exists, because it has the latest schema.
 
 mod alter;
+mod counters;
 mod keyspace;
 mod kind;
 mod options;

@@ -3,9 +3,9 @@
 //! `DELETE c FROM t` is equivalent to an UPDATE to null. In a siblings table, a row delete without
 //! a causal context removes the versions that a read at the same consistency level finds. A range
 //! delete removes each row with that row's own context, so it accepts no context from the client.
-//! In an LWW table, both write tombstones without reading.
+//! A merge table behaves alike. In an LWW table, both write tombstones without reading.
 
-use repair::version::Change;
+use repair::version::{Change, RowEdit};
 use sql::Delete;
 
 use super::assign;
@@ -63,6 +63,9 @@ impl DeletePlan {
             return columns.change_shared(target, values, request, changes);
         }
         match (target.is_lww(), target.key.is_rows()) {
+            (false, true) if target.is_merge() => {
+                target.merge_rows((RowEdit::Delete, Vec::new()), values, request, changes)
+            }
             (false, true) => target.change(&Change::Remove, values, request, changes),
             (false, false) => {
                 let row_ranges = target.key.bind_ranges(values, request.limits.in_max)?;

@@ -4,6 +4,7 @@
 //! it.
 
 mod budget;
+mod counter;
 mod definition;
 mod describe;
 mod filter;
@@ -22,6 +23,7 @@ use sql::{ConstantError, Literal, Term, TermKind};
 use types::{Consistency, CqlType};
 
 pub use budget::{OverBudget, Resource};
+pub use counter::CounterError;
 pub use definition::DefinitionError;
 pub(crate) use definition::TABLE;
 pub use describe::DescribeError;
@@ -506,8 +508,8 @@ pub enum PlanError {
     },
     /// USING TIMESTAMP on a siblings table.
     #[error(
-        "USING TIMESTAMP is not allowed on {table}: the versions of a siblings table carry the \
-         server's own clock"
+        "USING TIMESTAMP is not allowed on {table}: timestamps order writes only in a table WITH \
+         conflict = 'lww'"
     )]
     Timestamp {
         /// The table, with its keyspace.
@@ -678,6 +680,12 @@ pub enum PlanError {
     /// An invalid use of static columns.
     #[error(transparent)]
     Static(#[from] StaticError),
+    /// An invalid use of a counter.
+    #[error(transparent)]
+    Counter(#[from] CounterError),
+    /// `conflicts()` of something that has no hidden values.
+    #[error("conflicts() takes one column of a merge table that is neither a key nor a counter")]
+    Conflicts,
     /// The object of a DESCRIBE was not found.
     #[error(transparent)]
     Describe(#[from] DescribeError),

@@ -143,6 +143,8 @@ impl Function {
                 | FunctionId::Token
                 | FunctionId::Ttl
                 | FunctionId::VersionVector
+                | FunctionId::Conflicts
+                | FunctionId::IdempotencyKey
                 | FunctionId::WriteDot
                 | FunctionId::WriteNode
                 | FunctionId::WriteTime

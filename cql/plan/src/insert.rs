@@ -1,13 +1,13 @@
 //! Plans an INSERT, which writes a new version or cells from the columns that it names.
 //!
 //! In a siblings table, omitted and null columns are null in the new version. A column with an
-//! unset value is copied from the base version, as in an UPDATE. In an LWW table, null is written
-//! as a cell tombstone, and a row marker keeps the row live even if it has no columns.
+//! unset value is copied from the base version, as in an UPDATE. In other tables, null is written
+//! as a cell, and a row marker keeps the row live even if it has no columns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use repair::version::{Change, ColumnChange, Columns, Expiry, VersionColumn};
+use repair::version::{Change, ColumnChange, Columns, Expiry, RowEdit, VersionColumn};
 use schema::{Column, ColumnKind, Table};
 use sql::{Insert, Missing};
 
@@ -18,7 +18,7 @@ use super::cells::CellWrites;
 use super::changes::ChangesOp;
 use super::column;
 use super::context::BindContext;
-use super::error::PlanError;
+use super::error::{CounterError, PlanError};
 use super::key::KeyPlan;
 use super::static_write::SplitColumns;
 use super::using::{UsingPlan, Verb};
@@ -42,6 +42,13 @@ impl InsertPlan {
         markers.set_table(&table);
         if insert.if_not_exists {
             return Err(PlanError::unsupported("INSERT … IF NOT EXISTS"));
+        }
+        let is_ordinary = |column: &Column| !column.kind.is_key() && !column.ty.is_counter();
+        let is_counter = |name| column::named(&table, name).is_ok_and(|it| it.ty.is_counter());
+        if table.conflict.has_counters()
+            && (insert.columns.iter().any(is_counter) || !table.columns.iter().any(is_ordinary))
+        {
+            return Err(CounterError::Insert.into());
         }
         let named = match insert.json {
             Some(missing) => of_json(insert, &table, missing, markers)?,
@@ -82,6 +89,11 @@ impl InsertPlan {
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {
+        if self.target.is_merge() {
+            let edited = self.columns.regular.iter().filter_map(|it| it.bind(values).transpose());
+            let edits = (RowEdit::Insert, edited.collect::<Result<_, _>>()?);
+            return self.target.merge_rows(edits, values, request, changes);
+        }
         if self.target.is_lww() {
             let cell_stamp = self.target.cell_stamp(values, request)?;
             let mut written = CellWrites::default();
@@ -154,7 +166,7 @@ fn of_values<'t>(
     Ok(named)
 }
 
-/// Plans every column of the table, because the JSON document is known only at execution time.
+/// Plans every column but the counters, because the JSON document is known only at execution time.
 fn of_json<'t>(
     insert: &Insert,
     table: &'t Table,
@@ -163,8 +175,9 @@ fn of_json<'t>(
 ) -> Result<Vec<(&'t Column, Expression)>, PlanError> {
     let [text] = insert.values.as_slice() else { return Err(PlanError::ColumnCount) };
     table.columns.iter().try_for_each(|column| markers.count(&column.name, &column.ty))?;
-    let names = table.columns.iter().map(|column| column.name.clone()).collect();
+    let columns = table.columns.iter().filter(|column| !column.ty.is_counter());
+    let names = columns.clone().map(|column| column.name.clone()).collect();
     let row = markers.json_row(text, names, missing)?;
     let value = |column: &'t Column| (column, Markers::json_column(&row, &column.name, &column.ty));
-    Ok(table.columns.iter().map(value).collect())
+    Ok(columns.map(value).collect())
 }

@@ -21,6 +21,7 @@ mod batch_request;
 mod bind;
 mod budget;
 mod catalog;
+mod cell_edits;
 mod cells;
 mod changes;
 mod column;
@@ -33,10 +34,12 @@ mod filter;
 mod functions;
 mod group;
 mod guard;
+mod idempotency;
 mod insert;
 mod kept;
 mod key;
 mod limit;
+mod merge_write;
 mod modification;
 mod needs;
 mod page;
@@ -69,10 +72,11 @@ pub use budget::{Budget, PLAN_BYTES_MAX};
 pub use changes::{Changes, ChangesOp, ChangesRead};
 pub use context::{BindContext, Limits, LocalNode, TypeNames};
 pub use error::{
-    ArithmeticError, DamagedKey, DefinitionError, DescribeError, FilterError, GroupError,
-    JsonError, LookupError, OverBudget, PlanError, Resource, RoleError, StaticError,
+    ArithmeticError, CounterError, DamagedKey, DefinitionError, DescribeError, FilterError,
+    GroupError, JsonError, LookupError, OverBudget, PlanError, Resource, RoleError, StaticError,
 };
 pub use guard::{Guardrail, Guardrails};
+pub use idempotency::KeyRequest;
 pub use page::{Page, PageOp, Round};
 pub use plan::{
     Plan, ReadPartitionPlan, ReadRowPlan, RolePlan, SchemaPlan, TruncatePlan, WritePlan,

@@ -1,10 +1,12 @@
 //! The common interface of INSERT, UPDATE and DELETE.
 
+use types::Consistency;
+
 use super::bind::BoundValues;
 use super::changes::ChangesOp;
 use super::context::BindContext;
 use super::delete::DeletePlan;
-use super::error::PlanError;
+use super::error::{CounterError, PlanError};
 use super::insert::InsertPlan;
 use super::plan::{Plan, WritePlan};
 use super::update::UpdatePlan;
@@ -28,6 +30,11 @@ impl Modification {
         }
     }
 
+    /// Whether the statement adds to a counter.
+    pub(super) fn increments(&self) -> bool {
+        matches!(self, Self::Update(update) if update.increments)
+    }
+
     /// Adds the statement's changes to `changes`.
     pub(super) fn change(
         &self,
@@ -35,6 +42,9 @@ impl Modification {
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {
+        if self.increments() && changes.level() == Consistency::Any {
+            return Err(CounterError::LevelAny.into());
+        }
         match self {
             Self::Insert(insert) => insert.change(values, request, changes),
             Self::Update(update) => update.change(values, request, changes),

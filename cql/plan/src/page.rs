@@ -263,7 +263,8 @@ impl PageOp {
         let (shown, count) = (self.shown, rows.len());
         let (mut deleted, mut passed) = (0, 0);
         self.guard.meet(self.row_ranges.front(), &rows)?;
-        for (key, row) in rows {
+        for (key, mut row) in rows {
+            self.answer.fold(&mut row);
             match self.take(&key, &row)? {
                 RowOutcome::Deleted => {
                     deleted += 1;

@@ -9,6 +9,7 @@ use types::Consistency;
 
 use super::answer::ResultFormat;
 use super::changes::ChangesOp;
+use super::idempotency::KeyRequest;
 use super::page::PageOp;
 use super::rows::LocalRows;
 use super::system::{ConflictsOp, NodeQuery, SystemAnswer};
@@ -40,6 +41,8 @@ pub enum Plan {
     Node(Box<NodeQuery>),
     /// Scan this node's local data for rows with siblings.
     Conflicts(Box<ConflictsOp>),
+    /// Choose a live replica, and return an idempotency key that names it.
+    IdempotencyKey(Box<KeyRequest>),
 }
 
 impl From<SystemAnswer> for Plan {

@@ -17,6 +17,7 @@ use super::delete::DeletePlan;
 use super::describe::DescribePlan;
 use super::error::PlanError;
 use super::functions::Calls;
+use super::idempotency::KeySelect;
 use super::insert::InsertPlan;
 use super::modification::Modification;
 use super::needs::Needs;
@@ -51,6 +52,7 @@ enum Kind {
     Definition(Definition),
     Role(Box<RoleCommand>),
     Select(Box<SelectPlan>),
+    Key(Box<KeySelect>),
     System(SystemSelect),
     Describe(DescribePlan),
     Modify(Box<Modification>),
@@ -102,6 +104,9 @@ impl Kind {
         Ok(match statement {
             Statement::Use(keyspace) => Self::Use(session.existing_keyspace(keyspace)?),
             Statement::Select(select) => match session.source(&select.table)? {
+                Source::Stored(table) if KeySelect::matches(select) => {
+                    Self::Key(Box::new(KeySelect::new(select, table, markers)?))
+                }
                 Source::Stored(table) => {
                     Self::Select(Box::new(SelectPlan::new(select, table, markers)?))
                 }
@@ -148,6 +153,7 @@ impl Kind {
             Self::Definition(definition) => definition.needs(),
             Self::Role(_) => Needs::of_role(),
             Self::Select(select) => Needs::of_read(select.table()),
+            Self::Key(select) => Needs::of_read(&select.table),
             Self::System(select) => {
                 let (keyspace, table) = select.table();
                 Needs::of_system_read(&keyspace, &table)
@@ -166,6 +172,7 @@ impl Kind {
             | Self::Role(_)
             | Self::Describe(_) => None,
             Self::Select(select) => Some(named(select.table())),
+            Self::Key(select) => Some(named(&select.table)),
             Self::System(select) => Some(select.table()),
             Self::Modify(modification) => Some(named(&modification.target().table)),
             Self::Batch(batch) => Some(named(&batch.first()?.target().table)),
@@ -182,6 +189,7 @@ impl Kind {
             | Self::System(_)
             | Self::Describe(_) => Vec::new(),
             Self::Select(select) => vec![select.table()],
+            Self::Key(select) => vec![&select.table],
             Self::Modify(modification) => vec![&modification.target().table],
             Self::Batch(batch) => batch.targets().map(|target| &*target.table).collect(),
         }
@@ -193,6 +201,7 @@ impl Kind {
                 wire::Columns::default()
             }
             Self::Select(select) => select.columns().clone(),
+            Self::Key(select) => select.columns.clone(),
             Self::System(select) => select.columns().clone(),
             Self::Describe(describe) => describe.columns().clone(),
             Self::Modify(modification) => modification.target().columns(),
@@ -208,6 +217,7 @@ impl Kind {
             | Self::System(_)
             | Self::Describe(_) => Vec::new(),
             Self::Select(select) => select.partition_markers(),
+            Self::Key(select) => select.key.partition_markers(),
             Self::Modify(modification) => modification.target().key.partition_markers(),
             Self::Batch(batch) => batch
                 .first()
@@ -241,6 +251,15 @@ impl Prepared {
     #[inline]
     pub fn table_epochs(&self) -> &[(TableId, u32)] {
         &self.table_epochs
+    }
+
+    /// Whether the statement adds to a counter, so that executing it again would count again.
+    pub fn increments(&self) -> bool {
+        match &self.kind {
+            Kind::Modify(modification) => modification.increments(),
+            Kind::Batch(batch) => batch.increments(),
+            _ => false,
+        }
     }
 
     /// The names and types of the bind markers, in statement order.
@@ -291,6 +310,7 @@ impl Prepared {
             Kind::Definition(definition) => definition.bind(request),
             Kind::Role(command) => command.bind(request),
             Kind::Select(select) => select.bind(&values, request),
+            Kind::Key(select) => select.bind(&values, request),
             Kind::System(select) => Ok(select.bind(&values, request)?.into()),
             Kind::Describe(describe) => Ok(Plan::Rows(describe.bind(request.snapshot)?)),
             Kind::Modify(modification) => modification.bind(&values, request),
@@ -310,7 +330,7 @@ impl Prepared {
                 let values = BoundValues::new(values, &self.marker_specs)?;
                 return Ok((modification, values.calling(Calls::of(request))));
             }
-            Kind::Select(_) | Kind::System(_) => "SELECT",
+            Kind::Select(_) | Kind::Key(_) | Kind::System(_) => "SELECT",
             Kind::Batch(_) => "BATCH",
             Kind::Use(_) => "USE",
             Kind::Role(_) => "a statement about roles",

@@ -7,13 +7,17 @@
 //! result row, and the other items take their values from the first row.
 //!
 //! Result columns are named as in Cassandra: by alias, by column name, or by the text of the call
-//! (`writetime(v)`, `system.token(k)`, `count`). Starling adds `context()`, `sibling_count()`,
-//! `version_vector()`, `writedot()`, `writenode()`, and `writetime()` without arguments for a whole
-//! version.
+//! (`writetime(v)`, `system.token(k)`, `count`). Starling adds `conflicts()`, `context()`,
+//! `sibling_count()`, `version_vector()`, `writedot()`, `writenode()`, and `writetime()` without
+//! arguments for a whole version.
+//!
+//! A counter is a `bigint` in expressions. A result column is a counter if it shows one, or its
+//! sum, average, minimum or maximum.
 
 mod expression;
 mod write_time;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use schema::{Column, ColumnKind, Conflict, Table};
@@ -22,7 +26,7 @@ use types::CqlType;
 
 use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::column;
-use super::error::PlanError;
+use super::error::{CounterError, PlanError};
 use super::functions::Function;
 use super::total::Aggregate;
 
@@ -41,6 +45,10 @@ pub(super) struct Projection {
     pub(super) dropped: Vec<u32>,
     /// The ids of the table's static columns.
     pub(super) statics: Vec<u32>,
+    /// The ids of the table's counters.
+    pub(super) counters: Vec<u32>,
+    /// The ids of the columns whose `conflicts()` are selected.
+    pub(super) conflicts: BTreeSet<u32>,
     /// The constants and markers among the items.
     terms: Vec<Expression>,
 }
@@ -72,6 +80,8 @@ pub(super) enum ValueSource {
     Clustering(usize),
     /// The column with this id, which may be static.
     Regular(u32),
+    /// The hidden values of the column with this id, in a merge table.
+    Conflicts(u32),
     /// The row's sealed causal context.
     Context,
     /// The number of live versions.
@@ -141,6 +151,8 @@ struct Resolver<'t, 'm> {
     terms: Vec<Expression>,
     /// The aggregates nested in the item that is being resolved.
     parts: Vec<Item>,
+    /// The ids of the columns whose `conflicts()` are selected.
+    conflicts: BTreeSet<u32>,
 }
 
 /// The maximum number of result columns. A limit is needed because `*` may be repeated.
@@ -181,7 +193,8 @@ impl Projection {
         markers: &mut Markers,
         is_json: bool,
     ) -> Result<Self, PlanError> {
-        let mut resolver = Resolver { table, markers, terms: Vec::new(), parts: Vec::new() };
+        let (terms, parts, conflicts) = Default::default();
+        let mut resolver = Resolver { table, markers, terms, parts, conflicts };
         let mut named = Vec::new();
         for selection in selections {
             match &selection.selector {
@@ -208,7 +221,9 @@ impl Projection {
         if is_json {
             named = vec![resolver.json(named)];
         }
-        let kinds: Vec<_> = named.iter().map(|one| one.item.kind()).collect();
+        let counters = table.columns.iter().filter(|column| column.ty.is_counter());
+        let counters: Vec<_> = counters.map(|column| column.id.0).collect();
+        let kinds: Vec<_> = named.iter().map(|one| one.item.result_kind(&counters)).collect();
         let spec = |(one, ty)| wire::ColumnSpec {
             keyspace: &table.keyspace,
             table: &table.name,
@@ -221,8 +236,8 @@ impl Projection {
         let user_types = user_types.collect();
         let dropped = table.dropped().map(|id| id.0).collect();
         let statics = table.statics().map(|column| column.id.0).collect();
-        let (table, terms) = (Arc::clone(table), resolver.terms);
-        Ok(Self { table, columns, items, user_types, dropped, statics, terms })
+        let (table, terms, conflicts) = (Arc::clone(table), resolver.terms, resolver.conflicts);
+        Ok(Self { table, columns, items, user_types, dropped, statics, counters, conflicts, terms })
     }
 
     /// Whether any item is an aggregate.
@@ -269,6 +284,20 @@ impl Item {
         match self {
             Self::Made(_, parts) => parts,
             item => std::slice::from_ref(item),
+        }
+    }
+
+    /// Returns the type that the client is told.
+    fn result_kind(&self, counters: &[u32]) -> CqlType {
+        let source = match self {
+            Self::Aggregate(Aggregate::Count, _) | Self::Aggregate(_, None) | Self::Made(..) => {
+                None
+            }
+            Self::Each(shown) | Self::Aggregate(_, Some(shown)) => Some(&shown.of),
+        };
+        match source {
+            Some(ValueSource::Regular(id)) if counters.contains(id) => CqlType::counter(),
+            _ => self.kind(),
         }
     }
 
@@ -324,7 +353,8 @@ fn of_column(column: &Column) -> Named {
         ColumnKind::Clustering(at, _) => ValueSource::Clustering(usize::from(at)),
         ColumnKind::Static | ColumnKind::Regular => ValueSource::Regular(column.id.0),
     };
-    Named::each(column.ty.clone(), of, &column.name)
+    let kind = if column.ty.is_counter() { CqlType::Bigint } else { column.ty.clone() };
+    Named::each(kind, of, &column.name)
 }
 
 impl Resolver<'_, '_> {
@@ -368,6 +398,8 @@ impl Resolver<'_, '_> {
         let name = function.name.text.as_str();
         let id = sql::Function::find(name).map(|function| function.id);
         match id {
+            Some(FunctionId::Conflicts) => self.conflicts(arguments),
+            Some(FunctionId::IdempotencyKey) => Err(CounterError::KeySelection.into()),
             Some(FunctionId::Context) => {
                 no_arguments(name, arguments)?;
                 Ok(Named::each(CqlType::Blob, ValueSource::Context, "context()"))
@@ -399,6 +431,22 @@ impl Resolver<'_, '_> {
             }
             _ => self.of_values(name, arguments)?.ok_or_else(unknown),
         }
+    }
+
+    /// Resolves `conflicts(column)`.
+    fn conflicts(&mut self, arguments: &[Selector]) -> Result<Named, PlanError> {
+        let [Selector::Column(name)] = arguments else { return Err(PlanError::Conflicts) };
+        let column = column::named(self.table, name)?;
+        if !self.table.conflict.is_merge() || column.kind.is_key() || column.ty.is_counter() {
+            return Err(PlanError::Conflicts);
+        }
+        self.conflicts.insert(column.id.0);
+        let frozen = |kind| CqlType::Frozen(Box::new(kind));
+        let item = column.ty.clone();
+        let item = if is_collection(&item) { frozen(item) } else { item };
+        let (kind, of) =
+            (frozen(CqlType::List(Box::new(item))), ValueSource::Conflicts(column.id.0));
+        Ok(Named::each(kind, of, format!("conflicts({})", column.name)))
     }
 
     /// Resolves `token(a, b)`, of the row's own partition key or of other values of the same types.

@@ -1,4 +1,4 @@
-//! Finds the rows that a partition or range DELETE removes from a siblings table.
+//! Finds the rows that a partition or range DELETE removes from a siblings or merge table.
 //!
 //! Each row is read and then deleted with the causal context of that read, so a concurrent write
 //! survives. Rows that earlier statements of the same batch write into the ranges cannot be read
@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use repair::version::{Change, SiblingLimits, Siblings, VersionVector, Write};
+use repair::version::{CellWrite, Change, RowEdit, SiblingLimits, Siblings, VersionVector, Write};
 use ring::Token;
-use schema::{KeyRange, RowKey};
+use schema::{Conflict, KeyRange, RowKey};
 
 use super::context::BindContext;
 use super::error::{DamagedKey, PlanError};
@@ -58,6 +58,8 @@ pub struct RemoveOp {
     now_us: i64,
     write_time_us: i64,
     limits: SiblingLimits,
+    /// The change that deletes a row.
+    change: Change,
     /// The complete ranges.
     ranges: Vec<KeyRange>,
     removals: Vec<Removal>,
@@ -76,8 +78,18 @@ impl RemoveOp {
             now_us: request.now_us,
             write_time_us: request.write_time_us,
             limits: request.limits.siblings,
+            change: Change::Remove,
             removals: Vec::new(),
         }
+    }
+
+    /// Sets the conflict mode of the table. The default is that of a siblings table.
+    pub(super) fn of_table(mut self, conflict: Conflict) -> Self {
+        if conflict.is_merge() {
+            let cells = CellWrite::new(RowEdit::Delete, conflict.has_counters());
+            self.change = Change::Cells(Box::new(CellWrite { has_context: true, ..cells }));
+        }
+        self
     }
 
     /// Returns the next forward read to run, or `None` once all rows are known.
@@ -97,9 +109,7 @@ impl RemoveOp {
         rows: Vec<(Bytes, Siblings)>,
         resume_after: Option<Bytes>,
     ) -> Result<(), PlanError> {
-        // A row with only expired versions is deleted too, because a node with a slower clock may
-        // still see them as live.
-        for (key, row) in rows.into_iter().filter(|(_, row)| !row.versions().is_empty()) {
+        for (key, row) in rows.into_iter().filter(|(_, row)| has_data(row)) {
             if self.is_batch && self.removals.len() >= self.rows_max as usize {
                 return Err(PlanError::TooManyRows { max: self.rows_max });
             }
@@ -166,10 +176,16 @@ impl RemoveOp {
     fn removal(&self, context: VersionVector) -> Write {
         Write {
             context,
-            change: Change::Remove,
+            change: self.change.clone(),
             now: self.now_us,
             write_time: self.write_time_us,
             limits: self.limits,
         }
     }
+}
+
+/// Whether a row has something to delete. Expired data counts, because a node with a slower clock
+/// may still see it as live.
+pub(super) fn has_data(row: &Siblings) -> bool {
+    !row.is_unwritten() && !row.is_removal()
 }

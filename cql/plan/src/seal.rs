@@ -1,4 +1,5 @@
-//! Seals causal contexts and paging states, which clients hold as opaque, tamper-proof bytes.
+//! Seals causal contexts, paging states and idempotency keys, which clients hold as opaque,
+//! tamper-proof bytes.
 //!
 //! ```text
 //! format u8 | key id u8 | created i64, µs since the Unix epoch | content | MAC 16 bytes
@@ -38,6 +39,8 @@ pub(super) enum Purpose {
     Context = 1,
     /// A paging state. Its subject is the statement and the ranges that it reads.
     Paging = 2,
+    /// An idempotency key. Its subject is the stored prefix of a CQL partition.
+    Increment = 3,
 }
 
 /// The reason why a sealed value was rejected.

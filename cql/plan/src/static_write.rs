@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use repair::version::{Change, ColumnChange, Write};
+use repair::version::{Change, ColumnChange, RowEdit, VersionVector, Write};
 use schema::RowKey;
 
 use super::assign::{ColumnAssignment, ColumnEdits};
@@ -67,6 +67,7 @@ impl SplitColumns {
         match (edited.is_empty(), target.is_lww()) {
             (true, _) => Ok(()),
             (false, true) => write_cells(target, edited, values, request, changes),
+            (false, false) if target.is_merge() => merge(target, edited, values, request, changes),
             (false, false) => write_versions(target, edited, values, request, changes),
         }
     }
@@ -112,11 +113,7 @@ fn write_versions(
         changed.insert(dropped.0, ColumnChange::Clear);
     }
     for key in static_rows(target, values, request, changes)? {
-        let context = if target.key.is_static() {
-            target.using.context(values, &key, request)?
-        } else {
-            target.using.context_beside(values, &key, request)?
-        };
+        let context = context_of(target, &key, values, request)?;
         let reads_first = takes_away && context.is_none();
         let write = Write {
             context: context.unwrap_or_default(),
@@ -128,6 +125,38 @@ fn write_versions(
         changes.write(&target.table, key, write, reads_first)?;
     }
     Ok(())
+}
+
+fn merge(
+    target: &WriteTarget,
+    edited: Vec<ColumnEdits<'_>>,
+    values: &BoundValues<'_>,
+    request: &BindContext<'_>,
+    changes: &mut ChangesOp,
+) -> Result<(), PlanError> {
+    let Some(cells) = target.cell_write((RowEdit::Update, edited), values, request, changes)?
+    else {
+        return Ok(());
+    };
+    for key in static_rows(target, values, request, changes)? {
+        let context = context_of(target, &key, values, request)?;
+        target.merge_row((key, cells.clone(), context), values, request, changes)?;
+    }
+    Ok(())
+}
+
+/// Returns the client's causal context for a static row, if any.
+fn context_of(
+    target: &WriteTarget,
+    static_row: &RowKey,
+    values: &BoundValues<'_>,
+    request: &BindContext<'_>,
+) -> Result<Option<VersionVector>, PlanError> {
+    if target.key.is_static() {
+        target.using.context(values, static_row, request)
+    } else {
+        target.using.context_beside(values, static_row, request)
+    }
 }
 
 /// Returns the distinct static rows of all partitions that the statement writes to.

@@ -1,12 +1,12 @@
 //! Plans an UPDATE.
 //!
 //! In a siblings table it writes a new version from the base version and the assigned columns. In
-//! an LWW table it writes the cells of those columns. An unset value leaves its column unchanged.
+//! other tables it writes the cells of those columns. An unset value leaves its column unchanged.
 //! If no change remains, nothing is written.
 
 use std::collections::BTreeMap;
 
-use repair::version::{Change, ColumnChange};
+use repair::version::{Change, ColumnChange, RowEdit};
 use sql::Update;
 
 use super::assign::{self, ColumnAssignment};
@@ -15,7 +15,7 @@ use super::catalog::PrepareContext;
 use super::cells::CellWrites;
 use super::changes::ChangesOp;
 use super::context::BindContext;
-use super::error::PlanError;
+use super::error::{CounterError, PlanError};
 use super::key::KeyPlan;
 use super::static_write::SplitColumns;
 use super::using::{UsingPlan, Verb};
@@ -25,6 +25,8 @@ use super::write::WriteTarget;
 #[derive(Debug, Clone)]
 pub(super) struct UpdatePlan {
     pub(super) target: WriteTarget,
+    /// Whether the statement adds to a counter.
+    pub(super) increments: bool,
     assignments: SplitColumns,
 }
 
@@ -41,11 +43,18 @@ impl UpdatePlan {
         }
         let using = UsingPlan::new(&update.using, &table, Verb::Update, markers)?;
         let assignments = assign::assignments(&table, &update.assignments, markers)?;
+        let increments = assignments.iter().any(ColumnAssignment::increments);
+        if increments && update.using.ttl().is_some() {
+            return Err(CounterError::Ttl.into());
+        }
+        if using.has_idempotency_key() && !increments {
+            return Err(CounterError::KeyWithoutIncrement.into());
+        }
         let assignments = SplitColumns::new(assignments);
         let key = KeyPlan::of_relations(&table, &update.relations, Verb::Update, markers)?;
         let key = assignments.key(key, Verb::Update)?;
         let target = WriteTarget::new(table, key, using, &update.returning, markers)?;
-        Ok(Self { target, assignments })
+        Ok(Self { target, increments, assignments })
     }
 
     pub(super) fn change(
@@ -70,6 +79,9 @@ pub(super) fn change_columns(
     let mut edited = Vec::with_capacity(columns.len());
     for column in columns {
         edited.extend(column.bind(values)?);
+    }
+    if target.is_merge() {
+        return target.merge_rows((RowEdit::Update, edited), values, request, changes);
     }
     for edited in &edited {
         target.check_edited(edited, request, changes)?;

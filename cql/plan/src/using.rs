@@ -1,18 +1,20 @@
-//! Plans the USING attributes: TTL, timestamp, causal context and consistency level.
+//! Plans the USING attributes: TTL, timestamp, causal context, idempotency key and consistency
+//! level.
 //!
 //! A context is verified against the single row that the statement addresses. Contexts of other
 //! rows, tables or clusters are rejected.
 
 use std::time::Duration;
 
-use repair::version::{Expiry, VersionVector};
+use repair::version::{Expiry, IdempotencyKey, VersionVector};
 use schema::{Conflict, RowKey, Table};
 use sql::{Attribute, Term, Using};
 use types::{Consistency, CqlType};
 
 use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::context::BindContext;
-use super::error::{PlanError, StaticError};
+use super::error::{CounterError, PlanError, StaticError};
+use super::idempotency;
 use super::seal::{Opener, Purpose, SealError, pair};
 
 /// The maximum TTL: twenty years, in seconds.
@@ -56,6 +58,7 @@ pub(super) struct UsingPlan {
     default_ttl: i32,
     timestamp: Option<Expression>,
     context: Option<Expression>,
+    idempotency_key: Option<Expression>,
     level: Option<Consistency>,
 }
 
@@ -82,7 +85,7 @@ impl UsingPlan {
                 Attribute::Timestamp(_) if verb == Verb::Select => {
                     return Err(PlanError::Attribute { attribute: "TIMESTAMP", verb: verb.name() });
                 }
-                Attribute::Timestamp(_) if table.conflict == Conflict::Siblings => {
+                Attribute::Timestamp(_) if table.conflict != Conflict::Lww => {
                     return Err(PlanError::Timestamp { table: table.full_name() });
                 }
                 Attribute::Timestamp(term) => plan.timestamp = Some(timestamp(term, markers)?),
@@ -91,6 +94,13 @@ impl UsingPlan {
                 }
                 Attribute::Context(term) => {
                     plan.context = Some(markers.expression(term, "[context]", &CqlType::Blob)?);
+                }
+                Attribute::IdempotencyKey(_) if verb != Verb::Update => {
+                    return Err(CounterError::KeyWithoutIncrement.into());
+                }
+                Attribute::IdempotencyKey(term) => {
+                    let key = markers.expression(term, "[idempotency_key]", &CqlType::Blob)?;
+                    plan.idempotency_key = Some(key);
                 }
                 Attribute::Consistency(..) => {}
             }
@@ -103,6 +113,25 @@ impl UsingPlan {
         self.context.is_some()
     }
 
+    /// Whether the statement has USING IDEMPOTENCY KEY.
+    pub(super) fn has_idempotency_key(&self) -> bool {
+        self.idempotency_key.is_some()
+    }
+
+    /// Returns the statement's idempotency key, if it has the clause.
+    ///
+    /// # Errors
+    /// Fails if the key is null or unset, or was not issued for the partition of `row`.
+    pub(super) fn idempotency_key(
+        &self,
+        values: &BoundValues<'_>,
+        row: &RowKey,
+        request: &BindContext<'_>,
+    ) -> Result<Option<IdempotencyKey>, PlanError> {
+        let Some(key) = &self.idempotency_key else { return Ok(None) };
+        Ok(Some(idempotency::open(&key.bind_proper_value(values)?, &row.partition(), request)?))
+    }
+
     /// Plans the attributes of a BATCH.
     pub(super) fn of_batch(using: &Using, markers: &mut Markers) -> Result<Self, PlanError> {
         let mut plan = Self { level: using.consistency(), ..Self::default() };
@@ -110,6 +139,9 @@ impl UsingPlan {
             match attribute {
                 Attribute::Ttl(_) => return Err(PlanError::BatchTtl),
                 Attribute::Context(_) => return Err(PlanError::BatchContext),
+                Attribute::IdempotencyKey(_) => {
+                    return Err(PlanError::InBatch { what: "USING IDEMPOTENCY KEY" });
+                }
                 Attribute::Timestamp(term) => plan.timestamp = Some(timestamp(term, markers)?),
                 Attribute::Consistency(..) => {}
             }

@@ -28,6 +28,8 @@ pub(super) struct WriteTarget {
     pub(super) table: Arc<Table>,
     pub(super) key: KeyPlan,
     pub(super) using: UsingPlan,
+    /// In a merge table, the ids of the dropped columns. Each write removes what is left of them.
+    pub(super) dropped: Vec<u32>,
     returning: Option<Arc<Projection>>,
 }
 
@@ -55,7 +57,8 @@ impl WriteTarget {
         {
             return Err(PlanError::NeedsRow { clause });
         }
-        Ok(Self { table, key, using, returning })
+        let dropped = table.conflict.is_merge().then(|| table.dropped().map(|id| id.0).collect());
+        Ok(Self { table, key, using, dropped: dropped.unwrap_or_default(), returning })
     }
 
     /// The result columns. Empty without RETURNING.
@@ -71,6 +74,11 @@ impl WriteTarget {
     /// Whether the table is an LWW table.
     pub(super) fn is_lww(&self) -> bool {
         self.table.conflict == Conflict::Lww
+    }
+
+    /// Whether the table is a merge table.
+    pub(super) fn is_merge(&self) -> bool {
+        self.table.conflict.is_merge()
     }
 
     /// Returns the stamp and expiry of the statement's cells.

@@ -100,6 +100,9 @@ fn add(
         let exists = ChangeError::ColumnExists { column: name.to_owned(), table: full_name(table) };
         return if if_not_exists { Ok(()) } else { Err(exists) };
     }
+    if ty.is_counter() && !table.conflict.has_counters() {
+        return Err(ChangeError::NoCounters { table: full_name(table) });
+    }
     if table.columns.len() >= COLUMNS_MAX {
         return Err(ChangeError::TooManyColumns { max: COLUMNS_MAX });
     }

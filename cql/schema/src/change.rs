@@ -301,6 +301,24 @@ impl MetadataChange {
         }
     }
 
+    /// Whether the change names a merge table or a counter, which earlier releases do not know.
+    pub fn names_merge(&self) -> bool {
+        let is_merge = |conflict: Option<Conflict>| conflict.is_some_and(Conflict::is_merge);
+        match self {
+            Self::CreateKeyspace { keyspace, .. } => is_merge(keyspace.conflict),
+            Self::AlterKeyspace { conflict, .. } => is_merge(*conflict),
+            Self::CreateTable { spec, default_conflict, .. } => {
+                is_merge(spec.conflict) || default_conflict.is_merge()
+            }
+            Self::AlterTable { alteration: Alteration::Add { columns, .. }, .. } => {
+                columns.iter().any(|(_, _, ty)| ty.is_counter())
+            }
+            Self::RestoreTable { table } => table.conflict.is_merge(),
+            Self::OnBehalfOf { change, .. } => change.names_merge(),
+            _ => false,
+        }
+    }
+
     /// The match has no wildcard, so that a new change cannot skip the limits by accident.
     fn may_grow_schema(&self) -> bool {
         match self {

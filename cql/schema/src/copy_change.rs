@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
-use repair::version::{self, ColumnChange, Write};
+use repair::version::{self, CellWrite, ColumnChange, Write};
 
 use super::keys::RowKey;
 
@@ -12,7 +12,7 @@ use super::keys::RowKey;
 #[expect(clippy::large_enum_variant, reason = "few exist at a time, each for one statement")]
 #[derive(Debug, Clone)]
 pub enum ReplicaMutation {
-    /// A write to a row of a siblings table. It must be stamped with a dot.
+    /// A write to a row of a siblings table or a merge table. It must be stamped with a dot.
     Versioned {
         /// The row key.
         key: RowKey,
@@ -49,10 +49,22 @@ impl ReplicaMutation {
         }
     }
 
+    /// Returns the write to a merge table, if this is one.
+    #[inline]
+    pub fn cell_write(&self) -> Option<&CellWrite> {
+        match self {
+            Self::Versioned { write, .. } => write.change.as_cells(),
+            Self::Cells { .. } => None,
+        }
+    }
+
     /// Returns whether the mutation only deletes data.
     pub fn is_removal(&self) -> bool {
         match self {
-            Self::Versioned { write, .. } => matches!(write.change, version::Change::Remove),
+            Self::Versioned { write, .. } => match &write.change {
+                version::Change::Cells(cells) => cells.is_removal(),
+                change => *change == version::Change::Remove,
+            },
             Self::Cells { operand, .. } => removes_only(operand),
         }
     }
@@ -81,6 +93,10 @@ fn change_size(change: &version::Change) -> usize {
             changes.values().map(column_size).sum()
         }
         version::Change::Remove => 0,
+        version::Change::Cells(cells) => {
+            let found = cells.found.iter().flat_map(version::Siblings::versions);
+            cells.bytes() + found.map(|version| version.columns.as_bytes().len()).sum::<usize>()
+        }
     }
 }
 

@@ -55,7 +55,7 @@ pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 pub use moves::LAYOUTS_MAX;
 pub use request::{PartitionWrite, RangeRead, RowChange, RowRead};
 pub use restored::{ColumnIds, SchemaMismatch};
-pub use row_copy::{CopyError, ReadDigest, RowCopy};
+pub use row_copy::{CopyError, FoldedRow, ReadDigest, RowCopy};
 pub use size::{SchemaLimits, SizeError, user_type_size};
 pub use snapshot::{Copies, EpochState, KeyspaceEntry, PeerMetadata, Snapshot};
 pub use speculative::{InvalidSpeculativeRetry, Percentile, SpeculativeRetry};

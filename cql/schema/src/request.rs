@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::version::{VersionVector, Write};
+use repair::version::{IdempotencyKey, VersionVector, Write};
 use ring::Token;
 use types::Consistency;
 
@@ -32,7 +32,8 @@ pub struct PartitionWrite {
 pub struct RowChange {
     /// The table.
     pub table: Arc<Table>,
-    /// Whether the statement is a DELETE without a causal context, which reads the row first.
+    /// Whether the row is read before the stamp. That is so for a DELETE without a causal context,
+    /// and for most writes to a merge table.
     pub reads_first: bool,
     /// The mutation that each replica applies.
     pub change: ReplicaMutation,
@@ -74,6 +75,11 @@ impl PartitionWrite {
         self.changes.iter().map(|change| change.table.as_ref())
     }
 
+    /// Returns the idempotency key of an increment. Such a write is a single statement.
+    pub fn idempotency_key(&self) -> Option<IdempotencyKey> {
+        self.changes.first()?.change.cell_write()?.idempotency_key
+    }
+
     /// Returns whether the write contains only last-write-wins cells, and so needs no stamp.
     pub fn is_blind(&self) -> bool {
         self.changes.iter().all(|it| matches!(it.change, ReplicaMutation::Cells { .. }))
@@ -81,7 +87,7 @@ impl PartitionWrite {
 }
 
 impl RowChange {
-    /// A change of a row of a siblings table, which a replica stamps.
+    /// A change of a row of a siblings table or a merge table, which a replica stamps.
     pub fn versioned(table: Arc<Table>, key: RowKey, write: Write, reads_first: bool) -> Self {
         Self { table, reads_first, change: ReplicaMutation::Versioned { key, write } }
     }

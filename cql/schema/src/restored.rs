@@ -26,6 +26,9 @@ pub enum SchemaMismatch {
         /// The conflict mode of the table in the backup.
         stored: &'static str,
     },
+    /// Only one of two merge tables was created with a counter.
+    #[error("only one of it and the table in the backup was created with a counter")]
+    Counters,
     /// The primary keys differ.
     #[error("its primary key has different types or a different order")]
     Key,
@@ -55,9 +58,12 @@ impl Table {
     /// # Errors
     /// [`SchemaMismatch`] with the first incompatibility.
     pub fn match_columns(&self, stored: &Self) -> Result<Option<ColumnIds>, SchemaMismatch> {
-        if self.conflict != stored.conflict {
+        if self.conflict.name() != stored.conflict.name() {
             let (there, stored) = (self.conflict.name(), stored.conflict.name());
             return Err(SchemaMismatch::Conflict { there, stored });
+        }
+        if self.conflict != stored.conflict {
+            return Err(SchemaMismatch::Counters);
         }
         let [key, stored_key]: [Vec<_>; 2] =
             [self, stored].map(|it| it.partition_key().chain(it.clustering_key()).collect());
@@ -96,7 +102,9 @@ impl Table {
         let names: BTreeSet<_> = self.columns.iter().map(|column| &column.name).collect();
         let has_number = |column: &Column| column.id.0 < self.next_column;
         let is_first = |column: &Column| column.kind == ColumnKind::Partition(0);
+        let may_count = |column: &Column| self.conflict.has_counters() && !column.kind.is_key();
         self.columns.len() <= COLUMNS_MAX
+            && self.columns.iter().filter(|column| column.ty.is_counter()).all(may_count)
             && self.next_column <= COLUMN_IDS_MAX
             && numbers.len() == self.columns.len()
             && names.len() == self.columns.len()

@@ -1,22 +1,33 @@
 //! One row as a replica stores it, or as merged from several replicas.
 //!
-//! Invariant: in both conflict modes the merge is a semilattice join, so copies can be merged in
+//! Invariant: in every conflict mode the merge is a semilattice join, so copies can be merged in
 //! any order and any number of times.
 
 use bytes::Bytes;
 use repair::cells::{Kind, kind_of};
-use repair::version::Siblings;
+use repair::version::{RowConflicts, Siblings};
 use repair::{cells, is_sound, version};
 
-use super::tables::Conflict;
+use super::tables::{Conflict, Table};
 
 /// The state of a row on one replica, or merged from several.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowCopy {
-    /// A row of a siblings table.
+    /// A row of a siblings table or a merge table.
     Siblings(Siblings),
     /// A row of a last-write-wins table.
     Cells(cells::Row),
+    /// A row of a merge table that is ready to be shown. Only [`RowCopy::fold`] makes one.
+    Folded(Box<FoldedRow>),
+}
+
+/// A row of a merge table, with what a reader sees of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoldedRow {
+    /// The row as it is stored.
+    pub stored: Siblings,
+    /// The result of [`Siblings::fold`].
+    pub shown: cells::Row,
 }
 
 /// The digest of a row or a page that reads compare: the first 16 bytes of its BLAKE3 hash.
@@ -41,12 +52,26 @@ impl From<blake3::Hash> for ReadDigest {
     }
 }
 
+impl Table {
+    /// Returns the concurrent writes in a row: its live siblings, or in a merge table the writes
+    /// that hide each other's values.
+    pub fn conflicts_in<'a>(&self, row: &'a Siblings, now_us: i64) -> RowConflicts<'a> {
+        if !self.conflict.is_merge() {
+            return RowConflicts {
+                writes: row.living(now_us).collect(),
+                ..RowConflicts::default()
+            };
+        }
+        row.conflicts(&|id| self.columns.iter().any(|column| column.id.0 == id), now_us)
+    }
+}
+
 impl RowCopy {
     /// Returns the state of a row that was never written.
     pub fn new(conflict: Conflict) -> Self {
         match conflict {
-            Conflict::Siblings => Self::Siblings(Siblings::default()),
             Conflict::Lww => Self::Cells(cells::Row::default()),
+            _ => Self::Siblings(Siblings::default()),
         }
     }
 
@@ -56,8 +81,8 @@ impl RowCopy {
     /// [`CopyError`] if the bytes are not a valid row for this conflict mode.
     pub fn decode(conflict: Conflict, bytes: &Bytes) -> Result<Self, CopyError> {
         Ok(match conflict {
-            Conflict::Siblings => Self::Siblings(Siblings::decode(bytes)?),
             Conflict::Lww => Self::Cells(cells::Row::decode(bytes)?),
+            _ => Self::Siblings(Siblings::decode(bytes)?),
         })
     }
 
@@ -66,6 +91,7 @@ impl RowCopy {
         match self {
             Self::Siblings(row) => row.encode(),
             Self::Cells(row) => row.encode(),
+            Self::Folded(row) => row.stored.encode(),
         }
     }
 
@@ -80,8 +106,8 @@ impl RowCopy {
     /// The same as [`RowCopy::decode`].
     pub fn digest_of(conflict: Conflict, bytes: &Bytes) -> Result<ReadDigest, CopyError> {
         let is_its_kind = match conflict {
-            Conflict::Siblings => kind_of(bytes) == Some(Kind::Siblings),
             Conflict::Lww => kind_of(bytes) == Some(Kind::Row),
+            _ => kind_of(bytes) == Some(Kind::Siblings),
         };
         if is_its_kind && is_sound(bytes) {
             return Ok(blake3::hash(bytes).into());
@@ -96,6 +122,7 @@ impl RowCopy {
                 row.versions().iter().map(|version| version.columns.as_bytes().len()).sum()
             }
             Self::Cells(row) => row.bytes(),
+            Self::Folded(row) => row.shown.bytes(),
         }
     }
 
@@ -105,7 +132,17 @@ impl RowCopy {
             (Self::Siblings(row), Self::Siblings(other)) => drop(row.merge(other)),
             (Self::Cells(row), Self::Cells(other)) => row.merge(other),
             // Cannot happen: a table's conflict mode is fixed, and it decides how copies decode.
-            (Self::Siblings(_), Self::Cells(_)) | (Self::Cells(_), Self::Siblings(_)) => {}
+            // Rows are folded only after all merges.
+            _ => {}
+        }
+    }
+
+    /// Prepares a row of a table with this conflict mode to be shown.
+    #[inline]
+    pub fn fold(&mut self, conflict: Conflict) {
+        if let (true, Self::Siblings(stored)) = (conflict.is_merge(), &mut *self) {
+            let (shown, stored) = (stored.fold(), std::mem::take(stored));
+            *self = Self::Folded(Box::new(FoldedRow { stored, shown }));
         }
     }
 
@@ -115,14 +152,16 @@ impl RowCopy {
         match self {
             Self::Siblings(row) => row.is_unwritten(),
             Self::Cells(row) => row.is_unwritten(),
+            Self::Folded(row) => row.stored.is_unwritten(),
         }
     }
 
-    /// Returns the row if it belongs to a siblings table.
+    /// Returns the stored row if it belongs to a siblings table or a merge table.
     #[inline]
     pub fn as_siblings(&self) -> Option<&Siblings> {
         match self {
             Self::Siblings(row) => Some(row),
+            Self::Folded(row) => Some(&row.stored),
             Self::Cells(_) => None,
         }
     }
@@ -132,15 +171,17 @@ impl RowCopy {
     pub fn into_siblings(self) -> Option<Siblings> {
         match self {
             Self::Siblings(row) => Some(row),
+            Self::Folded(row) => Some(row.stored),
             Self::Cells(_) => None,
         }
     }
 
-    /// Returns the row if it belongs to a last-write-wins table.
+    /// Returns the cells of a last-write-wins row or of a folded row.
     #[inline]
     pub fn as_cells(&self) -> Option<&cells::Row> {
         match self {
             Self::Siblings(_) => None,
+            Self::Folded(row) => Some(&row.shown),
             Self::Cells(row) => Some(row),
         }
     }
@@ -150,6 +191,7 @@ impl RowCopy {
     pub fn into_cells(self) -> Option<cells::Row> {
         match self {
             Self::Siblings(_) => None,
+            Self::Folded(row) => Some(row.shown),
             Self::Cells(row) => Some(row),
         }
     }

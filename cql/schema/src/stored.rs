@@ -11,6 +11,7 @@
 //! 4  adds layouts, member weights, leaving members, user-defined types, static columns,
 //!    default TTLs and Cassandra's table options
 //! 5  adds roles, grants and the security stage, after the fields of version 4
+//! 6  adds merge tables and counters; the fields are those of version 5
 //! ```
 //!
 //! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
@@ -33,7 +34,10 @@ use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
 
 /// The newest format version.
-pub const FORMAT: u8 = 5;
+pub const FORMAT: u8 = 6;
+
+/// The newest format version without merge tables.
+const WITHOUT_MERGE: u8 = 5;
 
 /// The newest format version without roles.
 const WITHOUT_ROLES: u8 = 4;
@@ -64,8 +68,10 @@ impl ClusterMetadata {
         let third =
             self.only_owners().and_then(|owners| Some((owners, SchemaV3::of(&self.schema)?)));
         let fourth = || self.stored(self.schema.as_ref(), Plans::of(self));
-        let bytes = if self.access.stage != Stage::Open {
+        let bytes = if self.schema.uses_merge() {
             postcard::to_stdvec(&(FORMAT, fourth(), self.access.as_ref()))
+        } else if self.access.stage != Stage::Open {
+            postcard::to_stdvec(&(WITHOUT_MERGE, fourth(), self.access.as_ref()))
         } else if let Some((owners, schema)) = third {
             postcard::to_stdvec(&(ONE_LAYOUT, self.stored(schema, owners)))
         } else {
@@ -116,7 +122,7 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            FORMAT => whole::<(Stored<Schema, Plans>, Access)>(rest)
+            WITHOUT_MERGE | FORMAT => whole::<(Stored<Schema, Plans>, Access)>(rest)
                 .map(|(stored, access)| Self { access: Arc::new(access), ..stored.into() })
                 .filter(Self::is_sound),
             WITHOUT_ROLES => {

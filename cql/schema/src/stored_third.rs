@@ -56,7 +56,8 @@ impl SchemaV3 {
                 && table.options.is_empty()
                 && table.columns.iter().all(|it| it.kind != ColumnKind::Static && is_known(&it.ty))
         };
-        schema.keyspaces.values().all(|it| it.types.is_empty() && it.tables.values().all(is_plain))
+        let is_plain = |it: &Keyspace| it.types.is_empty() && it.tables.values().all(is_plain);
+        schema.keyspaces.values().all(is_plain) && !schema.uses_merge()
     }
 }
 

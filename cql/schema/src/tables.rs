@@ -45,6 +45,11 @@ pub enum Conflict {
     Siblings,
     /// Last write wins: the write with the latest timestamp is kept.
     Lww,
+    /// Causality orders the writes of each cell, and a read shows one row.
+    Merge,
+    /// Like [`Self::Merge`], for a table that was created with a counter. Its rows are replicated
+    /// only after their fsync, so a crash starts no new actors.
+    MergeWithCounters,
 }
 
 impl Conflict {
@@ -59,7 +64,18 @@ impl Conflict {
         match self {
             Self::Siblings => "siblings",
             Self::Lww => "lww",
+            Self::Merge | Self::MergeWithCounters => "merge",
         }
+    }
+
+    /// Whether this is a merge table, with or without counters.
+    pub fn is_merge(self) -> bool {
+        matches!(self, Self::Merge | Self::MergeWithCounters)
+    }
+
+    /// Whether the table may have counter columns.
+    pub fn has_counters(self) -> bool {
+        self == Self::MergeWithCounters
     }
 }
 
@@ -224,4 +240,14 @@ pub struct Schema {
     pub keyspaces: BTreeMap<String, Keyspace>,
     /// The id of the next table to be created.
     pub next_table: u32,
+}
+
+impl Schema {
+    /// Whether a table or the default of a keyspace has `conflict = 'merge'`.
+    pub fn uses_merge(&self) -> bool {
+        self.keyspaces.values().any(|keyspace| {
+            let of_tables = keyspace.tables.values().map(|table| table.conflict);
+            of_tables.chain(keyspace.conflict).any(Conflict::is_merge)
+        })
+    }
 }

@@ -144,6 +144,8 @@ pub enum Attribute {
     Timestamp(Term),
     /// `CONTEXT c`: a blob or a marker.
     Context(Term),
+    /// `IDEMPOTENCY KEY k`: a blob or a marker.
+    IdempotencyKey(Term),
     /// `CONSISTENCY level`.
     Consistency(Consistency, At),
 }

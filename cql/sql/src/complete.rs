@@ -43,7 +43,8 @@ pub struct Completion {
 
 /// Returns the sorted type names. Types that take parameters end in `<`.
 pub(crate) fn type_names() -> Vec<&'static str> {
-    let mut names: Vec<_> = NATIVES.iter().map(|native| native.name).chain(OTHER_NAMES).collect();
+    let natives = NATIVES.iter().map(|native| native.name);
+    let mut names: Vec<_> = natives.chain(OTHER_NAMES).chain(["counter"]).collect();
     names.sort_unstable();
     names
 }

@@ -77,6 +77,8 @@ pub enum ReturnType {
     Keys,
     /// A list of the values of the first argument.
     Values,
+    /// A list of the first argument's type.
+    List,
     /// The type that the context requires.
     Wanted,
 }
@@ -96,6 +98,7 @@ pub enum FunctionId {
     CollectionMax,
     CollectionMin,
     CollectionSum,
+    Conflicts,
     Context,
     Count,
     CurrentDate,
@@ -104,6 +107,7 @@ pub enum FunctionId {
     Exp,
     Floor,
     FromJson,
+    IdempotencyKey,
     Log,
     Log10,
     MapKeys,
@@ -213,6 +217,13 @@ pub const FUNCTIONS: &[Function] = &[
         "the sum of a collection's elements",
     ),
     function!(
+        FunctionId::Conflicts,
+        "conflicts",
+        &[],
+        &[form!(&[Column], ReturnType::List)],
+        "the concurrent values of a merge table's column that are not shown, newest first",
+    ),
+    function!(
         FunctionId::Context,
         "context",
         &[],
@@ -274,6 +285,13 @@ pub const FUNCTIONS: &[Function] = &[
         &["fromjson"],
         &[form!(&[Of(CqlType::Text)], ReturnType::Wanted)],
         "parses a JSON string as a value of the type that the context requires",
+    ),
+    function!(
+        FunctionId::IdempotencyKey,
+        "idempotency_key",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Blob))],
+        "a new key for one increment in a partition; repeating it USING IDEMPOTENCY KEY counts once",
     ),
     function!(FunctionId::Log, "log", &[], NUMBER, "the natural logarithm of a number"),
     function!(FunctionId::Log10, "log10", &[], NUMBER, "the logarithm of a number to the base 10"),

@@ -104,7 +104,10 @@ impl<'a> MarkerCollector<'a> {
     fn in_using(&mut self, using: &'a Using) {
         for attribute in &using.attributes {
             match attribute {
-                Attribute::Ttl(term) | Attribute::Timestamp(term) | Attribute::Context(term) => {
+                Attribute::Ttl(term)
+                | Attribute::Timestamp(term)
+                | Attribute::Context(term)
+                | Attribute::IdempotencyKey(term) => {
                     self.in_term(term);
                 }
                 Attribute::Consistency(..) => {}

@@ -160,6 +160,7 @@ impl Display for Attribute {
             Self::Ttl(term) => write!(f, "TTL {term}"),
             Self::Timestamp(term) => write!(f, "TIMESTAMP {term}"),
             Self::Context(term) => write!(f, "CONTEXT {term}"),
+            Self::IdempotencyKey(term) => write!(f, "IDEMPOTENCY KEY {term}"),
             Self::Consistency(level, _) => write!(f, "CONSISTENCY {level}"),
         }
     }

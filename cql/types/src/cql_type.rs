@@ -68,6 +68,20 @@ pub enum CqlType {
 }
 
 impl CqlType {
+    /// Returns the type of a counter column, as the server describes it.
+    ///
+    /// Applications match on this enum without a wildcard, so it cannot gain a variant. A counter is
+    /// represented as a frozen `bigint`, which no schema can declare. Its values are those of a
+    /// `bigint`.
+    pub fn counter() -> Self {
+        Self::Frozen(Box::new(Self::Bigint))
+    }
+
+    /// Returns whether this is [`Self::counter`].
+    pub fn is_counter(&self) -> bool {
+        matches!(self, Self::Frozen(inner) if **inner == Self::Bigint)
+    }
+
     /// Returns the type's entry in the table of native types, if it has no parameters.
     pub fn native(&self) -> Option<&'static Native> {
         NATIVES.iter().find(|native| native.kind == *self)
@@ -144,6 +158,7 @@ impl fmt::Display for CqlType {
             Self::List(of) => write!(f, "list<{of}>"),
             Self::Set(of) => write!(f, "set<{of}>"),
             Self::Map(key, value) => write!(f, "map<{key}, {value}>"),
+            counter if counter.is_counter() => f.write_str("counter"),
             Self::Frozen(inner) => write!(f, "frozen<{inner}>"),
             Self::Vector(of, len) => write!(f, "vector<{of}, {len}>"),
             Self::User(user) => write_name(f, &user.name),

@@ -8,7 +8,7 @@
 //! row     = format:u8=1  vector  removed_at:i64  count:number  version*  crc32:u32
 //! version = actor's index in the vector:number  counter:number  write_time:i64  marker
 //!           length:number  columns                     versions are strictly ascending
-//! marker  = 0 | 1 (never expires) | 2 instant:i64
+//! marker  = 0 | 1 (never expires) | 2 instant:i64 | 3 (a cell of a merge table)
 //! vector  = count:number  (store:u128  epoch:number  counter:number)*   ascending by actor
 //! ```
 //!
@@ -21,6 +21,7 @@ use std::num::NonZeroU64;
 use bytes::Bytes;
 use ring::StoreId;
 
+use super::cell::CELL_MARKER;
 use super::{Actor, Columns, Dot, Expiry, Siblings, Version, VersionColumn, VersionVector};
 use crate::codec::{Malformed, Reader, put_number, seal, unseal};
 
@@ -183,6 +184,7 @@ fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &VersionVector) {
     match version.marker {
         None => bytes.push(0),
         Some(Expiry::Never) => bytes.push(1),
+        Some(CELL_MARKER) => bytes.push(3),
         Some(Expiry::At(instant)) => {
             bytes.push(2);
             bytes.extend_from_slice(&instant.to_be_bytes());
@@ -216,7 +218,11 @@ impl<'a> Reader<'a> {
         match self.byte()? {
             0 => Ok(None),
             1 => Ok(Some(Expiry::Never)),
-            2 => Ok(Some(Expiry::At(self.instant()?))),
+            2 => match Expiry::At(self.instant()?) {
+                CELL_MARKER => Err(DecodeError::UnknownMarker { marker: 2 }),
+                marker => Ok(Some(marker)),
+            },
+            3 => Ok(Some(CELL_MARKER)),
             marker => Err(DecodeError::UnknownMarker { marker }),
         }
     }

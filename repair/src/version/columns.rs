@@ -170,6 +170,10 @@ pub(super) struct ColumnsWriter {
 }
 
 impl ColumnsWriter {
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { bytes: Vec::with_capacity(bytes), last: None }
+    }
+
     /// Adds a column whose id must be greater than those before it.
     pub(super) fn push(&mut self, column: VersionColumn<'_>) {
         assert!(self.last.is_none_or(|last| last < column.id), "columns are pushed in order");

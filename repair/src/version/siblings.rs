@@ -14,6 +14,7 @@
 //! both (the union of that dot's versions) and reports the duplicate.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
@@ -110,6 +111,16 @@ impl Siblings {
         !self.is_unwritten() && self.versions.is_empty()
     }
 
+    /// Whether the row has cells of a merge table.
+    pub fn has_cells(&self) -> bool {
+        self.versions.iter().any(Version::is_cell)
+    }
+
+    /// Whether the row has a history, but nothing that is live at any time.
+    pub fn is_removal(&self) -> bool {
+        !self.is_unwritten() && !self.versions.iter().any(|version| version.is_living(i64::MIN))
+    }
+
     /// Returns the versions that are live at `now`, newest first, with ties ordered by dot.
     pub fn living(&self, now: i64) -> impl ExactSizeIterator<Item = &Version> {
         let living = self.versions.iter().filter(|version| version.is_living(now));
@@ -146,9 +157,16 @@ impl Siblings {
     /// Removes the versions that have expired entirely at `now`. Returns whether there were any.
     ///
     /// The vector still covers their dots, so they count as deleted. A version that is partly live
-    /// stays whole, because the content of a dot never changes.
+    /// stays whole, because the content of a dot never changes. A merge table keeps its nulls and
+    /// resets, and the expired cells that hide live ones.
     pub(crate) fn drop_expired(&mut self, now: i64) -> bool {
-        let expired = self.versions.extract_if(.., |version| !version.is_living(now));
+        let of_cells = self.has_cells().then(|| {
+            let expired = self.expiring_cells().into_iter().filter(|(at, _)| *at <= now);
+            expired.map(|(_, version)| version.dot).collect::<BTreeSet<_>>()
+        });
+        let expired = self.versions.extract_if(.., |version| {
+            !version.is_living(now) && of_cells.as_ref().is_none_or(|it| it.contains(&version.dot))
+        });
         let Some(written) = expired.map(|version| version.write_time).max() else { return false };
         self.remove_at(written);
         true
@@ -158,13 +176,20 @@ impl Siblings {
     /// A part has at most `bytes_max` bytes of columns, unless it has only one actor. The actors
     /// without a version come last, so that a superseded version is not dropped before its
     /// replacement arrives.
+    ///
+    /// The actors that hold resets of counters all go into the first part, whatever its size. A
+    /// replica that had dropped a shard without getting its reset would count wrongly.
     pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
         let first = Self { removed_at: self.removed_at, ..Self::default() };
         let (mut parts, mut bytes) = (vec![first], 0);
         let mut last = Self { versions: Vec::new(), ..self.clone() };
-        for versions in self.versions.chunk_by(|one, next| one.dot.actor == next.dot.actor) {
+        let actors = self.versions.chunk_by(|one, next| one.dot.actor == next.dot.actor);
+        let (with_resets, others): (Vec<_>, Vec<_>) =
+            actors.partition(|versions| versions.iter().any(Version::is_reset));
+        let together = with_resets.len();
+        for (number, versions) in with_resets.into_iter().chain(others).enumerate() {
             let len: usize = versions.iter().map(|it| it.columns.as_bytes().len()).sum();
-            if bytes > 0 && bytes + len > bytes_max {
+            if number >= together && bytes > 0 && bytes + len > bytes_max {
                 parts.push(Self::default());
                 bytes = 0;
             }
@@ -175,6 +200,7 @@ impl Siblings {
             part.versions.extend_from_slice(versions);
             last.vector = last.vector.dots().filter(|dot| !is_theirs(dot)).collect();
         }
+        parts[0].versions.sort();
         parts.push(last);
         parts.retain(|part| *part != Self::default());
         parts

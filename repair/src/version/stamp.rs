@@ -16,6 +16,7 @@
 
 use types::ValueError;
 
+use super::stamp_cells::stamp_cells;
 use super::update::update;
 use super::{
     ActorRule, Change, Columns, CounterOverflow, Dot, EpochSource, Expiry, Minter, Siblings,
@@ -27,9 +28,9 @@ use super::{
 pub struct Stamped {
     /// The row to store and to send, unless nothing changed.
     pub row: Siblings,
-    /// Whether the row changed. Only a DELETE can leave it unchanged.
+    /// Whether the row changed. Only a removal can leave it unchanged.
     pub changed: bool,
-    /// The dot that was minted, or `None` if nothing changed.
+    /// The first dot that was minted, or `None` if the write had no effect.
     pub dot: Option<Dot>,
     /// How many versions the write replaced or removed.
     pub replaced: usize,
@@ -38,6 +39,23 @@ pub struct Stamped {
     pub has_equal_sibling: bool,
     /// Whether so many versions are left that the client should be warned.
     pub is_crowded: bool,
+    /// How many hidden values of a merge table the write replaced.
+    pub hidden_replaced: usize,
+}
+
+impl Stamped {
+    /// The result of a write that has no effect on `row`.
+    pub fn unchanged(row: Siblings) -> Self {
+        Self {
+            row,
+            changed: false,
+            dot: None,
+            replaced: 0,
+            has_equal_sibling: false,
+            is_crowded: false,
+            hidden_replaced: 0,
+        }
+    }
 }
 
 /// Why a write was rejected. Nothing was written, and no dot was exposed.
@@ -55,8 +73,8 @@ pub enum StampError {
     },
     /// The row has the maximum number of siblings.
     #[error(
-        "row has {siblings} siblings: read context(), then write USING CONTEXT; or, if the last write \
-         should win, create the table WITH conflict = 'lww'"
+        "row has {siblings} siblings: read context(), then write USING CONTEXT; or move the data to a \
+         table WITH conflict = 'merge' (docs/how-to/change-conflict-mode.md)"
     )]
     TooManySiblings {
         /// The current number of siblings.
@@ -89,6 +107,21 @@ pub enum StampError {
         /// How many elements the list has.
         len: usize,
     },
+    /// A column or an element of a merge table has the maximum number of concurrent values.
+    #[error(
+        "a cell of the row has {values} concurrent values: write it without USING CONTEXT, or with \
+         the context of a new read"
+    )]
+    TooManyValues {
+        /// The current number of values.
+        values: usize,
+    },
+    /// An increment would take a counter out of the range of `bigint`.
+    #[error("column {column}: the counter would be out of the range of bigint")]
+    CounterRange {
+        /// The column's id.
+        column: u32,
+    },
     /// The store has used up its dots for this row.
     #[error(transparent)]
     Counter(#[from] CounterOverflow),
@@ -96,8 +129,7 @@ pub enum StampError {
 
 /// Executes `write` on the local row. `local` is `None` if the replica has no such row.
 ///
-/// Never pass `None` for a read error. The call takes at most one actor epoch, and none if it fails
-/// before minting.
+/// Never pass `None` for a read error. The call takes at most one actor epoch.
 ///
 /// # Errors
 /// [`StampError`]. The local row is then unchanged.
@@ -139,6 +171,7 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
             put(before, known, (write, own), (Some(*marker), columns), minter)
         }
         Change::Remove => remove(before, known, (write, own), minter),
+        Change::Cells(cells) => stamp_cells(local, (write, cells), own, minter),
     }
 }
 
@@ -178,7 +211,8 @@ fn put<E: EpochSource, R: ActorRule>(
     let is_blind = write.context.is_empty() && own.is_empty();
     let warn = if is_blind { write.limits.warn.min(2) } else { write.limits.warn };
     let is_crowded = row.versions().len() >= warn;
-    Ok(Stamped { row, changed: true, dot: Some(dot), replaced, has_equal_sibling, is_crowded })
+    let (changed, dot) = (true, Some(dot));
+    Ok(Stamped { changed, dot, replaced, has_equal_sibling, is_crowded, ..Stamped::unchanged(row) })
 }
 
 fn bytes_of(row: &Siblings) -> usize {
@@ -201,7 +235,7 @@ fn remove<E: EpochSource, R: ActorRule>(
         row.remove_at(write.write_time);
     }
     let is_crowded = row.versions().len() >= write.limits.warn;
-    Ok(Stamped { row, changed, dot, replaced, has_equal_sibling: false, is_crowded })
+    Ok(Stamped { changed, dot, replaced, is_crowded, ..Stamped::unchanged(row) })
 }
 
 #[cfg(test)]

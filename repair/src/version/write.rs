@@ -1,4 +1,4 @@
-//! A client's write to one siblings row, as the replica receives it.
+//! A client's write to one row of a siblings table or a merge table, as the replica receives it.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use types::CqlType;
 
-use super::{Columns, Expiry, VersionColumn, VersionVector};
+use super::{CellWrite, Columns, Expiry, VersionColumn, VersionVector};
 
 /// A write to one row, with everything that the replica needs to execute it.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,6 +48,8 @@ pub enum Change {
         /// The expiry of the row marker.
         marker: Expiry,
     },
+    /// Replaces single cells. Every write to a merge table is of this kind.
+    Cells(Box<CellWrite>),
 }
 
 /// What UPDATE does to one column.
@@ -137,12 +139,29 @@ pub enum ListEnd {
     Back,
 }
 
+impl From<ListEnd> for crate::cells::ListEnd {
+    fn from(end: ListEnd) -> Self {
+        match end {
+            ListEnd::Front => Self::Front,
+            ListEnd::Back => Self::Back,
+        }
+    }
+}
+
 impl Change {
     /// Returns the column changes, if the new version is built from a base version.
     pub fn changes_to_base(&self) -> Option<&BTreeMap<u32, ColumnChange>> {
         match self {
             Self::Update(changes) | Self::Upsert { changes, .. } => Some(changes),
-            Self::Insert { .. } | Self::Remove => None,
+            Self::Insert { .. } | Self::Remove | Self::Cells(_) => None,
+        }
+    }
+
+    /// Returns the write to a merge table, if this is one.
+    pub fn as_cells(&self) -> Option<&CellWrite> {
+        match self {
+            Self::Cells(cells) => Some(cells),
+            _ => None,
         }
     }
 

@@ -136,6 +136,15 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "purged_rows", "Tombstones purged", purged);
     let cells = &state.replica.counters().purged_cells;
     counter(registry, "purged_cells", "Null cells purged from live rows", cells);
+    let replica = state.replica.counters();
+    let hidden = "Hidden values of merge tables that a write has replaced";
+    counter(registry, "hidden_values_overwritten", hidden, &replica.hidden_values_overwritten);
+    let stored = "Receipts stored for increments with an idempotency key";
+    counter(registry, "receipts_stored", stored, &replica.receipts_stored);
+    let deleted = "Receipts deleted after counters.receipt_age";
+    counter(registry, "receipts_deleted", deleted, &replica.receipts_deleted);
+    let repeated = "Increments that were not counted again because they had a receipt";
+    counter(registry, "increments_repeated", repeated, &replica.increments_repeated);
     let expired = &state.replica.counters().expired_bytes;
     counter(registry, "expired_bytes", "Bytes of expired values dropped", expired);
     counter(registry, "purge_rounds", "Rounds of tombstone purging", &state.purged.rounds);

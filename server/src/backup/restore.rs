@@ -346,7 +346,7 @@ fn read(table: &Table, piece: Bytes) -> Option<Vec<(RowKey, Bytes)>> {
     let read = |(rest, row): (Bytes, Bytes)| {
         let key = RowKey::read([&id[..], &epoch, &rest].concat()).ok()?;
         let is_of_table = match kind_of(&row)? {
-            Kind::Siblings => table.conflict == Conflict::Siblings,
+            Kind::Siblings => table.conflict != Conflict::Lww,
             Kind::Row => table.conflict == Conflict::Lww,
             Kind::Ranges => table.conflict == Conflict::Lww && key.clustering().is_empty(),
             Kind::Poisoned => false,

@@ -42,6 +42,8 @@ pub enum Feature {
     Security,
     /// The reports that cluster-wide views are made of.
     Reports,
+    /// Metadata format 6, with merge tables and counters, and the writes to such tables.
+    MergeTables,
 }
 
 /// The features of one node.
@@ -61,7 +63,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -74,6 +76,7 @@ impl Feature {
         Self::BackupFiles,
         Self::Security,
         Self::Reports,
+        Self::MergeTables,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -92,6 +95,7 @@ impl Feature {
             Self::BackupFiles => ("backup_files", "1"),
             Self::Security => ("security", "1"),
             Self::Reports => ("reports", "1"),
+            Self::MergeTables => ("merge", "1"),
         }
     }
 
@@ -110,6 +114,7 @@ impl Feature {
             Self::BackupFiles => "listing, deleting or exporting a backup",
             Self::Security => "securing the cluster",
             Self::Reports => "a view of the whole cluster",
+            Self::MergeTables => "a merge table or a counter",
         }
     }
 }

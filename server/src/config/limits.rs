@@ -31,6 +31,7 @@ impl Config {
             guardrails: self.guardrails.guardrails(),
             default_conflict: match self.tables.default_conflict {
                 DefaultConflict::Siblings => Conflict::Siblings,
+                DefaultConflict::Merge => Conflict::Merge,
                 DefaultConflict::Lww => Conflict::Lww,
             },
         }

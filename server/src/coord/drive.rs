@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `replica_plan`, `plan_cache` | the replicas of a row, and which of them are live |
 //! | `write`, `in_flight`, `stamp`, `forward` | the write path |
+//! | `read_first`, `idempotency` | writes to merge tables, and increments with a key |
 //! | `deadlines`, `background` | write timeouts, and hints after a write |
 //! | `local_read`, `read` | point reads: the first round, and the rest |
 //! | `range`, `range_repair` | range reads and scans |
@@ -21,6 +22,7 @@ mod delays;
 mod faults;
 mod forward;
 mod future_set;
+mod idempotency;
 mod in_flight;
 mod local_read;
 mod log_copies;
@@ -30,6 +32,7 @@ mod plan_cache;
 mod range;
 mod range_repair;
 mod read;
+mod read_first;
 mod replay;
 mod replica_plan;
 mod speculation;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use types::Consistency;
 
 use crate::cluster::UnsupportedFeature;
+use crate::replica::ReceiptError;
 
 /// Why a write was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -101,6 +102,21 @@ pub enum RowError {
         /// The size that its columns would have, in bytes.
         bytes: usize,
     },
+    /// A cell of a merge table has the maximum number of concurrent values.
+    #[error("{}", StampError::TooManyValues { values: *values })]
+    TooManyValues {
+        /// The cell's number of values.
+        values: usize,
+    },
+    /// An increment would take a counter out of the range of `bigint`.
+    #[error("the counter in column {column} would be out of the range of bigint")]
+    CounterRange {
+        /// The column's id.
+        column: u32,
+    },
+    /// The idempotency key of an increment cannot be used.
+    #[error(transparent)]
+    Receipt(ReceiptError),
 }
 
 impl RowError {
@@ -118,6 +134,8 @@ impl RowError {
             StampError::ListIndex { column, index, len } => {
                 Self::ListIndex { column: *column, index: *index, len: *len }
             }
+            StampError::TooManyValues { values } => Self::TooManyValues { values: *values },
+            StampError::CounterRange { column } => Self::CounterRange { column: *column },
             _ => Self::Counter,
         })
     }

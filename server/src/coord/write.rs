@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! [read]  a DELETE without a context first reads at its level; the result becomes its context
+//!         so do most writes to a merge table; the result is merged before the stamp
 //! stamp   this node mints the dots and commits the merged rows atomically
 //! [learn] if it lacks versions that a context covers, it fetches the rows and stamps once more
 //! send    the rows go to every other live replica and stand-in, during the local fsync
@@ -74,8 +75,7 @@ impl From<Stamped> for WrittenRow {
 /// What the driver must do next for one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteStep {
-    /// For each DELETE without a context, read the row at the statement's level and use its version
-    /// vector as the context.
+    /// Read the rows whose changes replace what a read finds.
     Read,
     /// Stamp the write on this node.
     Stamp {
@@ -116,7 +116,7 @@ enum Stage {
 impl WriteOp {
     /// Starts a write that `me`, one of the `targets`, stamps.
     ///
-    /// `reads_first` is set if one of its statements is a DELETE without a context.
+    /// `reads_first` is set if one of its rows must be read before the stamp.
     pub fn start(me: HostId, targets: &WriteTargets, reads_first: bool) -> (Self, WriteSteps) {
         // Without the local fsync, the next read on this node could miss the row.
         let op = Self::new(me, AckTracker::new(targets, me).waiting_for(me), Stage::Stamping);
@@ -133,7 +133,7 @@ impl WriteOp {
         (op, steps)
     }
 
-    /// The reads for DELETEs without a context have all succeeded, or one has failed.
+    /// The reads before the stamp have all succeeded, or one has failed.
     pub fn on_read(&mut self, are_read: bool) -> WriteSteps {
         if are_read { smallvec![self.stamp()] } else { self.give_up() }
     }
@@ -161,6 +161,7 @@ impl WriteOp {
                 Some(refused) => WriteError::Invalid(refused),
                 None => return self.give_up(),
             },
+            WriteFailure::Receipt(error) => WriteError::Invalid(RowError::Receipt(*error)),
             WriteFailure::Epoch(_) => WriteError::NotReady,
             WriteFailure::Overloaded => WriteError::Overloaded,
             WriteFailure::NoSpace => WriteError::NoSpace,

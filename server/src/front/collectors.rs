@@ -26,8 +26,8 @@ impl SiblingLog {
             let table = format!("{}.{}", table.keyspace, table.name);
             tracing::info!(
                 table,
-                "writes leave siblings: if the last write should win, as in Cassandra, create the \
-                 table WITH conflict = 'lww'"
+                "writes leave siblings: for one row per key, as in Cassandra, move the data to a \
+                 table WITH conflict = 'merge' (docs/how-to/change-conflict-mode.md)"
             );
         }
     }

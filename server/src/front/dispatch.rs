@@ -10,13 +10,13 @@
 //! Most point reads and single-partition writes end by callback, which costs less CPU than a
 //! future. The futures wait for the same coordinator code, so both behave alike.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use plan::{Plan, WritePlan};
+use plan::{Plan, Prepared, WritePlan};
 use wire::{ErrorKind, ErrorReply};
 
-use super::Front;
 use super::bind::RecentStatements;
 use super::execute::Work;
 use super::point_read::PendingRead;
@@ -25,6 +25,7 @@ use super::requests::{Operation, RequestOutcome, Series};
 use super::traced::shown;
 use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
 use super::write::is_logged;
+use super::{Front, errors};
 use crate::outbox::Outbox;
 
 /// One attempt of a request, with its result.
@@ -71,6 +72,12 @@ impl Front {
             }
             Ok(Plan::Use(keyspace)) => Outcome::Keyspace(keyspace),
             Ok(Plan::Rows(rows)) => Outcome::Rows(rows),
+            Ok(Plan::IdempotencyKey(key)) => {
+                match self.parts.coordinator.store_for_key(&key.table, key.token, key.level) {
+                    Ok(store) => Outcome::Rows(key.answer(store)),
+                    Err(error) => return Dispatch::Done((request, Err(errors::of_read(&error)))),
+                }
+            }
             Ok(Plan::ReadRow(plan)) => return self.start_read(request, plan, outbox),
             Ok(Plan::Write(plan)) => return self.start_write(request, *plan, outbox),
             Ok(Plan::ReadPartition(plan)) => return self.defer(request, Work::ReadPage(plan)),
@@ -94,7 +101,8 @@ impl Front {
 
     /// Ends an attempt: updates the metrics and the logs, and encodes the reply.
     pub(super) fn finish(&self, (request, mut done): Attempt) -> Finish {
-        if !request.prepared.iter().all(|it| self.is_current(it)) && !is_logged(&done) {
+        let is_outdated = !request.prepared.iter().all(|it| self.is_current(it));
+        if is_outdated && !is_logged(&done) && !would_count_twice(&request.prepared) {
             if request.attempts < ATTEMPTS_MAX {
                 return Finish::Retry(request);
             }
@@ -164,6 +172,13 @@ impl Front {
             |it| it.text.to_string(),
         )
     }
+}
+
+/// Whether a request has increments and several tables. If only one of them was truncated, another
+/// attempt would repeat the increments in the others.
+fn would_count_twice(statements: &[Arc<Prepared>]) -> bool {
+    let tables: BTreeSet<_> = statements.iter().flat_map(|it| it.table_epochs()).collect();
+    tables.len() > 1 && statements.iter().any(|it| it.increments())
 }
 
 fn series_of(plan: &Plan) -> Option<(Operation, types::Consistency)> {

@@ -39,7 +39,12 @@ pub(super) fn keep_decisive<T>(kept: &mut Option<(WriteError, T)>, failure: (Wri
 /// Returns the reply to a failed write. `error` is the one that [`keep_decisive`] has chosen.
 pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) -> ErrorReply {
     let Progress { level, done, partitions } = progress;
-    let write_type = if partitions > 1 { WriteType::UnloggedBatch } else { WriteType::Simple };
+    let has_counters = table.conflict.has_counters();
+    let write_type = match partitions {
+        _ if has_counters => WriteType::Counter,
+        0 | 1 => WriteType::Simple,
+        _ => WriteType::UnloggedBatch,
+    };
     let text = match error {
         WriteError::Invalid(refused) => of_row(refused, table),
         error => error.to_string(),
@@ -49,6 +54,10 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
             ErrorKind::WriteTimeout { consistency, received, required, write_type }
         }
         WriteError::Invalid(_) => ErrorKind::Invalid,
+        // Some drivers repeat a request after a server error, and an increment would count twice.
+        WriteError::Store if has_counters => {
+            ErrorKind::WriteTimeout { consistency: level, received: 0, required: 1, write_type }
+        }
         // The error codes below imply that nothing was written, but some partitions were.
         _ if done > 0 => {
             let (received, required) = match *error {
@@ -141,6 +150,9 @@ fn of_row(refused: &RowError, table: &Table) -> String {
         }
         RowError::Set { column } => {
             format!("cannot add these elements to column {}", name(*column))
+        }
+        RowError::CounterRange { column } => {
+            format!("counter {} would be out of the range of bigint", name(*column))
         }
         refused => refused.to_string(),
     }

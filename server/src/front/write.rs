@@ -218,7 +218,7 @@ async fn read_for(
                 order: Order::Forward,
                 level,
             };
-            let page = coordinator.read_range(&read, coordinator.read_deadline()).await;
+            let page = coordinator.read_range_to_delete(read).await;
             let page = page.map_err(|error| errors::of_read(&error))?;
             changes.on_rows(page.rows, page.resume_after)?;
         }

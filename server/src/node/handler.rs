@@ -353,7 +353,7 @@ fn done(answer: &PeerAnswer, body: &Body) -> String {
 
 fn refusal(failure: &WriteFailure) -> Refusal {
     match failure {
-        WriteFailure::Damaged | WriteFailure::Row(_) => Refusal::Damaged,
+        WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => Refusal::Damaged,
         WriteFailure::Epoch(_) => Refusal::NotReady,
         WriteFailure::Overloaded => Refusal::Overloaded,
         WriteFailure::NoSpace => Refusal::NoSpace,

@@ -283,6 +283,9 @@ impl Parts {
         let purge = self.purge();
         jobs.start_on(&bulk, "purge", async move { purge.run().await });
         jobs.start_on(&bulk, "expiry", ExpiryWorker::new(self.purge()).run());
+        let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
+        let receipt_age = self.config.counters.receipt_age;
+        jobs.start_on(&bulk, "receipts", upkeep::receipts::run(replica, clock, receipt_age));
         let moves = self.moves(front);
         jobs.start_on(&bulk, "moves", async move { moves.run().await });
         let anti_entropy = Arc::clone(&self.anti_entropy);

@@ -370,8 +370,14 @@ impl Proposals {
     /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
         // An acceptor of an earlier release could not decode this change.
-        let is_local = matches!(named.change, MetadataChange::JoinInOrder(_));
-        let Some(to) = self.lowest_acceptor().filter(|_| !is_local) else {
+        let can_decode = |to: &Member| match &named.change {
+            MetadataChange::JoinInOrder(_) => false,
+            change => {
+                !change.names_merge()
+                    || self.cluster.supports(to.host, Feature::MergeTables) == Some(true)
+            }
+        };
+        let Some(to) = self.lowest_acceptor().filter(can_decode) else {
             return Forwarded::Open { may_have_applied: false };
         };
         let body = postcard::to_stdvec(named).expect("serializing to memory cannot fail");
@@ -412,7 +418,7 @@ impl Proposals {
         let known = snapshot.value.clone();
         let needs_new_nodes = known.is_readable_by_all()
             && change.apply_within(&known, id, limits).is_ok_and(|next| !next.is_readable_by_all());
-        if needs_new_nodes {
+        if needs_new_nodes || (change.names_merge() && !known.schema.uses_merge()) {
             // A node that was just upgraded does not know yet which peers run an older release.
             self.cluster.snapshot_with_liveness(self.clock.as_ref()).await;
         }
@@ -420,6 +426,9 @@ impl Proposals {
         let make = |current: Option<ClusterMetadata>, _| match current {
             Some(current) => {
                 let next = change.apply_within(&current, id, limits)?;
+                if next.schema.uses_merge() && !current.schema.uses_merge() {
+                    self.require(Feature::MergeTables, &next.members)?;
+                }
                 if !next.is_readable_by_all() && current.is_readable_by_all() {
                     self.require_new_format(&next)?;
                 }
@@ -435,7 +444,15 @@ impl Proposals {
     fn require_new_format(&self, next: &ClusterMetadata) -> Result<(), ChangeError> {
         let alive = self.cluster.alive();
         let live = next.members.iter().filter(|member| alive.contains(&member.host));
-        let checked = self.cluster.require(Feature::MetadataV4, live);
+        self.require(Feature::MetadataV4, live)
+    }
+
+    fn require<'a>(
+        &self,
+        feature: Feature,
+        members: impl IntoIterator<Item = &'a Member>,
+    ) -> Result<(), ChangeError> {
+        let checked = self.cluster.require(feature, members);
         checked.map_err(|refusal| ChangeError::Unsupported { why: refusal.to_string() })
     }
 

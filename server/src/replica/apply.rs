@@ -23,7 +23,7 @@ use crate::store::identity::EpochError;
 /// Another replica's value for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IncomingRow {
-    /// A row of a siblings table, to be merged after a read.
+    /// A row of a siblings table or a merge table, to be merged after a read.
     Siblings {
         /// The row's key.
         key: RowKey,
@@ -163,7 +163,7 @@ impl IncomingRow {
 
     fn is_removal(&self) -> bool {
         match self {
-            Self::Siblings { row, .. } => row.is_tombstone(),
+            Self::Siblings { row, .. } => row.is_removal(),
             Self::Cells { operand, .. } => removes_only(operand),
         }
     }

@@ -101,8 +101,13 @@ impl Replica {
     /// # Errors
     /// The store failed. Some values may have been dropped anyway.
     pub async fn drop_expired(&self, keys: Vec<Bytes>, now: i64) -> Result<(), CommitError> {
-        let rule: Rule<i64> =
-            if self.faults.on(Fault::ForgetExpired) { without_markers } else { without_expired };
+        let rule: Rule<i64> = if self.faults.on(Fault::ForgetExpired) {
+            without_markers
+        } else if self.faults.on(Fault::DropExpiredWinner) {
+            without_dead_cells
+        } else {
+            without_expired
+        };
         let rows: Vec<_> = keys.into_iter().map(|key| (key, now)).collect();
         let dropped = self.rewrite(&rows, rule, true).await?;
         ReplicaCounters::count(&self.counters.expired_bytes, dropped);
@@ -122,4 +127,11 @@ fn without_markers(_: &[u8], value: &Bytes, now: &i64) -> Option<Shrunk> {
     let mut row = repair::cells::Row::decode(&drop_expired(value, *now)?.into()).ok()?;
     let count = row.purge_cells(&row.null_cells()?);
     Some(Shrunk { value: Some(row.encode()), count })
+}
+
+/// For [`Fault::DropExpiredWinner`].
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "the signature of a `Rule`")]
+fn without_dead_cells(_: &[u8], value: &Bytes, now: &i64) -> Option<Shrunk> {
+    let row = super::faults::only_living(&repair::version::Siblings::decode(value).ok()?, *now);
+    Some(Shrunk { value: Some(row.encode()), count: 0 })
 }

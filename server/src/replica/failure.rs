@@ -2,7 +2,7 @@
 
 use repair::version::StampError;
 
-use super::FetchFailure;
+use super::{FetchFailure, ReceiptError};
 use crate::store::commit::CommitError;
 use crate::store::identity::EpochError;
 
@@ -13,6 +13,8 @@ pub enum WriteFailure {
     Row(StampError),
     /// The store may not mint a dot now, or may not issue the actor epoch that a merged row needs.
     Epoch(EpochError),
+    /// The write's idempotency key cannot be used.
+    Receipt(ReceiptError),
     /// Too many writes are waiting.
     Overloaded,
     /// The disk is nearly full.

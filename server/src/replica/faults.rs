@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use repair::cells;
 use repair::version::{
-    Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, SafeRule, Siblings, Version,
+    Actor, ActorRule, CellContent, Change, CounterOverflow, Dot, EpochSource, MintContext,
+    SafeRule, Siblings, Stamped, Version, Write,
 };
 use schema::RowKey;
 
@@ -60,6 +61,46 @@ pub(super) fn static_row_tombstones(rows: &[(Bytes, Bytes)]) -> Vec<(Bytes, Byte
     rows.iter().filter_map(static_row).collect()
 }
 
+/// For [`Fault::VectorWithoutCells`]: removes the cells that `local` lacks from the row that was
+/// read.
+pub(super) fn without_found_cells(write: &mut Write, local: Option<&Siblings>) {
+    let Change::Cells(cells) = &mut write.change else { return };
+    let is_local = |version: &&Version| local.is_some_and(|it| it.versions().contains(version));
+    cells.found = (cells.found.as_ref())
+        .map(|found| with_versions(found, found.versions().iter().filter(is_local).cloned()));
+}
+
+/// Spoils the cells of a statement, if [`Fault::OneDotPerStatement`] or
+/// [`Fault::DeleteDropsShards`] is on.
+#[inline]
+pub(super) fn with_stamp_bugs(faults: Faults, mut stamped: Stamped) -> Stamped {
+    let (Some(first), row) = (stamped.dot, &stamped.row) else { return stamped };
+    if faults.on(Fault::OneDotPerStatement) {
+        let dot = |dot: Dot| if dot.actor == first.actor { dot.min(first) } else { dot };
+        let versions = row.versions().iter().map(|it| Version { dot: dot(it.dot), ..it.clone() });
+        stamped.row = with_versions(row, versions);
+    } else if faults.on(Fault::DeleteDropsShards) {
+        let is_reset = |version: &Version| {
+            version.cell().is_some_and(|cell| matches!(cell.content, CellContent::Reset { .. }))
+        };
+        stamped.row = with_versions(row, row.versions().iter().filter(|it| !is_reset(it)).cloned());
+    }
+    stamped
+}
+
+/// For [`Fault::DropExpiredWinner`]: returns a row without the versions that are not live.
+pub(super) fn only_living(row: &Siblings, now: i64) -> Siblings {
+    with_versions(row, row.living(now).cloned())
+}
+
+fn with_versions(row: &Siblings, versions: impl Iterator<Item = Version>) -> Siblings {
+    let mut versions: Vec<_> = versions.collect();
+    versions.sort();
+    versions.dedup();
+    let parts = Siblings::from_parts(row.vector().clone(), versions, row.removed_at());
+    parts.expect("the row's vector covers the versions")
+}
+
 /// An epoch source that treats all epochs as safe to count in, even after a crash.
 struct IgnoringCrashes<'a>(&'a mut dyn EpochSource);
 
@@ -77,6 +118,5 @@ fn collapse(row: &Siblings) -> Siblings {
             kept.push(version.clone());
         }
     }
-    let parts = Siblings::from_parts(row.vector().clone(), kept, row.removed_at());
-    parts.expect("an ordered subset of the versions of a row is a valid row")
+    with_versions(row, kept.into_iter())
 }

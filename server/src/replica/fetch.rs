@@ -61,7 +61,7 @@ impl Replica {
             return Err(FetchFailure);
         }
         let row = self.read(key.as_bytes(), |value| RowCopy::decode(conflict, value))?;
-        if conflict == Conflict::Siblings || key.clustering().is_empty() {
+        if conflict != Conflict::Lww || key.clustering().is_empty() {
             return Ok(row);
         }
         let Some(deletion) = self.range_deletion(key)? else {

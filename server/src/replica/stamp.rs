@@ -1,5 +1,5 @@
-//! Executes a client's write to one CQL partition: stamps rows of siblings tables with new dots,
-//! and merges cells unchanged.
+//! Executes a client's write to one CQL partition: stamps rows of siblings and merge tables with
+//! new dots, and merges LWW cells unchanged.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,9 +13,11 @@ use repair::version::{
 use ring::HostId;
 use schema::{ReplicaMutation, RowKey};
 
-use super::faults::Rule;
+use super::faults::{Rule, with_stamp_bugs, without_found_cells};
 use super::hints::{Missed, put_hints};
+use super::receipts::Receipt;
 use super::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
+use crate::faults::Fault;
 use crate::store::commit::{CommitError, Listener, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
@@ -53,18 +55,22 @@ pub trait StampListener: Send + 'static {
     fn on_ended(self, outcome: Result<Arc<StampedRows>, WriteFailure>);
 }
 
-struct Writer<T>(T);
+struct Writer<T> {
+    listener: T,
+    /// Whether the rows may be sent during their fsync.
+    sends_early: bool,
+}
 
 impl<T: StampListener> Listener<Result<Arc<StampedRows>, WriteFailure>> for Writer<T> {
     fn on_made(&mut self, answer: &Result<Arc<StampedRows>, WriteFailure>) -> bool {
-        answer.as_ref().is_ok_and(|made| {
-            self.0.on_made(made);
+        answer.as_ref().ok().filter(|_| self.sends_early).is_some_and(|made| {
+            self.listener.on_made(made);
             true
         })
     }
 
     fn on_ended(self, outcome: Result<Result<Arc<StampedRows>, WriteFailure>, CommitError>) {
-        self.0.on_ended(outcome.unwrap_or_else(|error| Err(error.into())));
+        self.listener.on_ended(outcome.unwrap_or_else(|error| Err(error.into())));
     }
 }
 
@@ -90,7 +96,10 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         for change in changes {
             match change {
                 ReplicaMutation::Cells { key, operand } => operands.push((key, operand)),
-                ReplicaMutation::Versioned { key, write } => {
+                ReplicaMutation::Versioned { key, mut write } => {
+                    if view.faults.on(Fault::VectorWithoutCells) {
+                        without_found_cells(&mut write, read_row(view, &key, &counters)?.as_ref());
+                    }
                     stamping.stamp(view, key, &write, &rule, &counters)?;
                 }
             }
@@ -107,6 +116,12 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             view.merge(Family::Rows, key.clone(), operand.clone());
             rows.push((key, operand));
         }
+        ReplicaCounters::count(&counters.receipts_stored, stamping.receipts.len());
+        for (receipt, dot) in stamping.receipts {
+            receipt.put(view, dot);
+        }
+        let hidden = stamping.stamped.iter().map(|stamped| stamped.hidden_replaced).sum();
+        ReplicaCounters::count(&counters.hidden_values_overwritten, hidden);
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
         Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows }))
     }
@@ -127,6 +142,8 @@ struct Stamping {
     rows: BTreeMap<RowKey, StampedRow>,
     stamped: Vec<Stamped>,
     rewritten: RewrittenBytes,
+    /// The receipts of increments with an idempotency key, and their dots.
+    receipts: Vec<(Receipt, Dot)>,
 }
 
 /// A row and the dots that the write has minted for it.
@@ -150,6 +167,9 @@ impl Stamping {
         if !view.is_confirmed() {
             return Err(WriteFailure::Epoch(EpochError::Unconfirmed));
         }
+        let cells = write.change.as_cells();
+        let keyed = cells.and_then(|cells| Some((cells.idempotency_key?, cells)));
+        let receipt = keyed.map(|(it, cells)| Receipt::of(view, it, &key, cells)).transpose()?;
         let known = match self.rows.entry(key) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
@@ -157,13 +177,24 @@ impl Stamping {
                 place.insert(StampedRow { row, own: Vec::new(), changed: false, last: None })
             }
         };
-        let store = view.store();
-        let mut minter = Minter { store, epochs: Epochs::of(view), rule };
+        if let Some(receipt) = &receipt
+            && receipt.exists(view, known.row.as_ref())?
+        {
+            // The row is sent again, so that the write reaches its consistency level.
+            ReplicaCounters::count(&counters.increments_repeated, 1);
+            self.stamped.push(Stamped::unchanged(known.row.clone().unwrap_or_default()));
+            return Ok(());
+        }
+        let (store, faults) = (view.store(), view.faults);
+        let survives_crashes = cells.is_some_and(|cells| cells.has_counters);
+        let epochs = Epochs { survives_crashes, ..Epochs::of(view) };
+        let mut minter = Minter { store, epochs, rule };
         let stamped = stamp_after(known.row.as_ref(), write, &known.own, &mut minter);
         if let Some(error) = minter.epochs.failure {
             return Err(WriteFailure::Epoch(error));
         }
-        let mut stamped = stamped.map_err(WriteFailure::Row)?;
+        let mut stamped = with_stamp_bugs(faults, stamped.map_err(WriteFailure::Row)?);
+        self.receipts.extend(receipt.zip(stamped.dot));
         self.rewritten.count(write, &stamped).map_err(WriteFailure::Row)?;
         if let Some(at) = known.last.replace(self.stamped.len()) {
             // Free the intermediate row. Its warning moves to this result if siblings remain.
@@ -197,17 +228,20 @@ impl Replica {
         self.commits.commit(stamp).await.unwrap_or_else(|error| Err(error.into()))
     }
 
-    /// Like [`Self::write`], but reports to `writer`. The callbacks run on the commit loop's
+    /// Like [`Self::write`], but reports to `listener`. The callbacks run on the commit loop's
     /// thread, or immediately if the write is rejected before it is queued.
     pub fn write_with_callback(
         &self,
         changes: Vec<ReplicaMutation>,
         missed: &[HostId],
-        writer: impl StampListener,
+        listener: impl StampListener,
     ) {
+        let has_counters = |it: &ReplicaMutation| it.cell_write().is_some_and(|it| it.has_counters);
+        let sends_early =
+            !changes.iter().any(has_counters) || self.faults.on(Fault::SendBeforeFsync);
         match self.to_stamp(changes, missed) {
-            Ok(stamp) => self.commits.submit_with_callback(stamp, Writer(writer)),
-            Err(refused) => writer.on_ended(Err(refused)),
+            Ok(stamp) => self.commits.submit_with_callback(stamp, Writer { listener, sends_early }),
+            Err(refused) => listener.on_ended(Err(refused)),
         }
     }
 
@@ -267,11 +301,13 @@ pub(super) fn put_row(
 pub(super) struct Epochs<'a, 'v> {
     view: &'a mut View<'v>,
     pub(super) failure: Option<EpochError>,
+    /// Whether the row's actors stay valid after a crash, because it is never sent before its fsync.
+    survives_crashes: bool,
 }
 
 impl<'a, 'v> Epochs<'a, 'v> {
     pub(super) fn of(view: &'a mut View<'v>) -> Self {
-        Self { view, failure: None }
+        Self { view, failure: None, survives_crashes: false }
     }
 }
 
@@ -288,6 +324,6 @@ impl EpochSource for Epochs<'_, '_> {
     }
 
     fn first_safe_epoch(&self) -> u64 {
-        self.view.first_safe_epoch()
+        if self.survives_crashes { 0 } else { self.view.first_safe_epoch() }
     }
 }

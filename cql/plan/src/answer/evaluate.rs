@@ -13,7 +13,7 @@ use types::key::encode_comparable;
 use types::tuple::{fields, with_fields};
 
 use crate::budget::{ITEM_BYTES, number_cost};
-use crate::error::PlanError;
+use crate::error::{CounterError, PlanError};
 use crate::functions::{Calls, cast};
 use crate::project::{Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection};
 use crate::writers::Writers;
@@ -52,6 +52,8 @@ pub(super) struct RowCells {
     pub(super) siblings: i32,
     /// Whether this is the static row of its CQL partition.
     pub(super) is_static: bool,
+    /// The hidden values of the columns whose `conflicts()` are selected, with one row per write.
+    pub(super) hidden: BTreeMap<u32, Vec<cells::Row>>,
     /// Finished aggregates, used as the operands of an expression over aggregates.
     pub(super) parts: Vec<Option<Vec<u8>>>,
 }
@@ -61,7 +63,7 @@ pub(super) struct RowCells {
 pub(super) enum View<'a> {
     /// A version of a row of a siblings table.
     Version(&'a Version),
-    /// A row of an LWW table.
+    /// A row of an LWW table, or the folded row of a merge table.
     Cells(&'a cells::Row),
     /// No live data.
     Nothing,
@@ -100,9 +102,9 @@ impl<'a> View<'a> {
     ) -> Box<dyn Iterator<Item = Self> + 'a> {
         match row {
             RowCopy::Siblings(row) => Box::new(row.living(now).map(Self::Version)),
-            RowCopy::Cells(row) => {
-                let living = row.is_living_without(dropped, now).then_some(Self::Cells(row));
-                Box::new(living.into_iter())
+            RowCopy::Cells(_) | RowCopy::Folded(_) => {
+                let living = row.as_cells().filter(|row| row.is_living_without(dropped, now));
+                Box::new(living.map(Self::Cells).into_iter())
             }
         }
     }
@@ -112,6 +114,7 @@ impl<'a> View<'a> {
         match row {
             RowCopy::Siblings(row) => row.living(now).len(),
             RowCopy::Cells(row) => usize::from(row.is_living_without(dropped, now)),
+            RowCopy::Folded(row) => usize::from(row.shown.is_living_without(dropped, now)),
         }
     }
 }
@@ -155,7 +158,15 @@ impl ResultRow<'_> {
         Ok(match of {
             ValueSource::Partition(at) => self.cells.partition.get(*at).map(known),
             ValueSource::Clustering(at) => self.cells.clustering.get(*at).map(known),
-            ValueSource::Regular(id) => self.column(*id),
+            ValueSource::Regular(id) if self.execution.projection.counters.contains(id) => {
+                self.counter(*id)?
+            }
+            ValueSource::Regular(id) => self.column(self.view_of(*id), *id),
+            ValueSource::Conflicts(id) => {
+                let hidden = self.cells.hidden.get(id).into_iter().flatten();
+                let values = hidden.filter_map(|row| self.column(View::Cells(row), *id));
+                Some(Cow::Owned(list_of(values.map(Some))))
+            }
             ValueSource::Context => self.cells.context.as_ref().map(known),
             ValueSource::SiblingCount => {
                 Some(Cow::Owned(self.cells.siblings.to_be_bytes().to_vec()))
@@ -234,10 +245,21 @@ impl ResultRow<'_> {
         if is_static { self.statics } else { self.version }
     }
 
-    /// Returns the live value of a column.
-    fn column(&self, id: u32) -> Option<Cow<'_, [u8]>> {
+    /// Returns the value of a counter, which must be in the range of `bigint`.
+    fn counter(&self, id: u32) -> Result<Option<Cow<'_, [u8]>>, CounterError> {
+        let value = self.column(self.view_of(id), id);
+        if value.as_ref().is_none_or(|value| value.len() == size_of::<i64>()) {
+            return Ok(value);
+        }
+        let mut columns = self.execution.projection.table.columns.iter();
+        let column = columns.find(|column| column.id.0 == id).map(|column| column.name.clone());
+        Err(CounterError::Range { column: column.unwrap_or_default() })
+    }
+
+    /// Returns the live value of a column in `view`.
+    fn column<'v>(&self, view: View<'v>, id: u32) -> Option<Cow<'v, [u8]>> {
         let now = self.execution.now_us;
-        match self.view_of(id) {
+        match view {
             View::Version(version) => {
                 version.columns.get(id, now).map(|column| Cow::Borrowed(column.value))
             }
@@ -319,14 +341,7 @@ impl ResultRow<'_> {
                 found.entry(place.to_be_bytes().to_vec()).or_default();
             }
         }
-        // A collection's element count is an `i32`, so the length fits.
-        let mut list = i32::try_from(found.len()).unwrap_or(i32::MAX).to_be_bytes().to_vec();
-        for value in found.into_values() {
-            let len = value.as_ref().map_or(-1, |value| i32::try_from(value.len()).unwrap_or(-1));
-            list.extend_from_slice(&len.to_be_bytes());
-            list.extend_from_slice(&value.unwrap_or_default());
-        }
-        Ok(Some(Cow::Owned(list)))
+        Ok(Some(Cow::Owned(list_of(found.into_values()))))
     }
 
     /// Looks up an element of a map or set that is stored as one cell per element, without
@@ -381,6 +396,20 @@ impl ResultRow<'_> {
         let seconds = left_us.saturating_add(US_PER_SECOND - 1) / US_PER_SECOND;
         Some(i32::try_from(seconds).unwrap_or(i32::MAX))
     }
+}
+
+/// Serializes a list whose items may be null.
+fn list_of(items: impl Iterator<Item = Option<impl AsRef<[u8]>>>) -> Vec<u8> {
+    let (mut list, mut count) = (vec![0; 4], 0_i32);
+    for item in items {
+        let item = item.as_ref().map(AsRef::as_ref);
+        let len = item.map_or(-1, |item| i32::try_from(item.len()).unwrap_or(-1));
+        list.extend_from_slice(&len.to_be_bytes());
+        list.extend_from_slice(item.unwrap_or_default());
+        count = count.saturating_add(1);
+    }
+    list[..4].copy_from_slice(&count.to_be_bytes());
+    list
 }
 
 /// Assembles a UDT value from its live fields. Returns `None` for null.

@@ -28,6 +28,7 @@ impl Projection {
     pub(crate) fn is_of_static(&self, of: &ValueSource) -> bool {
         match of {
             ValueSource::Regular(id)
+            | ValueSource::Conflicts(id)
             | ValueSource::WriteTime(id)
             | ValueSource::Ttl(id)
             | ValueSource::ElementTimes(id, _)
@@ -82,7 +83,10 @@ impl ResultFormat {
     }
 
     /// Sets the static row to show with the following rows.
-    pub fn set_static_row(&mut self, row: Option<RowCopy>) {
+    pub fn set_static_row(&mut self, mut row: Option<RowCopy>) {
+        if let Some(row) = &mut row {
+            self.fold(row);
+        }
         self.static_row = row;
     }
 

@@ -1,8 +1,9 @@
-//! Estimates the size of a change to a row of a siblings table.
+//! Estimates the size of a change to a row of a siblings table or a merge table.
 
 use repair::version::{Change, ColumnChange};
 
 use crate::budget::{ITEM_BYTES, type_bytes};
+use crate::cell_edits::CELL_BYTES;
 
 /// Returns the size of the values, which counts towards the batch size limit.
 pub(super) fn change_bytes(change: &Change) -> usize {
@@ -27,6 +28,7 @@ pub(super) fn change_bytes(change: &Change) -> usize {
             changes.values().map(of_column).sum()
         }
         Change::Remove => 0,
+        Change::Cells(cells) => cells.bytes(),
     }
 }
 
@@ -46,5 +48,6 @@ pub(super) fn change_memory(change: &Change) -> usize {
         size_of::<ColumnChange>() + nested
     };
     let of_columns = change.changes_to_base().map_or(0, |it| it.values().map(of_column).sum());
-    change_bytes(change) + of_columns
+    let of_cells = change.as_cells().map_or(0, |cells| cells.edits.len() * CELL_BYTES);
+    change_bytes(change) + of_columns + of_cells
 }

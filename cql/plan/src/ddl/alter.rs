@@ -11,7 +11,7 @@ use sql::{AlterTable, Alteration as Asked, ColumnDefinition};
 use super::kind::TypeResolver;
 use super::options::Options;
 use super::table::{at_most_columns_max, declared_column};
-use super::{new_column_name, own_keyspace, static_columns, updated};
+use super::{counters, new_column_name, own_keyspace, static_columns, updated};
 use crate::catalog::PrepareContext;
 use crate::error::DefinitionError;
 use crate::error::PlanError;
@@ -28,6 +28,9 @@ pub(super) fn alter(
     let before = session.snapshot.table(&keyspace, &name).map(|table| table.options.clone());
     let (before, kinds) = (before.unwrap_or_default(), session.kinds(&keyspace));
     let alteration = alteration(&alter.alteration, &before, &kinds)?;
+    if let Some(table) = session.snapshot.table(&keyspace, &name) {
+        counters::check_altered(table, &alteration)?;
+    }
     let schema = wire::Schema::Table { keyspace: keyspace.clone(), table: name.clone() };
     let change =
         MetadataChange::AlterTable { keyspace, name, alteration, if_exists: alter.if_exists };

@@ -11,11 +11,12 @@ use schema::{SchemaLimits, user_type_size};
 use sql::TypeName;
 use types::{CqlType, TypeError, UserType};
 
-use crate::error::DefinitionError;
-use crate::error::PlanError;
+use crate::error::{CounterError, DefinitionError, PlanError};
 
 /// Cassandra types that are not supported yet.
-const TYPES_TO_COME: &[&str] = &["counter", "empty"];
+const TYPES_TO_COME: &[&str] = &["empty"];
+
+const COUNTER: &str = "counter";
 
 const EXPANDED_BYTES_MAX: usize = SchemaLimits::STATEMENT.definition_bytes;
 
@@ -33,6 +34,19 @@ pub(super) struct TypeResolver<'a> {
 impl<'a> TypeResolver<'a> {
     pub(super) fn new(keyspace: &'a str, types: Option<&'a BTreeMap<String, UserType>>) -> Self {
         Self { keyspace, types, expanded_bytes: Cell::new(0) }
+    }
+
+    /// Like [`Self::column_type`], but also accepts `counter`. A user-defined type of that name
+    /// takes precedence, because earlier releases allowed one.
+    pub(super) fn column_or_counter(&self, kind: &TypeName) -> Result<CqlType, PlanError> {
+        match kind {
+            TypeName::Other { text, .. }
+                if text.eq_ignore_ascii_case(COUNTER) && self.find(COUNTER).is_none() =>
+            {
+                Ok(CqlType::counter())
+            }
+            kind => self.column_type(kind),
+        }
     }
 
     /// Resolves a column type and makes every implicit `frozen` explicit.
@@ -67,6 +81,9 @@ impl<'a> TypeResolver<'a> {
             return Err(DefinitionError::ForeignType { keyspace, of }.into());
         }
         Err(match refused {
+            TypeError::Unknown { name } if name == COUNTER => {
+                CounterError::Nested { kind: text.to_owned() }.into()
+            }
             TypeError::Unknown { name } if TYPES_TO_COME.contains(&name.as_str()) => {
                 PlanError::unsupported(format!("type {text}"))
             }
@@ -184,8 +201,12 @@ mod tests {
     #[test]
     fn unsupported_column_types_are_refused_by_name() {
         for (written, refusal) in [
-            ("counter", "type counter is not supported yet"),
-            ("list<counter>", "type list<counter> is not supported yet"),
+            ("empty", "type empty is not supported yet"),
+            (
+                "list<counter>",
+                "Counters are not allowed inside collections, tuples or user-defined types: \
+                 list<counter>",
+            ),
             ("vector<float, 0>", "vectors may only have positive dimensions; given 0"),
             ("phone", "Unknown type app.phone"),
             ("frozen<phone>", "Unknown type app.phone"),

@@ -65,6 +65,7 @@ pub(super) fn conflict(property: &Property) -> Result<Conflict, PlanError> {
     let given = text(property)?;
     match given.to_ascii_lowercase().as_str() {
         "siblings" => Ok(Conflict::Siblings),
+        "merge" => Ok(Conflict::Merge),
         "lww" => Ok(Conflict::Lww),
         _ => Err(DefinitionError::Conflict { given }.into()),
     }

@@ -8,7 +8,9 @@ use types::{CqlType, Order};
 
 use super::kind::{TypeResolver, check_key};
 use super::options::Options;
-use super::{created, dropped, new_column_name, new_table_name, own_keyspace, static_columns};
+use super::{
+    counters, created, dropped, new_column_name, new_table_name, own_keyspace, static_columns,
+};
 use crate::catalog::PrepareContext;
 use crate::error::DefinitionError;
 use crate::error::PlanError;
@@ -31,7 +33,7 @@ pub(super) fn create(
     let spec = TableSpec {
         keyspace,
         name,
-        conflict: options.conflict,
+        conflict: counters::conflict_of(&columns, &options)?,
         sloppy_quorum: options.sloppy_quorum,
         speculative_retry: options.speculative_retry.unwrap_or_default(),
         columns,
@@ -114,7 +116,7 @@ pub(super) fn declared_column(
     kinds: &TypeResolver<'_>,
 ) -> Result<(String, CqlType), PlanError> {
     let name = new_column_name(&column.name)?;
-    Ok((name, kinds.column_type(&column.kind)?))
+    Ok((name, kinds.column_or_counter(&column.kind)?))
 }
 
 pub(super) fn at_most_columns_max(columns: usize) -> Result<(), DefinitionError> {

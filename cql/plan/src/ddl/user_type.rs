@@ -17,7 +17,7 @@ pub(super) fn create(
 ) -> Result<SchemaPlan, PlanError> {
     let (keyspace, name) = names(&create.name, session)?;
     let name = new_type_name(&name)?;
-    if name.parse::<CqlType>().is_ok() {
+    if name == "counter" || name.parse::<CqlType>().is_ok() {
         return Err(DefinitionError::NativeType { name }.into());
     }
     if create.fields.len() > CqlType::FIELDS_MAX {

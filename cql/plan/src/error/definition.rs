@@ -190,7 +190,7 @@ pub enum DefinitionError {
         strategy: &'static str,
     },
     /// An unknown conflict mode.
-    #[error("conflict must be 'siblings' or 'lww', not '{given}'")]
+    #[error("conflict must be 'siblings', 'merge' or 'lww', not '{given}'")]
     Conflict {
         /// The value given.
         given: String,
@@ -205,7 +205,10 @@ pub enum DefinitionError {
         given: String,
     },
     /// An attempt to change the conflict mode of a table.
-    #[error("conflict is fixed when a table is created: it cannot be altered")]
+    #[error(
+        "conflict is fixed when a table is created: move the data to a new table instead \
+         (docs/how-to/change-conflict-mode.md)"
+    )]
     ConflictFixed,
     /// A table without a primary key.
     #[error("No PRIMARY KEY specified for table '{table}' (exactly one required)")]

@@ -160,6 +160,7 @@ fn gives(gives: &ReturnType, first: Option<&CqlType>, wanted: Option<&CqlType>) 
             Some(CqlType::clone(of))
         }
         (ReturnType::Keys, Some(CqlType::Map(key, _))) => Some(CqlType::Set(key.clone())),
+        (ReturnType::List, Some(kind)) => Some(CqlType::List(Box::new(kind.clone()))),
         (ReturnType::Values, Some(CqlType::Map(_, value))) => Some(CqlType::List(value.clone())),
         _ => None,
     }

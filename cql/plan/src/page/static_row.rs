@@ -167,8 +167,10 @@ impl PageOp {
         if !self.has_entered(partition.as_bytes())? {
             return Ok(RowOutcome::Shown);
         }
-        self.answer.set_static_row(Some(row.clone()));
-        let living = self.answer.living_static(row);
+        let mut row = row.clone();
+        self.answer.fold(&mut row);
+        let living = self.answer.living_static(&row);
+        self.answer.set_static_row(Some(row));
         if living > 0 && self.statics.stands_alone(&partition) {
             self.statics.waiting = Some(partition.as_bytes().clone());
         }

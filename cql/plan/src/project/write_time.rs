@@ -1,7 +1,7 @@
 //! Resolves `writetime()`, `max_writetime()` and `ttl()` of a column or of a part of it.
 //!
-//! In an LWW table, each element of a non-frozen collection and each field of a non-frozen UDT is a
-//! separate cell. `writetime()` and `ttl()` of several cells are lists. Every other column is
+//! In an LWW or merge table, each element of a non-frozen collection and each field of a non-frozen
+//! UDT is a separate cell. `writetime()` and `ttl()` of several cells are lists. Every other column is
 //! stored as one value, and its parts share its write time and TTL.
 
 use schema::{Column, Conflict};
@@ -46,7 +46,7 @@ impl Resolver<'_, '_> {
         if !is_whole && matches!(column.ty.thawed(), CqlType::List(_)) {
             return Err(refused("one column, or elements of a map or a set"));
         }
-        let is_multi_cell = self.table.conflict == Conflict::Lww && is_collection(&column.ty);
+        let is_multi_cell = self.table.conflict != Conflict::Siblings && is_collection(&column.ty);
         let cells = is_multi_cell.then(|| cells_of(&part));
         // The cells alone do not tell whether a part of one of them exists.
         let is_inside_cell = match (&cells, &part.of) {

@@ -1,7 +1,7 @@
-//! `system_views.conflicts`: finds rows with siblings by scanning this node's local data.
+//! `system_views.conflicts`: finds rows with siblings or hidden values in this node's local data.
 //!
 //! ```text
-//! tables in id order -> rounds of rows -> rows with several live versions
+//! tables in id order -> rounds of rows -> rows with concurrent writes
 //!                           \ after PAGE_ROUNDS rounds: a page, possibly empty
 //! ```
 //!
@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::version::Version;
+use repair::version::RowConflicts;
 use ring::HostId;
 use schema::{Conflict, KeyRange, RowCopy, RowKey, Secret, Table, TableEpoch, TableId};
 use sql::Name;
@@ -157,7 +157,7 @@ impl ConflictsOp {
         let (Some(table), Some(row)) = (self.tables.front(), row.as_siblings()) else {
             return Ok(());
         };
-        let living: Vec<&Version> = row.living(self.now_us).collect();
+        let RowConflicts { columns, writes: living } = table.conflicts_in(row, self.now_us);
         if living.len() < 2 {
             return Ok(());
         }
@@ -176,6 +176,11 @@ impl ConflictsOp {
             ("siblings", Value::Int(siblings)),
             ("written_at", Value::Set(at.into_iter().map(text).collect())),
         ];
+        let names = table.columns.iter().filter(|column| columns.contains(&column.id.0));
+        let names: BTreeSet<_> = names.map(|column| &column.name).collect();
+        if !names.is_empty() {
+            record.push(("columns", Value::Set(names.into_iter().map(text).collect())));
+        }
         record.extend(oldest.map(|at| ("oldest", Value::Timestamp(at))));
         record.extend(newest.map(|at| ("newest", Value::Timestamp(at))));
         if self.select.matches(&record) {
@@ -208,14 +213,14 @@ impl ConflictsOp {
     }
 }
 
-/// Returns the siblings tables that the WHERE clause allows, sorted by id.
+/// Returns the siblings tables and merge tables that the WHERE clause allows, sorted by id.
 fn tables(select: &BoundSelect, request: &BindContext<'_>) -> VecDeque<Arc<Table>> {
     let is_wanted = |column: &str, name: &str| {
         select.allowed(column).is_none_or(|allowed| allowed.contains(name.as_bytes()))
     };
     let all = request.snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
     let mut tables: Vec<_> = all
-        .filter(|table| table.conflict == Conflict::Siblings)
+        .filter(|table| table.conflict != Conflict::Lww)
         .filter(|table| is_wanted("keyspace_name", &table.keyspace))
         .filter(|table| is_wanted("table_name", &table.name))
         .cloned()

@@ -24,7 +24,7 @@ macro_rules! of_all_nodes {
 }
 
 pub(super) const TABLES: &[SystemTable] = &[
-    of_all_nodes!("conflicts", "rows of siblings tables that have several versions, by replica"),
+    of_all_nodes!("conflicts", "rows that have siblings or hidden values, by replica"),
     of_all_nodes!("disk_usage", "approximate disk usage of each table on each node"),
     of_all_nodes!("hints", "hints that each node stores, by target node"),
     of_all_nodes!("repair", "when each node last repaired its rows with each other replica"),

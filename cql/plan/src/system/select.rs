@@ -94,6 +94,7 @@ impl SystemSelect {
                 Attribute::Ttl(_) => "TTL",
                 Attribute::Timestamp(_) => "TIMESTAMP",
                 Attribute::Context(_) => "CONTEXT",
+                Attribute::IdempotencyKey(_) => "IDEMPOTENCY KEY",
             };
             return Err(PlanError::Attribute { attribute, verb: "SELECT from a system table" });
         }

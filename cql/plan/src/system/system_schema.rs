@@ -244,13 +244,15 @@ fn table_rows(view: &View<'_>) -> Vec<Record> {
 
 fn table_row(table: &Described<'_>) -> Record {
     let default_ttl = i32::try_from(table.default_ttl).unwrap_or(i32::MAX);
+    let has_counters = table.handling.as_ref().is_some_and(|it| it.conflict.has_counters());
+    let counter = has_counters.then(|| text("counter"));
     let mut record = vec![
         ("keyspace_name", text(table.keyspace)),
         ("table_name", text(table.name)),
         ("comment", text(table.comment)),
         ("default_time_to_live", Value::Int(default_ttl)),
         // Without this flag, drivers assume COMPACT STORAGE and omit columns.
-        ("flags", Value::Set(vec![text("compound")])),
+        ("flags", Value::Set([text("compound")].into_iter().chain(counter).collect())),
         ("id", Value::Uuid(table.id)),
         ("speculative_retry", text(table.speculative_retry.to_string())),
     ];

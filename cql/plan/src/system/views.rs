@@ -18,7 +18,7 @@ pub(super) const TABLES: &[SystemTable] = &[
     SystemTable {
         keyspace: "system_views",
         name: "conflicts",
-        comment: "rows of siblings tables that have several versions on this node",
+        comment: "rows that have siblings or hidden values on this node",
         columns: &[
             partition("keyspace_name", "text"),
             clustering("table_name", "text"),
@@ -28,6 +28,7 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("oldest", "timestamp"),
             regular("siblings", "int"),
             regular("written_at", "set<text>"),
+            regular("columns", "frozen<set<text>>"),
         ],
         rows: Rows::Node(NodeTable::Conflicts),
     },

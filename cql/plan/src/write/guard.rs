@@ -23,7 +23,10 @@ impl ValueGuard<'_> {
                     self.check_value(edited.column, value)?;
                 }
                 Edit::Put { value: Some(value), .. } => self.check_bytes(edited.column, value)?,
-                Edit::Put { value: None, .. } | Edit::Clear | Edit::Remove(_) => {}
+                Edit::Put { value: None, .. }
+                | Edit::Clear
+                | Edit::Remove(_)
+                | Edit::Increment(_) => {}
             }
         }
         Ok(())

@@ -289,6 +289,14 @@ pub enum ChangeError {
     /// The client lacks a right, or a change of roles is invalid.
     #[error(transparent)]
     Access(#[from] AccessError),
+    /// A counter was added to a table that was created without one.
+    #[error(
+        "Cannot add a counter column to {table}: only a table created with a counter takes one"
+    )]
+    NoCounters {
+        /// The table, with its keyspace.
+        table: String,
+    },
 }
 
 impl ChangeError {

@@ -191,13 +191,15 @@ fn using(rest: &[Token<'_>], attributes: &[&'static str], then: &[&'static str])
         None => words(attributes),
         Some(last) if last.is("AND") => words(attributes),
         Some(last) if last.is("CONSISTENCY") => vec![Levels],
+        Some(last) if last.is("IDEMPOTENCY") => words(&["KEY"]),
+        Some(last) if last.is("KEY") => Vec::new(),
         Some(last) if attributes.iter().any(|attribute| last.is(attribute)) => Vec::new(),
         Some(_) => [&["AND"], then].concat().into_iter().map(Word).collect(),
     }
 }
 
-/// The USING attributes of writes.
-const ATTRIBUTES: [&str; 4] = ["CONTEXT", "CONSISTENCY", "TTL", "TIMESTAMP"];
+/// The USING attributes of an UPDATE. Other statements take the first ones.
+const ATTRIBUTES: [&str; 5] = ["CONTEXT", "CONSISTENCY", "TTL", "TIMESTAMP", "IDEMPOTENCY"];
 
 fn select(line: &[Token<'_>]) -> Vec<Wanted> {
     let (keyword, rest) = clause(
@@ -251,7 +253,7 @@ fn insert(line: &[Token<'_>]) -> Vec<Wanted> {
         "VALUES" => words(&["IF NOT EXISTS", "USING", "RETURNING"]),
         "IF" if rest.is_empty() => words(&["NOT EXISTS"]),
         "IF" => words(&["USING", "RETURNING"]),
-        "USING" => using(rest, &ATTRIBUTES, &["RETURNING"]),
+        "USING" => using(rest, &ATTRIBUTES[..4], &["RETURNING"]),
         _ => returning(rest),
     }
 }

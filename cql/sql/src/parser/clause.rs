@@ -166,7 +166,11 @@ impl Parser {
             return self.integer_or_marker().map(Attribute::Timestamp);
         }
         if self.takes_word("CONTEXT") {
-            return self.context().map(Attribute::Context);
+            return self.blob_or_marker().map(Attribute::Context);
+        }
+        if self.takes_word("IDEMPOTENCY") {
+            self.expect_words(&["KEY"])?;
+            return self.blob_or_marker().map(Attribute::IdempotencyKey);
         }
         if self.takes_word("CONSISTENCY") {
             return self.consistency();
@@ -174,8 +178,7 @@ impl Parser {
         self.refuse("TTL, TIMESTAMP, CONTEXT or CONSISTENCY")
     }
 
-    /// A blob or a bind marker.
-    fn context(&mut self) -> Result<Term, SyntaxError> {
+    fn blob_or_marker(&mut self) -> Result<Term, SyntaxError> {
         let is_one = matches!(
             self.peek(),
             Token::HexStringLiteral(_) | Token::Placeholder(_) | Token::Colon

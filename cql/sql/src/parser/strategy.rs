@@ -279,13 +279,14 @@ fn delete() -> impl Strategy<Value = Delete> {
 
 fn using() -> impl Strategy<Value = Using> {
     let levels: Vec<_> = Consistency::every().collect();
-    let context = prop_oneof![blob().prop_map(Term::from), marker().prop_map(in_term)];
-    let all = (integer_or_marker(), integer_or_marker(), context, select(levels));
-    all.prop_flat_map(|(ttl, timestamp, context, level)| {
+    let sealed = || prop_oneof![blob().prop_map(Term::from), marker().prop_map(in_term)];
+    let all = (integer_or_marker(), integer_or_marker(), sealed(), sealed(), select(levels));
+    all.prop_flat_map(|(ttl, timestamp, context, key, level)| {
         let all = vec![
             Attribute::Ttl(ttl),
             Attribute::Timestamp(timestamp),
             Attribute::Context(context),
+            Attribute::IdempotencyKey(key),
             Attribute::Consistency(level, At::default()),
         ];
         subsequence(all, 0..=4).prop_shuffle().prop_map(|attributes| Using { attributes })

@@ -36,7 +36,7 @@ pub(crate) fn kind() -> impl Strategy<Value = CqlType> {
             (inner.clone(), 1..4_u16).prop_map(|(of, len)| CqlType::Vector(of, len)),
             inner.clone().prop_map(CqlType::List),
             inner.clone().prop_map(CqlType::Set),
-            inner.clone().prop_map(CqlType::Frozen),
+            inner.clone().prop_map(CqlType::Frozen).prop_filter("a counter", |it| !it.is_counter()),
             (inner.clone(), inner).prop_map(|(key, value)| CqlType::Map(key, value)),
         ]
         .prop_filter("a set of values with an order", has_keys)

@@ -1,13 +1,15 @@
-//! Counts the local rows with siblings, with a bounded amount of work.
+//! Counts the local rows with siblings or hidden values, with a bounded amount of work.
 //!
 //! The tables take turns, so that a large table cannot use the budget of the small ones.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::version::Siblings;
 use ring::Partitions;
-use schema::{Conflict, KeyRange, Order, RowCopy, RowKey, TableId};
+use schema::{KeyRange, Order, RowKey, Table, TableId};
 use serde::{Deserialize, Serialize};
 
 use crate::store::engine::{Engine, EngineError, Family};
@@ -35,7 +37,7 @@ pub(super) struct SiblingCounts {
 /// Counts the rows with siblings at `now_us` in each table's key range. Also returns the work done.
 pub(super) async fn count_siblings(
     engine: &dyn Engine,
-    mut tables: VecDeque<(TableId, KeyRange)>,
+    mut tables: VecDeque<(Arc<Table>, KeyRange)>,
     partitions: Partitions,
     now_us: i64,
 ) -> Result<(BTreeMap<TableId, SiblingCounts>, usize), EngineError> {
@@ -45,7 +47,7 @@ pub(super) async fn count_siblings(
     let turn_work = (WORK_MAX / tables.len().max(1)).clamp(1, TURN_WORK_MAX);
     let (mut work, mut yielded_at) = (0, 0);
     while let Some((table, range)) = tables.pop_front() {
-        let counts = found.entry(table).or_default();
+        let counts = found.entry(table.id).or_default();
         if work >= work_max {
             counts.is_partial = true;
             continue;
@@ -53,12 +55,12 @@ pub(super) async fn count_siblings(
         work += SEEK_WORK;
         let turn_end = work + turn_work;
         engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
-            counts.add(key, value, partitions, now_us);
+            counts.add(&table, (key, value), partitions, now_us);
             work += 1 + value.len() / BYTES_PER_UNIT;
             if work < turn_end {
                 return ControlFlow::Continue(());
             }
-            tables.push_back((table, range.after(&Bytes::copy_from_slice(key))));
+            tables.push_back((Arc::clone(&table), range.after(&Bytes::copy_from_slice(key))));
             ControlFlow::Break(())
         })?;
         if work - yielded_at >= TURN_WORK_MAX {
@@ -81,13 +83,19 @@ impl SiblingCounts {
         self.is_partial |= other.is_partial;
     }
 
-    fn add(&mut self, key: &[u8], value: &[u8], partitions: Partitions, now_us: i64) {
-        let row = RowCopy::decode(Conflict::Siblings, &Bytes::copy_from_slice(value));
+    fn add(
+        &mut self,
+        table: &Table,
+        (key, value): (&[u8], &[u8]),
+        partitions: Partitions,
+        now_us: i64,
+    ) {
+        let row = Siblings::decode(&Bytes::copy_from_slice(value));
         let (Ok(row), Some(token)) = (row, RowKey::token_of(key)) else {
             self.is_partial = true;
             return;
         };
-        let siblings = row.as_siblings().map_or(0, |row| row.living(now_us).len());
+        let siblings = table.conflicts_in(&row, now_us).writes.len();
         if siblings > 1 {
             *self.rows.entry(partitions.partition_of(token).number()).or_default() += 1;
             self.most = self.most.max(siblings);
@@ -97,8 +105,9 @@ impl SiblingCounts {
 
 #[cfg(test)]
 mod tests {
-    use ring::Token;
-    use schema::TableEpoch;
+    use ring::{Strategy, Token};
+    use schema::testing::{after, create_table, formed, keyspace};
+    use schema::{MetadataChange, TableEpoch};
 
     use super::*;
     use crate::store::engine::{Batch, Durability};
@@ -108,14 +117,19 @@ mod tests {
     async fn a_large_table_is_scanned_in_part_and_a_small_one_in_full() {
         let (engine, mut batch) = (MemoryDisk::new().open(), Batch::default());
         let mut tables = VecDeque::new();
+        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
+        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+        let metadata = after(formed(), &[create, create_table(false)]);
+        let model = &metadata.schema.keyspaces["app"].tables["t"];
         for (table, rows) in [(1, 2 * WORK_MAX), (2, 3 * TURN_WORK_MAX)] {
             let epoch = TableEpoch { table, epoch: 0 };
             for row in (0..rows).map(usize::to_be_bytes) {
                 let key = RowKey::new(epoch, Token::of_key(&row), &row, &[]);
-                let value = RowCopy::new(Conflict::Siblings).encode();
+                let value = Siblings::default().encode();
                 batch.put(Family::Rows, key.as_bytes().clone(), value);
             }
-            tables.push_back((TableId(table), epoch.range()));
+            let table = Table { id: TableId(table), ..model.clone() };
+            tables.push_back((Arc::new(table), epoch.range()));
         }
         engine.commit(&batch, Durability::Unsynced).unwrap();
         let partitions = Partitions::new(256).unwrap();

@@ -104,8 +104,8 @@ impl TableUsage {
     async fn measure(&self) -> Result<(TablesReport, Duration), String> {
         let snapshot = self.state.cluster.snapshot().ok_or("no cluster metadata yet")?;
         let (engine, measured_us) = (self.state.engine.as_ref(), self.state.clock.wall_us());
-        let with_siblings = tables(&snapshot).filter(|it| it.conflict == Conflict::Siblings);
-        let ranges = with_siblings.map(|table| (table.id, range_of(table))).collect();
+        let with_siblings = tables(&snapshot).filter(|it| it.conflict != Conflict::Lww);
+        let ranges = with_siblings.map(|table| (Arc::clone(table), range_of(table))).collect();
         let counted = count_siblings(engine, ranges, snapshot.ring.partitions(), measured_us).await;
         let (mut siblings, mut work) = counted.map_err(|error| error.to_string())?;
         let mut report = TablesReport { measured_us, tables: BTreeMap::new() };
@@ -152,7 +152,7 @@ fn row(table: &Table, usage: &Usage) -> TableRow {
     TableRow {
         keyspace: table.keyspace.clone(),
         table: table.name.clone(),
-        conflict: if table.conflict == Conflict::Siblings { "siblings" } else { "lww" },
+        conflict: table.conflict.name(),
         partition_key: table.partition_key().map(|column| column.name.clone()).collect(),
         clustering_key: table.clustering_key().map(|column| column.name.clone()).collect(),
         bytes: usage.bytes,

@@ -26,8 +26,13 @@ impl Coordinator {
     }
 
     /// With [`Fault::CoverStatic`], a static column change that accompanies a row change replaces
-    /// all siblings.
+    /// all siblings. With [`Fault::SkipReadFirst`], a write to a merge table reads nothing.
     pub(super) fn inject_into_write(&self, write: &mut PartitionWrite) {
+        if self.faults.on(Fault::SkipReadFirst) {
+            for change in &mut write.changes {
+                change.reads_first &= !change.table.conflict.is_merge();
+            }
+        }
         if self.faults.on(Fault::CoverStatic) && write.changes.len() >= 2 {
             for change in &mut write.changes {
                 if let ReplicaMutation::Versioned { key, .. } = &change.change {

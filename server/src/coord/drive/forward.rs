@@ -107,7 +107,8 @@ impl Coordinator {
         let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
         let stampers = self.nearest(plan).into_iter().filter(|host| plan.may_stamp(*host));
-        let targets = stampers.chain(stand_in);
+        let named = write.idempotency_key().map(|key| self.host_of_key(plan, key.store).ok());
+        let targets = stampers.chain(stand_in).filter(|to| named.is_none_or(|it| it == Some(*to)));
         for to in targets.filter(|host| *host != self.cluster.me()) {
             let request = PeerRequest::Write { level: write.level, as_stand_in };
             let lacks_upserts = || {
@@ -131,6 +132,7 @@ impl Coordinator {
                     tracing::debug!(%to, %why, "could not forward a write to a replica");
                     continue;
                 }
+                Err(CallError::Lost) if self.faults.on(Fault::StampAgain) => continue,
                 Err(CallError::Lost) => return Some(Err(WriteError::timeout(plan.tally()))),
             };
             match &reply.answer {

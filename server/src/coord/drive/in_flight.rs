@@ -341,7 +341,9 @@ fn of_acknowledgement(epoch_check: Result<(), NewerEpoch>) -> TargetResponse {
 fn of_local_failure(failure: &WriteFailure) -> TargetResponse {
     let reason = match failure {
         WriteFailure::Store | WriteFailure::NoSpaceAfterSending => return TargetResponse::Lost,
-        WriteFailure::Damaged | WriteFailure::Row(_) => WriteError::Damaged,
+        WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => {
+            WriteError::Damaged
+        }
         WriteFailure::Epoch(_) => WriteError::NotReady,
         WriteFailure::Overloaded => WriteError::Overloaded,
         WriteFailure::NoSpace => WriteError::NoSpace,

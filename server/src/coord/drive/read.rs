@@ -28,6 +28,17 @@ use crate::faults::Fault;
 /// The local row and the digest request with which `local_read` began a read.
 type FirstRound = (RowCopy, Arc<DigestRequest>);
 
+/// Why a row is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadPurpose {
+    /// To be shown, or to get its causal context.
+    Client,
+    /// Before this node stamps a write to a merge table. The stamp reads the local row itself.
+    Stamp,
+    /// Before a logged batch is stamped ahead.
+    StampAhead,
+}
+
 /// The result of one request or read repair.
 enum ReplicaResponse {
     Row(Option<RowCopy>),
@@ -61,7 +72,8 @@ impl Coordinator {
         request: Arc<DigestRequest>,
     ) -> Result<FoundRow, ReadError> {
         let (plan, deadline) = (Arc::clone(&request.plan), request.timing.deadline);
-        self.read_with_retries(plan, &read, deadline, Some((row, request))).await
+        self.read_with_retries(plan, (&read, ReadPurpose::Client), deadline, Some((row, request)))
+            .await
     }
 
     pub(super) async fn read_row_by(
@@ -69,24 +81,26 @@ impl Coordinator {
         read: &RowRead,
         deadline: Instant,
     ) -> Result<FoundRow, ReadError> {
-        self.read_with_retries(self.plan_read(read)?, read, deadline, None).await
+        self.read_with_retries(self.plan_read(read)?, (read, ReadPurpose::Client), deadline, None)
+            .await
     }
 
-    fn plan_read(&self, read: &RowRead) -> Result<Arc<ReplicaPlan>, PlacementError> {
+    pub(super) fn plan_read(&self, read: &RowRead) -> Result<Arc<ReplicaPlan>, PlacementError> {
         self.replica_plan([read.table.as_ref()], read.key.token(), read.level)
     }
 
     /// Reads, and starts over whenever a replica reports newer metadata.
-    async fn read_with_retries(
+    pub(super) async fn read_with_retries(
         &self,
         mut plan: Arc<ReplicaPlan>,
-        read: &RowRead,
+        (read, purpose): (&RowRead, ReadPurpose),
         deadline: Instant,
         mut first_round: Option<FirstRound>,
     ) -> Result<FoundRow, ReadError> {
         loop {
             let mut newer = NewerEpoch::default();
-            let attempt = self.read_row_at(&plan, read, deadline, first_round.take(), &mut newer);
+            let attempt =
+                self.read_row_at(&plan, (read, purpose), deadline, first_round.take(), &mut newer);
             let outcome = attempt.await;
             if outcome.is_ok() || !self.catch_up(newer, deadline).await {
                 return outcome.map_err(|error| newer.explain(error));
@@ -119,7 +133,7 @@ impl Coordinator {
     async fn read_row_at(
         &self,
         plan: &ReplicaPlan,
-        read: &RowRead,
+        (read, purpose): (&RowRead, ReadPurpose),
         deadline: Instant,
         first_round: Option<FirstRound>,
         newer: &mut NewerEpoch,
@@ -127,7 +141,12 @@ impl Coordinator {
         let (mut local_row, mut sent) = first_round.unzip();
         let (nearest, mut speculation, begun_us) =
             self.begin_read(plan, read, deadline, sent.as_deref());
-        let (mut op, mut steps) = ReadOp::ask(self.asking(plan, read, nearest));
+        let start =
+            if purpose == ReadPurpose::Client { ReadOp::ask } else { ReadOp::ask_before_write };
+        let (mut op, mut steps) = start(self.asking(plan, read, nearest));
+        if purpose == ReadPurpose::Stamp {
+            local_row = Some(RowCopy::new(read.table.conflict));
+        }
         let (mut asked, mut is_repairing) = (SmallFutureSet::new(), false);
         loop {
             if is_repairing && self.faults.on(Fault::SkipSpareRow) {

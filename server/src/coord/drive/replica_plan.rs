@@ -148,7 +148,12 @@ impl ReplicaPlan {
     /// Whether a node may stamp a write to the row. That is a replica, or the first stand-in if all
     /// replicas are down.
     pub(super) fn may_stamp(&self, host: HostId) -> bool {
-        self.stampers.contains(&host) || self.first_stand_in() == Some(host)
+        self.is_stamping_replica(host) || self.first_stand_in() == Some(host)
+    }
+
+    /// Whether a node is a replica that may stamp.
+    pub(super) fn is_stamping_replica(&self, host: HostId) -> bool {
+        self.stampers.contains(&host)
     }
 
     /// Returns the stand-in that stamps. Returns `None` if there is none or a live replica may

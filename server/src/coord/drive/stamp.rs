@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use repair::version::VersionVector;
+use repair::version::{Change, Siblings, VersionVector};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::Instant;
@@ -16,19 +16,23 @@ use types::Consistency;
 
 use super::Coordinator;
 use super::in_flight::WriteInFlight;
+use super::read::ReadPurpose;
 use super::replica_plan::ReplicaPlan;
 use crate::coord::write::WriteOp;
 use crate::replica::{StampListener, StampedRows, WriteFailure};
 use crate::trace::Component;
 
 impl WriteInFlight {
-    /// Reads the context of each DELETE that has none.
+    /// Reads the rows whose changes replace what a read finds.
     pub(super) fn start_read(self: &Arc<Self>) {
-        let Some(mut write) = self.with_write(|write| write.clone()) else { return };
+        let Some(reads) = self.with_write(|write| first_reads(write)) else { return };
         let this = Arc::clone(self);
         self.coordinator.spawn(async move {
-            let are_read = this.coordinator.read_contexts(&mut write, this.deadline).await;
-            this.with_write(|pending| *pending = write);
+            let read = |read| this.coordinator.read_before_stamp(read, this.deadline);
+            let found: Option<_> =
+                join_all(reads.into_iter().map(read)).await.into_iter().collect();
+            let are_read = found.is_some();
+            this.with_write(|write| hand_over(found.unwrap_or_default(), write));
             this.event(|op| op.on_read(are_read));
         });
     }
@@ -96,31 +100,17 @@ impl StampListener for PendingStamp {
 }
 
 impl Coordinator {
-    /// Reads each row of a DELETE without a context at the write's level, and makes the row's
-    /// version vector the context. Returns whether all reads succeeded.
-    async fn read_contexts(&self, write: &mut PartitionWrite, deadline: Instant) -> bool {
-        let level = write.level;
-        // A batch may delete one row many times. The row is read once.
-        let mut deletes: BTreeMap<_, (_, Vec<_>)> = BTreeMap::new();
-        for RowChange { table, reads_first, change } in &mut write.changes {
-            if let (true, ReplicaMutation::Versioned { key, write }) = (*reads_first, change) {
-                deletes.entry(&*key).or_insert((&*table, Vec::new())).1.push(write);
-            }
-        }
-        let mut reads = Vec::with_capacity(deletes.len());
-        for (key, (table, writes)) in deletes {
-            let read = row_read(table, key, level, None);
-            reads.push(async move {
-                let found = self.read_row_by(&read, deadline).await;
-                if let Some(row) = found.ok()?.row.as_siblings() {
-                    for write in writes {
-                        write.context = row.vector().clone();
-                    }
-                }
-                Some(())
-            });
-        }
-        join_all(reads).await.iter().all(Option::is_some)
+    async fn read_before_stamp(
+        &self,
+        read: RowRead,
+        deadline: Instant,
+    ) -> Option<(RowKey, Siblings)> {
+        let row = if read.table.conflict.is_merge() {
+            self.read_first(&read, ReadPurpose::Stamp, deadline).await.ok()?
+        } else {
+            Box::pin(self.read_row_by(&read, deadline)).await.ok()?.row.into_siblings()?
+        };
+        Some((read.key, row))
     }
 
     /// Fetches the rows that the contexts cover from other replicas and merges them locally.
@@ -158,6 +148,35 @@ impl Coordinator {
         match self.replica.apply(learnt, &missed).await {
             Err(WriteFailure::Epoch(error)) => Err(WriteFailure::Epoch(error)),
             applied => Ok(applied.is_ok()),
+        }
+    }
+}
+
+/// Returns the reads that precede the stamp. A batch may change one row many times, and the row is
+/// read once.
+fn first_reads(write: &PartitionWrite) -> Vec<RowRead> {
+    let read = |RowChange { table, reads_first, change }: &RowChange| match change {
+        ReplicaMutation::Versioned { key, .. } if *reads_first => {
+            Some(row_read(table, key, write.level, None))
+        }
+        _ => None,
+    };
+    let mut reads: Vec<_> = write.changes.iter().filter_map(read).collect();
+    reads.sort_by(|one, other| one.key.cmp(&other.key));
+    reads.dedup_by(|one, other| one.key == other.key);
+    reads
+}
+
+/// Gives the rows that were read to the changes. In a siblings table, the version vector becomes the
+/// context. In a merge table, the row's first change gets the whole row: with the vector alone, it
+/// would delete the cells that this node has not received.
+fn hand_over(mut found: BTreeMap<RowKey, Siblings>, write: &mut PartitionWrite) {
+    for RowChange { reads_first, change, .. } in &mut write.changes {
+        let ReplicaMutation::Versioned { key, write } = change else { continue };
+        if let Change::Cells(cells) = &mut write.change {
+            cells.found = found.remove(key);
+        } else if let Some(row) = found.get(key).filter(|_| *reads_first) {
+            write.context = row.vector().clone();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Stamps the rows of a logged batch on the coordinator, before the batch is logged.
 //!
-//! Rows of last-write-wins tables need no stamp. Each row of a siblings table is read, and the
-//! batch's changes are applied to it with dots from `coord/batch_dots`. As after any other stamp,
+//! Rows of last-write-wins tables need no stamp. Each other row is read, and the batch's
+//! changes are applied to it with dots from `coord/batch_dots`. As after any other stamp,
 //! the whole resulting row is logged and sent. Nothing is on disk yet, so a failure here has no
 //! effect.
 
@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use super::Coordinator;
+use super::read::ReadPurpose;
 use crate::coord::batch_dots::{Lane, NoEpochs, Reservations};
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
 use crate::coord::write::WrittenRow;
@@ -32,11 +33,11 @@ const READS_AT_ONCE: usize = 32;
 /// How often a row is read from all replicas to find an actor that can be reused.
 const SEARCHES_MAX: usize = 3;
 
-/// A batch's changes to one row of a siblings table, in statement order.
+/// A batch's changes to one row of a siblings or merge table, in statement order.
 struct BatchRowChanges {
     table: Arc<Table>,
     key: RowKey,
-    /// The changes, and whether each is a DELETE without a context.
+    /// The changes, and whether each replaces what a read finds.
     writes: Vec<(Write, bool)>,
     level: Consistency,
 }
@@ -124,7 +125,9 @@ impl Coordinator {
             row = stamped.row.clone();
             written.push(WrittenRow::from(stamped));
         }
-        dots.minted(&lane, own.last().copied());
+        // A change to a merge table has a dot for each cell.
+        let last = own.last().and_then(|own| row.vector().dots().find(|it| it.actor == own.actor));
+        dots.minted(&lane, last);
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
         Ok(StampedBatchRow { key, row, written })
@@ -205,6 +208,9 @@ impl Coordinator {
         changed: &BatchRowChanges,
         deadline: Instant,
     ) -> Result<Siblings, WriteError> {
+        if changed.table.conflict.is_merge() {
+            return self.read_cells_ahead(changed, deadline).await.map_err(|error| of_read(&error));
+        }
         let reads_first = changed.writes.iter().any(|(_, reads_first)| *reads_first);
         let updates = changed.writes.iter().filter(|(it, _)| it.change.changes_to_base().is_some());
         let (mut seen, mut needs_row) = (VersionVector::default(), reads_first);
@@ -224,6 +230,25 @@ impl Coordinator {
             Err(ReadError::Unavailable { .. }) if !needs_row => Ok(Siblings::default()),
             Err(error) => Err(of_read(&error)),
         }
+    }
+
+    /// Like [`Self::read_ahead`], for a merge table. The row must cover all contexts.
+    async fn read_cells_ahead(
+        &self,
+        changed: &BatchRowChanges,
+        deadline: Instant,
+    ) -> Result<Siblings, ReadError> {
+        let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
+        let read = RowRead { table, key, level: changed.level, at_least: None };
+        let mut row = self.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
+        let seen: VersionVector =
+            changed.writes.iter().flat_map(|(write, _)| write.context.dots()).collect();
+        if !row.vector().includes(&seen) {
+            let read = RowRead { level: Consistency::One, at_least: Some(seen), ..read };
+            let found = self.read_row_by(&read, deadline).await?;
+            row.merge(&found.row.into_siblings().unwrap_or_default());
+        }
+        Ok(row)
     }
 }
 

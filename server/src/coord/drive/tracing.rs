@@ -125,11 +125,12 @@ impl Coordinator {
 /// Summarizes a row for a trace event.
 pub(super) fn describe_row(row: &RowCopy) -> String {
     match row {
+        RowCopy::Siblings(row) if row.has_cells() => format!("{} cells", row.versions().len()),
         RowCopy::Siblings(row) => match row.versions().len() {
             1 => "1 version".to_owned(),
             count => format!("{count} versions"),
         },
-        RowCopy::Cells(_) => "a row of cells".to_owned(),
+        RowCopy::Cells(_) | RowCopy::Folded(_) => "a row of cells".to_owned(),
     }
 }
 

@@ -113,8 +113,15 @@ impl Coordinator {
 
     pub(super) fn attempt_with(&self, plan: Arc<ReplicaPlan>, request: WriteRequest) {
         if let Some(rows) = request.rows_to_merge() {
-            WriteInFlight::merge(self, plan, request, &rows);
-        } else if plan.may_stamp(self.cluster.me()) {
+            return WriteInFlight::merge(self, plan, request, &rows);
+        }
+        let me = self.cluster.me();
+        let named = request.write.idempotency_key().map(|key| self.host_of_key(&plan, key.store));
+        let named = match named.transpose() {
+            Ok(named) => named,
+            Err(refusal) => return self.respond(request, Err(refusal)),
+        };
+        if named.map_or_else(|| plan.may_stamp(me), |host| host == me) {
             WriteInFlight::stamp(self, plan, request);
         } else {
             let refusal = no_live_replica(request.write.level, plan.tally().required());

@@ -255,7 +255,7 @@ impl Copies {
                 ranges.cover(bound(from), to.map(bound), time);
             }
             // A siblings table has no range tombstones, so each row is deleted separately.
-            (Event::DeleteRange { partition: at, from, to }, Conflict::Siblings) => {
+            (Event::DeleteRange { partition: at, from, to }, _) => {
                 for row in from..to.unwrap_or(ROWS) {
                     self.merge(at, row, &deleted(time, conflict));
                 }
@@ -267,7 +267,7 @@ impl Copies {
         let key = Bytes::from(partition(at).row(&[row]));
         let conflict = match other {
             RowCopy::Cells(_) => Conflict::Lww,
-            RowCopy::Siblings(_) => Conflict::Siblings,
+            _ => Conflict::Siblings,
         };
         self.rows.entry(key).or_insert_with(|| RowCopy::new(conflict)).merge(other);
     }
@@ -324,7 +324,7 @@ fn deleted(time: i64, conflict: Conflict) -> RowCopy {
 fn is_living(row: &RowCopy) -> bool {
     match row {
         RowCopy::Cells(row) => row.is_living(0),
-        RowCopy::Siblings(row) => !row.versions().is_empty(),
+        row => row.as_siblings().is_some_and(|row| !row.versions().is_empty()),
     }
 }
 

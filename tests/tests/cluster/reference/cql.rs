@@ -45,7 +45,7 @@ fn result(kind: &ReturnType) -> String {
         ReturnType::Same => "as the first argument",
         ReturnType::Element => "an element",
         ReturnType::Keys => "a set",
-        ReturnType::Values => "a list",
+        ReturnType::Values | ReturnType::List => "a list",
         ReturnType::Wanted => "as required",
     }
     .to_owned()

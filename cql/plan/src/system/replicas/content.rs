@@ -1,10 +1,10 @@
 //! Describes one stored copy of a row as text of bounded size.
 
 use repair::cells::Row;
-use repair::version::{Siblings, Version};
+use repair::version::{CellContent, MergeCell, Siblings, Version};
 use schema::{Column, RowCopy, Table};
 use sql::Name;
-use types::Value;
+use types::{CqlType, Value};
 
 use crate::answer::assembled;
 use crate::project::is_collection;
@@ -20,9 +20,9 @@ const TEXT_CHARS_MAX: usize = 300;
 /// What one node stores of a row.
 #[derive(Debug, Clone, Default)]
 pub struct CopyContent {
-    /// The entries of the version vector, in a siblings table.
+    /// The entries of the version vector, in a siblings table or a merge table.
     pub version_vector: Vec<String>,
-    /// The versions, newest first, in a siblings table.
+    /// The versions, newest first. In a merge table, each is one cell.
     pub versions: Vec<CopyEntry>,
     /// The columns that have cells, in a last-write-wins table.
     pub cells: Vec<CopyEntry>,
@@ -47,6 +47,7 @@ impl CopyContent {
     pub(super) fn of(table: &Table, row: &RowCopy, writers: &Writers, now_us: i64) -> Self {
         match row {
             RowCopy::Siblings(row) => Self::of_siblings(table, row, writers, now_us),
+            RowCopy::Folded(row) => Self::of_siblings(table, &row.stored, writers, now_us),
             RowCopy::Cells(row) => Self::of_cells(table, row, now_us),
         }
     }
@@ -60,7 +61,13 @@ impl CopyContent {
         let entry = |version: &Version| CopyEntry {
             name: writers.dot(version.dot),
             written_us: version.write_time,
-            value: columns_text(table, version, now_us),
+            value: match version.cell() {
+                Some(cell) => cut(cell_text(table, &cell, writers, now_us)),
+                None if table.conflict.is_merge() && version.is_living(now_us) => {
+                    "(row marker)".to_owned()
+                }
+                None => columns_text(table, version, now_us),
+            },
         };
         Self {
             version_vector,
@@ -81,7 +88,7 @@ impl CopyContent {
             } else {
                 row.cell(column.id.0, now_us).and_then(|cell| cell.value.as_deref()).map(Vec::from)
             };
-            let value = value.map_or_else(|| "null".to_owned(), |it| value_text(column, &it));
+            let value = value.map_or_else(|| "null".to_owned(), |it| value_text(&column.ty, &it));
             CopyEntry { name: Name::new(&column.name).to_string(), written_us, value: cut(value) }
         };
         Self {
@@ -108,14 +115,45 @@ fn columns_text(table: &Table, version: &Version, now_us: i64) -> String {
     }
     let assignments = version.columns.living(now_us).filter_map(|stored| {
         let column = stored_columns(table).find(|column| column.id.0 == stored.id)?;
-        Some(format!("{} = {}", Name::new(&column.name), value_text(column, stored.value)))
+        Some(format!("{} = {}", Name::new(&column.name), value_text(&column.ty, stored.value)))
     });
     // An assignment has more than four characters, so further ones would be cut anyway.
     cut(assignments.take(TEXT_CHARS_MAX / 4).collect::<Vec<_>>().join(", "))
 }
 
-fn value_text(column: &Column, bytes: &[u8]) -> String {
-    let value = (bytes.len() <= VALUE_BYTES_MAX).then(|| Value::decode(&column.ty, bytes).ok());
+/// Formats a cell of a merge table as the assignment that writes it.
+fn cell_text(table: &Table, cell: &MergeCell<'_>, writers: &Writers, now_us: i64) -> String {
+    let Some(column) = stored_columns(table).find(|column| column.id.0 == cell.column) else {
+        return "(dropped column)".to_owned();
+    };
+    let name = Name::new(&column.name);
+    match cell.content {
+        CellContent::Null => format!("{name} = null"),
+        CellContent::Shard { total } => format!("{name} += {total}"),
+        CellContent::Reset { shard, total } => {
+            format!("{name} -= {total} (deleted up to {})", writers.dot(shard))
+        }
+        _ if cell.expiry.is_over(now_us) => format!("{name} (expired)"),
+        CellContent::Value(value) => format!("{name} = {}", value_text(&column.ty, value)),
+        CellContent::Element { path, value } => match &column.ty {
+            CqlType::Set(of) => format!("{name} += {{{}}}", value_text(of, path)),
+            CqlType::List(of) => format!("{name} += [{}]", value_text(of, value)),
+            CqlType::Map(key, of) => {
+                format!("{name}[{}] = {}", value_text(key, path), value_text(of, value))
+            }
+            kind => format!("{name}.{}", field_text(kind, path, value).unwrap_or_default()),
+        },
+    }
+}
+
+fn field_text(kind: &CqlType, path: &[u8], value: &[u8]) -> Option<String> {
+    let CqlType::User(user) = kind else { return None };
+    let (name, kind) = user.fields().nth(u16::from_be_bytes(path.try_into().ok()?).into())?;
+    Some(format!("{} = {}", Name::new(name), value_text(kind, value)))
+}
+
+fn value_text(kind: &CqlType, bytes: &[u8]) -> String {
+    let value = (bytes.len() <= VALUE_BYTES_MAX).then(|| Value::decode(kind, bytes).ok());
     value.flatten().map_or_else(|| format!("({} bytes)", bytes.len()), |value| value.to_string())
 }
 

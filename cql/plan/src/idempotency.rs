@@ -1,0 +1,140 @@
+//! Issues and verifies idempotency keys, with which a client can repeat an increment safely.
+//!
+//! ```text
+//! SELECT idempotency_key() FROM hits WHERE page = '/'      reads nothing
+//! content = store u128 | issued i64, µs since the Unix epoch | nonce u64
+//! ```
+//!
+//! A key is sealed for one CQL partition, and names the only store that may stamp the increment.
+//! That store decides whether the key is too old, because only it knows which receipts it has
+//! deleted.
+
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut};
+use repair::version::IdempotencyKey;
+use ring::{StoreId, Token};
+use schema::{PartitionPrefix, Secret, Table};
+use sql::{FunctionId, Select, Selector};
+use types::{Consistency, CqlType};
+
+use super::bind::{BoundValues, Markers};
+use super::context::BindContext;
+use super::error::{CounterError, PlanError};
+use super::key::KeyPlan;
+use super::plan::Plan;
+use super::rows::LocalRows;
+use super::seal::{Opener, Purpose, SealError, seal};
+use super::using::{self, UsingPlan, Verb};
+
+/// The statement `SELECT idempotency_key() FROM t WHERE …`.
+#[derive(Debug, Clone)]
+pub(super) struct KeySelect {
+    pub(super) table: Arc<Table>,
+    /// The static row of the partition, which stands for the partition.
+    pub(super) key: KeyPlan,
+    pub(super) columns: wire::Columns,
+    using: UsingPlan,
+}
+
+/// A request for an idempotency key. The server chooses the store.
+#[derive(Debug, Clone)]
+pub struct KeyRequest {
+    /// The table.
+    pub table: Arc<Table>,
+    /// The token of the partition.
+    pub token: Token,
+    /// The consistency level.
+    pub level: Consistency,
+    partition: PartitionPrefix,
+    columns: wire::Columns,
+    secret: Secret,
+    issued_us: i64,
+    nonce: u64,
+}
+
+impl KeySelect {
+    /// Whether a statement selects only `idempotency_key()`.
+    pub(super) fn matches(select: &Select) -> bool {
+        let [selection] = &select.selections[..] else { return false };
+        let Selector::Call { function, arguments } = &selection.selector else { return false };
+        arguments.is_empty()
+            && function.keyspace.as_ref().is_none_or(|name| name.text == "system")
+            && sql::Function::find(&function.name.text)
+                .is_some_and(|function| function.id == FunctionId::IdempotencyKey)
+    }
+
+    /// Plans a statement that [`Self::matches`].
+    pub(super) fn new(
+        select: &Select,
+        table: Arc<Table>,
+        markers: &mut Markers,
+    ) -> Result<Self, PlanError> {
+        markers.set_table(&table);
+        let using = UsingPlan::new(&select.using, &table, Verb::Select, markers)?;
+        let (key, filter) = KeyPlan::of_select(&table, select, markers)?;
+        let key = key.into_static("SELECT").ok().filter(KeyPlan::is_row);
+        let is_plain = filter.is_empty() && !select.is_json && !using.has_context();
+        let Some(key) = key.filter(|_| is_plain && table.conflict.has_counters()) else {
+            return Err(CounterError::KeySelection.into());
+        };
+        let alias = select.selections[0].alias.as_ref();
+        let columns = wire::Columns::new(&[wire::ColumnSpec {
+            keyspace: &table.keyspace,
+            table: &table.name,
+            name: alias.map_or("idempotency_key()", |alias| &alias.text),
+            ty: &CqlType::Blob,
+        }]);
+        Ok(Self { table, key, columns, using })
+    }
+
+    pub(super) fn bind(
+        &self,
+        values: &BoundValues<'_>,
+        request: &BindContext<'_>,
+    ) -> Result<Plan, PlanError> {
+        let row = self.key.bind_row(values)?;
+        Ok(Plan::IdempotencyKey(Box::new(KeyRequest {
+            table: Arc::clone(&self.table),
+            token: row.token(),
+            level: self.using.read_level(request.consistency)?,
+            partition: row.partition(),
+            columns: self.columns.clone(),
+            secret: request.snapshot.value.secrets.current.clone(),
+            issued_us: request.wall_us,
+            nonce: request.operation,
+        })))
+    }
+}
+
+impl KeyRequest {
+    /// Returns the result, with a key that names `store`.
+    pub fn answer(self, store: StoreId) -> LocalRows {
+        let mut content = Vec::new();
+        content.put_u128(store.0);
+        content.put_i64(self.issued_us);
+        content.put_u64(self.nonce);
+        let subject = self.partition.as_bytes();
+        let key = seal(&self.secret, Purpose::Increment, subject, self.issued_us, &content);
+        LocalRows { columns: self.columns, rows: vec![vec![Some(key.into())]], paging_state: None }
+    }
+}
+
+/// Verifies and decodes a key for an increment in `partition`.
+pub(super) fn open(
+    sealed: &[u8],
+    partition: &PartitionPrefix,
+    request: &BindContext<'_>,
+) -> Result<IdempotencyKey, CounterError> {
+    let opener = Opener { age_max_us: i64::MAX, ..using::opener(request) };
+    let read = |mut content: &[u8]| {
+        Some(IdempotencyKey {
+            store: StoreId(content.try_get_u128().ok()?),
+            issued_us: content.try_get_i64().ok()?,
+            nonce: content.try_get_u64().ok()?,
+        })
+    };
+    (opener.open(Purpose::Increment, partition.as_bytes(), sealed))
+        .and_then(|content| read(content).ok_or(SealError::Forged))
+        .map_err(|source| CounterError::BadKey { source })
+}

@@ -1,0 +1,381 @@
+//! Executes a client's write to a row of a merge table on the replica that stamps it.
+//!
+//! The replica merges the row that was read before the write, drops the cells that the statement
+//! replaces, and adds the statement's cells.
+//!
+//! Invariants:
+//! - Each cell has its own dot. A merge keeps a version while the other side holds its dot, so a
+//!   replaced cell would otherwise come back with the rest of its statement.
+//! - A write replaces the hidden cells in its places too.
+//! - The write time is above every time in the row, and a null is a cell. The columns that are shown
+//!   are therefore those of one serial order of the statements.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::cell::{CELL_MARKER, Place};
+use super::counter::Counters;
+use super::{
+    Actor, ActorRule, CellContent, CellEdit, CellWrite, Columns, Dot, EpochSource, Expiry, ListEnd,
+    MergeCell, Minter, RowEdit, Siblings, StampError, Stamped, Version, Write, apply,
+};
+use crate::cells::{self, Row, WriteStamp, list_path};
+
+/// The stored size of a cell in addition to its column, in bytes.
+const CELL_BYTES: usize = 16;
+
+/// What a statement does to one column.
+#[derive(Default)]
+struct ColumnEffect<'a> {
+    column: u32,
+    /// Whether all its cells are replaced.
+    is_cleared: bool,
+    is_forgotten: bool,
+    /// The new value or null.
+    cell: Option<CellContent<'a>>,
+    /// The elements to set or remove, by path.
+    elements: BTreeMap<Bytes, Option<&'a Bytes>>,
+    pushed: Vec<(ListEnd, &'a Bytes)>,
+    delta: Option<i128>,
+}
+
+/// One statement on one row.
+struct Statement<'a> {
+    write: &'a Write,
+    cells: &'a CellWrite,
+    /// The first dot of the batch's earlier statements on this row.
+    own: Option<Dot>,
+    /// Sorted by column.
+    effects: Vec<ColumnEffect<'a>>,
+    /// The counters before the statement.
+    counters: Counters,
+}
+
+/// The marker and the columns of a new version.
+type NewVersion = (Expiry, Columns);
+
+pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
+    local: Option<&Siblings>,
+    (write, cells): (&Write, &CellWrite),
+    own: &[Dot],
+    minter: &mut Minter<E, R>,
+) -> Result<Stamped, StampError> {
+    let merged = cells.found.as_ref().map(|found| apply(local, found, false, minter));
+    let unwritten = Siblings::default();
+    let before = merged.as_ref().map(|it| &it.row).or(local).unwrap_or(&unwritten);
+    if !before.vector().includes(&write.context) {
+        return Err(StampError::MissingHistory);
+    }
+    let statement = Statement::new(before, write, cells, own.first().copied())?;
+    let (replaced, mut kept): (Vec<_>, Vec<_>) =
+        before.versions().iter().partition(|version| statement.replaces(version));
+    if replaced.is_empty() && !statement.adds() {
+        let changed = merged.as_ref().is_some_and(|it| it.changed);
+        return Ok(Stamped { changed, ..Stamped::unchanged(before.clone()) });
+    }
+    statement.check_hidden(&kept)?;
+    let first = minter.mint(Some(before.vector()), &write.context)?;
+    let time = write.write_time.max(latest_time(before).saturating_add(1));
+    let new = statement.new_versions(&replaced, first.actor, time)?;
+    kept.retain(|version| !statement.replaces_shard(version, first.actor));
+    if !cells.is_removal() {
+        check_bytes(before, &kept, &new, write.limits.bytes_max)?;
+    }
+
+    let mut vector = before.vector().clone();
+    vector.record(first);
+    let removed_at = if new.is_empty() { time } else { before.removed_at() };
+    let mut versions = Vec::with_capacity(kept.len() + new.len());
+    versions.extend(kept.into_iter().cloned());
+    for (number, (marker, columns)) in new.into_iter().enumerate() {
+        let dot = if number == 0 { first } else { minter.mint(Some(&vector), &write.context)? };
+        vector.record(dot);
+        versions.push(Version { dot, write_time: time, marker: Some(marker), columns });
+    }
+    versions.sort();
+    let row = Siblings::from_parts(vector, versions, removed_at);
+    Ok(Stamped {
+        changed: true,
+        dot: Some(first),
+        replaced: replaced.len(),
+        hidden_replaced: count_hidden(&replaced, write.now),
+        ..Stamped::unchanged(row.expect("the versions are sorted, distinct and covered"))
+    })
+}
+
+impl<'a> Statement<'a> {
+    fn new(
+        row: &Siblings,
+        write: &'a Write,
+        cells: &'a CellWrite,
+        own: Option<Dot>,
+    ) -> Result<Self, StampError> {
+        let mut shown = None;
+        let mut effects = Vec::with_capacity(cells.edits.len().min(64));
+        for edits in cells.edits.chunk_by(|one, next| one.0 == next.0) {
+            let mut effect = ColumnEffect { column: edits[0].0, ..ColumnEffect::default() };
+            let edits = edits.iter().map(|(_, edit)| edit);
+            edits.clone().for_each(|edit| effect.add(edit));
+            let needs_list =
+                |edit| matches!(edit, &CellEdit::PutAt { .. } | &CellEdit::RemoveValue(_));
+            if edits.clone().any(needs_list) {
+                effect.edit_list(edits, shown.get_or_insert_with(|| row.fold()), write.now)?;
+            }
+            effects.push(effect);
+        }
+        let mut counters = Counters::default();
+        if cells.has_counters {
+            row.cells().for_each(|(version, it)| counters.add(version, it.column, it.content));
+        }
+        Ok(Self { write, cells, own, effects, counters })
+    }
+
+    fn effect(&self, column: u32) -> Option<&ColumnEffect<'a>> {
+        let at = self.effects.binary_search_by_key(&column, |effect| effect.column);
+        at.ok().map(|at| &self.effects[at])
+    }
+
+    fn adds(&self) -> bool {
+        self.cells.row == RowEdit::Insert || self.effects.iter().any(ColumnEffect::adds)
+    }
+
+    /// Whether the statement removes a version. [`Self::replaces_shard`] covers increments.
+    fn replaces(&self, version: &Version) -> bool {
+        let Some(cell) = version.cell() else {
+            let is_marker_written = self.cells.row != RowEdit::Update && self.has_seen(version);
+            return version.is_cell() || is_marker_written;
+        };
+        let effect = self.effect(cell.column);
+        if effect.is_some_and(|effect| effect.is_forgotten) {
+            return true;
+        }
+        let is_cleared =
+            self.cells.row == RowEdit::Delete || effect.is_some_and(|effect| effect.is_cleared);
+        match cell.content {
+            CellContent::Value(_) | CellContent::Null => is_cleared && self.has_seen(version),
+            CellContent::Element { path, .. } => {
+                let is_written = effect.is_some_and(|effect| effect.elements.contains_key(path));
+                (is_cleared || is_written) && self.has_seen(version)
+            }
+            CellContent::Shard { .. } => is_cleared,
+            CellContent::Reset { shard: Dot { actor, .. }, .. } => {
+                let gets_new_reset = is_cleared && self.counters.is_counting(cell.column, actor);
+                gets_new_reset || !self.counters.is_latest_reset(cell.column, actor, version.dot)
+            }
+        }
+    }
+
+    /// Whether a version is a shard of `actor` that the statement increments.
+    fn replaces_shard(&self, version: &Version, actor: Actor) -> bool {
+        let is_incremented = |cell: MergeCell<'_>| {
+            matches!(cell.content, CellContent::Shard { .. })
+                && self.effect(cell.column).is_some_and(|effect| effect.delta.is_some())
+        };
+        self.cells.has_counters
+            && version.dot.actor == actor
+            && version.cell().is_some_and(is_incremented)
+    }
+
+    fn has_seen(&self, version: &Version) -> bool {
+        let is_own = |own: Dot| own.actor == version.dot.actor && own <= version.dot;
+        !self.cells.has_context
+            || self.write.context.covers(version.dot)
+            || self.own.is_some_and(is_own)
+    }
+
+    /// Limits the cells that writes with outdated contexts pile up in one place.
+    fn check_hidden(&self, kept: &[&Version]) -> Result<(), StampError> {
+        if !self.cells.has_context {
+            return Ok(());
+        }
+        let is_written = |(column, path): &Place<'_>| {
+            self.effect(*column).is_some_and(|effect| match path {
+                Some(path) => effect.elements.get(*path).is_some_and(Option::is_some),
+                None => effect.cell.is_some(),
+            })
+        };
+        let mut counts = BTreeMap::<_, usize>::new();
+        for version in kept {
+            let place = match version.cell() {
+                Some(cell) => cell.place().filter(is_written).map(Some),
+                None => (self.cells.row == RowEdit::Insert).then_some(None),
+            };
+            let Some(place) = place else { continue };
+            let values = counts.entry(place).or_default();
+            *values += 1;
+            if *values >= self.write.limits.max {
+                return Err(StampError::TooManyValues { values: *values });
+            }
+        }
+        Ok(())
+    }
+
+    fn new_versions(
+        &self,
+        replaced: &[&Version],
+        actor: Actor,
+        time: i64,
+    ) -> Result<Vec<NewVersion>, StampError> {
+        let expiry = self.cells.expiry;
+        let mut new = Vec::with_capacity(1 + self.effects.len());
+        if self.cells.row == RowEdit::Insert {
+            new.push((expiry, Columns::default()));
+        }
+        let mut add = |column, content: CellContent<'_>| {
+            new.push((CELL_MARKER, MergeCell { column, expiry, content }.encode()));
+        };
+        for effect in &self.effects {
+            effect.each_cell(list_stamp(actor, time), &mut add);
+            if let Some(delta) = effect.delta {
+                self.check_range(effect.column, delta)?;
+                let total = self.counters.total(effect.column, actor).saturating_add(delta);
+                add(effect.column, CellContent::Shard { total });
+            }
+        }
+        for version in replaced.iter().filter(|_| self.cells.has_counters) {
+            if let Some(MergeCell { column, content: CellContent::Shard { total }, .. }) =
+                version.cell()
+                && self.counters.is_counting(column, version.dot.actor)
+                && !self.effect(column).is_some_and(|effect| effect.is_forgotten)
+            {
+                add(column, CellContent::Reset { shard: version.dot, total });
+            }
+        }
+        Ok(new)
+    }
+
+    /// Refuses an increment that takes a counter out of the range of `bigint`, or further out.
+    fn check_range(&self, column: u32, delta: i128) -> Result<(), StampError> {
+        let before = self.counters.counts().get(&column).map_or(0, |count| count.value);
+        let after = before.saturating_add(delta);
+        if i64::try_from(after).is_err() && after.unsigned_abs() > before.unsigned_abs() {
+            return Err(StampError::CounterRange { column });
+        }
+        Ok(())
+    }
+}
+
+impl<'a> ColumnEffect<'a> {
+    fn add(&mut self, edit: &'a CellEdit) {
+        match edit {
+            CellEdit::Value(value) => {
+                self.is_cleared = true;
+                self.cell = Some(value.as_deref().map_or(CellContent::Null, CellContent::Value));
+            }
+            CellEdit::Clear => self.is_cleared = true,
+            CellEdit::Element { path, value } => self.put(path.clone(), value.as_ref()),
+            CellEdit::Push(end, value) => self.pushed.push((*end, value)),
+            CellEdit::Add(delta) => {
+                self.delta = Some(self.delta.unwrap_or(0).saturating_add(*delta));
+            }
+            CellEdit::Forget => self.is_forgotten = true,
+            CellEdit::PutAt { .. } | CellEdit::RemoveValue(_) => {}
+        }
+    }
+
+    /// Resolves the edits by index and by value against the list in `shown`.
+    fn edit_list(
+        &mut self,
+        edits: impl Iterator<Item = &'a CellEdit>,
+        shown: &Row,
+        now: i64,
+    ) -> Result<(), StampError> {
+        let list: Vec<_> = shown.elements(self.column, now).collect();
+        let mut removed = BTreeSet::new();
+        for edit in edits {
+            match edit {
+                CellEdit::PutAt { index, value } => {
+                    let (column, len) = (self.column, list.len());
+                    let found = usize::try_from(*index).ok().and_then(|at| list.get(at));
+                    let (path, _) =
+                        found.ok_or(StampError::ListIndex { column, index: *index, len })?;
+                    self.put(Bytes::clone(path), value.as_ref());
+                }
+                CellEdit::RemoveValue(value) => _ = removed.insert(value),
+                _ => {}
+            }
+        }
+        for (path, cell) in list {
+            if cell.value.as_ref().is_some_and(|value| removed.contains(value)) {
+                self.put(path.clone(), None);
+            }
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, path: Bytes, value: Option<&'a Bytes>) {
+        let known = self.elements.entry(path).or_insert(value);
+        *known = known.zip(value).map(|(one, other)| one.max(other));
+    }
+
+    fn adds(&self) -> bool {
+        self.cell.is_some()
+            || self.delta.is_some()
+            || !self.pushed.is_empty()
+            || self.elements.values().any(Option::is_some)
+    }
+
+    /// Passes each new value, null and element to `add`.
+    fn each_cell(&self, list_stamp: WriteStamp, add: &mut impl FnMut(u32, CellContent<'_>)) {
+        if let Some(content) = self.cell {
+            add(self.column, content);
+        }
+        for (path, value) in &self.elements {
+            if let Some(value) = value {
+                add(self.column, CellContent::Element { path, value });
+            }
+        }
+        for (index, (end, value)) in (0..).zip(&self.pushed) {
+            let path = list_path(list_stamp, index, cells::ListEnd::from(*end));
+            add(self.column, CellContent::Element { path: &path, value });
+        }
+    }
+}
+
+fn latest_time(row: &Siblings) -> i64 {
+    row.versions().iter().map(|version| version.write_time).fold(row.removed_at(), i64::max)
+}
+
+/// Returns the stamp that places a statement's list elements. Concurrent statements with equal times
+/// have different actors.
+fn list_stamp(actor: Actor, timestamp: i64) -> WriteStamp {
+    let store = actor.store.0.to_be_bytes();
+    let halves = store.as_chunks().0.iter().map(|half| u64::from_be_bytes(*half));
+    WriteStamp { timestamp, operation: halves.fold(actor.epoch, |all, half| all ^ half) }
+}
+
+/// Refuses a write that grows the row beyond its limit. Replicas send whole rows.
+fn check_bytes(
+    before: &Siblings,
+    kept: &[&Version],
+    new: &[NewVersion],
+    bytes_max: usize,
+) -> Result<(), StampError> {
+    let size = |columns: &Columns| CELL_BYTES + columns.as_bytes().len();
+    let after = kept.iter().map(|it| &it.columns).chain(new.iter().map(|(_, columns)| columns));
+    let bytes: usize = after.map(size).sum();
+    if bytes > bytes_max
+        && bytes > before.versions().iter().map(|version| size(&version.columns)).sum()
+    {
+        return Err(StampError::TooLong { bytes });
+    }
+    Ok(())
+}
+
+/// Counts the distinct live values beyond the first in each place.
+fn count_hidden(replaced: &[&Version], now: i64) -> usize {
+    if replaced.len() < 2 {
+        return 0;
+    }
+    let cells = replaced.iter().filter_map(|version| version.cell());
+    let is_shown = |cell: &MergeCell<'_>| cell.value().is_none() || !cell.expiry.is_over(now);
+    let mut values: Vec<_> =
+        cells.filter(is_shown).filter_map(|cell| Some((cell.place()?, cell.value()))).collect();
+    values.sort_unstable();
+    values.dedup();
+    values.windows(2).filter(|pair| pair[0].0 == pair[1].0).count()
+}
+
+#[cfg(test)]
+mod tests;

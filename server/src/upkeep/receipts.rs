@@ -1,0 +1,25 @@
+//! Deletes the receipts of increments once they are older than `counters.receipt_age`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::clock::Clock;
+use crate::replica::Replica;
+
+/// The bounds of the pause between rounds, which is a tenth of the age.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// Runs until the task is dropped.
+pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>, age: Duration) {
+    let age_us = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
+    // Each round starts where the last one ended, so it does not scan over deleted keys.
+    let mut from_us = i64::MIN;
+    loop {
+        tokio::time::sleep((age / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        match replica.delete_receipts(from_us, clock.wall_us().saturating_sub(age_us)).await {
+            Ok(next) => from_us = next,
+            Err(error) => tracing::debug!(%error, "could not delete old receipts, will retry"),
+        }
+    }
+}
