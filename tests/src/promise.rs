@@ -5,6 +5,8 @@
 //!            subset of those with an unknown outcome
 //! latest     a row has the acknowledged write with the greatest timestamp, or a later one
 //! echoes     a value that was written n times is present n times
+//! merged     each cell of a merge table has the values that nothing has replaced, and each
+//!            increment counts once
 //! refusals   errors are of an allowed kind, have consistent counts, and say truthfully whether
 //!            the write was applied
 //! replicas   after healing, all replicas are equal, byte for byte
@@ -18,6 +20,7 @@ use std::fmt;
 
 pub mod echoes;
 pub mod latest;
+pub mod merged;
 pub mod refusals;
 pub mod replicas;
 pub mod siblings;
@@ -53,6 +56,10 @@ pub enum Violation {
     Phantom(String),
     /// A value is present more often than it was written.
     Twin(String),
+    /// A value is shown after an earlier read found it hidden by a concurrent write.
+    Uncovered(String),
+    /// A row shows a mix of two statements that wrote the same cells.
+    Torn(String),
 }
 
 impl fmt::Display for Violation {
@@ -64,6 +71,8 @@ impl fmt::Display for Violation {
             Self::Flickering(name) => write!(f, "flickering {name}: it was seen to be gone"),
             Self::Phantom(name) => write!(f, "phantom {name}"),
             Self::Twin(name) => write!(f, "twin {name}"),
+            Self::Uncovered(name) => write!(f, "uncovered {name}: it was seen to be hidden"),
+            Self::Torn(names) => write!(f, "torn: a row shows {names}"),
         }
     }
 }

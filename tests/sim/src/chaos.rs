@@ -97,6 +97,10 @@ impl Chaos {
     pub(crate) fn pass_time(&mut self, sim: &mut Sim<'_>) {
         self.members.pass_time(&self.world, sim);
         if self.plan.is_scenario() {
+            for node in (0..NODES).filter(|node| self.world.host(*node).take_power_cut()) {
+                let down = self.world.cut_power(sim, node);
+                self.world.heal(sim, down);
+            }
             return;
         }
         let now = sim.elapsed();

@@ -123,6 +123,22 @@ pub(crate) fn excesses(hosts: &[Rc<Host>]) -> Vec<String> {
     (long > 0).then(|| format!("{long} rows have oversized version vectors")).into_iter().collect()
 }
 
+/// Checks that no store has several actors in a row of the strict counter table. This holds through
+/// any number of crashes, but not once a replica has dropped or lost the row.
+pub(crate) fn check_counter_actors(hosts: &[Rc<Host>], ledger: &Ledger) {
+    let Some(metadata) = metadata(hosts) else { return };
+    let stored: BTreeMap<_, _> = hosts.iter().flat_map(|host| rows(host)).collect();
+    for (key, bytes) in stored {
+        if let Some(row @ (Table::Hits, _)) = row_of(&metadata, &key)
+            && !ledger.is_damaged(row)
+            && let Ok(RowCopy::Siblings(copy)) = RowCopy::decode(Conflict::Siblings, &bytes)
+            && copy.vector().actors().any(|actor| copy.vector().dots_of(actor.store).count() > 1)
+        {
+            ledger.wrong(row, format_args!("a store has several actors: {:?}", copy.vector()));
+        }
+    }
+}
+
 /// Reports the nodes' metadata epochs if their metadata differs.
 fn differing_metadata(hosts: &[Rc<Host>]) -> Option<String> {
     let values: Vec<_> = hosts.iter().map(|host| chosen(host)).collect();

@@ -39,6 +39,9 @@ const EPOCH_US: i64 = 1_790_000_000_000_000;
 /// Maximum skew of a node's wall clock.
 pub(crate) const SKEW_MAX: Duration = Duration::from_millis(200);
 
+/// The gap between the wall clocks of any two nodes is a multiple of this, if they are far apart.
+const SKEW_STEP_US: i64 = 120_000_000;
+
 /// Maximum duration of a group commit.
 const SYNC_MAX: Duration = Duration::from_millis(3);
 
@@ -47,6 +50,9 @@ const GOSSIP_INTERVAL: Duration = Duration::from_millis(800);
 
 /// How long the membership must be stable before streaming starts.
 const MOVES_SETTLE: Duration = Duration::from_millis(200);
+
+/// The lifetime of receipts in runs that purge. Clients repeat increments after it has passed.
+const RECEIPT_AGE: Duration = Duration::from_secs(1);
 
 /// The error message of a node whose disk is full.
 const FULL: &str = "the disk is full";
@@ -83,6 +89,8 @@ pub(crate) struct Host {
     weight: Cell<u16>,
     /// The removal that a scenario has requested, until the simulated operator begins it.
     removal: Cell<Option<Removal>>,
+    /// Whether a scenario has requested a power cut that has not happened yet.
+    is_power_cut_due: Cell<bool>,
     /// Whether the node has exited on its own since its last start.
     has_ended: Cell<bool>,
     /// Number of disk replacements.
@@ -94,7 +102,12 @@ pub(crate) struct Host {
 impl Host {
     pub(crate) fn new(node: u8, seed: u64, planted: Option<Fault>, fabric: Fabric) -> Rc<Self> {
         let skew = i64::try_from(2 * SKEW_MAX.as_micros()).expect("it is short");
-        let skew_us = seed.rotate_left(u32::from(node) * 8).cast_signed() % skew / 2;
+        let mut skew_us = seed.rotate_left(u32::from(node) * 8).cast_signed() % skew / 2;
+        if Plan::of(seed).has_distant_clocks(seed) {
+            // The number of nodes is prime, so each node gets a different rank.
+            let rank = (u64::from(node) * (1 + seed / 64 % 4) + seed) % u64::from(NODES);
+            skew_us += (rank.cast_signed() - i64::from(NODES / 2)) * SKEW_STEP_US;
+        }
         let is_secured = Plan::of(seed) == Plan::Scenario(Scenario::Securing);
         Rc::new(Self {
             node,
@@ -109,6 +122,7 @@ impl Host {
             orders: watch::Sender::new(None),
             weight: Cell::new(WEIGHT),
             removal: Cell::new(None),
+            is_power_cut_due: Cell::new(false),
             has_ended: Cell::new(false),
             new_disks: Cell::new(0),
             tls: is_secured.then(|| SimulatedTls::new(&[0])),
@@ -157,6 +171,21 @@ impl Host {
     /// Returns and clears the requested removal.
     pub(crate) fn take_removal(&self) -> Option<Removal> {
         self.removal.take()
+    }
+
+    /// Requests a power cut, after which the node restarts at once.
+    pub(crate) fn request_power_cut(&self) {
+        self.is_power_cut_due.set(true);
+    }
+
+    /// Returns and clears the request for a power cut.
+    pub(crate) fn take_power_cut(&self) -> bool {
+        self.is_power_cut_due.take()
+    }
+
+    /// Returns how often the node has started.
+    pub(crate) fn starts(&self) -> u64 {
+        self.starts.get()
     }
 
     /// Whether the node has exited on its own since its last start.
@@ -259,6 +288,9 @@ impl Host {
         config.repair.scrub_interval = plan.scrub_interval();
         if let Some(age) = plan.purge_age() {
             config.gc.age = age;
+        }
+        if plan == Plan::Purges && Plan::merges(self.seed) {
+            config.counters.receipt_age = RECEIPT_AGE;
         }
         if self.seed.is_multiple_of(2) && !Plan::deletes_ranges(self.seed) {
             // The row cache would hide a row that vanishes from the disk. This also turns off the

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tests::promise::WriteOutcome;
 use tests::promise::echoes::EchoRow;
 use tests::promise::latest::LatestRow;
+use tests::promise::merged::MergedRow;
 use tests::promise::siblings::SiblingRow;
 use tokio::time::sleep;
 
@@ -29,6 +30,9 @@ pub(crate) enum Stage {
 /// A row of a table, by its key.
 pub(crate) type RowId = (Table, usize);
 
+/// The name of a collection column, and an element.
+pub(crate) type AddedElement = (&'static str, String);
+
 /// The shared history of a run.
 pub(crate) struct Ledger {
     pub(crate) stage: Cell<Stage>,
@@ -40,6 +44,9 @@ pub(crate) struct Ledger {
     siblings: RefCell<BTreeMap<RowId, SiblingRow>>,
     latest: RefCell<BTreeMap<RowId, LatestRow>>,
     echoes: RefCell<BTreeMap<RowId, EchoRow>>,
+    merged: RefCell<BTreeMap<RowId, MergedRow>>,
+    /// The elements that clients have tried to add to merge tables and not yet to remove.
+    pub(crate) added: RefCell<BTreeMap<RowId, Vec<AddedElement>>>,
     /// Outcomes of the CREATE TABLE statements issued during faults, by table name.
     pub(crate) definitions: RefCell<BTreeMap<String, WriteOutcome>>,
     /// Outcomes of logged batches, by name.
@@ -65,6 +72,8 @@ impl Ledger {
             siblings: RefCell::default(),
             latest: RefCell::default(),
             echoes: RefCell::default(),
+            merged: RefCell::default(),
+            added: RefCell::default(),
             definitions: RefCell::default(),
             batches: RefCell::default(),
             elements: RefCell::default(),
@@ -93,10 +102,15 @@ impl Ledger {
         act(self.echoes.borrow_mut().entry(row).or_default())
     }
 
+    pub(crate) fn merged<T>(&self, row: RowId, act: impl FnOnce(&mut MergedRow) -> T) -> T {
+        act(self.merged.borrow_mut().entry(row).or_default())
+    }
+
     /// Returns the keys of a table that any client has written or read.
     pub(crate) fn keys_of(&self, table: Table) -> BTreeSet<usize> {
         let (siblings, latest) = (self.siblings.borrow(), self.latest.borrow());
-        let rows = siblings.keys().chain(latest.keys());
+        let merged = self.merged.borrow();
+        let rows = siblings.keys().chain(latest.keys()).chain(merged.keys());
         rows.filter(|row| row.0 == table).map(|row| row.1).collect()
     }
 

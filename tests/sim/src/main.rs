@@ -54,7 +54,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use server::faults::Fault;
 
 /// Command-line options.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct Options {
     /// The seed, which determines the whole run.
     seed: u64,
@@ -62,6 +62,8 @@ struct Options {
     seeds: Option<RangeInclusive<u64>>,
     /// Whether to stop at the first seed that finds a violation. Used with a planted bug.
     is_search: bool,
+    /// Whether to run only those seeds of the range that have merge tables and counters.
+    is_merging: bool,
     /// The bug to plant in the nodes.
     planted: Option<(Fault, &'static str)>,
     /// The number of rows of the staleness experiment, which then replaces the ordinary run.
@@ -73,19 +75,18 @@ struct Options {
 }
 
 const USAGE: &str = "--seed N [--trace FILE] [--log FILTER] [--planted BUG] [--staleness ROWS] | \
-                     --seeds FIRST-LAST [--search] [--planted BUG] | --bugs";
+                     --seeds FIRST-LAST [--merging] [--search] [--planted BUG] | --bugs";
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Result<Self> {
-        let (seeds, planted, staleness) = (None, None, None);
-        let mut options =
-            Self { seed: 1, seeds, is_search: false, planted, staleness, trace: None, log: None };
+        let mut options = Self { seed: 1, ..Self::default() };
         while let Some(word) = words.next() {
             let mut value = || words.next().with_context(|| format!("{word} needs a value"));
             match word.as_str() {
                 "--seed" => options.seed = value()?.parse()?,
                 "--seeds" => options.seeds = Some(range(&value()?)?),
                 "--search" => options.is_search = true,
+                "--merging" => options.is_merging = true,
                 "--planted" => options.planted = Some(planted_bug(&value()?)?),
                 "--staleness" => options.staleness = Some(value()?.parse()?),
                 "--trace" => options.trace = Some(value()?.into()),

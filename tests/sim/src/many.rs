@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use crate::figures::RunStats;
+use crate::plan::Plan;
 use crate::{Options, say};
 
 /// The results of all seeds so far.
@@ -36,6 +37,9 @@ pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed > last {
                 return;
+            }
+            if options.is_merging && !Plan::merges(seed) {
+                continue;
             }
             let line = run_one(seed, options);
             let mut outcomes = outcomes.lock().unwrap_or_else(PoisonError::into_inner);

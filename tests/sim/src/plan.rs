@@ -30,6 +30,15 @@
 //! seed mod 128 = 65       The scenario in which the cluster is secured and rights are revoked.
 //! ```
 //!
+//! One seed in eight has merge tables and counters instead of the other tables:
+//!
+//! ```text
+//! seed mod 64 = 18, 19, 29, 30, 31, 44   The faults of the seed's kind, as above.
+//! seed mod 128 = 16       The default faults.
+//! seed mod 128 = 80       One of the scenarios of moves, in rotation.
+//! seed mod 64 = 48        One of the scenarios of merge tables, in rotation.
+//! ```
+//!
 //! Most seeds of kinds 4 to 6, and the seeds with batches, also make occasional membership changes,
 //! including decommissions and a lost disk. With kind 7 and the scenarios, ring partitions move in
 //! half of all seeds.
@@ -89,6 +98,9 @@ impl Plan {
             _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
             _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),
             _ if seed % 128 == 65 => Self::Scenario(Scenario::Securing),
+            _ if seed % 128 == 16 => Self::Rows,
+            _ if seed % 128 == 80 => Self::Scenario(Scenario::numbered(seed / 128)),
+            _ if seed % 64 == 48 => Self::Scenario(Scenario::of_merging(seed / 64)),
             0 => Self::Definitions,
             2 => Self::StandIns,
             3 => Self::LastCopies,
@@ -99,6 +111,21 @@ impl Plan {
             _ if seed % 16 == 9 => Self::Scenario(Scenario::numbered(seed / 16)),
             _ => Self::Rows,
         }
+    }
+
+    /// Whether the run has merge tables and counters instead of the other tables.
+    pub(crate) fn merges(seed: u64) -> bool {
+        matches!(seed % 64, 16 | 18 | 19 | 29 | 30 | 31 | 44 | 48)
+    }
+
+    /// Returns the tables of the run.
+    pub(crate) fn tables(seed: u64) -> &'static [Table] {
+        if Self::merges(seed) { &Table::MERGING } else { &Table::PLAIN }
+    }
+
+    /// Whether the nodes' clocks are minutes apart. The purge age must exceed the clock skew.
+    pub(crate) fn has_distant_clocks(self, seed: u64) -> bool {
+        Self::merges(seed) && self.purge_age().is_none()
     }
 
     /// Whether clients also write batches, as they do in some of the seeds of [`Self::Rows`].
@@ -138,11 +165,17 @@ impl Plan {
                 | Scenario::DeadCells
                 | Scenario::StaleActor
                 | Scenario::IdleTables
-                | Scenario::Securing,
+                | Scenario::Securing
+                | Scenario::LostAnswer
+                | Scenario::LostShard
+                | Scenario::ExpiredWinner
+                | Scenario::ReusedCounter
+                | Scenario::UnseenWrites,
             ) => 0,
             Self::Moves => 60,
-            Self::Rows => 4 * u32::from((seed / 16) % 2 == 1),
             Self::Scenario(_) => 1,
+            _ if Self::merges(seed) => 4 * u32::from((seed / 128) % 2 == 1),
+            Self::Rows => 4 * u32::from((seed / 16) % 2 == 1),
             _ => 4 * u32::from(!(seed / 8).is_multiple_of(4)),
         }
     }
@@ -172,7 +205,12 @@ impl Plan {
     pub(crate) fn purge_age(self) -> Option<Duration> {
         match self {
             Self::Purges => Some(Duration::from_secs(10)),
-            Self::Scenario(Scenario::Purged | Scenario::DeadCells) => Some(PURGE_AGE),
+            Self::Scenario(
+                Scenario::Purged
+                | Scenario::DeadCells
+                | Scenario::ExpiredWinner
+                | Scenario::ReusedCounter,
+            ) => Some(PURGE_AGE),
             _ => None,
         }
     }

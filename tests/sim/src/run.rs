@@ -109,6 +109,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         ledger: Rc::clone(&ledger),
         record: record.clone(),
         random: Random::seeded(seed.rotate_left(48)),
+        is_merging: Plan::merges(seed),
     };
     sim.client(writer::ADDRESS, writer(0).lead(followers, testbed));
     let mut chaos =
@@ -142,6 +143,9 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         }
     }
     copies::check_metadata(&hosts, &ledger);
+    if Plan::of(seed).moves(seed) == 0 && Plan::of(seed).purge_age().is_none() {
+        copies::check_counter_actors(&hosts, &ledger);
+    }
     for excess in copies::excesses(&hosts) {
         ledger.is_wrong(excess);
     }

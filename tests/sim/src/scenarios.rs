@@ -7,19 +7,24 @@
 
 mod dead_cells;
 mod dropped_and_back;
+mod expired_winner;
 mod fewer_and_more;
 mod fewer_copies;
 mod idle_tables;
 mod late_answer;
 mod left_first;
+mod lost_answer;
 mod lost_log;
+mod lost_shard;
 mod purged;
+mod reused_counter;
 mod roles;
 mod securing;
 mod shown_once;
 mod spare_repair;
 mod stale_actor;
 mod two_sides;
+mod unseen_writes;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -88,6 +93,16 @@ pub(crate) enum Scenario {
     IdleTables,
     /// The cluster is secured, rights are revoked, and the secret is rotated.
     Securing,
+    /// The response to a forwarded increment is lost.
+    LostAnswer,
+    /// A replica loses power while its increments wait for the disk.
+    LostShard,
+    /// A value that expires wins against a concurrent value.
+    ExpiredWinner,
+    /// Deleted counters are used again while they are being purged.
+    ReusedCounter,
+    /// A replica stamps writes to rows whose other writes it has not received.
+    UnseenWrites,
 }
 
 impl Scenario {
@@ -100,6 +115,21 @@ impl Scenario {
         Self::FewerAndMore,
         Self::Purged,
     ];
+
+    /// The scenarios that need merge tables.
+    const MERGING: [Self; 5] = [
+        Self::LostShard,
+        Self::LostAnswer,
+        Self::ExpiredWinner,
+        Self::UnseenWrites,
+        Self::ReusedCounter,
+    ];
+
+    /// Returns the scenario of merge tables for a number. The sequence repeats.
+    pub(crate) fn of_merging(number: u64) -> Self {
+        let count = Self::MERGING.len() as u64;
+        Self::MERGING[usize::try_from(number % count).expect("there are few scenarios")]
+    }
 
     /// Returns the scenario for a number. The sequence repeats.
     pub(crate) fn numbered(number: u64) -> Self {
@@ -118,6 +148,8 @@ pub(crate) struct Testbed {
     pub(crate) ledger: Rc<Ledger>,
     pub(crate) record: Tracer,
     pub(crate) random: Random,
+    /// Whether the run has merge tables instead of the other tables.
+    pub(crate) is_merging: bool,
 }
 
 impl Testbed {
@@ -139,6 +171,11 @@ impl Testbed {
             Scenario::LostLog => lost_log::run(self, clients).await,
             Scenario::DeadCells => dead_cells::run(self, clients).await,
             Scenario::StaleActor => stale_actor::run(self, clients).await,
+            Scenario::LostAnswer => lost_answer::run(self, clients).await,
+            Scenario::LostShard => lost_shard::run(self, clients).await,
+            Scenario::ExpiredWinner => expired_winner::run(self, clients).await,
+            Scenario::ReusedCounter => reused_counter::run(self, clients).await,
+            Scenario::UnseenWrites => unseen_writes::run(self, clients).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
         let all: Vec<u8> = (0..NODES).collect();
@@ -167,6 +204,21 @@ impl Testbed {
 
     fn host(&self, node: u8) -> &Host {
         &self.hosts[usize::from(node)]
+    }
+
+    /// Picks a ring partition, and returns it with its three replicas.
+    fn any_partition(&self) -> Option<(PartitionId, [u8; 3])> {
+        let metadata = self.metadata()?;
+        let partitions: Vec<_> = metadata.ring.partitions().iter().collect();
+        let partition = partitions[self.random.below(partitions.len())];
+        Some((partition, roles::lists(&metadata, partition)?.0.try_into().ok()?))
+    }
+
+    /// Sets the extra commit latency of `nodes`.
+    fn slow_down(&self, nodes: &[u8], by: Duration) {
+        for node in nodes {
+            self.host(*node).slow_down(by);
+        }
     }
 
     /// Counts how many of `rows` are on a node's disk.
@@ -255,9 +307,14 @@ impl Testbed {
         }
     }
 
-    /// Returns `count` unused rows of a ring partition, half of them in a siblings table.
+    /// Returns `count` unused rows of a ring partition, half of them in each strict table.
     fn rows(&self, partition: PartitionId, count: usize) -> Option<Vec<RowId>> {
-        self.rows_of(&[Table::Flock, Table::Latest], partition, count)
+        let tables = if self.is_merging {
+            [Table::Merged, Table::Hits]
+        } else {
+            [Table::Flock, Table::Latest]
+        };
+        self.rows_of(&tables, partition, count)
     }
 
     /// Returns `count` unused rows of a ring partition, cycling through `tables`.

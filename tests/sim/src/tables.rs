@@ -6,12 +6,24 @@
 //! crowd, drift     sloppy quorum, every level: acknowledged writes are present after healing
 //! echo             sloppy quorum, every level, identical values written without contexts
 //! ```
+//!
+//! The seeds that test merge tables have these tables instead:
+//!
+//! ```text
+//! merged, hits     a merge table and a counter table, at strict QUORUM
+//! blend, tally     the same with a sloppy quorum, at every level
+//! ```
 
 use server::clock::Random;
 use types::Consistency;
 
 /// The keyspace of all tables.
 pub(crate) const KEYSPACE: &str = "app";
+
+/// The columns of merge tables and of counter tables.
+const MERGE_COLUMNS: &str =
+    "k int PRIMARY KEY, a text, b text, s set<text>, m map<text, text>, l list<text>";
+const COUNTER_COLUMNS: &str = "k int PRIMARY KEY, a text, n counter";
 
 /// A table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,12 +38,23 @@ pub(crate) enum Table {
     Drift,
     /// Siblings with identical values that are never replaced, at every level.
     Echo,
+    /// A merge table, at QUORUM.
+    Merged,
+    /// A merge table, at every level.
+    Blend,
+    /// A counter table, at QUORUM.
+    Hits,
+    /// A counter table, at every level but ANY.
+    Tally,
 }
 
 impl Table {
-    /// All tables.
-    pub(crate) const ALL: [Self; 5] =
+    /// The siblings tables and the last-write-wins tables.
+    pub(crate) const PLAIN: [Self; 5] =
         [Self::Flock, Self::Latest, Self::Crowd, Self::Drift, Self::Echo];
+
+    /// The merge tables, including those with counters.
+    pub(crate) const MERGING: [Self; 4] = [Self::Merged, Self::Blend, Self::Hits, Self::Tally];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -40,46 +63,67 @@ impl Table {
             Self::Crowd => "crowd",
             Self::Drift => "drift",
             Self::Echo => "echo",
+            Self::Merged => "merged",
+            Self::Blend => "blend",
+            Self::Hits => "hits",
+            Self::Tally => "tally",
         }
     }
 
     /// The table of this name.
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|table| table.name() == name)
+        Self::PLAIN.into_iter().chain(Self::MERGING).find(|table| table.name() == name)
     }
 
-    /// Returns the CREATE TABLE statement with these columns.
+    /// Returns the CREATE TABLE statement with these columns. Merge tables have their own.
     pub(crate) fn definition(self, columns: &str) -> String {
-        let conflict = if self.keeps_siblings() { "siblings" } else { "lww" };
+        let (conflict, columns) = match self {
+            Self::Flock | Self::Crowd | Self::Echo => ("siblings", columns),
+            Self::Latest | Self::Drift => ("lww", columns),
+            Self::Merged | Self::Blend => ("merge", MERGE_COLUMNS),
+            Self::Hits | Self::Tally => ("merge", COUNTER_COLUMNS),
+        };
+        // The expiry job scans a table with a default TTL from the start. No run lasts that long.
+        let ttl = if self == Self::Merged { " AND default_time_to_live = 86400" } else { "" };
         let name = self.name();
         format!(
             "CREATE TABLE IF NOT EXISTS {KEYSPACE}.{name} ({columns}) \
-             WITH conflict = '{conflict}' AND sloppy_quorum = {}",
+             WITH conflict = '{conflict}' AND sloppy_quorum = {}{ttl}",
             !self.is_strict()
         )
     }
 
     pub(crate) fn keeps_siblings(self) -> bool {
-        !matches!(self, Self::Latest | Self::Drift)
+        matches!(self, Self::Flock | Self::Crowd | Self::Echo)
+    }
+
+    pub(crate) fn merges(self) -> bool {
+        Self::MERGING.contains(&self)
+    }
+
+    pub(crate) fn has_counter(self) -> bool {
+        matches!(self, Self::Hits | Self::Tally)
     }
 
     /// Whether reads must return earlier acknowledged writes even during faults.
     pub(crate) fn is_strict(self) -> bool {
-        matches!(self, Self::Flock | Self::Latest)
+        matches!(self, Self::Flock | Self::Latest | Self::Merged | Self::Hits)
     }
 
     /// Returns the number of shared rows. It is small so that writes conflict.
     pub(crate) fn rows(self) -> usize {
         match self {
             Self::Flock | Self::Crowd => 5,
-            Self::Latest | Self::Drift => 4,
-            Self::Echo => 3,
+            Self::Latest | Self::Drift | Self::Merged => 4,
+            Self::Echo | Self::Hits => 3,
+            Self::Blend | Self::Tally => 2,
         }
     }
 
     /// Picks the consistency level of a write.
     pub(crate) fn write_level(self, random: &Random) -> Consistency {
-        self.level(&WRITE_LEVELS, random)
+        // Counters refuse ANY, which is the first level.
+        self.level(&WRITE_LEVELS[usize::from(self.has_counter())..], random)
     }
 
     /// Picks the consistency level of a read.

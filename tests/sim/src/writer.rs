@@ -2,7 +2,9 @@
 
 mod batches;
 mod beside;
+mod counters;
 mod elements;
+mod merged;
 mod ranges;
 mod unset;
 
@@ -30,6 +32,8 @@ use crate::plan::Plan;
 use crate::record::Tracer;
 use crate::scenarios::Testbed;
 use crate::tables::{KEYSPACE, Table};
+
+pub(crate) use self::merged::Content;
 
 /// Number of concurrent clients.
 pub(crate) const WRITERS: u8 = 8;
@@ -66,6 +70,8 @@ pub(crate) struct Writer {
     written: u32,
     /// The map elements that this client has added and not removed.
     elements: Vec<elements::Element>,
+    /// The last increment with an idempotency key.
+    keyed: Option<counters::KeyedIncrement>,
     seed: u64,
     plan: Plan,
     form: Form,
@@ -96,6 +102,7 @@ impl Writer {
             only: None,
             written: 0,
             elements: Vec::new(),
+            keyed: None,
             seed,
             plan: Plan::of(seed),
             form: Form::of(seed),
@@ -113,8 +120,9 @@ impl Writer {
         );
         let wide = Plan::deletes_ranges(self.seed).then(ranges::definition);
         let kept = Plan::leaves_values_unset(self.seed).then(unset::definition);
-        let tables = Table::ALL.map(|table| self.form.definition(table));
-        for statement in [keyspace].iter().chain(&wide).chain(&kept).chain(&tables) {
+        let tables = Plan::tables(self.seed);
+        let definitions: Vec<_> = tables.iter().map(|table| self.form.definition(*table)).collect();
+        for statement in [keyspace].iter().chain(&wide).chain(&kept).chain(&definitions) {
             self.insist(statement, Consistency::Quorum).await?;
         }
         if self.plan.writes_batches(self.seed) {
@@ -139,10 +147,11 @@ impl Writer {
         ledger.reach(Stage::Checking).await;
         let with_ranges = clients.iter_mut().filter(|it| !it.range_rows.is_empty());
         try_join_all(with_ranges.map(Self::check_ranges)).await?;
-        const { assert!(Table::ALL.len() < WRITERS as usize) };
+        const { assert!(Table::PLAIN.len() < WRITERS as usize) };
+        const { assert!(Table::MERGING.len() < WRITERS as usize) };
         let mut clients = clients.into_iter();
         let mut last = clients.next_back().context("there are no clients")?;
-        let checks = clients.zip(Table::ALL);
+        let checks = clients.zip(tables.iter().copied());
         try_join_all(checks.map(|(client, table)| client.check_settled(table))).await?;
         if plan.writes_batches(last.seed) {
             last.check_batches().await?;
@@ -155,11 +164,12 @@ impl Writer {
 
     /// Waits until every node knows the tables, as drivers do after a schema change.
     async fn await_tables(&mut self) -> Result<()> {
-        let [.., last] = Table::ALL;
+        let last = *Plan::tables(self.seed).last().context("there are no tables")?;
+        let select = self.form.select((last, 0), if last.merges() { "a" } else { "v" });
         for node in 0..NODES {
             for _ in 0..TRIES_MAX {
                 self.connected = Client::connect(&self.network, host::address(node)).await.ok();
-                let answer = self.ask(&self.form.select((last, 0), "v"), Consistency::One).await;
+                let answer = self.ask(&select, Consistency::One).await;
                 if matches!(answer, Ok(Reply::Rows(_))) {
                     break;
                 }
@@ -205,6 +215,12 @@ impl Writer {
 
     /// Writes a row.
     pub(crate) async fn write_to(&mut self, row: RowId) {
+        if row.0.has_counter() {
+            return self.increment(row).await;
+        }
+        if row.0.merges() {
+            return self.set_column(row, "a", Content::Value).await;
+        }
         // The ledger records the outcome, if it is known.
         let _ = if row.0.keeps_siblings() {
             self.insert(row).await
@@ -215,6 +231,9 @@ impl Writer {
 
     /// Deletes a row.
     pub(crate) async fn erase(&mut self, row: RowId) {
+        if row.0.merges() {
+            return self.delete_cells(row, "").await;
+        }
         let _ = if row.0.keeps_siblings() {
             self.remove(row).await
         } else {
@@ -224,7 +243,9 @@ impl Writer {
 
     /// Reads a row and records any violation. Returns whether the read succeeded.
     pub(crate) async fn read_of(&mut self, row: RowId) -> bool {
-        if row.0.keeps_siblings() {
+        if row.0.merges() {
+            self.read_cells(row).await.is_ok()
+        } else if row.0.keeps_siblings() {
             self.read_siblings(row).await.is_ok()
         } else {
             self.read_latest(row).await.is_ok()
@@ -232,6 +253,9 @@ impl Writer {
     }
 
     async fn act(&mut self) -> Result<()> {
+        if Plan::merges(self.seed) {
+            return self.act_on_cells().await;
+        }
         if self.plan == Plan::Definitions && self.random.below(DEFINING_EVERY) == 0 {
             return self.define().await;
         }
@@ -416,7 +440,11 @@ impl Writer {
     async fn check_settled(mut self, table: Table) -> Result<()> {
         let keys: BTreeSet<usize> = (0..self.plan.rows(table)).collect();
         for key in &keys | &self.ledger.keys_of(table) {
-            self.check_row((table, key)).await?;
+            if table.merges() {
+                self.check_cells((table, key)).await?;
+            } else {
+                self.check_row((table, key)).await?;
+            }
         }
         Ok(())
     }
@@ -432,9 +460,7 @@ impl Writer {
         let wrong = match row.0 {
             Table::Flock | Table::Crowd => ledger.sibling(row, |row| row.check_settled(&found)),
             Table::Echo => ledger.echo(row, |row| row.check_settled(&found)),
-            Table::Latest | Table::Drift => {
-                ledger.latest(row, |row| row.check_settled(latest)).into_iter().collect()
-            }
+            _ => ledger.latest(row, |row| row.check_settled(latest)).into_iter().collect(),
         };
         for wrong in &wrong {
             ledger.wrong(row, wrong);
@@ -452,10 +478,15 @@ impl Writer {
     async fn send_write(&mut self, row: RowId, statement: &str) -> Option<Reply> {
         let level = row.0.write_level(&self.random);
         let reply = self.ask(statement, level).await.ok()?;
-        self.look_at_refusal(row, RequestKind::Write, level, &reply);
-        let acknowledged = u32::from(refusals::fate(&reply) == WriteOutcome::Acknowledged);
-        self.ledger.acknowledged.set(self.ledger.acknowledged.get() + acknowledged);
+        self.note_write(row, level, &reply);
         Some(reply)
+    }
+
+    /// Counts an acknowledgement, or checks an error.
+    fn note_write(&self, row: RowId, level: Consistency, reply: &Reply) {
+        self.look_at_refusal(row, RequestKind::Write, level, reply);
+        let acknowledged = u32::from(refusals::fate(reply) == WriteOutcome::Acknowledged);
+        self.ledger.acknowledged.set(self.ledger.acknowledged.get() + acknowledged);
     }
 
     async fn read(&mut self, row: RowId, columns: &str) -> Result<Rows> {

@@ -16,7 +16,7 @@ use tests::wait::count_of;
 const SEEDS: u64 = 300;
 
 /// Seeds that are run twice.
-const TWICE: [u64; 3] = [3, 11, 42];
+const TWICE: [u64; 4] = [3, 11, 29, 42];
 
 /// A planted bug must be found by one of this many seeds.
 const SEARCHED: u64 = 1_000;

@@ -47,6 +47,14 @@ pub fn fate(reply: &Reply) -> WriteOutcome {
     }
 }
 
+/// Whether `reply` is an error that an idempotency key adds to the usual ones: the replica that the
+/// key names is down, or can no longer tell whether it has counted the increment.
+pub fn concerns_key(reply: &Reply) -> bool {
+    let Reply::Refused(refusal) = reply else { return false };
+    refusal.code == UNAVAILABLE
+        || refusal.code == INVALID && refusal.message.starts_with("the outcome is unknown")
+}
+
 /// Returns why the error is invalid for this replication factor, or `None` if it is allowed.
 pub fn objection(
     asked: RequestKind,

@@ -51,7 +51,9 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     });
     let fit: Vec<_> = fit.collect();
     let (partition, down, leaves, living) = fit.get(testbed.random.below(fit.len()))?.clone();
-    let rows = testbed.rows_of(&[Table::Drift], partition, clients.len())?;
+    let tables =
+        if testbed.is_merging { &[Table::Blend, Table::Tally][..] } else { &[Table::Drift] };
+    let rows = testbed.rows_of(tables, partition, clients.len())?;
     testbed.part(&[down], &all);
     testbed.pause(DEAD_AFTER).await;
     for client in &mut *clients {

@@ -12,7 +12,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use server::store::memory::Room;
 
-use super::roles::lists;
 use super::{Testbed, read, write};
 use crate::writer::Writer;
 
@@ -20,10 +19,7 @@ use crate::writer::Writer;
 const HANGS: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
-    let metadata = testbed.metadata()?;
-    let partitions: Vec<_> = metadata.ring.partitions().iter().collect();
-    let partition = partitions[testbed.random.below(partitions.len())];
-    let [ahead, broken, spare] = lists(&metadata, partition)?.0.try_into().ok()?;
+    let (partition, [ahead, broken, spare]) = testbed.any_partition()?;
     let rows = testbed.rows(partition, clients.len())?;
     for client in &mut *clients {
         client.speak_to(ahead);

@@ -13,7 +13,6 @@ use futures::future::join_all;
 use server::store::memory::Room;
 
 use super::Testbed;
-use super::roles::lists;
 use crate::host::NODES;
 use crate::ledger::RowId;
 use crate::tables::Table;
@@ -23,11 +22,7 @@ use crate::writer::Writer;
 const REPLICATED_AFTER: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
-    let metadata = testbed.metadata()?;
-    let partitions: Vec<_> = metadata.ring.partitions().iter().collect();
-    let partition = partitions[testbed.random.below(partitions.len())];
-    let replicas @ [one, other, stale] =
-        <[u8; 3]>::try_from(lists(&metadata, partition)?.0).ok()?;
+    let (partition, replicas @ [one, other, stale]) = testbed.any_partition()?;
     let coordinator = (0..NODES).find(|node| !replicas.contains(node))?;
     let rows = testbed.rows_of(&[Table::Flock], partition, clients.len())?;
     for client in &mut *clients {

@@ -1,0 +1,59 @@
+//! A replica loses power while its increments wait for the disk.
+//!
+//! ```text
+//! 1. A B C are the replicas. A stamps increments with idempotency keys.
+//! 2. A's disk hangs, and A stamps more increments. A is cut off, and a read goes to B and C.
+//! 3. A loses power and restarts. The increments with keys are repeated, and must count once.
+//! 4. A stamps new increments under its old actor. No peer may have those dots already.
+//! ```
+
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+
+use super::{STEP_MAX, Testbed, read, write};
+use crate::tables::Table;
+use crate::writer::Writer;
+
+/// Extra latency of the hanging disk, which lasts until the power cut.
+const HANGS: Duration = Duration::from_secs(5);
+
+/// The time for an increment to be stamped, and to reach the replicas if it is sent at once.
+const SENT_AFTER: Duration = Duration::from_millis(100);
+
+/// The time for a node to restart and to reach its peers.
+const RESTARTED_AFTER: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+    let (partition, [stamper, one, other]) = testbed.any_partition()?;
+    let (writers, readers) = clients.split_at_mut(clients.len() / 2);
+    let rows = testbed.rows_of(&[Table::Hits], partition, writers.len())?;
+    for (writer, reader) in writers.iter_mut().zip(&mut *readers) {
+        writer.speak_to(stamper);
+        reader.speak_to(one);
+    }
+    join_all(writers.iter_mut().zip(&rows).map(|(it, row)| it.increment_with_key(*row))).await;
+    testbed.slow_down(&[stamper], HANGS);
+    let cut_power = async {
+        testbed.pause(SENT_AFTER).await;
+        testbed.part(&[stamper], &[one, other]);
+        read(readers, &rows).await;
+        let host = testbed.host(stamper);
+        let starts = host.starts();
+        host.request_power_cut();
+        host.slow_down(Duration::ZERO);
+        testbed.until_at_most(STEP_MAX, || host.starts() > starts).await
+    };
+    join(write(writers, &rows), cut_power).await.1?;
+    testbed.pause(RESTARTED_AFTER).await;
+    writers.iter_mut().for_each(Writer::speak_to_all);
+    if join_all(writers.iter_mut().map(Writer::repeat_increment)).await.contains(&false) {
+        testbed.ledger.is_wrong("a repeated increment failed although all nodes work".to_owned());
+    }
+    for writer in &mut *writers {
+        writer.speak_to(stamper);
+    }
+    write(writers, &rows).await;
+    read(readers, &rows).await;
+    Some(())
+}
