@@ -49,5 +49,6 @@ pub use rewrite::RewrittenBytes;
 pub use rule::{ActorRule, EpochSource, MintContext, Minter, SafeRule};
 pub use siblings::{Merged, Siblings, Version};
 pub use stamp::{StampError, Stamped, stamp, stamp_after};
+pub use stamp_cells::CELLS_MAX;
 pub use vector::VersionVector;
 pub use write::{Change, ColumnChange, ListEnd, SiblingLimits, Write};

@@ -15,3 +15,4 @@ pub mod moves;
 pub mod purge;
 pub mod receipts;
 pub mod scrub;
+mod steady_time;

@@ -24,7 +24,7 @@ use super::error::{CounterError, PlanError};
 use super::key::KeyPlan;
 use super::plan::Plan;
 use super::rows::LocalRows;
-use super::seal::{Opener, Purpose, SealError, seal};
+use super::seal::{Opener, Purpose, seal};
 use super::using::{self, UsingPlan, Verb};
 
 /// The statement `SELECT idempotency_key() FROM t WHERE …`.
@@ -134,7 +134,6 @@ pub(super) fn open(
             nonce: content.try_get_u64().ok()?,
         })
     };
-    (opener.open(Purpose::Increment, partition.as_bytes(), sealed))
-        .and_then(|content| read(content).ok_or(SealError::Forged))
-        .map_err(|source| CounterError::BadKey { source })
+    let content = opener.open(Purpose::Increment, partition.as_bytes(), sealed);
+    content.ok().and_then(read).ok_or(CounterError::BadKey)
 }

@@ -8,7 +8,8 @@
 //! atomic, so it deletes no row if their number exceeds the limit.
 //!
 //! The steps can outlast the client's timeout. After the first step, the statement therefore keeps
-//! versions that were written well after it began.
+//! versions that were written well after it began. It keeps none in a merge table, where clocks
+//! must not decide what a DELETE removes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -131,7 +132,11 @@ impl RemoveOp {
     /// Returns the context that covers the versions to delete, or `None` if there are none.
     fn context_of(&mut self, row: &Siblings) -> Option<VersionVector> {
         let until = self.write_time_us.saturating_add(LATER_US);
-        if !self.has_stepped || row.versions().iter().all(|it| it.write_time <= until) {
+        let ignores_clocks = self.change != Change::Remove;
+        if ignores_clocks
+            || !self.has_stepped
+            || row.versions().iter().all(|it| it.write_time <= until)
+        {
             return Some(row.vector().clone());
         }
         self.has_kept = true;

@@ -75,6 +75,11 @@ impl PartitionWrite {
         self.changes.iter().map(|change| change.table.as_ref())
     }
 
+    /// Whether a table has counters, so that executing the write again may count twice.
+    pub fn has_counters(&self) -> bool {
+        self.tables().any(|table| table.conflict.has_counters())
+    }
+
     /// Returns the idempotency key of an increment. Such a write is a single statement.
     pub fn idempotency_key(&self) -> Option<IdempotencyKey> {
         self.changes.first()?.change.cell_write()?.idempotency_key

@@ -16,7 +16,7 @@
 
 use types::ValueError;
 
-use super::stamp_cells::stamp_cells;
+use super::stamp_cells::{CELLS_MAX, stamp_cells};
 use super::update::update;
 use super::{
     ActorRule, Change, Columns, CounterOverflow, Dot, EpochSource, Expiry, Minter, Siblings,
@@ -115,6 +115,15 @@ pub enum StampError {
     TooManyValues {
         /// The current number of values.
         values: usize,
+    },
+    /// A row of a merge table would have more than [`CELLS_MAX`] cells.
+    #[error(
+        "the row would have {cells} columns and collection elements, and a merge table allows \
+         {CELLS_MAX}: store the elements as rows, or use a table WITH conflict = 'lww'"
+    )]
+    TooManyCells {
+        /// How many cells it would have.
+        cells: usize,
     },
     /// An increment would take a counter out of the range of `bigint`.
     #[error("column {column}: the counter would be out of the range of bigint")]

@@ -22,6 +22,9 @@ use super::{
 };
 use crate::cells::{self, Row, WriteStamp, list_path};
 
+/// The maximum number of cells in a row. Every write handles all of them inside the commit loop.
+pub const CELLS_MAX: usize = 70_000;
+
 /// The stored size of a cell in addition to its column, in bytes.
 const CELL_BYTES: usize = 16;
 
@@ -61,7 +64,9 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     own: &[Dot],
     minter: &mut Minter<E, R>,
 ) -> Result<Stamped, StampError> {
-    let merged = cells.found.as_ref().map(|found| apply(local, found, false, minter));
+    // Usually the other replicas have seen nothing that this one lacks.
+    let is_new = |found: &&Siblings| !local.is_some_and(|it| it.vector().includes(found.vector()));
+    let merged = cells.found.as_ref().filter(is_new).map(|it| apply(local, it, false, minter));
     let unwritten = Siblings::default();
     let before = merged.as_ref().map(|it| &it.row).or(local).unwrap_or(&unwritten);
     if !before.vector().includes(&write.context) {
@@ -80,7 +85,7 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     let new = statement.new_versions(&replaced, first.actor, time)?;
     kept.retain(|version| !statement.replaces_shard(version, first.actor));
     if !cells.is_removal() {
-        check_bytes(before, &kept, &new, write.limits.bytes_max)?;
+        check_size(before, &kept, &new, write.limits.bytes_max)?;
     }
 
     let mut vector = before.vector().clone();
@@ -225,10 +230,12 @@ impl<'a> Statement<'a> {
         let mut add = |column, content: CellContent<'_>| {
             new.push((CELL_MARKER, MergeCell { column, expiry, content }.encode()));
         };
+        let counts = self.counters.counts();
         for effect in &self.effects {
             effect.each_cell(list_stamp(actor, time), &mut add);
             if let Some(delta) = effect.delta {
-                self.check_range(effect.column, delta)?;
+                let before = counts.get(&effect.column).map_or(0, |count| count.value);
+                check_range(effect.column, before, delta)?;
                 let total = self.counters.total(effect.column, actor).saturating_add(delta);
                 add(effect.column, CellContent::Shard { total });
             }
@@ -243,16 +250,6 @@ impl<'a> Statement<'a> {
             }
         }
         Ok(new)
-    }
-
-    /// Refuses an increment that takes a counter out of the range of `bigint`, or further out.
-    fn check_range(&self, column: u32, delta: i128) -> Result<(), StampError> {
-        let before = self.counters.counts().get(&column).map_or(0, |count| count.value);
-        let after = before.saturating_add(delta);
-        if i64::try_from(after).is_err() && after.unsigned_abs() > before.unsigned_abs() {
-            return Err(StampError::CounterRange { column });
-        }
-        Ok(())
     }
 }
 
@@ -345,13 +342,26 @@ fn list_stamp(actor: Actor, timestamp: i64) -> WriteStamp {
     WriteStamp { timestamp, operation: halves.fold(actor.epoch, |all, half| all ^ half) }
 }
 
-/// Refuses a write that grows the row beyond its limit. Replicas send whole rows.
-fn check_bytes(
+/// Refuses an increment that takes a counter out of the range of `bigint`, or further out.
+fn check_range(column: u32, before: i128, delta: i128) -> Result<(), StampError> {
+    let after = before.saturating_add(delta);
+    if i64::try_from(after).is_err() && after.unsigned_abs() > before.unsigned_abs() {
+        return Err(StampError::CounterRange { column });
+    }
+    Ok(())
+}
+
+/// Refuses a write that grows the row beyond its limits. Replicas send whole rows.
+fn check_size(
     before: &Siblings,
     kept: &[&Version],
     new: &[NewVersion],
     bytes_max: usize,
 ) -> Result<(), StampError> {
+    let cells = kept.len() + new.len();
+    if cells > CELLS_MAX && cells > before.versions().len() {
+        return Err(StampError::TooManyCells { cells });
+    }
     let size = |columns: &Columns| CELL_BYTES + columns.as_bytes().len();
     let after = kept.iter().map(|it| &it.columns).chain(new.iter().map(|(_, columns)| columns));
     let bytes: usize = after.map(size).sum();

@@ -1,8 +1,9 @@
 //! Black-box tests of dotted version vectors: against causal histories, and in random networks with
-//! data loss, delays and hinted handoff.
+//! data loss, delays and hinted handoff. `merge_model` does the same for merge tables and counters.
 
 mod histories;
 mod losses;
+mod merge_model;
 mod network;
 mod random;
 mod rules;

@@ -82,6 +82,8 @@ pub struct Coordinator {
     deadlines: Arc<Deadlines>,
     batches: Arc<BatchActors>,
     runtime: Handle,
+    /// When this node started.
+    started: Instant,
     /// The trace of the current request; see [`Coordinator::tracing`].
     trace: Trace,
 }
@@ -139,6 +141,7 @@ impl Coordinator {
     /// runtime.
     pub fn new(parts: CoordinatorParts) -> Self {
         Self {
+            started: parts.clock.now(),
             parts: Arc::new(parts),
             deadlines: Arc::default(),
             batches: Arc::default(),

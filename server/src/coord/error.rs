@@ -117,6 +117,12 @@ pub enum RowError {
     /// The idempotency key of an increment cannot be used.
     #[error(transparent)]
     Receipt(ReceiptError),
+    /// A row of a merge table would have too many cells.
+    #[error("{}", StampError::TooManyCells { cells: *cells })]
+    TooManyCells {
+        /// How many cells it would have.
+        cells: usize,
+    },
 }
 
 impl RowError {
@@ -135,6 +141,7 @@ impl RowError {
                 Self::ListIndex { column: *column, index: *index, len: *len }
             }
             StampError::TooManyValues { values } => Self::TooManyValues { values: *values },
+            StampError::TooManyCells { cells } => Self::TooManyCells { cells: *cells },
             StampError::CounterRange { column } => Self::CounterRange { column: *column },
             _ => Self::Counter,
         })

@@ -25,6 +25,8 @@ pub(super) struct Progress {
     pub(super) done: usize,
     /// The number of CQL partitions in the request.
     pub(super) partitions: usize,
+    /// Whether a table of the request has counters, so that drivers must not repeat it.
+    pub(super) has_counters: bool,
 }
 
 /// Keeps the failure that a write to several CQL partitions reports. That is the first one, unless
@@ -38,8 +40,7 @@ pub(super) fn keep_decisive<T>(kept: &mut Option<(WriteError, T)>, failure: (Wri
 
 /// Returns the reply to a failed write. `error` is the one that [`keep_decisive`] has chosen.
 pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) -> ErrorReply {
-    let Progress { level, done, partitions } = progress;
-    let has_counters = table.conflict.has_counters();
+    let Progress { level, done, partitions, has_counters } = progress;
     let write_type = match partitions {
         _ if has_counters => WriteType::Counter,
         0 | 1 => WriteType::Simple,
@@ -98,6 +99,15 @@ pub(super) fn of_unfinished_delete(
     ErrorReply::new(kind, text)
 }
 
+/// Returns the reply to an increment that was applied, but whose RETURNING row could not be read.
+/// Drivers would repeat it after the error of a read.
+pub(super) fn of_unread_increment(cause: &ErrorReply, consistency: Consistency) -> ErrorReply {
+    let write_type = WriteType::Counter;
+    let text = format!("the write was applied, but RETURNING failed: {}", cause.message);
+    let kind = ErrorKind::WriteTimeout { consistency, received: 0, required: 1, write_type };
+    ErrorReply::new(kind, text)
+}
+
 /// Returns the reply to a failed logged batch at the requested `level`.
 ///
 /// To drivers, the write type `BATCH_LOG` means that nothing was written. `BATCH` means that the
@@ -106,7 +116,11 @@ pub(super) fn of_batch(error: &BatchError, level: Consistency) -> ErrorReply {
     let text = error.to_string();
     let kind = match *error {
         BatchError::Refused { ref error, ref table } => {
-            let mut reply = of_write(error, table, Progress { level, done: 0, partitions: 1 });
+            let mut reply = of_write(
+                error,
+                table,
+                Progress { level, done: 0, partitions: 1, has_counters: false },
+            );
             if let ErrorKind::WriteTimeout { write_type, .. } = &mut reply.kind {
                 *write_type = WriteType::BatchLog;
                 reply.message.push_str(": nothing was written");

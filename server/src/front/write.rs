@@ -38,6 +38,7 @@ const WARNINGS_MAX: usize = 16;
 pub(super) struct ReadyWrites {
     writes: Vec<PartitionWrite>,
     is_logged: bool,
+    has_counters: bool,
     level: Consistency,
     /// The row that `RETURNING` shows, and its format.
     returning: Option<(RowKey, ResultFormat)>,
@@ -69,6 +70,7 @@ impl Front {
         let table = first.map(|first| (Arc::clone(first), tables.all(|it| it.id == first.id)));
         let row_warnings = RowWarnings::default();
         ReadyWrites {
+            has_counters: writes.iter().any(PartitionWrite::has_counters),
             writes,
             is_logged,
             level,
@@ -144,11 +146,9 @@ impl ReadyWrites {
     ) -> Result<Done, ErrorReply> {
         let result = result.map_err(|error| {
             let (table, _) = self.table.as_ref().expect("a write has at least one change");
-            errors::of_write(
-                &error,
-                table,
-                errors::Progress { level: self.level, done: 0, partitions: 1 },
-            )
+            let Self { level, has_counters, .. } = self;
+            let progress = errors::Progress { level, done: 0, partitions: 1, has_counters };
+            errors::of_write(&error, table, progress)
         })?;
         Ok(self.finish(result))
     }
@@ -163,7 +163,12 @@ impl ReadyWrites {
         }
         let mut result = write_all(writes, &mut self.row_warnings, coordinator).await?;
         if let (Some(extra_rows), Some(shown)) = (self.extra_rows.take(), &mut self.returning) {
-            Box::pin(extra_rows.settle(&mut result, shown, coordinator)).await?;
+            match Box::pin(extra_rows.settle(&mut result, shown, coordinator)).await {
+                Err(error) if self.has_counters => {
+                    return Err(errors::of_unread_increment(&error, self.level));
+                }
+                settled => settled?,
+            }
         }
         Ok(self.finish(result))
     }
@@ -237,7 +242,8 @@ async fn write_all(
         let (level, table) = (write.level, Arc::clone(&write.changes[0].table));
         coordinator.write(write).await.map_err(|error| (error, (level, table)))
     };
-    let partitions = writes.len();
+    let (partitions, has_counters) =
+        (writes.len(), writes.iter().any(PartitionWrite::has_counters));
     let mut waiting = writes.into_iter();
     let mut running: FuturesUnordered<_> =
         waiting.by_ref().take(WRITES_AT_ONCE).map(&write).collect();
@@ -262,9 +268,11 @@ async fn write_all(
     }
     match failed {
         None => Ok(all),
-        Some((error, (level, table))) => {
-            Err(errors::of_write(&error, &table, errors::Progress { level, done, partitions }))
-        }
+        Some((error, (level, table))) => Err(errors::of_write(
+            &error,
+            &table,
+            errors::Progress { level, done, partitions, has_counters },
+        )),
     }
 }
 

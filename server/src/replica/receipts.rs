@@ -237,3 +237,6 @@ fn decode(value: &[u8]) -> Option<(u32, u64, u64)> {
     let mut rest = value.strip_prefix(&[VERSION])?;
     Some((rest.try_get_u32().ok()?, rest.try_get_u64().ok()?, rest.try_get_u64().ok()?))
 }
+
+#[cfg(test)]
+mod tests;

@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::duty_cycle::DutyCycle;
 use super::purge::{Blocked, PurgeWorker, row_lists};
+use super::steady_time::SteadyTime;
 use crate::cluster::Feature;
 use crate::peer::{PeerAnswer, PeerRequest};
 
@@ -47,22 +48,6 @@ pub struct ExpiryWorker {
     tables: BTreeMap<TableEpoch, TableSchedule>,
     cycle: DutyCycle,
     time: SteadyTime,
-}
-
-/// The wall time, limited to twice the speed of the monotonic clock.
-struct SteadyTime {
-    wall_us: i64,
-    at: Instant,
-}
-
-impl SteadyTime {
-    fn advance(&mut self, wall_us: i64, now: Instant) -> i64 {
-        let elapsed_us = (now.saturating_duration_since(self.at) * 2).as_micros();
-        let limit = self.wall_us.saturating_add(elapsed_us.try_into().unwrap_or(i64::MAX));
-        // A clock that is set back must not hold the time back once it has been corrected.
-        *self = Self { wall_us: wall_us.clamp(self.wall_us, limit), at: now };
-        self.wall_us.min(wall_us)
-    }
 }
 
 /// The schedules of a table's ring partitions, and a summary that lets rounds skip an idle table.
@@ -92,7 +77,7 @@ struct Schedule {
 impl ExpiryWorker {
     /// Creates a worker that uses the parts and the settings of `purge`.
     pub fn new(purge: PurgeWorker) -> Self {
-        let time = SteadyTime { wall_us: purge.clock.wall_us(), at: purge.clock.now() };
+        let time = SteadyTime::new(purge.clock.wall_us(), purge.clock.now());
         Self { purge, tables: BTreeMap::new(), cycle: DutyCycle::one_in(20), time }
     }
 
@@ -263,21 +248,5 @@ impl ExpiryWorker {
             return Err(Blocked::Here("no other node has confirmed the time".to_owned()));
         }
         Ok(purge.replica.drop_expired(keys, expired_us).await?)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::clock::{Clock, SystemClock};
-
-    #[test]
-    fn a_brief_jump_of_the_wall_clock_moves_the_time_only_by_its_duration() {
-        let start = SystemClock.now();
-        let mut time = SteadyTime { wall_us: 0, at: start };
-        let readings = [(10, 10), (20, i64::MAX), (30, 30), (40, -999), (50, 50)];
-        let times =
-            readings.map(|(at, wall)| time.advance(wall, start + Duration::from_micros(at)));
-        assert_eq!(times, [10, 30, 30, -999, 50]);
     }
 }

@@ -1,8 +1,12 @@
 //! Deletes the receipts of increments once they are older than `counters.receipt_age`.
+//!
+//! Deleting a receipt refuses all older keys for good, so the job does not follow a clock that jumps
+//! ahead.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::steady_time::SteadyTime;
 use crate::clock::Clock;
 use crate::replica::Replica;
 
@@ -15,9 +19,11 @@ pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>, age: Duration) {
     let age_us = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
     // Each round starts where the last one ended, so it does not scan over deleted keys.
     let mut from_us = i64::MIN;
+    let mut time = SteadyTime::new(clock.wall_us(), clock.now());
     loop {
         tokio::time::sleep((age / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        match replica.delete_receipts(from_us, clock.wall_us().saturating_sub(age_us)).await {
+        let until_us = time.advance(clock.wall_us(), clock.now()).saturating_sub(age_us);
+        match replica.delete_receipts(from_us, until_us).await {
             Ok(next) => from_us = next,
             Err(error) => tracing::debug!(%error, "could not delete old receipts, will retry"),
         }

@@ -194,9 +194,9 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
     ),
     ("CREATE TABLE x (a frob PRIMARY KEY)", ErrorCode::Invalid, "Unknown type app.frob"),
     (
-        "CREATE TABLE x (a counter, k int PRIMARY KEY)",
+        "CREATE TABLE x (a counter PRIMARY KEY, b counter)",
         ErrorCode::Invalid,
-        "type counter is not supported yet",
+        "counter type is not supported for PRIMARY KEY column 'a'",
     ),
     (
         "CREATE TABLE x (a duration PRIMARY KEY)",
@@ -475,7 +475,7 @@ fn alterations_that_would_change_stored_rows_are_refused_by_name() {
         ("ALTER TABLE t DROP COMPACT STORAGE", ErrorCode::Invalid, "no table has COMPACT STORAGE"),
         ("ALTER TABLE t ADD a int STATIC", ErrorCode::Invalid, "Static columns are only useful"),
         ("ALTER TABLE t ADD a nosuch", ErrorCode::Invalid, "Unknown type app.nosuch"),
-        ("ALTER TABLE t ADD \"\"\"\" int, a counter", ErrorCode::Invalid, "type counter"),
+        ("ALTER TABLE t ADD \"\"\"\" int, a empty", ErrorCode::Invalid, "type empty"),
         ("ALTER TABLE t WITH conflict = 'siblings'", ErrorCode::Config, "fixed when a table is"),
         ("ALTER TABLE t WITH nosuch = 1", ErrorCode::Syntax, "Unknown property 'nosuch'"),
         (

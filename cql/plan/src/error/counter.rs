@@ -1,7 +1,5 @@
 //! Errors in the use of counters. Messages copy Cassandra's where it has an equivalent.
 
-use crate::seal::SealError;
-
 /// An invalid use of a counter or of an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -64,11 +62,8 @@ pub enum CounterError {
     #[error("USING IDEMPOTENCY KEY is only allowed in an UPDATE that increments a counter")]
     KeyWithoutIncrement,
     /// An idempotency key was not issued for the statement's partition.
-    #[error("idempotency key not accepted: {source}")]
-    BadKey {
-        /// The reason.
-        source: SealError,
-    },
+    #[error("idempotency key not accepted: malformed, or issued for another partition or table")]
+    BadKey,
     /// `idempotency_key()` is used in another kind of statement.
     #[error(
         "idempotency_key() must be the only selection of a SELECT that names one partition of a \

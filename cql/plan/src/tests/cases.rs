@@ -519,7 +519,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "BEGIN COUNTER BATCH UPDATE t SET w = 1 WHERE k = 1; APPLY BATCH",
         ErrorCode::Invalid,
-        "a COUNTER BATCH is not supported yet",
+        "Cannot include non-counter statement in a counter batch",
     ),
     (
         "BEGIN BATCH USING TTL 5 INSERT INTO t (k) VALUES (1); APPLY BATCH",

@@ -492,8 +492,8 @@ fn a_write_that_leaves_more_than_100_versions_is_refused_and_takes_no_epoch() {
     for change in [insert("x"), update([(1, set("x"))])] {
         let error = stamp(Some(&crowd(100).0), &write(&[], change), &mut minter).unwrap_err();
         assert_eq!(error, StampError::TooManySiblings { siblings: 100 });
-        let text = "row has 100 siblings: read context(), then write USING CONTEXT; or, if the last \
-                    write should win, create the table WITH conflict = 'lww'";
+        let text = "row has 100 siblings: read context(), then write USING CONTEXT; or move the data \
+                    to a table WITH conflict = 'merge' (docs/how-to/change-conflict-mode.md)";
         assert_eq!(error.to_string(), text);
     }
     assert_eq!(minter.epochs.0, 100);

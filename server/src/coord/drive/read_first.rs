@@ -23,11 +23,27 @@ use super::replica_plan::ReplicaPlan;
 use crate::coord::error::ReadError;
 use crate::coord::gather::Hosts;
 use crate::coord::page::MergedPage;
+use crate::faults::Fault;
+use crate::store::identity::Origin;
 
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
 const PATIENCE_PART: u32 = 10;
 
+/// How long after a restart increments read first. Anti-entropy repairs the rows meanwhile.
+const RESTART_CAUTION: Duration = Duration::from_mins(5);
+
 impl Coordinator {
+    /// Whether increments read the row from all live replicas first.
+    ///
+    /// A table with counters keeps its actors across restarts. If the store was rolled back by less
+    /// than its peers can detect, it would mint dots that they have already seen. The read finds
+    /// those dots, and the stamp then takes a new actor.
+    pub(super) fn distrusts_own_shards(&self) -> bool {
+        self.clock.now() < self.started + RESTART_CAUTION
+            && self.replica.store_identity().origin == Origin::Kept
+            && !self.faults.on(Fault::SendBeforeFsync)
+    }
+
     /// Reads a row of a merge table before it is written at the level of `read`.
     pub(super) async fn read_first(
         &self,
@@ -45,7 +61,8 @@ impl Coordinator {
     }
 
     /// Reads the rows that a range or partition DELETE removes. On a merge table below the quorum
-    /// levels, it first tries a level that includes all live replicas of this data center.
+    /// levels, it first tries a level that includes all live replicas of this data center, and then
+    /// a local quorum.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -53,9 +70,13 @@ impl Coordinator {
         let level = read.level;
         if read.table.conflict.is_merge() && !is_quorum(level) {
             let plan = self.replica_plan([read.table.as_ref()], *read.tokens.start(), level)?;
-            for wider in wider_levels(&plan, self.near_replicas(&plan).len()) {
+            let (near, required) = (self.near_replicas(&plan).len(), plan.tally().required());
+            let of_all = level_of_all(&plan, near).filter(|_| near > required as usize);
+            let of_quorum = (near > 2 && required == 1).then_some(Consistency::LocalQuorum);
+            for (wider, wait) in [(of_all, self.patience()), (of_quorum, self.timeouts.read)] {
+                let Some(wider) = wider else { continue };
                 read.level = wider;
-                if let Ok(page) = self.read_range(&read, self.clock.now() + self.patience()).await {
+                if let Ok(page) = self.read_range(&read, self.clock.now() + wait).await {
                     return Ok(page);
                 }
             }
@@ -113,14 +134,11 @@ fn is_quorum(level: Consistency) -> bool {
     matches!(level, Quorum | LocalQuorum | EachQuorum | All)
 }
 
-/// Returns the levels to try in turn: one that asks all `near` live replicas if there is one, and
-/// then a quorum of them.
-fn wider_levels(plan: &ReplicaPlan, near: usize) -> impl Iterator<Item = Consistency> + use<> {
-    let all = match near {
-        0 | 1 => None,
+/// Returns a level that asks all `near` live replicas, if there is one.
+fn level_of_all(plan: &ReplicaPlan, near: usize) -> Option<Consistency> {
+    match near {
         2 => Some(Consistency::Two),
         3 => Some(Consistency::Three),
         _ => (near == plan.targets.replicas.len()).then_some(Consistency::All),
-    };
-    all.into_iter().chain((near > 2).then_some(Consistency::LocalQuorum))
+    }
 }

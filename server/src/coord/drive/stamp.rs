@@ -25,7 +25,8 @@ use crate::trace::Component;
 impl WriteInFlight {
     /// Reads the rows whose changes replace what a read finds.
     pub(super) fn start_read(self: &Arc<Self>) {
-        let Some(reads) = self.with_write(|write| first_reads(write)) else { return };
+        let checks_shards = self.coordinator.distrusts_own_shards();
+        let Some(reads) = self.with_write(|it| first_reads(it, checks_shards)) else { return };
         let this = Arc::clone(self);
         self.coordinator.spawn(async move {
             let read = |read| this.coordinator.read_before_stamp(read, this.deadline);
@@ -154,15 +155,21 @@ impl Coordinator {
 
 /// Returns the reads that precede the stamp. A batch may change one row many times, and the row is
 /// read once.
-fn first_reads(write: &PartitionWrite) -> Vec<RowRead> {
+fn first_reads(write: &PartitionWrite, checks_shards: bool) -> Vec<RowRead> {
     let read = |RowChange { table, reads_first, change }: &RowChange| match change {
         ReplicaMutation::Versioned { key, .. } if *reads_first => {
             Some(row_read(table, key, write.level, None))
         }
+        ReplicaMutation::Versioned { key, .. }
+            if checks_shards && table.conflict.has_counters() =>
+        {
+            Some(row_read(table, key, Consistency::One, None))
+        }
         _ => None,
     };
     let mut reads: Vec<_> = write.changes.iter().filter_map(read).collect();
-    reads.sort_by(|one, other| one.key.cmp(&other.key));
+    // A read at the write's level takes precedence.
+    reads.sort_by_key(|read| (read.key.clone(), read.level != write.level));
     reads.dedup_by(|one, other| one.key == other.key);
     reads
 }

@@ -107,7 +107,11 @@ impl Coordinator {
                 self.respond(request, Err(error));
             }
             // Whatever an earlier attempt wrote is gone with its table.
-            Err(error @ PlacementError::Outdated) => self.respond(request, Err(error.into())),
+            // That does not hold for increments in the write's other tables.
+            Err(error @ PlacementError::Outdated) => {
+                let earlier = request.earlier_error.take().filter(|_| request.write.has_counters());
+                self.respond(request, Err(earlier.unwrap_or_else(|| error.into())));
+            }
         }
     }
 

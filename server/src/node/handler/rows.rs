@@ -90,8 +90,13 @@ impl PeerHandler {
         let table_epochs = table_epochs(changes.iter().map(|(_, key, _)| key));
         let traced = trace.is_on().then(|| self.coordinator.tracing(trace));
         let coordinator = traced.as_ref().unwrap_or(&self.coordinator);
+        // A refusal makes the sender repeat the write, also in the tables that were not truncated.
+        let would_count_twice =
+            table_epochs.len() > 1 && changes.iter().any(|(it, ..)| it.conflict.has_counters());
         let written = coordinator.write_forwarded(changes, level, wait, self.limits).await?;
-        still_current(&self.cluster, &table_epochs)?;
+        if !would_count_twice {
+            still_current(&self.cluster, &table_epochs)?;
+        }
         Ok((PeerAnswer::Written, Body::from_iter([written])))
     }
 

@@ -3,6 +3,8 @@
 //! Postcard encodes variants and fields by position. Renaming them is safe, and so is appending a
 //! variant behind a feature check. Reordering, inserting or retyping is not.
 
+use bytes::Bytes;
+use repair::version::{CellEdit, CellWrite, Change, IdempotencyKey, ListEnd, RowEdit};
 use std::fmt::Debug;
 
 use ring::{HostId, StoreId};
@@ -13,6 +15,7 @@ use uuid::Uuid;
 
 use crate::coord::{AckCount, RowError, WriteError};
 use crate::peer::message::{Class, Head, Hello, PeerAnswer, PeerRequest, RangeRequest, Refusal};
+use crate::replica::ReceiptError;
 
 const ID: Uuid = Uuid::from_bytes([0xaa; 16]);
 
@@ -178,6 +181,35 @@ fn results_of_forwarded_writes_keep_their_bytes() {
         (RowError::ListIndex { column: 7, index: 1, len: 3 }, "07 02 03"),
         (RowError::Counter, ""),
         (RowError::TooLong { bytes: 7 }, "07"),
+        (RowError::TooManyValues { values: 7 }, "07"),
+        (RowError::CounterRange { column: 7 }, "07"),
+        (RowError::Receipt(ReceiptError::Reused), "02"),
+        (RowError::TooManyCells { cells: 7 }, "07"),
     ]);
+    let receipts = [ReceiptError::Expired, ReceiptError::StoreGone, ReceiptError::Reused];
+    assert_variants(&receipts.map(|it| (it, "")));
     assert_eq!(postcard::to_stdvec(&AckCount { replicas: 2, stand_ins: 1 }), Ok(vec![2, 1]));
+}
+
+#[test]
+fn writes_to_merge_tables_keep_their_bytes() {
+    let (key, value) = (Bytes::from_static(b"k"), Bytes::from_static(b"v"));
+    assert_variants(&[
+        (CellEdit::Value(Some(value.clone())), "01 01 76"),
+        (CellEdit::Clear, ""),
+        (CellEdit::Element { path: key, value: None }, "01 6b 00"),
+        (CellEdit::Push(ListEnd::Back, value.clone()), "01 01 76"),
+        (CellEdit::PutAt { index: 1, value: None }, "02 00"),
+        (CellEdit::RemoveValue(value), "01 76"),
+        (CellEdit::Add(-2), "03"),
+        (CellEdit::Forget, ""),
+    ]);
+    assert_variants(&[RowEdit::Update, RowEdit::Insert, RowEdit::Delete].map(|it| (it, "")));
+    let write = CellWrite {
+        edits: vec![(9, CellEdit::Clear)],
+        idempotency_key: Some(IdempotencyKey { store: StoreId(5), issued_us: 3, nonce: 7 }),
+        ..CellWrite::new(RowEdit::Delete, true)
+    };
+    let bytes = postcard::to_stdvec(&Change::Cells(Box::new(write)));
+    assert_eq!(bytes, Ok(vec![4, 2, 1, 9, 1, 1, 0, 1, 1, 5, 6, 7]));
 }
