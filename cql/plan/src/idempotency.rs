@@ -1,17 +1,10 @@
-//! Issues and verifies idempotency keys, with which a client can repeat an increment safely.
+//! Issues idempotency keys, with which a client can repeat an increment safely.
 //!
-//! ```text
-//! SELECT idempotency_key() FROM hits WHERE page = '/'      reads nothing
-//! content = store u128 | issued i64, µs since the Unix epoch | nonce u64
-//! ```
-//!
-//! A key is sealed for one CQL partition, and names the only store that may stamp the increment.
-//! That store decides whether the key is too old, because only it knows which receipts it has
-//! deleted.
+//! `SELECT idempotency_key() FROM hits WHERE page = '/'` reads nothing. The key is sealed for that
+//! CQL partition, and names the only store that may stamp the increment.
 
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut};
 use repair::version::IdempotencyKey;
 use ring::{StoreId, Token};
 use schema::{PartitionPrefix, Secret, Table};
@@ -24,8 +17,8 @@ use super::error::{CounterError, PlanError};
 use super::key::KeyPlan;
 use super::plan::Plan;
 use super::rows::LocalRows;
-use super::seal::{Opener, Purpose, seal};
-use super::using::{self, UsingPlan, Verb};
+use super::seal::increment;
+use super::using::{UsingPlan, Verb};
 
 /// The statement `SELECT idempotency_key() FROM t WHERE …`.
 #[derive(Debug, Clone)]
@@ -110,30 +103,8 @@ impl KeySelect {
 impl KeyRequest {
     /// Returns the result, with a key that names `store`.
     pub fn answer(self, store: StoreId) -> LocalRows {
-        let mut content = Vec::new();
-        content.put_u128(store.0);
-        content.put_i64(self.issued_us);
-        content.put_u64(self.nonce);
-        let subject = self.partition.as_bytes();
-        let key = seal(&self.secret, Purpose::Increment, subject, self.issued_us, &content);
+        let key = IdempotencyKey { store, issued_us: self.issued_us, nonce: self.nonce };
+        let key = increment::sealed(&self.secret, &self.partition, key);
         LocalRows { columns: self.columns, rows: vec![vec![Some(key.into())]], paging_state: None }
     }
-}
-
-/// Verifies and decodes a key for an increment in `partition`.
-pub(super) fn open(
-    sealed: &[u8],
-    partition: &PartitionPrefix,
-    request: &BindContext<'_>,
-) -> Result<IdempotencyKey, CounterError> {
-    let opener = Opener { age_max_us: i64::MAX, ..using::opener(request) };
-    let read = |mut content: &[u8]| {
-        Some(IdempotencyKey {
-            store: StoreId(content.try_get_u128().ok()?),
-            issued_us: content.try_get_i64().ok()?,
-            nonce: content.try_get_u64().ok()?,
-        })
-    };
-    let content = opener.open(Purpose::Increment, partition.as_bytes(), sealed);
-    content.ok().and_then(read).ok_or(CounterError::BadKey)
 }

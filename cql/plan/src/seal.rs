@@ -21,6 +21,7 @@
 //! If a row is returned with static columns, its context is paired with that of the static row
 //! (`pair`).
 
+pub(super) mod increment;
 pub(super) mod pair;
 
 use blake3::Hasher;

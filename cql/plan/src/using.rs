@@ -14,8 +14,7 @@ use types::{Consistency, CqlType};
 use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::context::BindContext;
 use super::error::{CounterError, PlanError, StaticError};
-use super::idempotency;
-use super::seal::{Opener, Purpose, SealError, pair};
+use super::seal::{Opener, Purpose, SealError, increment, pair};
 
 /// The maximum TTL: twenty years, in seconds.
 pub(super) const TTL_MAX: i32 = 630_720_000;
@@ -129,7 +128,9 @@ impl UsingPlan {
         request: &BindContext<'_>,
     ) -> Result<Option<IdempotencyKey>, PlanError> {
         let Some(key) = &self.idempotency_key else { return Ok(None) };
-        Ok(Some(idempotency::open(&key.bind_proper_value(values)?, &row.partition(), request)?))
+        let key =
+            increment::open(opener(request), &row.partition(), &key.bind_proper_value(values)?);
+        Ok(Some(key.ok_or(CounterError::BadKey)?))
     }
 
     /// Plans the attributes of a BATCH.

@@ -236,6 +236,11 @@ impl StoreIdentity {
         }
     }
 
+    /// Whether the store id was read from disk, so that an earlier process has used it.
+    pub fn is_kept(&self) -> bool {
+        self.origin == Origin::Kept
+    }
+
     /// Whether the host id is new too, so that no other node relies on data that this node once
     /// had.
     pub fn is_of_new_node(&self) -> bool {

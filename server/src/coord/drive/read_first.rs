@@ -24,7 +24,6 @@ use crate::coord::error::ReadError;
 use crate::coord::gather::Hosts;
 use crate::coord::page::MergedPage;
 use crate::faults::Fault;
-use crate::store::identity::Origin;
 
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
 const PATIENCE_PART: u32 = 10;
@@ -40,7 +39,7 @@ impl Coordinator {
     /// those dots, and the stamp then takes a new actor.
     pub(super) fn distrusts_own_shards(&self) -> bool {
         self.clock.now() < self.started + RESTART_CAUTION
-            && self.replica.store_identity().origin == Origin::Kept
+            && self.replica.store_identity().is_kept()
             && !self.faults.on(Fault::SendBeforeFsync)
     }
 
