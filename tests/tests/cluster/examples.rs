@@ -38,12 +38,29 @@ const STORE: [&str; 4] = [
     "INSERT INTO store.orders (id, note) VALUES (2, '')",
 ];
 
+/// The table that `docs/how-to/change-conflict-mode.md` moves. Its first row has siblings.
+const APP: [&str; 5] = [
+    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE app.users (id int PRIMARY KEY, email text) WITH conflict = 'siblings'",
+    "INSERT INTO app.users (id, email) VALUES (1, 'older') USING CONSISTENCY ALL",
+    "INSERT INTO app.users (id, email) VALUES (1, 'newer') USING CONSISTENCY ALL",
+    "INSERT INTO app.users (id, email) VALUES (2, 'only') USING CONSISTENCY ALL",
+];
+
+/// Queries with the results that the pages about merge tables and counters promise.
+const RESULTS: [(&str, &[&str]); 3] = [
+    ("SELECT id, email FROM app.users_v2 WHERE id IN (1, 2)", &["1 | newer", "2 | only"]),
+    ("SELECT email, conflicts(email) FROM shop.users", &["b@example.com | [a@example.com]"]),
+    ("SELECT n, title FROM shop.hits WHERE page = '/'", &["5 | Home"]),
+];
+
 #[test]
 fn the_examples_of_the_manual_run_after_those_of_the_readme() -> Result<()> {
     let cluster = Cluster::builder("examples").start()?;
     // The commands that export from Cassandra work on Starling too, so no JVM is needed.
     let source = Cluster::builder("examples-source").nodes(1).start()?;
     source.define(&STORE)?;
+    cluster.define(&APP)?;
     let reader = Reader::new(&cluster)?;
     for (name, text) in FILES {
         reader.write(name, text)?;
@@ -64,6 +81,10 @@ fn the_examples_of_the_manual_run_after_those_of_the_readme() -> Result<()> {
     assert_eq!(read(&cluster, orders)?, read(&source, orders)?);
     let imported = "SELECT seen FROM shop.visits WHERE page IN ('/one', '/more', '/corrected')";
     assert_eq!(read(&cluster, imported)?.len(), 3);
+    for (select, expected) in RESULTS {
+        let rows = cluster.nodes()[0].client()?.rows_at(select, Consistency::All)?;
+        assert_eq!(rows.shown()?, expected, "{select}");
+    }
     source.finish()?;
     cluster.finish()
 }

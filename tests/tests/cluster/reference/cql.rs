@@ -14,7 +14,7 @@ fn the_cql_page_has_every_type_function_and_reserved_word() -> Result<()> {
     let mut page = Page::read("cql.md")?;
     let name = |text: &str| text.split('<').next().unwrap_or_default().to_owned();
     let listed = page.rows("type").iter().map(|row| name(row.cell(0))).collect();
-    let types = NATIVES.iter().map(|native| native.name).chain(OTHER_NAMES);
+    let types = NATIVES.iter().map(|native| native.name).chain(OTHER_NAMES).chain(["counter"]);
     page.compare("type", &listed, &types.map(name).collect());
 
     let titles = ["function", "result", "meaning", "other names"];
