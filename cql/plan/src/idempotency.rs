@@ -15,7 +15,6 @@ use super::bind::{BoundValues, Markers};
 use super::context::BindContext;
 use super::error::{CounterError, PlanError};
 use super::key::KeyPlan;
-use super::plan::Plan;
 use super::rows::LocalRows;
 use super::seal::increment;
 use super::using::{UsingPlan, Verb};
@@ -85,9 +84,9 @@ impl KeySelect {
         &self,
         values: &BoundValues<'_>,
         request: &BindContext<'_>,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Box<KeyRequest>, PlanError> {
         let row = self.key.bind_row(values)?;
-        Ok(Plan::IdempotencyKey(Box::new(KeyRequest {
+        Ok(Box::new(KeyRequest {
             table: Arc::clone(&self.table),
             token: row.token(),
             level: self.using.read_level(request.consistency)?,
@@ -96,7 +95,7 @@ impl KeySelect {
             secret: request.snapshot.value.secrets.current.clone(),
             issued_us: request.wall_us,
             nonce: request.operation,
-        })))
+        }))
     }
 }
 

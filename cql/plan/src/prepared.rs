@@ -310,7 +310,7 @@ impl Prepared {
             Kind::Definition(definition) => definition.bind(request),
             Kind::Role(command) => command.bind(request),
             Kind::Select(select) => select.bind(&values, request),
-            Kind::Key(select) => select.bind(&values, request),
+            Kind::Key(select) => select.bind(&values, request).map(Plan::IdempotencyKey),
             Kind::System(select) => Ok(select.bind(&values, request)?.into()),
             Kind::Describe(describe) => Ok(Plan::Rows(describe.bind(request.snapshot)?)),
             Kind::Modify(modification) => modification.bind(&values, request),

@@ -60,21 +60,21 @@ fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> 
         || anyhow::Ok(rows(&succeed(&["shell", &host, "-e", items, "--format", "json"])?, "items"));
 
     let python = Python::with(python::DRIVER)?;
-    let [lww, siblings]: [String; 2] = here("python", &host)?;
+    let [plain, siblings]: [String; 2] = here("python", &host)?;
     let seen = "SELECT seen FROM shop.visits WHERE page = '/'";
     let seen =
         || anyhow::Ok(rows(&succeed(&["shell", &host, "-e", seen, "--format", "json"])?, "seen"));
-    printed(python.command("python").args(["-c", &lww]), LIMIT)?;
+    printed(python.command("python").args(["-c", &plain]), LIMIT)?;
     assert_eq!(seen()?, [serde_json::json!(2)]);
     printed(python.command("python").args(["-c", &siblings]), LIMIT)?;
     assert_eq!(carts()?, [serde_json::json!(["bread", "milk", "tea"])], "the siblings are merged");
 
-    let [lww, siblings] = here("rust", &host)?;
+    let [plain, siblings] = here("rust", &host)?;
     let place = place::scratch("connect")?;
     // The driver re-exports `scylla`, which an application would depend on directly.
-    let lww = format!("use starling_driver::scylla;\n{lww}");
-    make_crate(place.path(), &[("lww", &lww), ("siblings", &siblings)])?;
-    for name in ["lww", "siblings"] {
+    let plain = format!("use starling_driver::scylla;\n{plain}");
+    make_crate(place.path(), &[("plain", &plain), ("siblings", &siblings)])?;
+    for name in ["plain", "siblings"] {
         printed(cargo(place.path())?.args(["run", "--bin", name]), BUILD_LIMIT)?;
     }
     assert_eq!(carts()?, [serde_json::json!(["bread", "butter", "milk", "tea"])]);
