@@ -61,7 +61,8 @@ pub struct BenchArgs {
     /// Consistency level.
     #[arg(long, default_value = "QUORUM")]
     level: Consistency,
-    /// Benchmark any CQL server: disallow sibling workloads and do not use the admin port.
+    /// Benchmark any CQL server: disallow sibling and merge workloads and do not use the admin
+    /// port.
     #[arg(long)]
     plain: bool,
     /// Measure the CPU time of this local process instead of using node metrics; may be repeated.
@@ -98,14 +99,16 @@ enum BenchError {
         /// The first error.
         why: String,
     },
-    /// A sibling workload was combined with `--plain`.
+    /// A sibling or merge workload was combined with `--plain`.
     #[error(
-        "{workload}: needs a siblings table, which --plain disables; choose other workloads with \
+        "{workload}: needs a {mode} table, which --plain disables; choose other workloads with \
          --workload"
     )]
     NotPlain {
         /// The workload.
         workload: Workload,
+        /// The conflict mode of its table.
+        mode: &'static str,
     },
     /// The operations of a workload all failed.
     #[error("{workload}: no operation succeeded: {why}")]
@@ -152,10 +155,12 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
     let connected = runtime.block_on(args.access.resolve()?.connect(builder, &hosts));
     let (session, access) = connected.map_err(BenchError::Connect)?;
     access.warn_if_anonymous(&session);
-    if let Some(workload) = args.workload.iter().find(|it| args.plain && it.is_of_siblings()) {
-        return Err(BenchError::NotPlain { workload: *workload });
+    let special = args.workload.iter().find_map(|it| Some((*it, it.special_mode()?)));
+    if let Some((workload, mode)) = special.filter(|_| args.plain) {
+        return Err(BenchError::NotPlain { workload, mode });
     }
-    let tables = runtime.block_on(Tables::prepare(session, args.copies, args.plain))?;
+    let tables = Tables::prepare(session, &args.workload, args.copies, args.plain);
+    let tables = runtime.block_on(tables)?;
     let nodes = match args.pid.as_slice() {
         [] if args.plain => Vec::new(),
         [] => runtime.block_on(tables.nodes())?,

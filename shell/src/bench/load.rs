@@ -5,6 +5,7 @@
 //! latency. This avoids coordinated omission: a one-second stall affects every operation scheduled
 //! during it.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -73,13 +74,8 @@ enum Until {
 impl Load {
     /// Writes every row that one of the workloads reads.
     pub(super) async fn fill(self: &Arc<Self>, workloads: &[Workload]) -> Result<(), String> {
-        let reads = |workload: &&Workload| !matches!(workload, Workload::Write | Workload::Hot);
-        let of_versions = |workload: &&Workload| **workload == Workload::Siblings;
-        let kinds = [
-            (Workload::Siblings, workloads.iter().any(|it| of_versions(&it))),
-            (Workload::Write, workloads.iter().filter(reads).any(|it| !of_versions(&it))),
-        ];
-        for (workload, _) in kinds.into_iter().filter(|(_, is_read)| *is_read) {
+        let fills: BTreeSet<_> = workloads.iter().filter_map(|it| it.filled_by()).collect();
+        for workload in fills {
             let until = Until::Rows(self.keys.into());
             let done = self.work(workload, Pace::Closed, until, FILL_IN_FLIGHT).await;
             if let Some(failure) = done.failure {

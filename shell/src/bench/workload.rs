@@ -12,8 +12,10 @@ use crate::screen::note;
 const KEYSPACE: &str = "starling_bench";
 
 /// A benchmark workload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Workload {
     /// Write rows of a last-write-wins table.
     Write,
@@ -27,12 +29,34 @@ pub(crate) enum Workload {
     Scan,
     /// Write a single row of a last-write-wins table repeatedly.
     Hot,
+    /// Overwrite rows of a merge table.
+    MergeWrite,
+    /// Read rows of a merge table.
+    MergeRead,
+    /// Increment counters, one in each row.
+    Increment,
+    /// Increment a single counter repeatedly.
+    HotIncrement,
 }
 
 impl Workload {
-    /// Whether the workload needs a siblings table.
-    pub(super) fn is_of_siblings(self) -> bool {
-        self == Self::Siblings
+    /// The conflict mode of the workload's table, if a standard CQL server does not have it.
+    pub(super) fn special_mode(self) -> Option<&'static str> {
+        match self {
+            Self::Siblings => Some("siblings"),
+            Self::MergeWrite | Self::MergeRead => Some("merge"),
+            _ => None,
+        }
+    }
+
+    /// The workload that writes the rows that this one reads, on the client or on the replicas.
+    pub(super) fn filled_by(self) -> Option<Self> {
+        match self {
+            Self::Write | Self::Hot | Self::HotIncrement => None,
+            Self::Read | Self::Mixed | Self::Scan => Some(Self::Write),
+            Self::MergeWrite | Self::MergeRead => Some(Self::MergeWrite),
+            Self::Siblings | Self::Increment => Some(self),
+        }
     }
 }
 
@@ -45,6 +69,10 @@ impl fmt::Display for Workload {
             Self::Siblings => "siblings",
             Self::Scan => "scan",
             Self::Hot => "hot",
+            Self::MergeWrite => "merge-write",
+            Self::MergeRead => "merge-read",
+            Self::Increment => "increment",
+            Self::HotIncrement => "hot-increment",
         })
     }
 }
@@ -58,13 +86,20 @@ pub(super) struct Tables {
     scan: Prepared,
     /// The read and the write for the siblings table.
     siblings: Option<(Prepared, Prepared)>,
+    /// The read and the write for the merge table.
+    merge: Option<(Prepared, Prepared)>,
+    increment: Option<Prepared>,
 }
 
 impl Tables {
-    /// Creates any missing tables and prepares the statements. With `plain`, creates only a
-    /// standard CQL table.
+    /// Creates any missing tables and prepares the statements. With `plain`, creates only
+    /// standard CQL tables.
+    ///
+    /// The merge table and the counter table are created only for their workloads, because a
+    /// cluster with older nodes refuses them.
     pub(super) async fn prepare(
         session: Session,
+        workloads: &[Workload],
         copies: u8,
         plain: bool,
     ) -> Result<Self, ExecuteError> {
@@ -72,33 +107,42 @@ impl Tables {
         let keyspace =
             format!("CREATE KEYSPACE IF NOT EXISTS {KEYSPACE} WITH replication = {replication}");
         session.execute(keyspace.as_str()).await?;
-        let tables: &[_] = if plain {
-            &[("cells", "")]
-        } else {
-            &[("cells", " WITH conflict = 'lww'"), ("versions", " WITH conflict = 'siblings'")]
+        let create = async |table: &str, column: &str, mode: Option<&str>| {
+            let options = mode.map(|it| format!(" WITH conflict = '{it}'")).unwrap_or_default();
+            let columns = format!("(k bigint PRIMARY KEY, {column})");
+            let text = format!("CREATE TABLE IF NOT EXISTS {KEYSPACE}.{table} {columns}{options}");
+            session.execute(text.as_str()).await
         };
-        for (table, options) in tables {
-            let create = format!(
-                "CREATE TABLE IF NOT EXISTS {KEYSPACE}.{table} (k bigint PRIMARY KEY, v blob){options}"
-            );
-            session.execute(create.as_str()).await?;
-        }
         let prepare = async |text: &str| {
             let text = text.replace("FROM ", &format!("FROM {KEYSPACE}."));
             let text = text.replace("INTO ", &format!("INTO {KEYSPACE}."));
+            let text = text.replace("UPDATE ", &format!("UPDATE {KEYSPACE}."));
             session.prepare(&text).await.map(Prepared::routed)
         };
+        create("cells", "v blob", (!plain).then_some("lww")).await?;
+        let (mut siblings, mut merge, mut increment) = (None, None, None);
+        if !plain {
+            create("versions", "v blob", Some("siblings")).await?;
+            let read = prepare("SELECT context(), v FROM versions WHERE k = ?").await?;
+            let write = "INSERT INTO versions (k, v) VALUES (?, ?) USING CONTEXT ?";
+            siblings = Some((read, prepare(write).await?));
+        }
+        if workloads.iter().any(|it| matches!(it, Workload::MergeWrite | Workload::MergeRead)) {
+            create("merged", "v blob", Some("merge")).await?;
+            let read = prepare("SELECT v FROM merged WHERE k = ?").await?;
+            merge = Some((read, prepare("INSERT INTO merged (k, v) VALUES (?, ?)").await?));
+        }
+        if workloads.iter().any(|it| matches!(it, Workload::Increment | Workload::HotIncrement)) {
+            create("counters", "n counter", None).await?;
+            increment = Some(prepare("UPDATE counters SET n = n + 1 WHERE k = ?").await?);
+        }
         Ok(Self {
             write: prepare("INSERT INTO cells (k, v) VALUES (?, ?)").await?,
             read: prepare("SELECT v FROM cells WHERE k = ?").await?,
             scan: prepare("SELECT k, v FROM cells WHERE token(k) >= ? LIMIT 1000").await?,
-            siblings: if plain {
-                None
-            } else {
-                let read = prepare("SELECT context(), v FROM versions WHERE k = ?").await?;
-                let write = "INSERT INTO versions (k, v) VALUES (?, ?) USING CONTEXT ?";
-                Some((read, prepare(write).await?))
-            },
+            siblings,
+            merge,
+            increment,
             session,
         })
     }
@@ -133,7 +177,13 @@ impl Tables {
             Workload::Mixed => choice.is_multiple_of(2),
             workload => workload == Workload::Write,
         };
+        let merge = || self.merge.as_ref().ok_or("there is no merge table");
+        let increment = || self.increment.as_ref().ok_or("there is no counter table");
         match workload {
+            Workload::MergeRead => self.send(&merge()?.0, vec![key]).await?,
+            Workload::MergeWrite => self.send(&merge()?.1, vec![key, Some(value.clone())]).await?,
+            Workload::Increment => self.send(increment()?, vec![key]).await?,
+            Workload::HotIncrement => self.send(increment()?, vec![bytes(0)]).await?,
             Workload::Hot => self.send(&self.write, vec![bytes(0), Some(value.clone())]).await?,
             Workload::Scan => self.send(&self.scan, vec![bytes(choice.cast_signed())]).await?,
             Workload::Siblings => {
