@@ -82,7 +82,7 @@ pub struct Coordinator {
 pub struct Column {
     /// The name. For a selector without AS, this is its text, such as `context()`.
     pub name: String,
-    /// The type, or `None` if Starling does not support it.
+    /// The type, or `None` if Starling does not support it. A counter is a [`CqlType::Bigint`].
     pub kind: Option<CqlType>,
 }
 

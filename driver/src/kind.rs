@@ -1,6 +1,7 @@
-//! Converts the `scylla` crate's column types to [`CqlType`].
+//! Converts the `scylla` crate's column types to [`CqlType`]. A counter is treated as a `bigint`.
 
 use scylla::cluster::metadata::{CollectionType, ColumnType, NativeType, UserDefinedType};
+use scylla::frame::response::result::ColumnSpec;
 use types::{CqlType, UserType};
 
 /// Converts a type. Returns `None` if Starling does not support it.
@@ -23,10 +24,30 @@ pub(crate) fn known(theirs: &ColumnType<'_>) -> Option<CqlType> {
     }
 }
 
+pub(crate) fn is_counter(theirs: &ColumnType<'_>) -> bool {
+    matches!(theirs, ColumnType::Native(NativeType::Counter))
+}
+
+/// Returns the columns with `bigint` in place of `counter`, or `None` if there is no counter.
+///
+/// The `scylla` crate accepts only its own type `Counter` for a counter. If a Rust type does not
+/// match the real columns, the driver tries these, so that an `i64` works too.
+pub(crate) fn counters_as_bigints<'a>(columns: &[ColumnSpec<'a>]) -> Option<Vec<ColumnSpec<'a>>> {
+    let as_bigint = |column: &ColumnSpec<'a>| {
+        if !is_counter(column.typ()) {
+            return column.clone();
+        }
+        let bigint = ColumnType::Native(NativeType::BigInt);
+        ColumnSpec::owned(column.name().to_owned(), bigint, column.table_spec().to_owned())
+    };
+    let has_counter = columns.iter().any(|column| is_counter(column.typ()));
+    has_counter.then(|| columns.iter().map(as_bigint).collect())
+}
+
 fn simple(native: &NativeType) -> Option<CqlType> {
     Some(match native {
         NativeType::Ascii => CqlType::Ascii,
-        NativeType::BigInt => CqlType::Bigint,
+        NativeType::BigInt | NativeType::Counter => CqlType::Bigint,
         NativeType::Blob => CqlType::Blob,
         NativeType::Boolean => CqlType::Boolean,
         NativeType::Double => CqlType::Double,
@@ -92,11 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_is_not_known_makes_the_whole_unknown() {
-        let typ = CollectionType::List(Box::new(native(NativeType::Counter)));
-        assert_eq!(known(&ColumnType::Collection { frozen: false, typ }), None);
-        assert_eq!(known(&native(NativeType::Counter)), None);
-        let fields = vec![native(NativeType::Int), native(NativeType::Counter)];
-        assert_eq!(known(&ColumnType::Tuple(fields)), None);
+    fn a_counter_is_a_bigint() {
+        assert_eq!(known(&native(NativeType::Counter)), Some(CqlType::Bigint));
     }
 }

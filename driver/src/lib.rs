@@ -10,6 +10,8 @@
 //! - *With statements*: [`Prepared::bind_values`] and [`Session::rows`] take and return Rust values.
 //!   [`Session::execute`] uses [`Value`] and [`CqlType`], for types that are known only at run time.
 //!
+//! [`RowRef::increment`] and [`Session::increment`] add to counters exactly once, despite timeouts.
+//!
 //! A secured cluster needs [`Builder::user`] and [`Builder::tls`], with the Cargo feature `tls`.
 //!
 //! Consistency levels are [`Consistency`] values. Errors report the coordinator, how many replicas
@@ -63,8 +65,10 @@ mod causal;
 mod context;
 mod error;
 mod home;
+mod increment;
 mod kind;
 mod login;
+mod pace;
 mod policies;
 mod request;
 pub mod resolve;
@@ -96,9 +100,10 @@ pub use answer::{Answer, Column, Coordinator, ReadError, Row};
 pub use causal::{CausalSession, Token, TokenError};
 pub use context::Context;
 pub use error::{BindError, ConnectError, ExecuteError, ServerError, ServerErrorKind};
+pub use increment::{Increment, IncrementError, PreparedIncrement};
 pub use request::{Prepared, Request};
 pub use resolve::Resolve;
-pub use schema::{KeyColumn, Schema, Table};
+pub use schema::{ConflictMode, KeyColumn, Schema, Table};
 pub use session::{Builder, Pages, Session};
 pub use stream::RowStream;
 pub use table::{RangeRef, Removal, RowRef, TableError, TableRef, TypedRow};

@@ -100,7 +100,8 @@ impl Builder {
     }
 
     /// Sets the retry policy. Writes are not marked idempotent, so the policies of `scylla` do not
-    /// retry a write that may have been applied. A policy that did would create duplicate siblings.
+    /// retry a write that may have been applied. A policy that did would create duplicate siblings,
+    /// and count increments twice.
     ///
     /// ```
     /// use std::sync::Arc;

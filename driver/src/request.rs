@@ -130,7 +130,8 @@ impl Request {
 
     /// Marks the request as safe to retry after a failure. Use this for SELECT. Writes are not
     /// idempotent: a write that is sent twice leaves two siblings, unless the context of the second
-    /// covers the first.
+    /// covers the first. An increment that is sent twice counts twice: use
+    /// [`Session::increment`](crate::Session::increment).
     ///
     /// ```no_run
     /// use starling_driver::{ExecuteError, Request, Session};
@@ -175,7 +176,7 @@ impl From<String> for Request {
 /// ```
 #[derive(Debug, Clone)]
 pub struct Prepared {
-    statement: PreparedStatement,
+    pub(crate) statement: PreparedStatement,
     markers: Vec<Column>,
 }
 
@@ -281,7 +282,7 @@ impl Prepared {
         Ok(self.request(values.into()))
     }
 
-    fn request(&self, values: Values) -> Request {
+    pub(crate) fn request(&self, values: Values) -> Request {
         Request::new(What::Prepared(Box::new(self.statement.clone()), values))
     }
 

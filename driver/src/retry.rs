@@ -2,7 +2,8 @@
 //!
 //! Unavailable and timeout errors are final, because another coordinator would report the same. A
 //! request that may have been executed is retried only if it is idempotent. A repeated write would
-//! create a duplicate sibling, because its context does not cover the first attempt.
+//! create a duplicate sibling, because its context does not cover the first attempt. A repeated
+//! increment would count twice.
 
 use scylla::errors::{DbError, RequestAttemptError};
 use scylla::policies::retry::{RequestInfo, RetryDecision, RetryPolicy, RetrySession};
@@ -46,6 +47,7 @@ fn is_helped_by_another_node(error: &RequestAttemptError, is_idempotent: bool) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use scylla::errors::{BrokenConnectionError, BrokenConnectionErrorKind, WriteType};
     use scylla::statement::Consistency;
 
     fn server(error: DbError) -> RequestAttemptError {
@@ -64,6 +66,16 @@ mod tests {
             assert!(is_helped_by_another_node(&server(error.clone()), true));
             assert!(!is_helped_by_another_node(&server(error), false));
         }
+    }
+
+    #[test]
+    fn an_increment_is_not_repeated_after_a_timeout_or_a_lost_connection() {
+        let (consistency, write_type) = (Consistency::Quorum, WriteType::Counter);
+        let timeout = DbError::WriteTimeout { consistency, received: 1, required: 2, write_type };
+        assert!(!is_helped_by_another_node(&server(timeout), false));
+        let lost = BrokenConnectionError::from(BrokenConnectionErrorKind::ChannelError);
+        assert!(!is_helped_by_another_node(&RequestAttemptError::from(lost), false));
+        assert!(!crate::Request::from("UPDATE t SET n = n + 1 WHERE k = 1").is_idempotent);
     }
 
     #[test]

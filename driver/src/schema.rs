@@ -1,11 +1,78 @@
-//! Schema metadata: keyspaces, tables and primary keys.
+//! Schema metadata: keyspaces, tables, primary keys and conflict modes.
 
 use std::collections::BTreeMap;
 
 use scylla::cluster::{ClusterState, metadata};
-use types::CqlType;
+use types::{CqlType, Value};
 
-use crate::kind;
+use crate::{ExecuteError, Request, Session, kind};
+
+/// How a table handles concurrent writes; see [`Session::conflict_mode`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConflictMode {
+    /// Concurrent versions of a row are kept until a write with their context replaces them.
+    Siblings,
+    /// Last write wins: timestamps order the writes of each cell.
+    Lww,
+    /// Causality orders the writes of each cell, and a read returns one row.
+    Merge,
+}
+
+impl Session {
+    /// Asks a node for a table's conflict mode. Returns `None` if there is no such table.
+    ///
+    /// ```no_run
+    /// use starling_driver::{ConflictMode, ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
+    ///     if session.conflict_mode("shop", "carts").await? == Some(ConflictMode::Siblings) {
+    ///         println!("writes to shop.carts need contexts");
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn conflict_mode(
+        &self,
+        keyspace: &str,
+        table: &str,
+    ) -> Result<Option<ConflictMode>, ExecuteError> {
+        let [keyspace, table] = [keyspace, table].map(|name| Value::Text(name.to_owned()));
+        let select = format!(
+            "SELECT conflict FROM system_views.tables \
+             WHERE keyspace_name = {keyspace} AND table_name = {table}"
+        );
+        let answer = self.execute(Request::from(select).idempotent()).await?;
+        let Some(row) = answer.rows.first() else { return Ok(None) };
+        let name = String::from_utf8_lossy(row.raw(0).map_or(&[][..], |name| &name[..]));
+        Ok(Some(match &*name {
+            "siblings" => ConflictMode::Siblings,
+            "lww" => ConflictMode::Lww,
+            "merge" => ConflictMode::Merge,
+            _ => return Err(ExecuteError::malformed(format!("unknown conflict mode {name:?}"))),
+        }))
+    }
+
+    /// Returns the names of a table's counters in alphabetical order, from the cached schema.
+    /// Returns `None` if the session does not know the table (yet).
+    ///
+    /// ```no_run
+    /// use starling_driver::Session;
+    ///
+    /// fn example(session: &Session) {
+    ///     for name in session.counter_columns("site", "hits").unwrap_or_default() {
+    ///         println!("{name} is a counter");
+    ///     }
+    /// }
+    /// ```
+    pub fn counter_columns(&self, keyspace: &str, table: &str) -> Option<Vec<String>> {
+        self.with_table(keyspace, table, |table| {
+            let mut names = columns(table);
+            names.retain(|name| kind::is_counter(&table.columns[name].typ));
+            names
+        })
+    }
+}
 
 /// The primary key of a table.
 ///

@@ -256,8 +256,9 @@ impl Session {
         self.with_table(keyspace, table, Table::new)?
     }
 
-    /// Returns a handle to a siblings table, whose rows are read and written as Rust values. The
-    /// name uses CQL syntax, with an optional keyspace: `shop.carts`, `"Shop".carts`, `carts`.
+    /// Returns a handle to a siblings table or a merge table, whose rows are read and written as
+    /// Rust values. The name uses CQL syntax, with an optional keyspace: `shop.carts`,
+    /// `"Shop".carts`, `carts`.
     ///
     /// ```no_run
     /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};

@@ -4,10 +4,15 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
-use scylla::deserialize::row::DeserializeRow;
-use scylla::response::query_result::QueryResult;
+use scylla::deserialize::row::{ColumnIterator, DeserializeRow};
+use scylla::deserialize::{DeserializationError, FrameSlice};
+use scylla::frame::response::result::ColumnSpec;
+use scylla::response::query_result::{QueryResult, QueryRowsResult};
+use scylla::serialize::writers::RowWriter;
 
+use crate::kind::counters_as_bigints;
 use crate::{ExecuteError, Pages, TableError};
 
 /// The rows of a result as Rust values. The next page is fetched when the current one is used up,
@@ -81,6 +86,37 @@ where
     T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
 {
     let page = page.into_rows_result().map_err(|error| error.to_string())?;
-    let rows = page.rows::<T>().map_err(|error| error.to_string())?;
-    rows.collect::<Result<_, _>>().map_err(|error| error.to_string())
+    match page.rows::<T>() {
+        Ok(rows) => rows.collect::<Result<_, _>>().map_err(|error| error.to_string()),
+        Err(error) => match counters_as_bigints(page.column_specs().as_slice()) {
+            Some(columns) => decode_as(&page, &columns),
+            None => Err(error.to_string()),
+        },
+    }
+}
+
+/// Decodes the rows of a page as if it had these columns.
+fn decode_as<T>(page: &QueryRowsResult, columns: &[ColumnSpec<'_>]) -> Result<Vec<T>, String>
+where
+    T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
+{
+    <T as DeserializeRow<'_, '_>>::type_check(columns).map_err(|error| error.to_string())?;
+    let decode = |row: Result<ColumnIterator<'_, '_>, DeserializationError>| {
+        // The iterator cannot be given other columns, so the row is serialized again.
+        let mut bytes = Vec::new();
+        let mut writer = RowWriter::new(&mut bytes);
+        for column in row? {
+            let cell = writer.make_cell_writer();
+            match column?.slice {
+                Some(value) => {
+                    cell.set_value(value.as_slice()).map_err(DeserializationError::new)?
+                }
+                None => cell.set_null(),
+            };
+        }
+        let bytes = Bytes::from(bytes);
+        T::deserialize(ColumnIterator::new(columns, FrameSlice::new(&bytes)))
+    };
+    let rows = page.rows::<ColumnIterator<'_, '_>>().map_err(|error| error.to_string())?;
+    rows.map(decode).collect::<Result<_, _>>().map_err(|error| error.to_string())
 }

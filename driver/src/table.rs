@@ -1,4 +1,4 @@
-//! Typed access to siblings tables: rows as Rust values.
+//! Typed access to siblings tables and merge tables: rows as Rust values.
 //!
 //! ```text
 //! session.table("shop.carts")    a TableRef: a name and an optional consistency level
@@ -6,6 +6,7 @@
 //!        .read::<Cart>()         its Versions: siblings, newest first, and their context
 //!        .write(&cart, context)  replaces exactly the versions that the context covers
 //!        .update(|versions| …)   reads, merges and writes until one version is left
+//!        .increment("n", 1)      adds to a counter exactly once
 //!        .partition(("alice",))  a RangeRef: the rows of one partition, or of a slice of it
 //!        .versions::<Line>()     a stream with the Versions of each row
 //! ```
@@ -16,7 +17,6 @@
 mod cells;
 mod error;
 mod handle;
-mod pace;
 mod place;
 mod range;
 mod shape;
@@ -32,7 +32,7 @@ pub use error::TableError;
 pub use handle::{Removal, RowRef, TableRef};
 pub use range::RangeRef;
 pub(crate) use shape::short_name;
-pub(crate) use statements::StatementCache;
+pub(crate) use statements::{StatementCache, quote};
 
 /// A Rust type that a row can be read into and written from: one that derives
 /// [`DeserializeRow`](macro@crate::DeserializeRow) and [`SerializeRow`](macro@crate::SerializeRow).
@@ -40,7 +40,8 @@ pub(crate) use statements::StatementCache;
 /// Each field maps to the column of the same name, or to the one given by
 /// `#[scylla(rename = "…")]`. A field for a nullable column must be an `Option` or have
 /// `#[scylla(default_when_null)]`. Columns without a field are left unchanged. Key columns may have
-/// fields, and are then read too.
+/// fields, and are then read too. A counter is read as an `i64`; a type with such a field cannot be
+/// written.
 ///
 /// The session learns of new columns [within a minute](crate::Session::schema). Until then, writing
 /// a type that covers all known columns sets a newly added column to null. If you alter a table

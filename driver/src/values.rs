@@ -6,6 +6,8 @@ use scylla::serialize::SerializationError;
 use scylla::serialize::row::{RowSerializationContext, SerializeRow};
 use scylla::serialize::writers::RowWriter;
 
+use crate::kind::counters_as_bigints;
+
 /// Serialized values, one for each marker or column.
 #[derive(Debug, Clone)]
 pub(crate) struct Values(pub(crate) Vec<Cell>);
@@ -22,6 +24,16 @@ pub(crate) enum Cell {
 impl Values {
     /// Serializes a tuple or a struct in the order of these columns.
     pub(crate) fn serialized<T: SerializeRow + ?Sized>(
+        row: &T,
+        columns: &[ColumnSpec<'_>],
+    ) -> Result<Self, String> {
+        Self::serialized_as(row, columns).or_else(|error| match counters_as_bigints(columns) {
+            Some(columns) => Self::serialized_as(row, &columns),
+            None => Err(error),
+        })
+    }
+
+    fn serialized_as<T: SerializeRow + ?Sized>(
         row: &T,
         columns: &[ColumnSpec<'_>],
     ) -> Result<Self, String> {

@@ -139,6 +139,11 @@ impl RowGuard {
         Self(None)
     }
 
+    /// Whether the guard belongs to a causal session.
+    pub(crate) fn is_causal(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Returns the latest context, or `None` if the session has not seen the row.
     pub(crate) fn context(&self) -> Option<Context> {
         let (slot, _) = self.0.as_ref()?;

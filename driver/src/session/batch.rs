@@ -18,8 +18,8 @@ impl Session {
     ///
     /// Values are already serialized, and `None` binds null. The batch is routed to a replica of
     /// its first row, so the rows should share [replicas](Self::replicas_of). If that node is lost,
-    /// the batch is retried on another node. Do not use this for siblings tables, because rows may
-    /// be written twice.
+    /// the batch is retried on another node. Do not use this for siblings tables or for increments,
+    /// because rows may be written twice.
     ///
     /// ```no_run
     /// use starling_driver::{ExecuteError, Session};

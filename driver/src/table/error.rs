@@ -1,6 +1,6 @@
 //! Why a typed row could not be read or written.
 
-use crate::ExecuteError;
+use crate::{ExecuteError, IncrementError};
 
 /// Why an operation on a typed row failed.
 ///
@@ -106,6 +106,22 @@ pub enum TableError {
         /// Whether the row was returned by a write, which therefore succeeded.
         was_written: bool,
     },
+    /// The table has no counter with this name. Nothing was sent.
+    #[error("{table} has no counter {column}")]
+    NoCounter {
+        /// The table.
+        table: String,
+        /// The name.
+        column: String,
+    },
+    /// An increment failed. [`TableError::may_have_applied`] says whether it may have counted.
+    #[error("incrementing a counter of {table}: {source}")]
+    Increment {
+        /// The table.
+        table: String,
+        /// The cause.
+        source: IncrementError,
+    },
 }
 
 /// Returns the "may have been applied" suffix, unless the text of `source` already has it.
@@ -132,6 +148,7 @@ impl TableError {
     pub fn may_have_applied(&self) -> bool {
         match self {
             Self::Write { source, .. } => source.may_have_applied(),
+            Self::Increment { source, .. } => source.may_have_applied(),
             Self::Value { was_written, .. } => *was_written,
             _ => false,
         }
@@ -185,6 +202,7 @@ impl TableError {
     pub fn execute_error(&self) -> Option<&ExecuteError> {
         match self {
             Self::Read { source, .. } | Self::Write { source, .. } => Some(source),
+            Self::Increment { source, .. } => Some(source.execute_error()),
             _ => None,
         }
     }

@@ -8,9 +8,11 @@ use super::{RangeRef, TableError, TypedRow, update};
 use crate::causal::Memory;
 use crate::{Context, Resolve, Session, Versions};
 
-/// A handle to a siblings table; see [`Session::table`](crate::Session::table) and
+/// A handle to a siblings table or a merge table; see [`Session::table`](crate::Session::table) and
 /// [`CausalSession::table`](crate::CausalSession::table). No request is sent until a row is
 /// accessed.
+///
+/// A row of a merge table has at most one version, because the server merges concurrent writes.
 ///
 /// ```no_run
 /// use std::collections::BTreeSet;
@@ -86,7 +88,7 @@ impl<'s> TableRef<'s> {
     }
 }
 
-/// One row of a siblings table, by its primary key.
+/// One row of a siblings table or a merge table, by its primary key.
 ///
 /// ```no_run
 /// use std::collections::BTreeSet;
@@ -162,8 +164,9 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// Writes a value that replaces the versions covered by `seen`. Returns the row's versions on
     /// the replica that stamped the write: one, or more if there were concurrent writes.
     ///
-    /// With [`Context::nothing`] the write replaces nothing. A causal session accepts only its
-    /// latest context for the row ([`TableError::Outdated`]).
+    /// With [`Context::nothing`] the write replaces nothing in a siblings table. In a merge table
+    /// it replaces all earlier values of its columns. A causal session accepts only its latest
+    /// context for the row ([`TableError::Outdated`]).
     ///
     /// ```no_run
     /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
@@ -210,6 +213,35 @@ impl<K: SerializeRow> RowRef<'_, K> {
         Ok(Removal { context, left })
     }
 
+    /// Adds `amount` to a counter exactly once, and retries for up to 30 seconds. `counter` is the
+    /// column's exact name, without quotes. [`Session::increment`] does the same for several
+    /// counters, for static counters, or with another time limit.
+    ///
+    /// # Errors
+    /// Unless [`TableError::may_have_applied`], nothing was written and the call can be repeated.
+    ///
+    /// ```no_run
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
+    ///
+    /// // CREATE TABLE site.hits (page text PRIMARY KEY, n counter)
+    /// #[derive(DeserializeRow, SerializeRow)]
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Hits {
+    ///     n: i64,
+    /// }
+    ///
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let home = session.table("site.hits").key(("/",));
+    ///     home.increment("n", 1).await?;
+    ///     let hits = home.read::<Hits>().await?.newest().map_or(0, |hits| hits.n);
+    ///     println!("{hits} hits");
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn increment(&self, counter: &str, amount: i64) -> Result<(), TableError> {
+        RowAccess::untyped(self).await?.increment(counter, amount).await
+    }
+
     /// Reads the row, merges its versions with `merge`, and writes the result in their place. If
     /// there are concurrent writes, it repeats with random backoff, for up to eight attempts in
     /// total.
@@ -220,6 +252,10 @@ impl<K: SerializeRow> RowRef<'_, K> {
     ///
     /// The result has more than one version only if other clients kept writing. No data is lost in
     /// that case.
+    ///
+    /// On a merge table, `merge` is called once. The elements that concurrent writers add to sets
+    /// and maps all remain. Of concurrent values of another column, the server shows one and lists
+    /// the others in `conflicts()`.
     ///
     /// # Errors
     /// Transient errors are retried if nothing was written. If a write may have been applied, the
@@ -265,7 +301,8 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// place. After a race, it resolves the current versions again but does not apply `change`
     /// again.
     ///
-    /// If the row is empty, `change` is applied to `T::default()`.
+    /// If the row is empty, `change` is applied to `T::default()`. On a merge table the resolver is
+    /// never called; see [`RowRef::update`].
     ///
     /// # Errors
     /// Like [`RowRef::update`], except that calling this method again after a write that may have

@@ -16,7 +16,7 @@ use super::statements::{Statement, Statements, WriteForm};
 use super::stored::{self, Unreadable};
 use super::{KeyCells, TableError, TypedRow};
 use crate::causal::RowGuard;
-use crate::{Context, ExecuteError, Request, Session, Versions};
+use crate::{Context, ExecuteError, Increment, IncrementError, Request, Session, Versions};
 
 /// One row of one table, with the statements for one Rust type. In a causal session it also holds
 /// the row's lock and latest context.
@@ -106,6 +106,34 @@ impl<'s> RowAccess<'s> {
         Ok((context, left))
     }
 
+    /// Adds to a counter exactly once.
+    ///
+    /// A causal session sends its latest context, so the context that it gets back covers both the
+    /// increment and everything that it has seen.
+    pub(super) async fn increment(&mut self, counter: &str, amount: i64) -> Result<(), TableError> {
+        let table = || self.statements.table.clone();
+        if !self.statements.shape.has_counter(counter) {
+            return Err(TableError::NoCounter { table: table(), column: counter.to_owned() });
+        }
+        let failed = |source| TableError::Increment { table: table(), source };
+        let unsent = |error| failed(IncrementError::NotApplied(error));
+        let seen = self.seen.context();
+        let statement =
+            self.statements.increment(self.session, counter, seen.is_some(), self.seen.is_causal());
+        let statement = statement.await.map_err(unsent)?;
+        let amount = Bytes::copy_from_slice(&amount.to_be_bytes());
+        let values = seen.map(|seen| seen.bytes()).into_iter().chain([amount]).map(Some);
+        let increment = statement.bind_raw(values.chain(self.key_values()).collect());
+        let increment =
+            increment.map_err(|error| unsent(ExecuteError::Unsent { why: error.to_string() }))?;
+        let increment = self.level.into_iter().fold(increment, Increment::at);
+        let answer = self.session.increment(increment).await.map_err(failed)?;
+        if let Some(context) = answer.rows.first().and_then(|row| row.raw(0)) {
+            self.seen.saw(&Context::from_bytes(context.to_vec()));
+        }
+        Ok(())
+    }
+
     /// A causal session may write only with its latest context. Otherwise the write would not cover
     /// what the session has seen since.
     fn check_current(&self, seen: &Context) -> Result<(), TableError> {
@@ -136,6 +164,10 @@ impl<'s> RowAccess<'s> {
     fn write_values<T: TypedRow>(&self, value: &T, seen: &Context) -> Result<Cells, TableError> {
         let shape = &self.statements.shape;
         let unfit = |why| self.unfit::<T>(why);
+        if let Some(counter) = shape.mapped_counter() {
+            let why = format!("only increment() changes the counter {counter}: omit its field");
+            return Err(unfit(why));
+        }
         let named = cells(value, &shape.named).map_err(unfit)?;
         let mut regular = Vec::with_capacity(named.len());
         for (column, cell) in shape.named.iter().zip(named) {

@@ -104,9 +104,9 @@ impl<'s> RangeRef<'s> {
         Self { page_rows: Some(rows), ..self }
     }
 
-    /// Reads the versions of each row of a siblings table. Their context can be used to
-    /// [write](crate::RowRef::write) the row. Give `T` fields for the key columns to tell the rows
-    /// apart.
+    /// Reads the versions of each row of a siblings table or a merge table. Their context can be
+    /// used to [write](crate::RowRef::write) the row. Give `T` fields for the key columns to tell
+    /// the rows apart.
     pub fn versions<T: TypedRow>(self) -> RowStream<'s, Versions<T>> {
         self.stream::<T, _>(&["context()", "sibling_count()"], |page| {
             let mut rows = stored::rows(page)?;

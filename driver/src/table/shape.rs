@@ -11,6 +11,7 @@ use scylla::deserialize::row::{BuiltinTypeCheckError, BuiltinTypeCheckErrorKind,
 use scylla::frame::response::result::{ColumnSpec, TableSpec};
 
 use super::TypedRow;
+use crate::kind::{counters_as_bigints, is_counter};
 
 /// A table's columns, its key columns, and the columns that a type maps.
 #[derive(Debug)]
@@ -70,6 +71,16 @@ impl Shape {
         self.key.iter().position(|column| column.name() == name)
     }
 
+    /// Returns the name of a counter that the type maps.
+    pub(super) fn mapped_counter(&self) -> Option<&str> {
+        self.named.iter().find(|column| is_counter(column.typ())).map(ColumnSpec::name)
+    }
+
+    /// Whether the table has a counter with this name.
+    pub(super) fn has_counter(&self, name: &str) -> bool {
+        self.all.iter().any(|(column, kind)| column == name && is_counter(kind))
+    }
+
     /// Whether the type maps all non-key columns.
     pub(super) fn is_whole(&self) -> bool {
         self.regular().count() + self.key.len() == self.all.len()
@@ -89,6 +100,16 @@ fn all_columns(keyspace: &str, name: &str, table: &metadata::Table) -> Vec<Colum
 
 /// Returns the columns for which the type has a field.
 fn named<T: TypedRow>(
+    mut columns: Vec<ColumnSpec<'static>>,
+) -> Result<Vec<ColumnSpec<'static>>, TypeCheckError> {
+    let Some(as_bigints) = counters_as_bigints(&columns) else { return matching::<T>(columns) };
+    let found = matching::<T>(columns.clone()).or_else(|_| matching::<T>(as_bigints))?;
+    columns.retain(|column| found.iter().any(|it| it.name() == column.name()));
+    Ok(columns)
+}
+
+/// Removes columns until the type's check passes.
+fn matching<T: TypedRow>(
     mut columns: Vec<ColumnSpec<'static>>,
 ) -> Result<Vec<ColumnSpec<'static>>, TypeCheckError> {
     loop {

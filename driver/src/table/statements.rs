@@ -14,7 +14,7 @@ use scylla::frame::response::result::ColumnSpec;
 use tokio::sync::OnceCell;
 
 use super::shape::Shape;
-use crate::{ExecuteError, Prepared, Session};
+use crate::{ExecuteError, Prepared, PreparedIncrement, Session};
 
 /// The clause that passes a causal context.
 const USING: &str = " USING CONTEXT ?";
@@ -38,7 +38,7 @@ impl Texts {
         let key: Vec<_> = shape.key.iter().map(quoted).collect();
         let regular: Vec<_> = shape.regular().map(quoted).collect();
         let shown: Vec<_> = shape.named.iter().map(|it| format!(", {}", quoted(it))).collect();
-        let is_key = key.iter().map(|name| format!("{name} = ?")).collect::<Vec<_>>().join(" AND ");
+        let is_key = key_relations(shape);
         let shown = format!("context(), sibling_count(){}", shown.concat());
         let read = format!("SELECT {shown} FROM {table} WHERE {is_key}");
         let write = |using: &str| {
@@ -95,6 +95,8 @@ pub(super) struct Statements {
     pub(super) quoted_table: String,
     /// The reads of ranges, by their text. The clustering key limits how many there can be.
     ranges: Mutex<BTreeMap<String, Arc<Statement>>>,
+    /// The increments, by their text. Each counter has at most three.
+    increments: Mutex<BTreeMap<String, Arc<OnceCell<PreparedIncrement>>>>,
 }
 
 impl Statements {
@@ -113,6 +115,7 @@ impl Statements {
             delete_over: Statement::new(texts.delete_over),
             quoted_table,
             ranges: Mutex::default(),
+            increments: Mutex::default(),
             shape,
         }
     }
@@ -121,6 +124,30 @@ impl Statements {
     pub(super) fn range(&self, text: String) -> Arc<Statement> {
         let mut ranges = self.ranges.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(ranges.entry(text).or_insert_with_key(|it| Arc::new(Statement::new(it.clone()))))
+    }
+
+    /// Returns the statement that adds to a counter. Its markers are the context if
+    /// `takes_context` is set, the amount and the key.
+    pub(super) async fn increment(
+        &self,
+        session: &Session,
+        counter: &str,
+        takes_context: bool,
+        returns_context: bool,
+    ) -> Result<PreparedIncrement, ExecuteError> {
+        let (table, counter) = (&self.quoted_table, quote(counter));
+        let using = if takes_context { " AND CONTEXT ?" } else { "" };
+        let returning = if returns_context { " RETURNING context()" } else { "" };
+        let text = format!(
+            "UPDATE {table} USING IDEMPOTENCY KEY ?{using} SET {counter} = {counter} + ? \
+             WHERE {}{returning}",
+            key_relations(&self.shape)
+        );
+        let cell = {
+            let mut increments = self.increments.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(increments.entry(text.clone()).or_default())
+        };
+        cell.get_or_try_init(|| session.prepare_increment(&text)).await.cloned()
     }
 }
 
@@ -168,8 +195,14 @@ impl StatementCache {
     }
 }
 
+/// Returns the relations of a WHERE clause that selects one row.
+fn key_relations(shape: &Shape) -> String {
+    let relations = shape.key.iter().map(|column| format!("{} = ?", quote(column.name())));
+    relations.collect::<Vec<_>>().join(" AND ")
+}
+
 /// Quotes a name as a CQL identifier.
-pub(super) fn quote(name: &str) -> String {
+pub(crate) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

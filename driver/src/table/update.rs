@@ -1,8 +1,8 @@
 //! The read-merge-write loop, which repeats while there are concurrent writes.
 
-use super::pace::Backoff;
 use super::place::RowAccess;
 use super::{TableError, TypedRow};
+use crate::pace::Backoff;
 use crate::{Context, Versions};
 
 /// Reads the row, retrying transient errors.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// The maximum number of attempts.
-pub(super) const TRIES_MAX: u32 = 8;
+const TRIES_MAX: u32 = 8;
 
 /// The upper bound of the first delay.
 const FIRST_MAX: Duration = Duration::from_millis(10);
@@ -14,23 +14,33 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The backoff state of one operation.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+pub(crate) struct Backoff {
     failed: u32,
 }
 
 impl Backoff {
     /// Sleeps before the next attempt. Returns `false` immediately if no attempts are left.
-    pub(super) async fn wait(&mut self) -> bool {
+    pub(crate) async fn wait(&mut self) -> bool {
         let Some(longest) = self.next() else { return false };
         tokio::time::sleep(longest.mul_f64(chance())).await;
         true
     }
 
+    /// Sleeps before the next attempt of an operation that is limited by time, not by attempts.
+    pub(crate) async fn pause(&mut self) {
+        tokio::time::sleep(self.longest().mul_f64(chance())).await;
+    }
+
     /// Returns the upper bound of the next delay, or `None` after the last attempt.
     fn next(&mut self) -> Option<Duration> {
-        self.failed += 1;
-        let doubled = FIRST_MAX.saturating_mul(1 << (self.failed - 1).min(16));
-        (self.failed < TRIES_MAX).then_some(doubled.min(WAIT_MAX))
+        let longest = self.longest();
+        (self.failed < TRIES_MAX).then_some(longest)
+    }
+
+    /// Counts a failed attempt, and returns the upper bound of the delay after it.
+    fn longest(&mut self) -> Duration {
+        self.failed = self.failed.saturating_add(1);
+        FIRST_MAX.saturating_mul(1 << (self.failed - 1).min(16)).min(WAIT_MAX)
     }
 }
 
