@@ -10,10 +10,11 @@
 //! - Only a bounded number of pages or rows is in memory.
 //! - After any interruption, the same COPY `WITH RESUME = true` gives the same result as an
 //!   uninterrupted one: no row is lost or duplicated. If a delayed write does create a duplicate,
-//!   COPY reports it.
+//!   COPY reports it. An import into a table with counters cannot be resumed, and says so.
 //! - An export of a siblings table has every version. Importing it into an empty table recreates
 //!   the conflicts.
 
+mod counters;
 mod csv;
 mod detect;
 mod dialect;
@@ -36,11 +37,13 @@ mod input;
 mod jsonl;
 mod late;
 mod ledger;
+mod locks;
 mod options;
 mod progress;
 mod ranges;
 mod record;
 mod records;
+mod repeats;
 mod retry;
 mod spelling;
 mod state;
@@ -52,13 +55,13 @@ mod writer;
 
 use std::fmt::Write as _;
 
-use driver::Session;
+use driver::{ConflictMode, Session};
 
 pub(crate) use error::CopyError;
 pub(crate) use form::{CopyCommand, FormError, is_copy};
 
 use form::Direction;
-use options::Options;
+use options::{Options, Versions};
 use record::Layout;
 use retry::Retries;
 use spelling::Spelling;
@@ -87,6 +90,9 @@ impl CopyCommand {
         if let Some(encoding) = self.options.encoding {
             write!(more, ", {}", encoding.name()).expect("writing to a String cannot fail");
         }
+        if self.options.versions == Versions::Newest {
+            more.push_str(", newest versions");
+        }
         let (table, id, columns) = (table.shown(), table.id, layout.names().collect::<Vec<_>>());
         format!(
             "{way} {table} ({id}) {columns:?} as {format:?} of {dialect}, header {has_header}, \
@@ -107,12 +113,32 @@ impl Copier<'_> {
         let name = (keyspace, copy.table.name.text.clone());
         let retries = Retries::new(copy.options.attempts_max);
         let table = Table::describe(self.session, name, retries).await?;
-        if copy.options.siblings && !table.keeps_siblings {
-            return Err(CopyError::NoSiblings { table: table.shown() });
+        if copy.options.siblings && !table.keeps_siblings() {
+            let mode = if table.mode == ConflictMode::Merge { "merge" } else { "last-write-wins" };
+            return Err(CopyError::NoSiblings { table: table.shown(), mode });
         }
         match copy.way {
             Direction::To => Ok(export::export(self.session, copy, &table).await?.to_string()),
-            Direction::From => files::import_all(self.session, copy, &table).await,
+            Direction::From if table.counters.is_empty() => {
+                files::import_all(self.session, copy, &table).await
+            }
+            Direction::From => self.import_counters(copy, &table).await,
+        }
+    }
+
+    /// Imports into a table with counters. A checkpoint does not say which of the rows after it
+    /// have counted, so such an import is never resumed.
+    async fn import_counters(self, copy: &CopyCommand, table: &Table) -> Result<String, CopyError> {
+        let refusal = || CopyError::CountersResumed { table: table.shown() };
+        if copy.options.resume == Some(true) {
+            return Err(refusal());
+        }
+        if copy.options.ttl.is_some() {
+            return Err(CopyError::CountersExpire { table: table.shown() });
+        }
+        match files::import_all(self.session, copy, table).await {
+            Err(CopyError::Begun { .. }) => Err(refusal()),
+            outcome => outcome,
         }
     }
 }

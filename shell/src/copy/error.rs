@@ -33,9 +33,18 @@ pub(crate) enum CopyError {
     /// The file lacks a primary key column.
     #[error("the file must have column {column}, which belongs to the primary key")]
     NoKey { column: String },
-    /// SIBLINGS was requested for a last-write-wins table.
-    #[error("{table} is a last-write-wins table: it has no siblings")]
-    NoSiblings { table: String },
+    /// SIBLINGS was requested for a table of another conflict mode.
+    #[error("{table} is a {mode} table: it has no siblings")]
+    NoSiblings { table: String, mode: &'static str },
+    /// An import into a table with counters was interrupted, or RESUME was requested for one.
+    #[error(
+        "an interrupted import into {table} cannot be resumed, because some rows may count twice: \
+         TRUNCATE the table or delete the file's rows, and start over WITH RESUME = false"
+    )]
+    CountersResumed { table: String },
+    /// TTL was requested for a table with counters.
+    #[error("{table} has counters, so its rows cannot have a TTL")]
+    CountersExpire { table: String },
     /// SIBLINGS was requested, but the file has no context column.
     #[error("SIBLINGS = true needs a file with a column context()")]
     NoContexts,

@@ -3,6 +3,7 @@
 //! Several token ranges are read concurrently but written in order, so a single token describes the
 //! progress. Each waiting range buffers only a few pages.
 
+mod filter;
 mod scan;
 mod static_siblings;
 
@@ -22,6 +23,7 @@ use super::progress::{Progress, Rate};
 use super::ranges::{TokenRange, TokenRanges};
 use super::record::Layout;
 use super::table::{Scope, Table};
+use filter::RowFilter;
 use scan::Scan;
 use static_siblings::{StaticQuery, StaticSiblings};
 
@@ -39,9 +41,14 @@ pub(super) async fn export(
     let options = &copy.options;
     let columns = table.named(&copy.columns)?;
     let context = options.siblings.then_some("context()");
-    let statics = StaticQuery::new(session, table, &columns, context).await?;
+    let mut filter = RowFilter::new(table, &columns, options.versions);
+    let statics = match filter {
+        Some(_) => None,
+        None => StaticQuery::new(session, table, &columns, context).await?,
+    };
     let token = statics.as_ref().map(|_| table.token());
-    let more: Vec<&str> = context.into_iter().chain(token.as_deref()).collect();
+    let appended = token.or_else(|| filter.as_ref().map(RowFilter::selectors));
+    let more: Vec<&str> = context.into_iter().chain(appended.as_deref()).collect();
     let select = session.prepare(&table.select_range(&columns, &more, Scope::Rows)).await?.routed();
     let source = Source { session, select, statics, options };
     let layout = Layout::new(options, columns);
@@ -61,9 +68,13 @@ pub(super) async fn export(
         while let Some(page) = part.rows.next().await? {
             rows += page.rows.len() as u64;
             for row in &page.rows {
+                let mut row = cells(row);
+                if filter.as_mut().is_some_and(|filter| !filter.admit(&mut row)) {
+                    continue;
+                }
                 match &mut part.statics {
-                    Some(statics) => statics.put_with(&cells(row), &mut dump).await?,
-                    None => dump.put(&cells(row))?,
+                    Some(statics) => statics.put_with(&row, &mut dump).await?,
+                    None => dump.put(&row)?,
                 }
             }
             progress.at(share(whole, dump.token()), dump.rows() - rows_before);

@@ -3,9 +3,10 @@
 //! For a siblings table, adjacent rows with the same primary key form one unit: they are the
 //! versions of one row.
 //!
-//! For other tables, each row is a unit with an explicit write timestamp: the start time of the
-//! COPY plus one microsecond for each earlier row. So later rows win regardless of write order,
-//! retries are idempotent, and concurrent writes by other clients are not overwritten.
+//! For other tables, each row is a unit. In a last-write-wins table it has an explicit write
+//! timestamp: the start time of the COPY plus one microsecond for each earlier row. So later rows
+//! win regardless of write order, retries are idempotent, and concurrent writes by other clients
+//! are not overwritten.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +35,8 @@ pub(super) struct Line {
     pub(super) context: Option<Bytes>,
     /// Whether an earlier COPY reported the row as failed. It may have been written anyway.
     pub(super) was_refused: bool,
+    /// Whether that COPY may have added the row's counters.
+    pub(super) may_have_counted: bool,
     /// The write timestamp, for last-write-wins tables.
     pub(super) time_us: i64,
 }
@@ -138,9 +141,9 @@ impl Feed {
     fn content(&self, row: u64, record: Record) -> Content {
         let Record { text, fields, end } = record;
         match self.records.layout.decode(&text, fields) {
-            Ok(Decoded { values, context, was_refused }) => {
+            Ok(Decoded { values, context, was_refused, may_have_counted }) => {
                 let time_us = self.begin.time_us.saturating_add_unsigned(row);
-                let line = Line { text, values, context, was_refused, time_us };
+                let line = Line { text, values, context, was_refused, may_have_counted, time_us };
                 let bytes = line.bytes();
                 Content::Rows(vec![line], bytes)
             }

@@ -24,6 +24,7 @@ use super::ledger::{Ledger, Outcome};
 use super::options::Options;
 use super::progress::{Progress, Rate};
 use super::records::Records;
+use super::repeats::RepeatWarning;
 use super::retry::Retries;
 use super::table::Table;
 use super::target::Target;
@@ -76,11 +77,11 @@ pub(super) async fn import(
     let target = Target::new(session, table, &layout, &options).await?;
     let records = Records::new(input, layout, &options).await?;
     let retries = Retries::new(options.attempts_max);
-    let is_empty = !table.keeps_siblings || table.is_empty(session, retries).await?;
+    let is_empty = !table.keeps_siblings() || table.is_empty(session, retries).await?;
     let extent = (records.input.spot(), file_len);
     let mut ledger =
         Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;
-    let key = table.keeps_siblings.then(|| target.key().to_vec());
+    let key = table.keeps_siblings().then(|| target.key().to_vec());
     let mut feed = Feed::new(records, key, &options, ledger.begin())?;
     let progress = Progress::new(file_len);
     let (rows, late) = run(&target, &mut feed, &mut ledger, &options, &progress).await?;
@@ -135,6 +136,7 @@ async fn run(
         Batcher::new(if target.takes_batches() { options.batch_rows.get() } else { 1 });
     let mut under_way = FuturesUnordered::new();
     let mut late = DuplicateCheck::default();
+    let mut repeats = RepeatWarning::new(target.replaces_rows().then(|| target.key().to_vec()));
     let (mut fed, mut rows, mut is_fed) = (ledger.spot().rows, 0, false);
     loop {
         let has_room = under_way.len() < options.requests_max.get();
@@ -154,6 +156,9 @@ async fn run(
                     rows += unit.end.rows - unit.first;
                     fed = unit.end.rows;
                     ledger.follow(&feed.records().layout);
+                    if let Content::Rows(lines, _) = &unit.content {
+                        repeats.check(unit.first, &lines[0]);
+                    }
                     take(target, ledger, &mut gather, unit)?
                 } else {
                     is_fed = true;

@@ -85,6 +85,8 @@ pub(super) struct Ledger {
     file_bytes: u64,
     began_us: i64,
     was_empty: bool,
+    /// Whether the table has counters, so that the import cannot be resumed.
+    has_counters: bool,
     /// Rows before this one may have been written by an earlier run.
     unsure_until: u64,
     malformed_max: u64,
@@ -123,6 +125,7 @@ impl Ledger {
             outcome: mark.as_ref().map_or_else(Outcome::default, |mark| mark.outcome),
             began_us: mark.as_ref().map_or(start_us, |mark| mark.began_us),
             was_empty: mark.as_ref().map_or(is_empty, |mark| mark.was_empty),
+            has_counters: !table.counters.is_empty(),
             beyond_failed: mark.map(|mark| mark.failed).unwrap_or_default(),
             failures,
             state,
@@ -276,6 +279,10 @@ impl Drop for Ledger {
             return;
         }
         match self.save() {
+            Ok(()) if self.has_counters => note(&format!(
+                "stopped after row {}; some of the following rows may have counted too",
+                self.saved.1.rows
+            )),
             Ok(()) => note(&format!(
                 "stopped; the same COPY WITH RESUME = true continues after row {}",
                 self.saved.1.rows

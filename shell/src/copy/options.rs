@@ -19,6 +19,13 @@ pub(super) enum FileFormat {
     Jsonl,
 }
 
+/// Which versions of a row with siblings an export has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Versions {
+    All,
+    Newest,
+}
+
 /// The options after WITH.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
@@ -32,6 +39,7 @@ pub(super) struct Options {
     pub(super) has_header: bool,
     /// Whether the file has the contexts of its rows.
     pub(super) siblings: bool,
+    pub(super) versions: Versions,
     /// Whether to resume an interrupted COPY. `None` if the option was not given.
     pub(super) resume: Option<bool>,
     /// The maximum number of attempts per request.
@@ -127,7 +135,7 @@ const COMMON: [&str; 18] = [
     "NUMPROCESSES",
     "REPORTFREQUENCY",
 ];
-const OF_TO: [&str; 4] = ["PAGESIZE", "PAGETIMEOUT", "BEGINTOKEN", "ENDTOKEN"];
+const OF_TO: [&str; 5] = ["VERSIONS", "PAGESIZE", "PAGETIMEOUT", "BEGINTOKEN", "ENDTOKEN"];
 const OF_FROM: [&str; 13] = [
     "COLLECTIONS",
     "CHUNKSIZE",
@@ -255,6 +263,7 @@ impl Options {
             encoding: None,
             has_header: false,
             siblings: false,
+            versions: Versions::All,
             resume: None,
             attempts_max: ATTEMPTS,
             requests_max: if way == Direction::To { PAGES_UNDER_WAY } else { WRITES_UNDER_WAY },
@@ -281,6 +290,7 @@ impl Options {
             "DIALECT" => self.dialect.style = given.style()?,
             "COLLECTIONS" => self.dialect.literals = Some(given.literals()?),
             "SIBLINGS" => self.siblings = given.boolean()?,
+            "VERSIONS" => self.versions = given.versions()?,
             "RESUME" => self.resume = Some(given.boolean()?),
             "HEADER" => self.has_header = given.boolean()?,
             "DELIMITER" => self.dialect.delimiter = given.sign()?,
@@ -344,6 +354,8 @@ impl Options {
             "DIALECT = 'spreadsheet' needs FORMAT = 'csv'"
         } else if way == Direction::To && self.encoding.is_some() {
             "COPY TO writes UTF-8 only"
+        } else if self.siblings && self.versions == Versions::Newest {
+            "SIBLINGS = true exports all versions, so it excludes VERSIONS = 'newest'"
         } else if file.is_none() && self.resume == Some(true) {
             "RESUME needs a file"
         } else {
@@ -383,6 +395,14 @@ impl RawOption<'_> {
             "csv" => Ok(FileFormat::Csv),
             "jsonl" => Ok(FileFormat::Jsonl),
             _ => Err(self.wanted("'csv' or 'jsonl'")),
+        }
+    }
+
+    fn versions(&self) -> Result<Versions, OptionError> {
+        match &*self.value.to_ascii_lowercase() {
+            "all" => Ok(Versions::All),
+            "newest" => Ok(Versions::Newest),
+            _ => Err(self.wanted("'all' or 'newest'")),
         }
     }
 

@@ -13,13 +13,16 @@ use super::dialect::{Dialect, FORMULA_SIGNS, Style, needs_apostrophe};
 use super::jsonl::{self, JsonError};
 use super::options::{FileFormat, Options};
 use super::spelling::{Spelling, is_numeric};
-use super::table::{Column, Role, Table};
+use super::table::{Column, Role, Scope, Table};
 use super::value::{FieldError, VALUES_MAX};
 
 /// The name of the context column.
 const CONTEXT: &str = "context()";
 /// The name of the reason column in an error file.
 const REASON: &str = "error()";
+
+/// How the reason of a row begins if its counters may have been added.
+pub(super) const MAY_HAVE_COUNTED: &str = "the row may have counted";
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -96,6 +99,8 @@ pub(super) struct Decoded {
     pub(super) context: Option<Bytes>,
     /// Whether it comes from an error file. If so, an earlier COPY may still have written it.
     pub(super) was_refused: bool,
+    /// Whether the error file says that an earlier COPY may have added its counters.
+    pub(super) may_have_counted: bool,
 }
 
 /// The result of scanning for one record.
@@ -176,6 +181,15 @@ impl Layout {
     /// The number of columns of the file.
     pub(super) fn width(&self) -> usize {
         self.slots.len()
+    }
+
+    /// Returns the indexes in a row of the key columns of `scope`.
+    pub(super) fn key(&self, table: &Table, scope: Scope) -> Result<Vec<usize>, CopyError> {
+        let place = |column: &Column| {
+            let place = self.columns.iter().position(|it| it.name == column.name);
+            place.ok_or_else(|| CopyError::NoKey { column: column.name.clone() })
+        };
+        table.key(scope.key()).iter().map(place).collect()
     }
 
     /// The names of the columns of the file.
@@ -326,7 +340,8 @@ impl Layout {
     /// Decodes a record. `text` is its original text in the file.
     pub(super) fn decode(&self, text: &[u8], fields: Vec<Field>) -> Result<Decoded, RecordError> {
         let values = vec![None; self.columns.len()];
-        let mut decoded = Decoded { values, context: None, was_refused: false };
+        let mut decoded =
+            Decoded { values, context: None, was_refused: false, may_have_counted: false };
         match self.format {
             FileFormat::Csv => self.decode_fields(fields, &mut decoded)?,
             FileFormat::Jsonl => self.decode_object(text, &mut decoded)?,
@@ -367,6 +382,8 @@ impl Layout {
             let slot = &self.slots[place];
             if let Slot::Skipped(name) = slot {
                 to.was_refused |= name == REASON;
+                to.may_have_counted |=
+                    name == REASON && field.bytes.starts_with(MAY_HAVE_COUNTED.as_bytes());
                 continue;
             }
             if *slot == Slot::Unnamed {
@@ -409,6 +426,8 @@ impl Layout {
     fn decode_object(&self, text: &[u8], to: &mut Decoded) -> Result<(), RecordError> {
         let object = parse_object(text)?;
         to.was_refused = object.contains_key(REASON);
+        let reason = object.get(REASON).and_then(Json::as_str);
+        to.may_have_counted = reason.is_some_and(|it| it.starts_with(MAY_HAVE_COUNTED));
         for (name, json) in &object {
             let slot = match self.names().position(|it| it == name) {
                 Some(place) => &self.slots[place],

@@ -1,32 +1,28 @@
-//! Imports static columns into a siblings table.
+//! Imports static columns into a siblings table or a merge table.
 //!
-//! Every row of a CQL partition repeats its static values, and each write of them would add a
-//! sibling. So the live versions are read first, and only missing ones are written.
+//! Every row of a CQL partition repeats its static values. In a siblings table each write of them
+//! would add a sibling, so the live versions are read first, and only missing ones are written.
 //!
 //! Invariant: the units of one CQL partition do this one at a time, in file order. Two concurrent
 //! units would both find a version missing.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-
 use bytes::Bytes;
-use tokio::sync::Mutex;
 
 use super::feed::Line;
+use super::locks::KeyLocks;
 use super::record::Layout;
-use super::table::Role;
+use super::table::{Column, Role, Table};
 use super::writer::{PriorWrites, UnitOutcome, Writer};
 
-/// The number of locks. CQL partitions share them by the hash of their key.
-const LOCKS: u64 = 1_024;
 /// The size of the largest values that are remembered. Larger ones are read again for each row.
 const REMEMBERED_BYTES_MAX: usize = 64 << 10;
 
 /// Writes each version of a partition's static columns once.
 pub(super) struct StaticWriter<'a> {
     writer: Writer<'a>,
-    /// The role of each column of the file.
+    /// The role of each column of the file. Counters are written elsewhere, and count as regular.
     roles: Vec<Role>,
-    locks: Vec<Mutex<Option<Latest>>>,
+    locks: KeyLocks<Option<Latest>>,
 }
 
 /// The latest version that was handled under a lock. The next rows usually repeat it.
@@ -37,9 +33,9 @@ struct Latest {
 }
 
 impl<'a> StaticWriter<'a> {
-    pub(super) fn new(writer: Writer<'a>, layout: &Layout) -> Self {
-        let roles = layout.columns.iter().map(|column| column.role).collect();
-        Self { writer, roles, locks: (0..LOCKS).map(|_| Mutex::new(None)).collect() }
+    pub(super) fn new(writer: Writer<'a>, table: &Table, layout: &Layout) -> Self {
+        let role = |it: &Column| if table.is_counter(it) { Role::Regular } else { it.role };
+        Self { writer, roles: layout.columns.iter().map(role).collect(), locks: KeyLocks::new() }
     }
 
     pub(super) fn writer(&self) -> &Writer<'a> {
@@ -69,8 +65,7 @@ impl<'a> StaticWriter<'a> {
         if doubt == PriorWrites::None {
             first.context = None; // The table was empty, so the context covers nothing.
         }
-        // The lock is fair. `unconstrained` keeps tokio from postponing the entry into its queue.
-        let mut latest = tokio::task::coop::unconstrained(self.lock_of(first).lock()).await;
+        let mut latest = self.locks.lock(first, self.writer.key()).await;
         if let ([only], Some(Latest { values, failure })) = (&versions[..], &*latest)
             && only.values == *values
         {
@@ -85,13 +80,5 @@ impl<'a> StaticWriter<'a> {
         let failure = outcome.failed.first().map(|(_, why)| why.clone());
         *latest = is_small.then_some(Latest { values, failure });
         outcome
-    }
-
-    fn lock_of(&self, line: &Line) -> &Mutex<Option<Latest>> {
-        let mut hasher = DefaultHasher::new();
-        for place in self.writer.key() {
-            line.values[*place].hash(&mut hasher);
-        }
-        &self.locks[usize::try_from(hasher.finish() % LOCKS).expect("there are few locks")]
     }
 }

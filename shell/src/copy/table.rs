@@ -1,6 +1,6 @@
 //! The schema of the copied table, and the statements that read and write it.
 
-use driver::{ExecuteError, Prepared, Request, Row, ServerErrorKind, Session};
+use driver::{ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind, Session};
 use types::{Consistency, CqlType, Value};
 use uuid::Uuid;
 
@@ -16,7 +16,9 @@ pub(super) struct Table {
     pub(super) id: Uuid,
     /// All columns in cqlsh's order: the partition key, the clustering key, the others by name.
     pub(super) columns: Vec<Column>,
-    pub(super) keeps_siblings: bool,
+    pub(super) mode: ConflictMode,
+    /// The names of the counters. Their type in `columns` is `bigint`.
+    pub(super) counters: Vec<String>,
 }
 
 /// One column.
@@ -69,8 +71,6 @@ impl Scope {
 const COLUMNS: &str = "SELECT column_name, kind, position, type FROM system_schema.columns \
                        WHERE keyspace_name = ? AND table_name = ?";
 const ID: &str = "SELECT id FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?";
-const CONFLICT: &str =
-    "SELECT conflict FROM system_views.tables WHERE keyspace_name = ? AND table_name = ?";
 
 impl Table {
     /// Fetches the table's schema from the server.
@@ -85,18 +85,31 @@ impl Table {
         let Some(Value::Uuid(id)) = first(&ask(ID).await?) else {
             return Err(CopyError::NoTable { table: format!("{keyspace}.{name}") });
         };
-        let keeps_siblings = match ask(CONFLICT).await {
-            // Only Starling has siblings tables and this view.
-            Err(CopyError::Execute(ExecuteError::Server(error)))
-                if error.kind == ServerErrorKind::Invalid =>
-            {
-                false
-            }
-            answer => first(&answer?) == Some(Value::Text("siblings".to_owned())),
+        let mode = match retries.of(|| session.conflict_mode(&keyspace, &name)).await {
+            // Only Starling has conflict modes.
+            Err(ExecuteError::Server(error)) if error.kind == ServerErrorKind::Invalid => None,
+            mode => mode?,
         };
-        let mut table = Self { keyspace, name, id, columns: Vec::new(), keeps_siblings };
+        let mode = mode.unwrap_or(ConflictMode::Lww);
+        let counters = found.iter().filter(|it| it.is_counter()).map(|it| it.name.clone());
+        let counters = counters.collect();
+        let mut table = Self { keyspace, name, id, columns: Vec::new(), mode, counters };
         table.columns = table.typed(session, found).await?;
         Ok(table)
+    }
+
+    pub(super) fn keeps_siblings(&self) -> bool {
+        self.mode == ConflictMode::Siblings
+    }
+
+    pub(super) fn is_counter(&self, column: &Column) -> bool {
+        self.counters.contains(&column.name)
+    }
+
+    /// Whether the table has counters and no other column outside of its key. It refuses INSERT.
+    pub(super) fn has_only_counters(&self) -> bool {
+        let values = self.columns.len() - self.key(Role::Clustering).len();
+        !self.counters.is_empty() && self.counters.len() == values
     }
 
     /// Determines the types of the columns.
@@ -110,15 +123,22 @@ impl Table {
     ) -> Result<Vec<Column>, CopyError> {
         let untyped =
             |it: &Described| Column { name: it.name.clone(), kind: CqlType::Blob, role: it.role };
-        let insert = self.insert(&found.iter().map(untyped).collect::<Vec<_>>(), None, None);
+        let inserted: Vec<_> = found.iter().filter(|it| !it.is_counter()).map(untyped).collect();
+        let insert = self.insert(&inserted, None, None);
         let markers = match session.prepare(&insert).await {
             Ok(prepared) => prepared.markers().to_vec(),
             // Some tables refuse an INSERT, such as the views and counter tables of Cassandra.
             Err(error @ ExecuteError::Server(_)) if !may_pass(&error) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
-        let column = |(place, Described { name, role, kind, .. }): (usize, Described)| {
-            let known = match markers.get(place).and_then(|marker| marker.kind.as_ref()) {
+        let mut markers = markers.iter();
+        let column = |described: Described| {
+            let is_counter = described.is_counter();
+            let Described { name, role, kind, .. } = described;
+            if is_counter {
+                return Ok(Column { name, kind: CqlType::Bigint, role });
+            }
+            let known = match markers.next().and_then(|marker| marker.kind.as_ref()) {
                 Some(of) if kind.starts_with("frozen<") => {
                     CqlType::Frozen(of.thawed().clone().into())
                 }
@@ -127,7 +147,7 @@ impl Table {
             };
             Ok(Column { name, kind: known, role })
         };
-        found.into_iter().enumerate().map(column).collect()
+        found.into_iter().map(column).collect()
     }
 
     /// Returns the columns with these names, or all columns if `names` is empty.
@@ -196,9 +216,22 @@ impl Table {
 
     /// Builds a SELECT for the versions of one row or static row. Its markers are the key.
     pub(super) fn select_row(&self, columns: &[Column], scope: Scope) -> String {
-        let key = self.key(scope.key()).iter().map(|it| format!("{} = ?", quoted(&it.name)));
-        let key = key.collect::<Vec<_>>().join(" AND ");
+        let key = self.key_relations(scope);
         format!("{} {} FROM {} WHERE {key}", scope.select(), list(columns), self.path())
+    }
+
+    /// Builds an UPDATE that adds to counters. Its markers are the idempotency key, the amounts and
+    /// the key.
+    pub(super) fn increment(&self, counters: &[&Column], scope: Scope) -> String {
+        let add = |counter: &&Column| format!("{0} = {0} + ?", quoted(&counter.name));
+        let additions = counters.iter().map(add).collect::<Vec<_>>().join(", ");
+        let key = self.key_relations(scope);
+        format!("UPDATE {} USING IDEMPOTENCY KEY ? SET {additions} WHERE {key}", self.path())
+    }
+
+    fn key_relations(&self, scope: Scope) -> String {
+        let key = self.key(scope.key()).iter().map(|it| format!("{} = ?", quoted(&it.name)));
+        key.collect::<Vec<_>>().join(" AND ")
     }
 
     /// Builds an INSERT of these columns. If `attribute` is given, the last marker is its value.
@@ -272,7 +305,8 @@ fn first(rows: &[Row]) -> Option<Value> {
     rows.first()?.value(0).ok()?
 }
 
-fn list(columns: &[Column]) -> String {
+/// Returns the quoted names of the columns, separated by commas.
+pub(super) fn list(columns: &[Column]) -> String {
     columns.iter().map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ")
 }
 
@@ -286,6 +320,12 @@ struct Described {
     role: Role,
     position: i32,
     kind: String,
+}
+
+impl Described {
+    fn is_counter(&self) -> bool {
+        self.kind == "counter"
+    }
 }
 
 /// Parses the rows of `system_schema.columns`, and sorts them as [`Table::columns`] says.
@@ -324,7 +364,7 @@ pub(super) mod example {
             role: if place == 0 { Role::Partition } else { Role::Regular },
         };
         let columns = columns.iter().enumerate().map(column).collect();
-        Table { columns, keeps_siblings: false, ..table() }
+        Table { columns, mode: ConflictMode::Lww, ..table() }
     }
 
     /// `k.t (a int, b text, "V w" text, PRIMARY KEY (a, b))`.
@@ -339,7 +379,8 @@ pub(super) mod example {
                 column("b", CqlType::Text, Role::Clustering),
                 column("V w", CqlType::Text, Role::Regular),
             ],
-            keeps_siblings: true,
+            mode: ConflictMode::Siblings,
+            counters: Vec::new(),
         }
     }
 }

@@ -1,27 +1,38 @@
-//! The table that an import writes to. It directs each unit to the writers of rows and of static
-//! columns.
+//! The table that an import writes to. It directs each unit to the writers of rows, of static
+//! columns and of counters.
 //!
 //! A file has a CQL partition's static values in each of its rows. A line whose clustering key is
 //! null has only static values: the partition has no rows, or the line is one of several siblings.
 
-use driver::{ExecuteError, Session};
+use std::slice;
+
+use driver::{ConflictMode, ExecuteError, Session};
 use uuid::Uuid;
 
 use super::CopyError;
+use super::counters::CounterWriter;
 use super::feed::Line;
+use super::locks::KeyLocks;
 use super::options::Options;
 use super::record::Layout;
 use super::statics::StaticWriter;
 use super::table::{Role, Scope, Table};
 use super::writer::{PriorWrites, UnitOutcome, Writer};
 
-/// The writers of one import. At least one of them exists.
+/// The writers of one import.
 pub(super) struct Target<'a> {
-    /// `None` if the file has only the partition key and static columns.
+    /// `None` if the file has only the partition key and static columns, or the table has only
+    /// counters.
     rows: Option<Writer<'a>>,
-    /// `None` if the file has no static column.
+    /// `None` if the file has no static column other than counters.
     statics: Option<StaticWriter<'a>>,
-    keeps_siblings: bool,
+    /// `None` if the file has no counter.
+    counters: Option<CounterWriter<'a>>,
+    mode: ConflictMode,
+    /// The indexes of the key columns in a row.
+    key: Vec<usize>,
+    /// Orders the writes of each row of a merge table.
+    row_locks: KeyLocks<()>,
 }
 
 impl<'a> Target<'a> {
@@ -35,20 +46,31 @@ impl<'a> Target<'a> {
         let has = |role| layout.columns.iter().any(|column| column.role == role);
         let writer = |scope| Writer::new(session, table, layout, options, scope);
         let has_rows = !has(Role::Static) || has(Role::Clustering) || has(Role::Regular);
-        let rows = if has_rows { Some(writer(Scope::Rows).await?) } else { None };
-        let statics = if has(Role::Static) { Some(writer(Scope::Statics).await?) } else { None };
-        let statics = statics.map(|writer| StaticWriter::new(writer, layout));
-        Ok(Self { rows, statics, keeps_siblings: table.keeps_siblings })
+        let inserts_rows = has_rows && !table.has_only_counters();
+        let rows = if inserts_rows { Some(writer(Scope::Rows).await?) } else { None };
+        let has_statics =
+            layout.columns.iter().any(|it| it.role == Role::Static && !table.is_counter(it));
+        let statics = if has_statics { Some(writer(Scope::Statics).await?) } else { None };
+        let statics = statics.map(|writer| StaticWriter::new(writer, table, layout));
+        let scope = if has_rows { Scope::Rows } else { Scope::Statics };
+        let counters = CounterWriter::new(session, table, layout, scope)?;
+        let key = layout.key(table, scope)?;
+        Ok(Self { rows, statics, counters, mode: table.mode, key, row_locks: KeyLocks::new() })
     }
 
     /// Returns the indexes of the key columns in a row.
     pub(super) fn key(&self) -> &[usize] {
-        self.rows.as_ref().unwrap_or_else(|| self.statics().writer()).key()
+        &self.key
+    }
+
+    /// Whether a row replaces an earlier row of the file with the same key.
+    pub(super) fn replaces_rows(&self) -> bool {
+        self.mode != ConflictMode::Siblings && self.counters.is_none()
     }
 
     /// Whether several units may be written in one batch.
     pub(super) fn takes_batches(&self) -> bool {
-        !self.keeps_siblings
+        self.mode == ConflictMode::Lww
     }
 
     /// Returns the replicas of a row.
@@ -72,8 +94,44 @@ impl<'a> Target<'a> {
         outcomes
     }
 
-    /// Writes a unit of a siblings table. If its static values fail, its rows are not written.
+    /// Writes a unit of a table that takes no batches.
     pub(super) async fn write(&self, lines: &[Line], doubt: PriorWrites) -> UnitOutcome {
+        if self.mode == ConflictMode::Siblings {
+            self.write_versions(lines, doubt).await
+        } else {
+            self.write_merged(&lines[0]).await
+        }
+    }
+
+    /// Writes a row of a merge table. Its counters come last, so that a failed row can be imported
+    /// again. The writes of one key take turns, so that the later row of the file wins.
+    async fn write_merged(&self, line: &Line) -> UnitOutcome {
+        if let Some(refusal) = CounterWriter::refusal(line) {
+            return refusal;
+        }
+        let lines = slice::from_ref(line);
+        let shared = async {
+            let statics = self.statics.as_ref()?;
+            Some(statics.write(self.static_versions(lines), PriorWrites::None).await)
+        };
+        let own = async {
+            let is_created = self.counters.as_ref().is_some_and(|it| it.creates_row(line));
+            let writer = self.row_writer(line).filter(|it| it.has_values() || !is_created)?;
+            let _turn = self.row_locks.lock(line, &self.key).await;
+            Some(writer.write(lines, PriorWrites::None).await)
+        };
+        // Both enter the queues of their locks at once, which keeps the order of the file.
+        let outcomes = <[_; 2]>::from(futures::future::join(shared, own).await);
+        let failure = outcomes.into_iter().flatten().find(|it| !it.failed.is_empty());
+        match (failure, &self.counters) {
+            (Some(failure), _) => UnitOutcome { is_again: false, ..failure },
+            (None, Some(counters)) => counters.add(line).await,
+            (None, None) => UnitOutcome { rows: 1, ..UnitOutcome::default() },
+        }
+    }
+
+    /// Writes a unit of a siblings table. If its static values fail, its rows are not written.
+    async fn write_versions(&self, lines: &[Line], doubt: PriorWrites) -> UnitOutcome {
         let shared = match &self.statics {
             Some(statics) => statics.write(self.static_versions(lines), doubt).await,
             None => UnitOutcome::default(),

@@ -1,8 +1,8 @@
 //! Writes the rows of one unit to the table: either their own columns, or their static columns.
 //!
 //! On a last-write-wins table, rows have explicit timestamps, so order and retries do not matter
-//! and rows are batched. On a siblings table, a write that is applied twice creates a duplicate
-//! sibling.
+//! and rows are batched. On a merge table, a retry replaces the first write or equals it. On a
+//! siblings table, a write that is applied twice creates a duplicate sibling.
 //!
 //! Invariant (siblings tables): afterwards every row of the unit is a live version, and a row that
 //! was already live is not written again. If a row may already exist, its live versions are read
@@ -14,7 +14,9 @@
 //! comes from another cluster, it is omitted, and all existing versions remain.
 
 use bytes::Bytes;
-use driver::{BindError, ExecuteError, Prepared, Request, Row, ServerErrorKind, Session};
+use driver::{
+    BindError, ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind, Session,
+};
 use types::{Consistency, Value};
 use uuid::Uuid;
 
@@ -33,6 +35,8 @@ pub(super) struct Writer<'a> {
     insert: Prepared,
     /// The statements that only siblings tables need.
     siblings: Option<Siblings>,
+    /// Whether the last marker of `insert` is the write timestamp.
+    has_timestamp: bool,
     /// The written columns, each with its index in a row of the file.
     columns: Vec<(usize, Column)>,
     /// The indexes of the key columns in a row of the file.
@@ -79,6 +83,11 @@ impl UnitOutcome {
     pub(super) fn failure(rows: usize, why: &str) -> Self {
         Self { failed: (0..rows).map(|row| (row, why.to_owned())).collect(), ..Self::default() }
     }
+
+    /// The outcome of a single row that failed because of `error`.
+    pub(super) fn failure_of(error: &ExecuteError, why: &str) -> Self {
+        Self { denied: is_denied(error).then(|| error.clone()), ..Self::failure(1, why) }
+    }
 }
 
 /// Why writing a unit stopped early.
@@ -90,7 +99,7 @@ enum Halt {
 }
 
 impl<'a> Writer<'a> {
-    /// Prepares the statements for the columns of a layout that belong to `scope`.
+    /// Prepares the statements for the columns of a layout that belong to `scope`, except counters.
     pub(super) async fn new(
         session: &'a Session,
         table: &'a Table,
@@ -99,20 +108,19 @@ impl<'a> Writer<'a> {
         scope: Scope,
     ) -> Result<Self, CopyError> {
         let name = (&*table.keyspace, &*table.name);
-        let place = |name: &str| layout.columns.iter().position(|it| it.name == name);
-        let place_of = |name: &str| place(name).ok_or(CopyError::NoKey { column: name.to_owned() });
-        let key = table.key(scope.key()).iter().map(|column| place_of(&column.name));
-        let key = key.collect::<Result<Vec<_>, _>>()?;
+        let key = layout.key(table, scope)?;
+        let has_timestamp = table.mode == ConflictMode::Lww;
         let is_written = |role: Role| match scope {
-            // In a siblings table, each write of a static value would add a version.
-            Scope::Rows => role != Role::Static || !table.keeps_siblings,
+            // Without timestamps, the writes of a static value by many rows would conflict.
+            Scope::Rows => role != Role::Static || has_timestamp,
             Scope::Statics => role.is_shared(),
         };
         let columns = layout.columns.iter().cloned().enumerate();
-        let columns: Vec<_> = columns.filter(|(_, column)| is_written(column.role)).collect();
+        let columns = columns.filter(|(_, it)| is_written(it.role) && !table.is_counter(it));
+        let columns: Vec<_> = columns.collect();
         let written: Vec<Column> = columns.iter().map(|(_, column)| column.clone()).collect();
         let insert = |attribute| table.insert(&written, options.ttl, attribute);
-        let siblings = if table.keeps_siblings {
+        let siblings = if table.keeps_siblings() {
             Some(Siblings {
                 insert_with_context: session.prepare(&insert(Some("CONTEXT"))).await?.routed(),
                 select: session.prepare(&table.select_row(&written, scope)).await?.routed(),
@@ -120,15 +128,20 @@ impl<'a> Writer<'a> {
         } else {
             None
         };
-        let time = (!table.keeps_siblings).then_some("TIMESTAMP");
+        let time = has_timestamp.then_some("TIMESTAMP");
         let insert = session.prepare(&insert(time)).await?.routed();
         let retries = Retries::new(options.attempts_max);
-        Ok(Self { session, name, insert, siblings, columns, key, scope, retries })
+        Ok(Self { session, name, insert, siblings, has_timestamp, columns, key, scope, retries })
     }
 
     /// Returns the indexes of the key columns in a row.
     pub(super) fn key(&self) -> &[usize] {
         &self.key
+    }
+
+    /// Whether the writer has columns outside of the key.
+    pub(super) fn has_values(&self) -> bool {
+        self.columns.len() > self.key.len()
     }
 
     /// Returns the replicas of a row.
@@ -140,7 +153,7 @@ impl<'a> Writer<'a> {
     fn values(&self, row: &Line) -> Vec<Option<Bytes>> {
         let mut values: Vec<_> =
             self.columns.iter().map(|(place, _)| row.values[*place].clone()).collect();
-        if self.siblings.is_none() {
+        if self.has_timestamp {
             values.push(Some(Bytes::copy_from_slice(&row.time_us.to_be_bytes())));
         }
         values
@@ -272,7 +285,7 @@ fn is_same(column: &Column, stored: Option<&Bytes>, given: Option<&Bytes>) -> bo
     stored == given || (column.kind.native().is_none() && again().is_ok_and(|it| it == *given))
 }
 
-fn unsent(error: &BindError) -> ExecuteError {
+pub(super) fn unsent(error: &BindError) -> ExecuteError {
     ExecuteError::Unsent { why: error.to_string() }
 }
 

@@ -1,8 +1,10 @@
 //! COPY on real processes: round trips, interruptions, rejected rows and cqlsh compatibility.
 
+mod counters;
 mod cqlsh;
 mod files;
 mod interrupted;
+mod modes;
 mod over;
 mod random;
 mod refused;

@@ -45,7 +45,7 @@ impl StaticQuery {
     ) -> Result<Option<Self>, CopyError> {
         let roles: Vec<Role> = columns.iter().map(|column| column.role).collect();
         let has_key = table.key(Role::Clustering).iter().all(|key| columns.contains(key));
-        if !table.keeps_siblings || !has_key || !roles.contains(&Role::Static) {
+        if !table.keeps_siblings() || !has_key || !roles.contains(&Role::Static) {
             return Ok(None);
         }
         let shared: Vec<Column> =

@@ -22,6 +22,7 @@ fn every_option_that_is_known_can_be_set() {
                 "FORMAT" => "jsonl",
                 "DIALECT" => "Spreadsheet",
                 "COLLECTIONS" => "python",
+                "VERSIONS" => "Newest",
                 "SIBLINGS" | "RESUME" | "HEADER" | "PREPAREDSTATEMENTS" => "True",
                 "DELIMITER" => "|",
                 "QUOTE" => "'",

@@ -24,7 +24,7 @@ fn row(a: &str, b: &str, w: Option<&str>) -> Decoded {
     let a = a.parse::<i32>().unwrap().to_be_bytes().to_vec();
     let text = |text: &str| Some(Bytes::from(text.to_owned()));
     let values = vec![Some(a.into()), text(b), w.and_then(text)];
-    Decoded { values, context: None, was_refused: false }
+    Decoded { values, context: None, was_refused: false, may_have_counted: false }
 }
 
 #[test]

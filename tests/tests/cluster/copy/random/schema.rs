@@ -63,9 +63,10 @@ pub(super) struct Schema {
 }
 
 impl Schema {
-    /// Generates table number `turn`. Every other one is a siblings table.
+    /// Generates table number `turn`. The tables take the conflict modes in turn.
     pub(super) fn random(rng: &mut TestRng, turn: usize) -> Self {
-        let (table, keeps_siblings) = (format!("app.t{turn}"), turn.is_multiple_of(2));
+        let conflict = ["siblings", "lww", "siblings", "merge"][turn % 4];
+        let (table, keeps_siblings) = (format!("app.t{turn}"), conflict == "siblings");
         let mut schema =
             Self { table, keeps_siblings, definitions: Vec::new(), columns: Vec::new() };
         let clustering = rng.below(3);
@@ -90,7 +91,7 @@ impl Schema {
         }
         let partition = format!("({})", schema.names(&[Role::Partition]).join(", "));
         let key = [vec![&*partition], schema.names(&[Role::Clustering])].concat().join(", ");
-        let (parts, conflict) = (parts.join(", "), if keeps_siblings { "siblings" } else { "lww" });
+        let parts = parts.join(", ");
         let table = &schema.table;
         let create = format!(
             "CREATE TABLE {table} ({parts}, PRIMARY KEY ({key})) WITH conflict = '{conflict}'"
