@@ -118,8 +118,11 @@ pub(crate) enum Show {
     Replicas { token: i64, keyspace: Option<String> },
     /// What each replica stores of one row. The table and the key are kept as the user typed them.
     RowReplicas { table: String, key: String },
-    /// All versions of one row. The table and the key values are kept as the user typed them.
+    /// The concurrent versions or values of one row. The table and the key values are kept as the
+    /// user typed them.
     Siblings { table: String, key: String },
+    /// The rows with conflicts, of a table or of all tables. The name is kept as typed.
+    Conflicts(Option<String>),
     /// The ring: a summary by node on a terminal, and otherwise every ring partition.
     Ring,
     /// The owner of each ring partition.
@@ -342,7 +345,7 @@ fn path(name: &str) -> PathBuf {
 
 /// The syntax of SHOW.
 const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS table key, \
-                    REPLICAS token [keyspace], SIBLINGS table key, \
+                    REPLICAS token [keyspace], SIBLINGS table key, CONFLICTS [table [key]], \
                     RING, HINTS, REPAIR [table], STALENESS, TABLES or KEYSPACES";
 
 fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
@@ -368,7 +371,10 @@ fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
         {
             Show::RowReplicas { table: arguments[1].to_owned(), key: arguments[2..].join(" ") }
         }
-        ["SIBLINGS", _, _, ..] => {
+        ["CONFLICTS"] | ["CONFLICTS", _] => {
+            Show::Conflicts(arguments.get(1).map(|it| (*it).to_owned()))
+        }
+        ["SIBLINGS" | "CONFLICTS", _, _, ..] => {
             Show::Siblings { table: arguments[1].to_owned(), key: arguments[2..].join(" ") }
         }
         _ => return form(SHOW),

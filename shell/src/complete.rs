@@ -24,6 +24,7 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
             "SESSION",
             "REPLICAS",
             "SIBLINGS",
+            "CONFLICTS",
             "STALENESS",
             "RING",
             "HINTS",
@@ -38,6 +39,9 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
 /// Returns the completions at byte offset `at` of the input.
 pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
     let before = &text[..at];
+    if let Some(modes) = conflict_modes(before) {
+        return modes;
+    }
     let line = &before[before.rfind([';', '\n']).map_or(0, |end| end + 1)..];
     let start = at - word(line).len();
     let typed = &text[start..at];
@@ -71,7 +75,7 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
                 COMMANDS.iter().chain(STATEMENTS).chain(CONCEPTS).map(|topic| topic.names[0]);
             Completion { start, candidates: fit(topics.collect()) }
         }
-        ["SHOW", "REPLICAS" | "SIBLINGS" | "REPAIR"] | ["COPY" | "\\D" | "\\DT"] => {
+        ["SHOW", "REPLICAS" | "SIBLINGS" | "CONFLICTS" | "REPAIR"] | ["COPY" | "\\D" | "\\DT"] => {
             as_if(text, start, at, "SELECT * FROM ", names)
         }
         ["SHOW", "REPLICAS", token] if token.parse::<i64>().is_ok() => {
@@ -93,6 +97,16 @@ pub(crate) fn hint(text: &str, names: &Names) -> Option<String> {
         [only] if typed > 0 => only.get(typed..).filter(|rest| !rest.is_empty()).map(str::to_owned),
         _ => None,
     }
+}
+
+/// Completes the value of the option `conflict`, if the text ends inside its quotes.
+fn conflict_modes(before: &str) -> Option<Completion> {
+    let (option, typed) = before.rsplit_once('\'')?;
+    let option = word(option.trim_end().strip_suffix('=')?.trim_end());
+    option.eq_ignore_ascii_case("conflict").then(|| Completion {
+        start: before.len() - typed.len(),
+        candidates: fitting(&["siblings'", "merge'", "lww'"], typed, true),
+    })
 }
 
 /// Completes the word at `start` as if it followed `words`.
@@ -150,6 +164,8 @@ mod tests {
             ("SERIAL CONSISTENCY L", &["LOCAL_SERIAL"]),
             ("SHOW R", &["REPLICAS", "RING", "REPAIR"]),
             ("SHOW SIBLINGS ca", &["carts"]),
+            ("SHOW CONFLICTS ca", &["carts"]),
+            ("HELP COU", &["COUNTERS"]),
             ("SHOW REPLICAS ca", &["carts"]),
             ("SHOW REPLICAS 7 s", &["shop"]),
             ("HELP TRU", &["TRUNCATE"]),
@@ -158,6 +174,10 @@ mod tests {
             ("\\wa", &["\\watch"]),
             ("USE shop; EXPAND A", &["AUTO"]),
             ("SELECT * FROM ca", &["carts"]),
+            ("ALTER KEYSPACE shop WITH conflict = '", &["siblings'", "merge'", "lww'"]),
+            ("CREATE TABLE t (k int PRIMARY KEY) WITH CONFLICT='m", &["merge'"]),
+            ("CREATE TABLE t (k int PRIMARY KEY, n cou", &["counter"]),
+            ("UPDATE carts USING IDEMPOTENCY ", &["KEY"]),
         ] {
             assert_eq!(offered(text), all, "{text}");
         }

@@ -96,10 +96,12 @@ pub(crate) const COMMANDS: &[Topic] = &[
     topic(
         &["SHOW"],
         "SHOW TABLES | KEYSPACES | VERSION | HOST | SESSION id | REPLICAS table key | REPLICAS \
-         token [keyspace] | SIBLINGS table key | RING [ALL] | HINTS | REPAIR [table] | STALENESS",
+         token [keyspace] | SIBLINGS table key | CONFLICTS [table [key]] | RING [ALL] | HINTS | \
+         REPAIR [table] | STALENESS",
         "shows, respectively: the tables, the keyspaces, the software versions, the coordinator, \
          a request trace, what each replica stores of a row, the replicas of a token, all versions \
-         of a row with their dots, each node's share of the ring (with ALL, the owner of each ring \
+         of a row with their dots, the rows with conflicts (with a key, the concurrent values of \
+         that row), each node's share of the ring (with ALL, the owner of each ring \
          partition), the pending hints of all nodes, whether the replicas agree, or how soon reads \
          at ONE see a write",
     ),
@@ -164,15 +166,16 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     ),
     topic(
         &["BATCH", "BEGIN", "APPLY"],
-        "BEGIN [UNLOGGED] BATCH insert; update; delete; … APPLY BATCH;",
-        "sends several writes at once; unless the batch is UNLOGGED, either all of them are \
-         applied or none; a batch returns no rows, so the shell forgets the contexts of the rows \
-         that it writes",
+        "BEGIN [UNLOGGED|COUNTER] BATCH insert; update; delete; … APPLY BATCH;",
+        "sends several writes at once; unless the batch is UNLOGGED or COUNTER, either all of \
+         them are applied or none, and it cannot have increments; a batch returns no rows, so the \
+         shell forgets the contexts of the rows that it writes",
     ),
     topic(
         &["CREATE KEYSPACE"],
         "CREATE KEYSPACE [IF NOT EXISTS] name WITH replication = {'class': 'SimpleStrategy', \
-         'replication_factor': n} [AND conflict = 'siblings'|'lww'] [AND sloppy_quorum = true|false];",
+         'replication_factor': n} [AND conflict = 'siblings'|'merge'|'lww'] [AND sloppy_quorum = \
+         true|false];",
         "creates a keyspace with n replicas of each row",
     ),
     topic(
@@ -185,9 +188,10 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     topic(
         &["CREATE TABLE"],
         "CREATE TABLE [IF NOT EXISTS] name (column type [STATIC], …, PRIMARY KEY ((partition key), \
-         clustering key)) [WITH conflict = 'siblings'|'lww' AND CLUSTERING ORDER BY (column DESC) AND …];",
-        "creates a table; with 'siblings' it keeps concurrent writes until a client reads them \
-         and writes again; with 'lww' the last write wins",
+         clustering key)) [WITH conflict = 'siblings'|'merge'|'lww' AND CLUSTERING ORDER BY \
+         (column DESC) AND …];",
+        "creates a table; conflict says how it handles concurrent writes, and cannot be changed \
+         later; see HELP MODES",
     ),
     topic(
         &["CREATE TYPE"],
@@ -246,7 +250,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
          [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING] [USING CONSISTENCY level AND CONTEXT \
          blob];",
         "reads rows, returning one result row for each live version; context(), sibling_count(), \
-         writetime() and writenode() can be selected",
+         writetime() and writenode() can be selected, and conflicts(column) on a merge table",
     ),
     topic(
         &["TRUNCATE"],
@@ -255,10 +259,10 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     ),
     topic(
         &["UPDATE"],
-        "UPDATE table [USING CONTEXT blob AND TTL n AND …] SET column = value, … WHERE relations \
-         [RETURNING *];",
+        "UPDATE table [USING CONTEXT blob AND TTL n AND IDEMPOTENCY KEY blob AND …] SET column = \
+         value, counter = counter + n, … WHERE relations [RETURNING *];",
         "writes some columns of a row; the others keep their values from the version that the \
-         write replaces",
+         write replaces; see also HELP COUNTERS",
     ),
     topic(&["USE"], "USE keyspace;", "sets the keyspace for unqualified table names"),
 ];
@@ -267,9 +271,9 @@ pub(crate) const STATEMENTS: &[Topic] = &[
 const OTHERS: &[Topic] = &[
     topic(
         &["TYPES"],
-        "ascii bigint blob boolean date decimal double duration float inet int list<t> map<t, u> \
-         set<t> smallint text time timestamp timeuuid tinyint tuple<t, …> uuid varchar varint \
-         vector<t, n> frozen<t>",
+        "ascii bigint blob boolean counter date decimal double duration float inet int list<t> \
+         map<t, u> set<t> smallint text time timestamp timeuuid tinyint tuple<t, …> uuid varchar \
+         varint vector<t, n> frozen<t>",
         "the built-in column types; CREATE TYPE adds user-defined types",
     ),
     topic(

@@ -70,6 +70,8 @@ pub struct PlaygroundArgs {
 pub(crate) enum Conflict {
     /// Keep them as siblings until a client reads them and writes again.
     Siblings,
+    /// Merge them cell by cell, ordered by causality.
+    Merge,
     /// Last write wins.
     Lww,
 }

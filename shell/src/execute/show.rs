@@ -1,12 +1,11 @@
 //! The SHOW commands.
 
-use driver::Request;
+use driver::{ConflictMode, KeyColumn, Request};
 use sql::{Name, Qualified};
 use types::Value;
 
 use super::statement::{is_invalid, report_metadata};
 use super::{Shell, ShellError};
-use crate::causal::SiblingsTable;
 use crate::command::{Show, terms};
 use crate::print::{Expand, Format};
 
@@ -25,6 +24,7 @@ impl Shell {
             Show::Replicas { token, keyspace } => self.show_replicas(token, keyspace),
             Show::RowReplicas { table, key } => self.show_row_replicas(&table, &key).await,
             Show::Siblings { table, key } => self.show_siblings(&table, &key).await,
+            Show::Conflicts(table) => self.show_conflicts(table.as_deref()).await,
             Show::Ring => self.show_ring().await,
             Show::WholeRing => self.show_whole_ring().await,
             Show::Hints => self.show_hints().await,
@@ -70,14 +70,18 @@ impl Shell {
     }
 
     /// Prints all versions of one row vertically, each with the node that wrote it and the time.
-    /// A terminal also shows the dots and the version vector.
+    /// A terminal also shows the dots and the version vector. For a merge table, prints each column
+    /// with its hidden values.
     async fn show_siblings(&mut self, named: &str, key: &str) -> Result<(), ShellError> {
         let refuse = |why: String| ShellError::Row { table: named.to_owned(), why };
         let table = sql::parse_table_name(named).map_err(|error| refuse(error.to_string()))?;
-        let found = self.catalog.siblings_table(&self.session, &table).await?;
-        let found =
-            found.ok_or_else(|| refuse("no such table, or not a siblings table".to_owned()))?;
-        let row = row_clauses(&table, &found, key).map_err(refuse)?;
+        let Some(found) = self.catalog.siblings_table(&self.session, &table).await? else {
+            let missing = || refuse("no such table, or not a siblings or merge table".to_owned());
+            let (selectors, columns) = self.merge_selectors(&table).await?.ok_or_else(missing)?;
+            let row = row_clauses(&table, &columns, key).map_err(refuse)?;
+            return self.statement(&format!("SELECT {selectors} {row}")).await;
+        };
+        let row = row_clauses(&table, &found.key, key).map_err(refuse)?;
         if self.output.is_watched() && matches!(self.format, Format::Table | Format::Vertical) {
             let text = format!("SELECT *, writedot(), version_vector() {row}");
             match self.statement_as(&text, true, Expand::On).await {
@@ -88,13 +92,41 @@ impl Shell {
         }
         self.statement_as(&format!("SELECT * {row}"), true, Expand::On).await
     }
+
+    /// Returns the selectors for all columns and their conflicts, and the primary key. Returns
+    /// `None` unless the table is a merge table.
+    async fn merge_selectors(
+        &self,
+        table: &Qualified,
+    ) -> Result<Option<(String, Vec<KeyColumn>)>, ShellError> {
+        let session = &self.session;
+        let keyspace = table.keyspace.as_ref().map(|name| name.text.clone());
+        let Some(keyspace) = keyspace.or_else(|| session.keyspace()) else { return Ok(None) };
+        let table = &table.name.text;
+        if session.conflict_mode(&keyspace, table).await? != Some(ConflictMode::Merge) {
+            return Ok(None);
+        }
+        session.refresh().await?; // Another client may have added a column.
+        let Some(key) = session.table_key(&keyspace, table) else { return Ok(None) };
+        let key: Vec<_> = key.primary_key().cloned().collect();
+        let counters = session.counter_columns(&keyspace, table).unwrap_or_default();
+        let columns =
+            session.schema().keyspaces.get(&keyspace).and_then(|it| it.get(table)).cloned();
+        let selector = |(place, column): (usize, &String)| {
+            let name = Name::from(column.as_str());
+            let has_conflicts = place >= key.len() && !counters.contains(column);
+            if has_conflicts { format!("{name}, conflicts({name})") } else { name.to_string() }
+        };
+        let selectors: Vec<_> = columns.iter().flatten().enumerate().map(selector).collect();
+        Ok(Some((selectors.join(", "), key)))
+    }
 }
 
 /// Builds the FROM and WHERE clauses for a row. The key's values are CQL constants.
-fn row_clauses(table: &Qualified, found: &SiblingsTable, key: &str) -> Result<String, String> {
+fn row_clauses(table: &Qualified, columns: &[KeyColumn], key: &str) -> Result<String, String> {
     let values = terms(key);
     let columns: Vec<String> =
-        found.key.iter().map(|column| Name::from(column.name.as_str()).to_string()).collect();
+        columns.iter().map(|column| Name::from(column.name.as_str()).to_string()).collect();
     if values.len() != columns.len() {
         let (given, wanted) = (values.len(), columns.join(", "));
         return Err(format!("{given} values for the key ({wanted})"));
@@ -107,19 +139,12 @@ fn row_clauses(table: &Qualified, found: &SiblingsTable, key: &str) -> Result<St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use driver::KeyColumn;
     use types::CqlType;
-
-    use crate::causal::TableName;
 
     #[test]
     fn a_row_is_selected_by_all_columns_of_its_key() {
         let column = |name: &str, kind| KeyColumn { name: name.to_owned(), kind };
-        let found = SiblingsTable {
-            name: TableName { keyspace: "k".to_owned(), table: "t".to_owned() },
-            key: vec![column("Who", CqlType::Text), column("c", CqlType::Int)],
-            partition: 1,
-        };
+        let found = [column("Who", CqlType::Text), column("c", CqlType::Int)];
         let table = Qualified { keyspace: Some("k".into()), name: "t".into() };
         for key in ["'a b', 1", "'a b' 1", "'a b',1"] {
             let text = row_clauses(&table, &found, key).unwrap();

@@ -1,4 +1,4 @@
-//! SHOW HINTS and SHOW REPAIR, which cover all nodes.
+//! SHOW CONFLICTS, SHOW HINTS and SHOW REPAIR, which cover all nodes.
 //!
 //! If the cluster-wide view cannot be read, they show the view of the connected node with a warning.
 //! That happens with an earlier release, and for a role that may read only the per-node view.
@@ -25,6 +25,17 @@ const REPAIR_COLUMNS: &str = "keyspace_name, table_name, address, port, partitio
 const PAIRS: &str = "SELECT * FROM system_views.repair_pairs";
 
 impl Shell {
+    /// Executes SHOW CONFLICTS, for the table with this name or for all.
+    pub(super) async fn show_conflicts(&mut self, table: Option<&str>) -> Result<(), ShellError> {
+        let clause = match table {
+            Some(table) => self.table_clause(table).await?,
+            None => String::new(),
+        };
+        let select = |view: &str| format!("SELECT * FROM system_views.{view}{clause}");
+        let shown = self.statement(&select("cluster_conflicts")).await;
+        self.or_of_node(shown, &select("conflicts")).await
+    }
+
     /// Executes SHOW HINTS.
     pub(super) async fn show_hints(&mut self) -> Result<(), ShellError> {
         let shown = self.statement(CLUSTER_HINTS).await;

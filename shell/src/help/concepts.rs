@@ -5,6 +5,19 @@ use super::{Topic, topic};
 /// The concepts, each with the commands that show it at work.
 pub(crate) const CONCEPTS: &[Topic] = &[
     topic(
+        &["COUNTERS", "COUNTER", "IDEMPOTENCY", "IDEMPOTENCY KEY"],
+        "UPDATE table [USING IDEMPOTENCY KEY blob] SET n = n + 1 WHERE key;  SELECT \
+         idempotency_key() FROM table WHERE partition key",
+        "A column of type counter is a 64-bit number that statements add to or subtract from. \
+         Concurrent increments all count. A table that is created with a counter is a merge table, \
+         and may have ordinary columns too. DELETE removes the increments that it has seen, and \
+         the counter can then be used again.\n\
+         An increment that times out may or may not have counted, so repeating it may count twice. \
+         To make it repeatable, select an idempotency key first, and send the UPDATE with that key \
+         until it succeeds. It then counts exactly once. A key is valid for ten minutes by \
+         default.",
+    ),
+    topic(
         &["HINTS", "HINT", "HANDOFF", "HINTED HANDOFF"],
         "SHOW HINTS;  SHOW REPLICAS table key",
         "A hint records that a replica has missed a write, because it was down or did not respond. \
@@ -12,6 +25,30 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          the row and deletes the hint. This is called hinted handoff.\n\
          Replicas store no more hints for a node that has been down for longer than hints.window. \
          Anti-entropy repairs whatever hints do not deliver; see HELP REPAIR.",
+    ),
+    topic(
+        &["MERGE", "MERGE TABLE", "MERGE TABLES"],
+        "… WITH conflict = 'merge';  SELECT conflicts(column) …;  SHOW CONFLICTS [table [key]]",
+        "A merge table returns one row for each key, and needs no contexts. A write replaces the \
+         earlier values of the cells that it sets, whatever the clocks say. Concurrent writes of \
+         different columns or elements all take effect. Of concurrent values of one cell, SELECT \
+         shows one. conflicts(column) lists the others until the cell is written again.\n\
+         A merge table does not make read-modify-write safe: two clients may read the same \
+         value and overwrite each other. Use a counter or a collection for that; see HELP \
+         COUNTERS.",
+    ),
+    topic(
+        &["MODES", "MODE", "CONFLICT", "CONFLICT MODES", "LWW"],
+        "CREATE TABLE … WITH conflict = 'siblings'|'merge'|'lww';",
+        "A table's conflict mode says what happens to concurrent writes. 'siblings' keeps every \
+         version until a client resolves them; see HELP SIBLINGS. 'merge' merges them into one \
+         row, and each write reads the row first; see HELP MERGE. With 'lww' the latest timestamp \
+         wins, and the other value is lost.\n\
+         The mode of a table cannot be changed. To move the data to another mode, stop the \
+         writers, create a new table, and run:\n\
+         COPY old TO 'f.csv' WITH HEADER = true AND VERSIONS = 'newest';\n\
+         COPY new FROM 'f.csv' WITH HEADER = true;\n\
+         Each row keeps only its newest version. TTLs and write times are not copied.",
     ),
     topic(
         &["QUORUM", "QUORUMS", "SLOPPY QUORUM"],
@@ -45,6 +82,6 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          To resolve siblings, read the row and write it again. The read returns a causal context, \
          and a write with that context replaces exactly the versions that were read. The shell \
          stores and sends contexts for you, unless CAUSAL is OFF.\n\
-         A table with conflict = 'lww' has no siblings: the latest timestamp wins.",
+         A table with conflict = 'merge' or 'lww' has no siblings; see HELP MODES.",
     ),
 ];

@@ -61,6 +61,7 @@ impl Plan {
     pub(super) fn arguments(&self, index: usize) -> Vec<String> {
         let conflict = match self.conflict {
             Conflict::Siblings => "siblings",
+            Conflict::Merge => "merge",
             Conflict::Lww => "lww",
         };
         let mut arguments = vec![

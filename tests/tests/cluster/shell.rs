@@ -3,6 +3,7 @@
 mod editing;
 mod failover;
 mod layouts;
+mod merge;
 mod operators;
 mod playground;
 mod readme;

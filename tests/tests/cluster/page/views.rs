@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::browser::Browser;
+use starling_tests::cql::blob_literal;
 use starling_tests::{Cluster, Consistency, admin};
 
 use super::{DEFINITIONS, console_url, visit};
@@ -17,6 +18,14 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     for v in 0..2 {
         let insert = format!("INSERT INTO app.t (k, v) VALUES ({MARKUP}, {v})");
         client.run_at(&insert, Consistency::All)?;
+    }
+    cluster
+        .define(&["CREATE TABLE app.m (k int PRIMARY KEY, mail int) WITH conflict = 'merge'"])?;
+    let seen = client.rows("SELECT context() FROM app.m WHERE k = 7")?;
+    let seen = blob_literal(seen.bytes(0, "context()")?);
+    for mail in 0..3 {
+        let update = format!("UPDATE app.m USING CONTEXT {seen} SET mail = {mail} WHERE k = 7");
+        client.run_at(&update, Consistency::All)?;
     }
     let node = cluster.node(0).address();
     let (url, host) = (console_url(node), admin::status(node)?.host.to_string());
@@ -40,10 +49,11 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
             ensure!(excess.as_i64() <= Some(0), "{view:?} overflows {width} px by {excess}");
         }
     }
-    // Three replicas store the one row with two siblings.
-    visit(&mut page, "tables", &["siblings\t0 B\t1\t2"])?;
+    // Three replicas store the row with two siblings, and the row with three concurrent values.
+    visit(&mut page, "tables", &["siblings\t0 B\t1\t2", "merge\t0 B\t1\t3"])?;
     page.value("document.querySelector('details').open = true")?;
     page.wait_for(&format!("k = {MARKUP}"))?;
+    page.wait_for("[\"mail\"]")?;
     visit(&mut page, &format!("nodes/{host}"), &["Settings"])?;
     page.value("document.querySelectorAll('details').forEach((it) => { it.open = true; })")?;
     page.wait_for("admin.hosts")?;

@@ -162,6 +162,11 @@ fn siblings_are_marked_resolved_and_counted() -> Result<()> {
 }
 
 #[test]
+fn merge_tables_and_counters_need_no_contexts() -> Result<()> {
+    check("merge")
+}
+
+#[test]
 fn everything_is_described() -> Result<()> {
     check("describe")
 }

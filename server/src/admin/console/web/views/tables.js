@@ -1,4 +1,4 @@
-// The tables with their sizes and their rows with siblings.
+// The tables with their sizes and their rows with conflicts: siblings, or hidden values.
 
 import { get } from "../api.js";
 import { html, muted, show } from "../dom.js";
@@ -6,6 +6,8 @@ import { bytes, count, plural, time } from "../format.js";
 import { missingAlert } from "../health.js";
 import { systemView } from "../system-view.js";
 import { createTable, numeric } from "../table.js";
+
+const MODES = { lww: "last write wins" };
 
 const quoted = (name) =>
   /^[a-z][a-z0-9_]*$/.test(name) ? name : `"${name.replaceAll('"', '""')}"`;
@@ -23,23 +25,20 @@ function tableLink(table) {
 export function tablesView() {
   let tables = [];
   let isComplete = true;
-  const siblingsColumn = (label, value) => ({
+  const conflictsColumn = (label, value) => ({
     ...numeric(label, value),
     cell(row) {
-      if (row.conflict !== "siblings") return null;
+      if (row.conflict === "lww") return null;
       return `${row.is_partial || !isComplete ? "at least " : ""}${count(value(row))}`;
     },
   });
   const table = createTable([
     { label: "Table", value: tableName, cell: tableLink },
     { label: "Primary key", value: primaryKey },
-    {
-      label: "Conflicts",
-      value: (row) => (row.conflict === "lww" ? "last write wins" : "siblings"),
-    },
+    { label: "Conflict mode", value: (row) => MODES[row.conflict] ?? row.conflict },
     numeric("SSTable size", (row) => row.bytes, bytes),
-    siblingsColumn("Rows with siblings", (row) => row.rows_with_siblings),
-    siblingsColumn("Most in one row", (row) => row.most_siblings),
+    conflictsColumn("Rows with conflicts", (row) => row.rows_with_siblings),
+    conflictsColumn("Most in one row", (row) => row.most_siblings),
   ]);
   const draw = () => {
     const wanted = filter.value.trim().toLowerCase();
@@ -57,7 +56,7 @@ export function tablesView() {
   return {
     elements: [
       html("section", { class: "card" }, heading, missing, table.element, note),
-      systemView("Keys with siblings", "cluster_conflicts"),
+      systemView("Keys with conflicts", "cluster_conflicts"),
     ],
     async update(cluster) {
       const response = await get("console/tables");
