@@ -12,18 +12,23 @@ SELECT * FROM t;
 --> 1 | 3 | d
 --> 2 | 1 | c
 BEGIN BATCH USING TIMESTAMP 1000 INSERT INTO t (k, c, v) VALUES (3, 1, 'x'); INSERT INTO u (k, v) VALUES (3, 'y'); APPLY BATCH;
---siblings! 2200 USING TIMESTAMP is not allowed on batches.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on batches.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on batches.t: timestamps order writes only in a table WITH conflict =
 SELECT writetime(v), v FROM t WHERE k = 3;
 --siblings>
 --lww> 1000 | x
+--merge>
 SELECT writetime(v), v FROM u WHERE k = 3;
 --siblings>
 --lww> 1000 | y
+--merge>
 BEGIN BATCH INSERT INTO t (k, c, v) VALUES (4, 1, 'x') USING TIMESTAMP 5; DELETE FROM t USING TIMESTAMP 4 WHERE k = 4; APPLY BATCH;
---siblings! 2200 USING TIMESTAMP is not allowed on batches.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on batches.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on batches.t: timestamps order writes only in a table WITH conflict =
 SELECT * FROM t WHERE k = 4;
 --siblings>
 --lww> 4 | 1 | x
+--merge>
 BEGIN BATCH INSERT INTO t (k, c, v) VALUES (5, 1, 'x'); DELETE FROM t WHERE k = 5; APPLY BATCH;
 SELECT * FROM t WHERE k = 5;
 -->
@@ -44,8 +49,9 @@ BEGIN BATCH SELECT * FROM t; APPLY BATCH;
 BEGIN BATCH INSERT INTO t (k, c) VALUES (1, 1); INSERT INTO nowhere (k) VALUES (1); APPLY BATCH;
 --! 2200 unconfigured table nowhere: table nowhere does not exist
 BEGIN BATCH USING TIMESTAMP 5 INSERT INTO t (k, c) VALUES (1, 1) USING TIMESTAMP 6; APPLY BATCH;
---siblings! 2200 USING TIMESTAMP is not allowed on batches.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on batches.t: timestamps order writes only in a table WITH conflict =
 --lww! 2200 Timestamp must be set either on BATCH or individual statements
+--merge! 2200 USING TIMESTAMP is not allowed on batches.t: timestamps order writes only in a table WITH conflict =
 BEGIN BATCH USING TTL 5 INSERT INTO t (k, c) VALUES (1, 1); APPLY BATCH;
 --! 2200 Global TTL on the BATCH statement is not supported.
 BEGIN BATCH TRUNCATE t; APPLY BATCH;

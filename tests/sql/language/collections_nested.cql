@@ -42,4 +42,4 @@ CREATE TABLE bad (k int PRIMARY KEY, f frozen<int>);
 CREATE TABLE bad (k int PRIMARY KEY, m map<int>);
 --! 2200 Unknown type map<int>
 CREATE TABLE bad (k int PRIMARY KEY, l list<counter>);
---! 2200 type list<counter> is not supported yet
+--! 2200 Counters are not allowed inside collections, tuples or user-defined types: list<counter>

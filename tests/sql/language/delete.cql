@@ -10,7 +10,8 @@ INSERT INTO t (k, c, d, v, w) VALUES (2, 1, 1, 'g', 7);
 DELETE v FROM t WHERE k = 1 AND c = 1 AND d = 1;
 DELETE v, w FROM t WHERE k = 1 AND c = 1 AND d = 2;
 DELETE FROM t USING TIMESTAMP 99 WHERE k = 1 AND c = 2 AND d = 1;
---siblings! 2200 USING TIMESTAMP is not allowed on delete.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
 DELETE FROM t WHERE k = 1 AND c = 2 AND d = 2;
 SELECT * FROM t;
 --siblings> 1 | 1 | 1 | null | 1
@@ -44,11 +45,14 @@ DELETE FROM t WHERE k = 1 AND (c, d) > (2, 1) AND (c) <= (4);
 SELECT c, d FROM t WHERE k = 1;
 --> 2 | 1
 INSERT INTO t (k, c, d, v) VALUES (1, 1, 9, 'hidden') USING TIMESTAMP 101;
---siblings! 2200 USING TIMESTAMP is not allowed on delete.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
 INSERT INTO t (k, c, d, v) VALUES (1, 1, 9, 'hidden too') USING TIMESTAMP 102;
---siblings! 2200 USING TIMESTAMP is not allowed on delete.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
 INSERT INTO t (k, c, d, v) VALUES (1, 1, 8, 'later') USING TIMESTAMP 103;
---siblings! 2200 USING TIMESTAMP is not allowed on delete.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on delete.t: timestamps order writes only in a table WITH conflict =
 SELECT c, d, v FROM t WHERE k = 1;
 --> 2 | 1 | c
 DELETE FROM t WHERE k IN (1, 2);

@@ -17,17 +17,21 @@ SELECT * FROM t WHERE k = 1;
 INSERT INTO insert.t (k, c, v) VALUES (2, 1, 'with keyspace');
 --! 2000 line 1:13: expected a table, found `insert`
 INSERT INTO t (k, c, v) VALUES (2, 2, 'old') USING TIMESTAMP 1000;
---siblings! 2200 USING TIMESTAMP is not allowed on insert.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on insert.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on insert.t: timestamps order writes only in a table WITH conflict =
 INSERT INTO t (k, c, v) VALUES (2, 2, 'older') USING TIMESTAMP 999;
---siblings! 2200 USING TIMESTAMP is not allowed on insert.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on insert.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on insert.t: timestamps order writes only in a table WITH conflict =
 INSERT INTO t (k, c, v, w) VALUES (2, 3, 'both', 1) USING TTL 100000 AND TIMESTAMP 1000;
---siblings! 2200 USING TIMESTAMP is not allowed on insert.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on insert.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on insert.t: timestamps order writes only in a table WITH conflict =
 INSERT INTO t (k, c, v) VALUES (2, 4, 'no end') USING TTL 0;
 SELECT * FROM t WHERE k = 2;
 --siblings> 2 | 4 | no end | null
 --lww> 2 | 2 | old | null
 --lww> 2 | 3 | both | 1
 --lww> 2 | 4 | no end | null
+--merge> 2 | 4 | no end | null
 INSERT INTO t (k, v) VALUES (1, 'no clustering');
 --! 2200 Some clustering keys are missing: c
 INSERT INTO t (c, v) VALUES (1, 'no partition');

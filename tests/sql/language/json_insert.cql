@@ -31,7 +31,8 @@ SELECT k, v, d FROM t WHERE k = 6;
 --siblings> 6 | kept | 1.0
 --lww> 6 | null | 3.0
 INSERT INTO t JSON '{"k": 7}' USING TIMESTAMP 5;
---siblings! 2200 USING TIMESTAMP is not allowed on json_insert.t: the versions of a siblings table carry the server's
+--siblings! 2200 USING TIMESTAMP is not allowed on json_insert.t: timestamps order writes only in a table WITH confli
+--merge! 2200 USING TIMESTAMP is not allowed on json_insert.t: timestamps order writes only in a table WITH confli
 INSERT INTO t (k, l, m) VALUES (8, from_json('[1, 2]'), fromJson('{"1": "a"}'));
 SELECT k, l, m FROM t WHERE k = 8;
 --> 8 | [1, 2] | {1: 'a'}

@@ -42,7 +42,7 @@ ALTER TABLE t ALTER v TYPE blob;
 ALTER TABLE t ADD n nonsense;
 --! 2200 Unknown type tables_alter.nonsense
 ALTER TABLE t ADD n counter;
---! 2200 type counter is not supported yet
+--! 2200 Cannot add a counter column to tables_alter.t: only a table created with a counter takes one
 ALTER TABLE nowhere ADD n int;
 --! 2200 Table 'tables_alter.nowhere' doesn't exist
 ALTER TABLE IF EXISTS nowhere ADD n int;

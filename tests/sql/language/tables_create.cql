@@ -52,7 +52,7 @@ CREATE TABLE bad (k int, c int, d int, PRIMARY KEY (k, c, d)) WITH CLUSTERING OR
 CREATE TABLE bad (k int, c int, PRIMARY KEY (k, c)) WITH CLUSTERING ORDER BY (c UP);
 --! 2000 line 1:81: expected `,` or `)`, found `UP`
 CREATE TABLE bad (k counter PRIMARY KEY);
---! 2200 type counter is not supported yet
+--! 2200 counter type is not supported for PRIMARY KEY column 'k'
 CREATE TABLE bad ();
 --! 2000 line 1:19: expected a column or PRIMARY KEY, found `)`
 CREATE TABLE nowhere.t (k int PRIMARY KEY);

@@ -24,7 +24,8 @@ UPDATE t SET w = 1 WHERE (k, c) = (1, 3);
 UPDATE t SET w = 1 WHERE k = 1 AND (c) = (3);
 UPDATE t USING TTL 100000 SET w = 2 WHERE k = 2 AND c = 3;
 UPDATE t USING TIMESTAMP 5 AND TTL 0 SET v = 'too old' WHERE k = 2 AND c = 3;
---siblings! 2200 USING TIMESTAMP is not allowed on update.t: the versions of a siblings table carry the server's own
+--siblings! 2200 USING TIMESTAMP is not allowed on update.t: timestamps order writes only in a table WITH conflict =
+--merge! 2200 USING TIMESTAMP is not allowed on update.t: timestamps order writes only in a table WITH conflict =
 SELECT k, c, v, w FROM t;
 --siblings> 1 | 1 | x | 5
 --siblings> 1 | 1 | made by update | null

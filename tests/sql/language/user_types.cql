@@ -66,7 +66,7 @@ CREATE TYPE empty ();
 CREATE TYPE int (x int);
 --! 2200 int is a native type: choose another name for the new type
 CREATE TYPE counted (x counter);
---! 2200 type counter is not supported yet
+--! 2200 Counters are not allowed inside collections, tuples or user-defined types: counter
 CREATE TYPE twice (x int, x text);
 --! 2200 Duplicate field name 'x' in type 'twice'
 CREATE TABLE by_phone (p phone PRIMARY KEY);

@@ -143,7 +143,7 @@ impl Rows {
 fn show(types: &[u16], kind: Option<&CqlType>, bytes: &[u8]) -> Result<String> {
     Ok(match types {
         _ if kind.is_some_and(|kind| kind.is_empty_value(bytes)) => "''".to_owned(),
-        [0x02 | 0x0B] => i64::from_be_bytes(bytes.try_into()?).to_string(),
+        [0x02 | 0x05 | 0x0B] => i64::from_be_bytes(bytes.try_into()?).to_string(),
         [0x04] => (bytes == [1]).to_string(),
         [0x09] => i32::from_be_bytes(bytes.try_into()?).to_string(),
         [0x0C] => Uuid::from_slice(bytes)?.to_string(),

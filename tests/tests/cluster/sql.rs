@@ -1,7 +1,7 @@
 //! CQL tests, as [scripts](script) of statements with their expected results.
 //!
 //! `sql/*.cql` and the [`PAGES`] choose their own kind of table. `sql/language/*.cql` is a tour
-//! of CQL, and `sql/schemas/*.cql` are typical application schemas. These two groups run on both
+//! of CQL, and `sql/schemas/*.cql` are typical application schemas. These two groups run on all
 //! kinds of tables. Their results match Cassandra's, except as `DIFFERENCES.md` describes. After a
 //! change, or for a new script, `SQL_ANSWERS=write` writes the current results into them for
 //! review.
@@ -16,7 +16,7 @@ use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
 use starling_tests::{Client, Cluster, Reply, place};
 
-use self::script::{Answer, Kind, Step, read, with_answers};
+use self::script::{Answer, Answers, Kind, Step, read, with_answers};
 
 /// The pages whose SQL blocks form a script.
 const PAGES: [&str; 3] = ["DIFFERENCES.md", "docs/reference/cql.md", "docs/reference/errors.md"];
@@ -117,7 +117,7 @@ fn replies(cluster: &Cluster, script: &Path, steps: &[Step], kind: Kind) -> Resu
 }
 
 #[test]
-fn language_scripts_pass_on_both_kinds_of_tables() -> Result<()> {
+fn language_scripts_pass_on_all_kinds_of_tables() -> Result<()> {
     let cluster = Cluster::builder("language").nodes(1).seeds(0).start()?;
     let mut wrong = Vec::new();
     let writes = std::env::var_os("SQL_ANSWERS").is_some_and(|what| what == "write");
@@ -144,8 +144,8 @@ fn language_scripts_pass_on_both_kinds_of_tables() -> Result<()> {
 }
 
 /// Returns each step's result on each kind of table, or `None` if it differs between two runs.
-fn answers(cluster: &Cluster, script: &Path, steps: &[Step]) -> Result<Vec<[Option<Answer>; 2]>> {
-    let mut all = vec![[None, None]; steps.len()];
+fn answers(cluster: &Cluster, script: &Path, steps: &[Step]) -> Result<Vec<Answers>> {
+    let mut all = vec![Answers::default(); steps.len()];
     for kind in Kind::ALL {
         let first = replies(cluster, script, steps, kind)?;
         let second = replies(cluster, script, steps, kind)?;
@@ -171,15 +171,21 @@ fn a_script_is_read_as_statements_and_marks() {
 
 #[test]
 fn answers_are_written_behind_their_statements() {
-    let script = "-- lww is a word.\nSELECT a\nFROM t;\n--> old\nSELECT b;\n--siblings> old\n";
+    let script = "-- lww is a word.\nSELECT a\nFROM t;\n--> old\nSELECT b;\n--siblings> old\n\
+                  SELECT c;\n--merge> old\n";
     let rows = |row: &str| Answer { rows: Some(vec![row.to_owned()]), ..Answer::default() };
-    let answers = [[Some(rows("1")), Some(rows("1"))], [Some(rows("1")), Some(rows("2"))]];
+    let answers = [["1", "1", "1"], ["1", "2", "2"], ["1", "1", "3"]];
+    let answers = answers.map(|of_step| of_step.map(|row| Some(rows(row))));
     let written = with_answers(script, &answers).unwrap();
     assert_eq!(
         written,
-        "-- lww is a word.\nSELECT a\nFROM t;\n--> 1\nSELECT b;\n--siblings> 1\n--lww> 2\n"
+        "-- lww is a word.\nSELECT a\nFROM t;\n--> 1\nSELECT b;\n--siblings> 1\n--lww> 2\n\
+         SELECT c;\n--> 1\n--merge> 3\n"
     );
     let steps = read(&written).unwrap();
     assert_eq!(steps[1].answer_of(Kind::Lww), &rows("2"));
     assert_eq!(steps[0].answer_of(Kind::Lww), &rows("1"));
+    for (step, row) in steps.iter().zip(["1", "2", "3"]) {
+        assert_eq!(step.answer_of(Kind::Merge), &rows(row));
+    }
 }

@@ -12,7 +12,8 @@
 //! ```
 //!
 //! A statement ends with a semicolon at the end of a line. A statement without a directive must
-//! succeed, and its rows are not checked.
+//! succeed, and its rows are not checked. A merge table must return the same result as a
+//! last-write-wins table, unless the statement has a `--merge` directive.
 
 use std::fmt::Write as _;
 
@@ -24,7 +25,11 @@ use starling_tests::{Reply, Rows};
 pub(super) enum Kind {
     Siblings,
     Lww,
+    Merge,
 }
+
+/// One result for each kind of table.
+pub(super) type Answers = [Option<Answer>; Kind::ALL.len()];
 
 /// One statement and its expected result.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -34,7 +39,7 @@ pub(super) struct Step {
     pub(super) answer: Answer,
     pub(super) remember: Option<String>,
     /// Expected results that are specific to a kind of table.
-    of_kind: [Option<Answer>; 2],
+    of_kind: Answers,
 }
 
 /// An expected result: any success, specific rows, or an error code and a part of its message.
@@ -48,13 +53,14 @@ pub(super) struct Answer {
 const PHRASE_MAX: usize = 100;
 
 impl Kind {
-    pub(super) const ALL: [Self; 2] = [Self::Siblings, Self::Lww];
+    pub(super) const ALL: [Self; 3] = [Self::Siblings, Self::Lww, Self::Merge];
 
     /// Returns the value of the `conflict` option.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Siblings => "siblings",
             Self::Lww => "lww",
+            Self::Merge => "merge",
         }
     }
 }
@@ -62,7 +68,11 @@ impl Kind {
 impl Step {
     /// Returns the expected result for a kind of table.
     pub(super) fn answer_of(&self, kind: Kind) -> &Answer {
-        self.of_kind[kind as usize].as_ref().unwrap_or(&self.answer)
+        match &self.of_kind[kind as usize] {
+            Some(answer) => answer,
+            None if kind == Kind::Merge => self.answer_of(Kind::Lww),
+            None => &self.answer,
+        }
     }
 }
 
@@ -175,7 +185,7 @@ fn is_answer(mark: &str) -> bool {
 }
 
 /// Rewrites a script with new results for each step and kind. Unstable results are omitted.
-pub(super) fn with_answers(script: &str, answers: &[[Option<Answer>; 2]]) -> Result<String> {
+pub(super) fn with_answers(script: &str, answers: &[Answers]) -> Result<String> {
     let steps = read(script)?;
     let mut out = String::new();
     let mut next = steps.iter().zip(answers).peekable();
@@ -188,13 +198,15 @@ pub(super) fn with_answers(script: &str, answers: &[[Option<Answer>; 2]]) -> Res
             let _ = writeln!(out, "{line}");
         }
         let Some((_, answers)) = next.next_if(|(step, _)| step.line == at + 1) else { continue };
-        match answers {
-            [Some(one), Some(other)] if one == other => one.write("", &mut out),
-            [Some(one), Some(other)] => {
-                one.write(Kind::Siblings.name(), &mut out);
-                other.write(Kind::Lww.name(), &mut out);
-            }
-            _ => {}
+        let [Some(siblings), Some(lww), Some(merge)] = answers else { continue };
+        if siblings == lww {
+            lww.write("", &mut out);
+        } else {
+            siblings.write(Kind::Siblings.name(), &mut out);
+            lww.write(Kind::Lww.name(), &mut out);
+        }
+        if merge != lww {
+            merge.write(Kind::Merge.name(), &mut out);
         }
     }
     Ok(out)
