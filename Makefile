@@ -33,7 +33,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-soak prove-console prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-soak prove-console prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -94,7 +94,8 @@ PROVED := $(TARGET)/prove
 SIM := $(PROVED)/sim
 SIM_FIRST := $(shell seq 1 500 9501)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
-NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(PROVED)/copy.txt $(PROVED)/growth.txt
+NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(PROVED)/copy.txt $(PROVED)/growth.txt \
+    $(PROVED)/merge.txt $(PROVED)/counters.txt
 
 prove: deps
 	cargo build --release --locked --workspace --bins
@@ -151,6 +152,14 @@ prove-growth: deps build
 	    -E 'test(/^growth::cost::/)'
 	GROWTH_ROWS=1000000 GROWTH_APART=$(or $(GROWTH_APART),/dev/shm) \
 	cargo nextest run --release --locked --workspace --profile prove -E 'test(/^growth::cost::a_fourth/)'
+
+prove-merge: deps build
+	MERGE_SAVES=10000 cargo nextest run --release --locked --workspace --profile prove \
+	    -E 'binary(=cluster) and test(/^merge::sequential::many_saves/)'
+
+prove-counters: deps build
+	COUNTER_KILLS=100 cargo nextest run --release --locked --workspace --profile prove \
+	    -E 'binary(=cluster) and test(/^merge::kills::/)'
 
 prove-soak: deps build
 	SOAK_S=$(or $(SOAK_S),1800) cargo nextest run --release --locked --workspace --profile prove \

@@ -365,3 +365,22 @@ fn the_python_driver_passes_the_same_checks() -> Result<()> {
     assert_eq!(coordinators.len(), 5, "every node is a replica of something");
     cluster.finish()
 }
+
+#[test]
+fn models_of_the_python_driver_are_saved_and_counted_on_merge_tables() -> Result<()> {
+    let driver = Python::with(python::DRIVER)?;
+    let builder = Cluster::builder("python-merge").set("tables.default_conflict=merge");
+    // A write skips a replica that does not respond within a tenth of this timeout.
+    let cluster = builder.set("timeouts.write=20s").start()?;
+    let arguments = [cluster.addresses()[0].to_string()];
+    let found = driver.run("saves.py", &arguments, Duration::from_mins(2))?;
+    let wanted = serde_json::json!({
+        "level": "LOCAL_ONE",
+        "user": ["ann119@example.org", null, ["b", "c"], [0, 1, 2], {"x": 2}],
+        "conflicts": [],
+        "users": 1,
+        "views": [30, 25, 1],
+    });
+    assert_eq!(found, wanted);
+    cluster.finish()
+}

@@ -26,6 +26,7 @@ mod idle;
 mod install;
 mod logged;
 mod lww;
+mod merge;
 mod monitoring;
 mod operations;
 mod page;

@@ -1,0 +1,63 @@
+//! An increment with an idempotency key counts once, however often the client repeats it.
+
+use anyhow::{Result, ensure};
+use starling_tests::cluster::settle;
+use starling_tests::proxy::Condition;
+use starling_tests::{Cluster, log};
+
+use super::{INVALID, UNAVAILABLE, WRITE_TIMEOUT, expect, new_key, start, total, wait_alive};
+
+const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)";
+const SELECT: &str = "SELECT n FROM app.hits";
+
+fn increment(key: &str) -> String {
+    format!("UPDATE app.hits USING IDEMPOTENCY KEY {key} SET n = n + 1 WHERE k = 1")
+}
+
+#[test]
+fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
+    let builder = Cluster::builder("counter-keys").behind_proxies().listed(log::PEER_LOSS);
+    let (mut cluster, [mut first, mut second, mut third]) = start(builder, &[TABLE])?;
+    // Every node is a replica, so a key names the node that made it. The first increment opens the
+    // connection that then loses its responses.
+    first.run(&increment(&new_key(&mut third, 1)?))?;
+    let statement = increment(&new_key(&mut third, 1)?);
+    cluster.links().set(2, 0, &Condition::mute());
+    let refusal = first.refusal(&statement)?;
+    ensure!(refusal.code == WRITE_TIMEOUT, "{refusal:?}");
+    cluster.links().heal();
+    settle("the first attempt to show", || expect(&mut second, SELECT, &["2"]))?;
+    for client in [&mut first, &mut second, &mut third] {
+        settle("the repeat to succeed", || client.run(&statement))?;
+    }
+    assert_eq!(total(&cluster, "starling_receipts_stored_total")?, 2);
+    ensure!(total(&cluster, "starling_increments_repeated_total")? >= 3);
+
+    cluster.node(2).kill()?;
+    wait_alive(&cluster)?;
+    assert_eq!(first.refusal(&statement)?.code, UNAVAILABLE);
+    first.run(&increment(&new_key(&mut second, 1)?))?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    wait_alive(&cluster)?;
+    settle("the repeat to succeed", || first.run(&statement))?;
+    settle("the sum", || expect(&mut second, SELECT, &["3"]))?;
+    cluster.finish()
+}
+
+#[test]
+fn a_key_whose_receipt_was_deleted_is_refused() -> Result<()> {
+    let builder = Cluster::builder("counter-receipts").set("counters.receipt_age=2s");
+    let (cluster, [mut client, _, _]) = start(builder, &[TABLE])?;
+    let statement = increment(&new_key(&mut client, 1)?);
+    client.run(&statement)?;
+    settle("the receipt to be deleted", || {
+        ensure!(total(&cluster, "starling_receipts_deleted_total")? == 1);
+        Ok(())
+    })?;
+    let refusal = client.refusal(&statement)?;
+    let is_unknown = refusal.message.starts_with("the outcome is unknown");
+    ensure!(refusal.code == INVALID && is_unknown, "{refusal:?}");
+    expect(&mut client, SELECT, &["1"])?;
+    cluster.finish()
+}
