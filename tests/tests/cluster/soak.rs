@@ -1,28 +1,36 @@
 //! `make prove-soak`: three real nodes under a steady load with a constant amount of live data.
-//! Every read is checked, and disk, memory, context size and p99 must be flat in the second half.
+//! Every read is checked, and disk, memory, p99 and the sizes of contexts and rows must be flat in
+//! the second half. So must the numbers of actors, of deleted rows and of receipts.
 //!
 //! `SOAK_S` overrides the duration. A short run ends before the caches are full, so it may report
 //! growth.
 
+mod cells;
 mod counters;
+mod deleted;
 mod expiring;
 mod queue;
 mod report;
 mod session;
+mod siblings;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::{READY_LIMIT, settle};
-use starling_tests::{Cluster, Consistency, TestRng, log, wait};
+use starling_tests::{Cluster, Consistency, Rows, TestRng, log, wait};
 
-use counters::{Counter, WRITERS};
+use cells::Cells;
+use counters::Counter;
+use deleted::DeletedRows;
 use expiring::{Expiring, Layout};
 use queue::Queue;
-use report::{Report, Usage};
+use report::{Report, Size, Usage};
 use session::{Samples, Session, Transient};
+use siblings::HotRows;
 
 const TIME: Duration = Duration::from_mins(30);
 
@@ -38,12 +46,34 @@ const RESTART_EVERY_MIN: Duration = Duration::from_secs(20);
 /// The share of a client's steps that may fail because of restarts and timeouts.
 const FAILED_PERCENT_MAX: u32 = 10;
 
-/// Tombstones are purged, and memtables and caches fill, early in the first half.
-const SETTINGS: &[&str] =
-    &["gc.age=20s", "store.memtable_bytes=2MiB", "store.cache_bytes=8MiB", "node.threads=2"];
+/// The number of clients that write each hot row.
+const WRITERS: usize = 3;
+
+/// Tombstones and receipts are deleted, and memtables and caches fill, early in the first half.
+const SETTINGS: &[&str] = &[
+    "gc.age=20s",
+    "counters.receipt_age=20s",
+    "store.memtable_bytes=2MiB",
+    "store.cache_bytes=8MiB",
+    "node.threads=2",
+];
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE soak WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
+
+/// The kinds of workload, and what each measures besides its latency.
+const WORKLOADS: [(&str, &[Size]); 10] = [
+    ("series", &[]),
+    ("map", &[]),
+    ("queue", &[]),
+    ("hot", &[Size::ContextBytes]),
+    ("batches", &[Size::ContextBytes]),
+    ("cells", &[Size::RowBytes, Size::Actors]),
+    ("elements", &[Size::RowBytes]),
+    ("deletes", &[Size::DeletedRows]),
+    ("counters", &[Size::RowBytes, Size::Actors]),
+    ("resets", &[Size::DeletedRows]),
+];
 
 /// One client, with a model of the data that it has written.
 trait Workload: Send {
@@ -67,8 +97,9 @@ fn disk_memory_contexts_and_latency_stay_flat() -> Result<()> {
     let time = wait::duration_of("SOAK_S", TIME)?;
     let builder = Cluster::builder("soak").nodes(3).listed(log::PEER_LOSS);
     let mut cluster = SETTINGS.iter().fold(builder, |builder, it| builder.set(it)).start()?;
-    cluster.define(&[&[KEYSPACE, queue::TABLE, counters::TABLE], expiring::SETUP].concat())?;
-    let samples = ["series", "map", "queue", "hot", "batches"].map(Samples::new);
+    let tables = [KEYSPACE, queue::TABLE, siblings::TABLE, cells::TABLE, counters::TABLE];
+    cluster.define(&[&tables, expiring::SETUP, deleted::TABLES].concat())?;
+    let samples = WORKLOADS.map(|(name, sizes)| Samples::new(name, sizes));
     let mut clients = clients(&samples);
     let (addresses, stop) = (cluster.addresses(), AtomicBool::new(false));
     let report = thread::scope(|scope| {
@@ -100,16 +131,22 @@ fn disk_memory_contexts_and_latency_stay_flat() -> Result<()> {
     cluster.finish()
 }
 
-fn clients([series, map, queue, hot, batches]: &[Samples; 5]) -> Vec<SampledClient<'_>> {
+fn clients(samples: &[Samples; WORKLOADS.len()]) -> Vec<SampledClient<'_>> {
+    let [series, map, queue, hot, batches, cells, elements, deletes, counters, resets] = samples;
     let mut random = TestRng::new("the values");
     let mut clients: Vec<SampledClient<'_>> = vec![
         (Box::new(Expiring::new(Layout::TimeSeries, random.split())), series),
-        (Box::new(Expiring::new(Layout::Map, random.split())), map),
+        (Box::new(Expiring::new(Layout::LwwMap, random.split())), map),
+        (Box::new(Expiring::new(Layout::MergeMap, random.split())), elements),
+        (Box::new(DeletedRows::new("notes", "v = 1")), deletes),
+        (Box::new(DeletedRows::new("visits", "v = v + 1")), resets),
         (Box::new(Queue::default()), queue),
     ];
     for writer in 0..WRITERS {
-        clients.push((Box::new(Counter::new(writer, &[0])), hot));
-        clients.push((Box::new(Counter::new(writer, &[1, 2])), batches));
+        clients.push((Box::new(HotRows::new(writer, &[0])), hot));
+        clients.push((Box::new(HotRows::new(writer, &[1, 2])), batches));
+        clients.push((Box::new(Cells::new(writer)), cells));
+        clients.push((Box::new(Counter::new(writer)), counters));
     }
     clients
 }
@@ -191,4 +228,11 @@ fn sleep_until(moment: Instant) {
 /// Returns random bytes, which the store cannot compress.
 fn random_bytes(random: &mut TestRng, length: usize) -> Vec<u8> {
     (0..length).map(|_| random.below(256).to_le_bytes()[0]).collect()
+}
+
+/// Returns the elements of a `set<int>` in the first row.
+fn int_set(rows: &Rows, column: &str) -> Result<BTreeSet<i32>> {
+    // The encoding is a count, followed by a length and a value for each element.
+    let (words, _) = rows.cell(0, column)?.unwrap_or_default().as_chunks::<4>();
+    Ok(words.iter().skip(2).step_by(2).map(|id| i32::from_be_bytes(*id)).collect())
 }

@@ -1,72 +1,45 @@
-//! Hot rows of a siblings table, which several clients read and then write with the context.
-//!
-//! A row is a grow-only counter with one column per writer. Siblings are resolved by taking the
-//! maximum of each column, so a lost write shows as a column that is too low.
+//! A hot row with one counter per client. Each client increments its counter with idempotency keys
+//! and deletes it regularly, so it always knows the exact value.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use starling_tests::cql::blob_literal;
-use starling_tests::wait;
 
 use super::Workload;
 use super::session::Session;
 
-pub(super) const TABLE: &str = "CREATE TABLE soak.counters (id int PRIMARY KEY, a int, b int, \
-                                c int) WITH conflict = 'siblings'";
+pub(super) const TABLE: &str =
+    "CREATE TABLE soak.counters (id int PRIMARY KEY, w0 counter, w1 counter, w2 counter)";
 
-/// The number of clients that write each row.
-pub(super) const WRITERS: usize = 3;
+/// The counter is deleted when it has reached this value.
+const COUNT_MAX: i64 = 20;
 
-/// How long a failed logged batch may stay partial before its replay must have completed it.
-const REPLAY_LIMIT: Duration = Duration::from_mins(1);
-
-/// Increments one writer's column. Several rows are written in a logged batch.
+/// The client of one counter.
 pub(super) struct Counter {
     writer: usize,
-    ids: &'static [i32],
-    acknowledged: i64,
-    sent: i64,
-    /// Since when the rows have had different values in the writer's column.
-    partial_since: Option<Instant>,
-}
-
-/// A row with its siblings resolved.
-struct ResolvedRow {
-    id: i32,
-    counts: [i64; WRITERS],
-    context: Vec<u8>,
+    /// The value of the counter once the pending statement has succeeded.
+    count: i64,
+    /// A statement that was not acknowledged. It is repeated before any other.
+    pending: Option<String>,
 }
 
 impl Counter {
-    pub(super) fn new(writer: usize, ids: &'static [i32]) -> Self {
-        Self { writer, ids, acknowledged: 0, sent: 0, partial_since: None }
+    pub(super) fn new(writer: usize) -> Self {
+        Self { writer, count: 0, pending: None }
     }
 
-    /// Reads and checks the rows. Returns `None` while a failed batch awaits its replay.
-    fn read_all(&mut self, session: &mut Session<'_>) -> Result<Option<Vec<ResolvedRow>>> {
-        let rows: Vec<_> = self.ids.iter().map(|id| read(session, *id)).collect::<Result<_>>()?;
-        let own: Vec<_> = rows.iter().map(|row| row.counts[self.writer]).collect();
-        let allowed = self.acknowledged..=self.sent;
-        ensure!(own.iter().all(|it| allowed.contains(it)), "counts {own:?} are not in {allowed:?}");
-        if own.iter().all(|count| *count == own[0]) {
-            self.partial_since = None;
-            return Ok(Some(rows));
+    fn next_statement(&self, session: &mut Session<'_>) -> Result<String> {
+        let writer = self.writer;
+        if self.count == COUNT_MAX {
+            session.measure_row("counters")?;
+            return Ok(format!("DELETE w{writer} FROM soak.counters WHERE id = 0"));
         }
-        let since = self.partial_since.get_or_insert_with(wait::now);
-        ensure!(since.elapsed() < REPLAY_LIMIT, "a logged batch stays partial: counts {own:?}");
-        Ok(None)
-    }
-
-    fn insert(&self, row: &ResolvedRow) -> String {
-        let mut counts = row.counts;
-        counts[self.writer] = self.sent;
-        let (id, [a, b, c]) = (row.id, counts);
-        let context = blob_literal(&row.context);
-        format!(
-            "INSERT INTO soak.counters (id, a, b, c) VALUES ({id}, {a}, {b}, {c}) \
-             USING CONTEXT {context}"
-        )
+        let key = session.read("SELECT idempotency_key() FROM soak.counters WHERE id = 0")?;
+        let key = blob_literal(key.bytes(0, "idempotency_key()")?);
+        Ok(format!(
+            "UPDATE soak.counters USING IDEMPOTENCY KEY {key} SET w{writer} += 1 WHERE id = 0"
+        ))
     }
 }
 
@@ -76,38 +49,23 @@ impl Workload for Counter {
     }
 
     fn step(&mut self, session: &mut Session<'_>) -> Result<()> {
-        let Some(rows) = self.read_all(session)? else { return Ok(()) };
-        self.sent += 1;
-        let inserts: Vec<_> = rows.iter().map(|row| self.insert(row)).collect();
-        match &inserts[..] {
-            [insert] => session.write(insert)?,
-            _ => session.write(&format!("BEGIN BATCH {}; APPLY BATCH", inserts.join("; ")))?,
+        if self.pending.is_none() {
+            self.pending = Some(self.next_statement(session)?);
+            self.count = (self.count + 1) % (COUNT_MAX + 1);
         }
-        self.acknowledged = self.sent;
-        Ok(())
+        self.verify(session)
     }
 
     fn verify(&mut self, session: &mut Session<'_>) -> Result<()> {
-        while self.read_all(session)?.is_none() {
-            std::thread::sleep(self.period());
+        if let Some(statement) = &self.pending {
+            session.write(statement)?;
+            self.pending = None;
         }
+        let select = format!("SELECT w{} FROM soak.counters WHERE id = 0", self.writer);
+        let row = session.read(&select)?;
+        let is_null = row.cells.first().is_none_or(|cells| cells[0].is_none());
+        let count = if is_null { 0 } else { row.integer_at(0, 0)? };
+        ensure!(count == self.count, "the counter is {count} instead of {}", self.count);
         Ok(())
     }
-}
-
-fn read(session: &mut Session<'_>, id: i32) -> Result<ResolvedRow> {
-    let select = format!("SELECT a, b, c, context() AS context FROM soak.counters WHERE id = {id}");
-    let siblings = session.read(&select)?;
-    let context = siblings.bytes(0, "context")?.to_vec();
-    session.record_context(&context);
-    let mut counts = [0; WRITERS];
-    for sibling in 0..siblings.count() {
-        for (column, count) in counts.iter_mut().enumerate() {
-            // A row that was never written is returned as nulls, with a context.
-            if siblings.cells[sibling][column].is_some() {
-                *count = siblings.integer_at(sibling, column)?.max(*count);
-            }
-        }
-    }
-    Ok(ResolvedRow { id, counts, context })
 }

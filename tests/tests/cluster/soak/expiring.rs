@@ -7,8 +7,9 @@ use anyhow::{Result, ensure};
 use starling_tests::cql::blob_literal;
 use starling_tests::{TestRng, wait};
 
+use super::report::Size;
 use super::session::Session;
-use super::{Workload, random_bytes};
+use super::{Workload, int_set, random_bytes};
 
 pub(super) const SETUP: &[&str] = &[
     "CREATE TABLE soak.series (sensor int, id int, value blob, PRIMARY KEY (sensor, id)) \
@@ -16,6 +17,9 @@ pub(super) const SETUP: &[&str] = &[
     "CREATE TABLE soak.users (user int PRIMARY KEY, name text, sessions map<int, blob>) \
      WITH conflict = 'lww'",
     "INSERT INTO soak.users (user, name) VALUES (0, 'alice')",
+    "CREATE TABLE soak.members (user int PRIMARY KEY, name text, sessions map<int, blob>) \
+     WITH conflict = 'merge'",
+    "INSERT INTO soak.members (user, name) VALUES (0, 'alice')",
 ];
 
 const TTL: Duration = Duration::from_secs(10);
@@ -30,7 +34,8 @@ const READ_EVERY: i32 = 5;
 #[derive(Clone, Copy)]
 pub(super) enum Layout {
     TimeSeries,
-    Map,
+    LwwMap,
+    MergeMap,
 }
 
 /// Writes entries with ascending ids, and checks that exactly the unexpired ones are returned.
@@ -50,40 +55,54 @@ struct Entry {
     acknowledged: Instant,
 }
 
+impl Layout {
+    fn table(self) -> &'static str {
+        match self {
+            Self::TimeSeries => "series",
+            Self::LwwMap => "users",
+            Self::MergeMap => "members",
+        }
+    }
+}
+
 impl Expiring {
     pub(super) fn new(layout: Layout, random: TestRng) -> Self {
         Self { layout, random, entries: VecDeque::new(), next: 0 }
     }
 
     fn next_statement(&mut self) -> String {
-        let (id, ttl) = (self.next, TTL.as_secs());
+        let (id, ttl, table) = (self.next, TTL.as_secs(), self.layout.table());
         let mut value = |length| blob_literal(&random_bytes(&mut self.random, length));
         match self.layout {
             Layout::TimeSeries => format!(
-                "INSERT INTO soak.series (sensor, id, value) VALUES (0, {id}, {}) USING TTL {ttl}",
+                "INSERT INTO soak.{table} (sensor, id, value) VALUES (0, {id}, {}) USING TTL {ttl}",
                 value(2048)
             ),
-            Layout::Map => format!(
-                "UPDATE soak.users USING TTL {ttl} SET sessions[{id}] = {} WHERE user = 0",
+            Layout::LwwMap | Layout::MergeMap => format!(
+                "UPDATE soak.{table} USING TTL {ttl} SET sessions[{id}] = {} WHERE user = 0",
                 value(256)
             ),
         }
     }
 
     fn read_ids(&self, session: &mut Session<'_>) -> Result<BTreeSet<i32>> {
+        let table = self.layout.table();
         match self.layout {
             Layout::TimeSeries => {
-                let rows = session.read("SELECT id FROM soak.series WHERE sensor = 0")?;
+                let rows =
+                    session.read(&format!("SELECT id FROM soak.{table} WHERE sensor = 0"))?;
                 (0..rows.count()).map(|row| rows.int(row, "id")).collect()
             }
-            Layout::Map => {
-                let select =
-                    "SELECT name, map_keys(sessions) AS ids FROM soak.users WHERE user = 0";
-                let rows = session.read(select)?;
+            Layout::LwwMap | Layout::MergeMap => {
+                let rows = session.read(&format!(
+                    "SELECT name, map_keys(sessions) AS ids FROM soak.{table} WHERE user = 0"
+                ))?;
                 ensure!(rows.text(0, "name")? == "alice", "the name has changed: {rows:?}");
-                // A set<int> is a count, followed by a length and a value for each element.
-                let (words, _) = rows.cell(0, "ids")?.unwrap_or_default().as_chunks::<4>();
-                Ok(words.iter().skip(2).step_by(2).map(|id| i32::from_be_bytes(*id)).collect())
+                if matches!(self.layout, Layout::MergeMap) {
+                    let bytes = session.stored_bytes(table, 0)?;
+                    session.record(Size::RowBytes, bytes);
+                }
+                int_set(&rows, "ids")
             }
         }
     }

@@ -7,8 +7,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use starling_tests::Cluster;
 use starling_tests::trend::{Tolerance, ensure_flat};
+use starling_tests::{Cluster, admin};
 
 use super::session::Samples;
 
@@ -27,10 +27,28 @@ const CONTEXT: Limit = Limit::Flat(Tolerance { percent: 20, slack: 48 });
 /// In milliseconds.
 const P99: Limit = Limit::Flat(Tolerance { percent: 30, slack: 10 });
 
-/// The workloads that read contexts.
-const WITH_CONTEXTS: [&str; 2] = ["hot", "batches"];
+/// In bytes. The slack is a few cells.
+const ROW: Limit = Limit::Flat(Tolerance { percent: 20, slack: 128 });
 
-/// One sample of the resources that the cluster uses, in KiB.
+/// The measured half has no crashes. The slack is for the mean's rounding.
+const ACTORS: Limit = Limit::Flat(Tolerance { percent: 0, slack: 1 });
+
+/// For deleted rows and for receipts, which background jobs remove in rounds.
+const BACKLOG: Limit = Limit::Flat(Tolerance { percent: 25, slack: 20 });
+
+/// Something that a workload measures about its own data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Size {
+    ContextBytes,
+    /// The stored size of a row.
+    RowBytes,
+    /// The entries of a row's version vector.
+    Actors,
+    /// The deleted rows that are not yet purged.
+    DeletedRows,
+}
+
+/// One sample of the resources that the cluster uses. Sizes are in KiB.
 pub(super) struct Usage {
     /// The mean size of a data directory without its WAL.
     disk: u64,
@@ -38,6 +56,8 @@ pub(super) struct Usage {
     wal: u64,
     /// The resident memory of the node that never restarts.
     memory: u64,
+    /// The receipts of idempotency keys on that node.
+    receipts: u64,
 }
 
 /// The measurements of all intervals so far.
@@ -58,6 +78,17 @@ enum Limit {
     AtMost(u64),
 }
 
+impl Size {
+    fn title_and_limit(self) -> (&'static str, Limit) {
+        match self {
+            Self::ContextBytes => ("context B", CONTEXT),
+            Self::RowBytes => ("row B", ROW),
+            Self::Actors => ("actors", ACTORS),
+            Self::DeletedRows => ("unpurged", BACKLOG),
+        }
+    }
+}
+
 impl Usage {
     pub(super) fn of(cluster: &Cluster) -> Result<Self> {
         let (mut disk_bytes, mut wal_bytes_max) = (0, 0);
@@ -66,7 +97,10 @@ impl Usage {
             disk_bytes += other_bytes;
             wal_bytes_max = wal_bytes.max(wal_bytes_max);
         }
+        let metric = |name| admin::counter(cluster.nodes()[0].address(), name);
+        let deleted = metric("starling_receipts_deleted_total")?;
         Ok(Self {
+            receipts: metric("starling_receipts_stored_total")? - deleted,
             disk: disk_bytes / cluster.nodes().len() as u64 / 1024,
             wal: wal_bytes_max / 1024,
             memory: cluster.nodes()[0].resident_bytes()? / 1024,
@@ -82,13 +116,14 @@ impl Report {
             ("disk KiB".to_owned(), DISK, mean_of(|it| it.disk)),
             ("WAL KiB".to_owned(), WAL, usage.iter().map(|it| it.wal).max()),
             ("memory KiB".to_owned(), MEMORY, mean_of(|it| it.memory)),
+            ("receipts".to_owned(), BACKLOG, mean_of(|it| it.receipts)),
         ];
-        let with_contexts = samples.iter().filter(|it| WITH_CONTEXTS.contains(&it.name));
-        line.extend(
-            with_contexts.map(|it| {
-                (format!("{} context B", it.name), CONTEXT, mean(&take(&it.context_bytes)))
-            }),
-        );
+        for workload in samples {
+            line.extend(workload.sizes.iter().map(|(size, values)| {
+                let (title, limit) = size.title_and_limit();
+                (format!("{} {title}", workload.name), limit, mean(&take(values)))
+            }));
+        }
         line.extend(samples.iter().map(|it| {
             let p99_ms = p99(take(&it.latencies_us)).map(|us| us.div_ceil(1000));
             (format!("{} p99 ms", it.name), P99, p99_ms)

@@ -7,6 +7,8 @@ use std::sync::Mutex;
 use anyhow::{Result, bail};
 use starling_tests::{Client, Consistency, Reply, Rows, wait};
 
+use super::report::Size;
+
 /// The protocol's codes for unavailable, overloaded, bootstrapping and the two timeouts.
 const TRANSIENT_CODES: [i32; 5] = [0x1000, 0x1001, 0x1002, 0x1100, 0x1200];
 
@@ -21,7 +23,7 @@ pub(super) struct Transient(String);
 pub(super) struct Samples {
     pub(super) name: &'static str,
     pub(super) latencies_us: Mutex<Vec<u64>>,
-    pub(super) context_bytes: Mutex<Vec<u64>>,
+    pub(super) sizes: Vec<(Size, Mutex<Vec<u64>>)>,
 }
 
 /// Sends requests at one consistency level, to each node in turn.
@@ -40,8 +42,9 @@ impl fmt::Display for Transient {
 impl std::error::Error for Transient {}
 
 impl Samples {
-    pub(super) fn new(name: &'static str) -> Self {
-        Self { name, latencies_us: Mutex::default(), context_bytes: Mutex::default() }
+    pub(super) fn new(name: &'static str, sizes: &[Size]) -> Self {
+        let sizes = sizes.iter().map(|size| (*size, Mutex::default())).collect();
+        Self { name, latencies_us: Mutex::default(), sizes }
     }
 }
 
@@ -66,8 +69,30 @@ impl<'a> Session<'a> {
         }
     }
 
-    pub(super) fn record_context(&self, context: &[u8]) {
-        record(&self.samples.context_bytes, context.len() as u64);
+    /// Returns the size of the largest copy of a row on the live replicas, or 0 if none has one.
+    pub(super) fn stored_bytes(&mut self, table: &str, key: i32) -> Result<u64> {
+        let copies = self.read(&format!(
+            "SELECT bytes FROM system_views.replicas WHERE keyspace_name = 'soak' \
+             AND table_name = '{table}' AND key = '{key}'"
+        ))?;
+        let stored = (0..copies.count()).filter(|copy| copies.cells[*copy][0].is_some());
+        let sizes = stored.map(|copy| copies.integer_at(copy, 0)).collect::<Result<Vec<_>>>()?;
+        Ok(sizes.into_iter().max().unwrap_or(0).try_into()?)
+    }
+
+    /// Records the stored size and the number of actors of the row with the id 0.
+    pub(super) fn measure_row(&mut self, table: &str) -> Result<()> {
+        let row = self.read(&format!("SELECT version_vector() FROM soak.{table} WHERE id = 0"))?;
+        let actors = row.texts("version_vector()")?.concat().split_whitespace().count();
+        self.record(Size::Actors, actors as u64);
+        let bytes = self.stored_bytes(table, 0)?;
+        self.record(Size::RowBytes, bytes);
+        Ok(())
+    }
+
+    pub(super) fn record(&self, size: Size, value: u64) {
+        let found = self.samples.sizes.iter().find(|(measured, _)| *measured == size);
+        record(&found.expect("the workload lists what it measures").1, value);
     }
 
     fn request(&mut self, statement: &str) -> Result<Reply> {
