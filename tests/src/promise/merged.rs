@@ -7,7 +7,8 @@
 //! replaced    a value is gone once a write of its cell has settled that began after it settled
 //! kept        a settled value is shown or in conflicts(), unless a write of its cell has taken
 //!             effect that had not settled when the value's write began
-//! monotonic   a value that one read found gone stays gone, and a hidden value stays hidden
+//! monotonic   a value that one read found gone stays gone, and a hidden value stays hidden unless
+//!             a replica that lacks it deletes the winner, or drops the winner when it expires
 //! serial      two cells that two statements both set show the same one of those statements
 //! ```
 
@@ -61,6 +62,8 @@ pub struct MergedRow {
     writes: Vec<Write>,
     reads: Vec<Read>,
     increments: u32,
+    /// Whether each replica had every write before any value expired.
+    is_replicated: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -116,6 +119,12 @@ impl MergedRow {
         if outcome == WriteOutcome::Acknowledged {
             write.settled.get_or_insert(now);
         }
+    }
+
+    /// Declares that each replica has every write, and that no more will follow. An expired winner
+    /// must then keep hiding other values.
+    pub fn note_replicated(&mut self) {
+        self.is_replicated = true;
     }
 
     /// Checks and records a QUORUM read of a row that is written only at QUORUM.
@@ -197,16 +206,11 @@ impl MergedRow {
     fn not_monotonic(&self, began: Moment, write: &Write, found: &Found) -> Option<Violation> {
         let Found { cell, value, is_hidden } = found;
         let is_lasting = matches!(write.effect_on(cell), Some(Effect::Value(_)));
-        let may_be_concurrent = |other: &Write| {
-            !other.is_refused
-                && !write.has_settled_before(other.began)
-                && !other.has_settled_before(write.began)
-        };
         // A removal that has seen the winner but not the hidden value uncovers that value.
         let may_be_uncovered = |read: &Read| {
             self.writes.iter().any(|other| {
                 other.effect_on(cell) == Some(&Effect::Removal)
-                    && may_be_concurrent(other)
+                    && write.may_be_concurrent(other)
                     && !other.has_settled_before(read.began)
             })
         };
@@ -215,7 +219,7 @@ impl MergedRow {
             read.found.is_empty()
                 && self.writes.iter().any(|other| {
                     matches!(other.effect_on(cell), Some(Effect::Null | Effect::Expiring(_)))
-                        && may_be_concurrent(other)
+                        && write.may_be_concurrent(other)
                 })
         };
         self.reads.iter().filter(|read| read.ended < began).find_map(|read| {
@@ -225,8 +229,19 @@ impl MergedRow {
                 return Some(Violation::Flickering(found.describe()));
             }
             let was_hidden = earlier.map_or(is_owed, |it| it.is_hidden);
-            (was_hidden && !is_hidden && !may_be_uncovered(read))
+            (was_hidden && !is_hidden && !may_be_uncovered(read) && !self.may_outlive_winner(found))
                 .then(|| Violation::Uncovered(found.describe()))
+        })
+    }
+
+    /// Whether a replica that lacked this value may have dropped an expired value that hid it.
+    fn may_outlive_winner(&self, found: &Found) -> bool {
+        let Some(write) = self.writer_of(found).filter(|_| !self.is_replicated) else {
+            return false;
+        };
+        self.writes.iter().any(|other| {
+            matches!(other.effect_on(&found.cell), Some(Effect::Expiring(it)) if *it != found.value)
+                && write.may_be_concurrent(other)
         })
     }
 
@@ -237,7 +252,8 @@ impl MergedRow {
         let has_set = |cell: &Found, by: &Found| {
             self.writer_of(&Found { value: by.value.clone(), ..cell.clone() }).is_some()
         };
-        (is_mixed && has_set(one, other) && has_set(other, one))
+        let is_excused = || self.may_outlive_winner(one) || self.may_outlive_winner(other);
+        (is_mixed && has_set(one, other) && has_set(other, one) && !is_excused())
             .then(|| Violation::Torn(format!("{} and {}", one.describe(), other.describe())))
     }
 }
@@ -280,6 +296,13 @@ impl Write {
             self.effect_on(&found.cell),
             Some(Effect::Value(value) | Effect::Expiring(value)) if *value == found.value
         )
+    }
+
+    /// Whether `other` may have taken effect without either write having seen the other.
+    fn may_be_concurrent(&self, other: &Self) -> bool {
+        !other.is_refused
+            && !self.has_settled_before(other.began)
+            && !other.has_settled_before(self.began)
     }
 
     fn has_settled_before(&self, moment: Moment) -> bool {

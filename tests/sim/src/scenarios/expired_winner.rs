@@ -4,13 +4,15 @@
 //! 1. A B C are the replicas. A and B cannot reach each other, and C's disk is slow.
 //!    A and B therefore stamp the same column concurrently. B has the later clock, and wins.
 //! 2. A read goes to A and C, and finds A's value hidden.
-//! 3. The winner expires, and the expiry job runs. In every other run, B still lacks A's value.
-//!    That value must stay hidden.
+//! 3. In every other run, a read also gives B that value.
+//! 4. The winner expires, and the expiry job runs. The value must stay hidden, unless B lacks it
+//!    and drops the expired winner. A null is never dropped.
 //! ```
 
 use std::time::Duration;
 
 use futures::future::join_all;
+use tests::promise::merged::MergedRow;
 
 use super::{PURGE_AGE, Testbed, read};
 use crate::tables::Table;
@@ -42,7 +44,11 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     read(losers, &rows).await;
     if testbed.random.below(2) == 0 {
         testbed.join(&[loser], &[winner]);
-        read(winners, &rows).await;
+        for (client, row) in winners.iter_mut().zip(&rows) {
+            if client.read_of(*row).await {
+                testbed.ledger.merged(*row, MergedRow::note_replicated);
+            }
+        }
     }
     testbed.pause(PURGE_AGE * 3 / 2).await;
     read(winners, &rows).await;

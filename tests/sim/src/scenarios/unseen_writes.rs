@@ -3,7 +3,7 @@
 //! ```text
 //! 1. A B C are the replicas. A misses writes of a column and increments, because its disk is full.
 //! 2. A stamps writes of that column, writes of another column, and deletes.
-//!    Each must replace exactly the earlier writes of its own cells.
+//!    Each statement must replace the earlier values of its cells, and no others.
 //! 3. A and B cannot reach each other, and C's disk is slow. A deletes counters while B increments
 //!    them. B's new total must not bring back the increments that A has deleted.
 //! ```

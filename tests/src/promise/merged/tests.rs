@@ -86,7 +86,7 @@ fn rejected_values_and_those_that_their_own_batch_replaced_are_phantoms() {
 }
 
 #[test]
-fn only_a_concurrent_removal_uncovers_a_hidden_value() {
+fn only_a_concurrent_removal_uncovers_a_value_that_a_null_hides() {
     let null = ("a".to_owned(), Effect::Null);
     for (other, violations) in [(remove("b"), 1), (remove(""), 0)] {
         let mut row = MergedRow::default();
@@ -97,6 +97,17 @@ fn only_a_concurrent_removal_uncovers_a_hidden_value() {
         assert_eq!(read(&mut row, "a~1"), []);
         assert_eq!(read(&mut row, "a=1"), vec![Violation::Uncovered("a = 1".into()); violations]);
     }
+}
+
+#[test]
+fn an_expired_winner_keeps_hiding_a_value_that_all_replicas_have() {
+    let mut row = MergedRow::default();
+    let winner = ("a".to_owned(), Effect::Expiring("2".to_owned()));
+    write_concurrently(&mut row, &[&[set("a", "1")], &[winner]]);
+    assert_eq!(read(&mut row, "a=2 a~1"), []);
+    assert_eq!(read(&mut row.clone(), "a=1"), []);
+    row.note_replicated();
+    assert_eq!(read(&mut row, "a=1"), [Violation::Uncovered("a = 1".into())]);
 }
 
 #[test]
