@@ -78,7 +78,7 @@ impl CellWrites {
             CellEdit::Value(value) if !has_elements => row.set(column, stamp, expiry, value),
             CellEdit::Value(_) | CellEdit::Clear => row.reset(column, stamp),
             CellEdit::Element { path, value } => {
-                row.set_element(column, path, stamp, expiry, value)
+                row.set_element(column, path, stamp, expiry, value);
             }
             CellEdit::Push(end, value) => {
                 let path = cells::list_path(place, pushed, end.into());

@@ -275,7 +275,7 @@ impl Run {
         }
         let mut to_send = Some(self.nodes[at].pending.clone());
         if self.sends_early() {
-            self.send(id, to_send.take());
+            self.send(id, to_send.take().as_ref());
         }
         self.nodes[at].after_fsync.push((id, to_send));
         Ok(())
@@ -305,9 +305,9 @@ impl Run {
         self.statements.push(Statement { seen, ..request.statement.clone() });
     }
 
-    fn send(&mut self, id: usize, copy: Option<RowCopy>) {
+    fn send(&mut self, id: usize, copy: Option<&RowCopy>) {
         let others = (0..3).filter(|to| *to != self.requests[id].at);
-        self.network.extend(others.filter_map(|to| Some((to, copy.clone()?, Some(id)))));
+        self.network.extend(others.filter_map(|to| Some((to, copy?.clone(), Some(id)))));
     }
 
     fn deliver(&mut self) {
@@ -333,7 +333,7 @@ impl Run {
             self.check(at)?;
         }
         for (id, to_send) in waiting {
-            self.send(id, to_send);
+            self.send(id, to_send.as_ref());
             let request = &mut self.requests[id];
             request.acks.insert(at);
             let is_met =

@@ -19,6 +19,7 @@ use crate::store::open_in_memory;
 const STORE: StoreId = StoreId(1);
 const HITS: u32 = 2;
 
+#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
 fn replica() -> Replica {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || STORE.0).unwrap();
     let engine = Arc::clone(&opened.engine);
