@@ -54,7 +54,7 @@ pub struct BenchArgs {
     /// Number of rows.
     #[arg(long, value_name = "N", default_value = "100000")]
     keys: NonZeroU32,
-    /// Size of each row's value in bytes.
+    /// Size of each row's value in bytes. Half of it is random.
     #[arg(long, value_name = "N", default_value = "200",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     value_bytes: u32,

@@ -57,7 +57,6 @@ pub(super) struct Done {
 struct Shared {
     workload: Workload,
     load: Arc<Load>,
-    value: Bytes,
     begun: Instant,
     until: Until,
     pace: Pace,
@@ -105,7 +104,6 @@ impl Load {
         let shared = Arc::new(Shared {
             workload,
             load: Arc::clone(self),
-            value: vec![7; self.value_bytes].into(),
             begun: now(),
             until,
             pace,
@@ -149,8 +147,8 @@ impl Shared {
                 sleep_until(due.into()).await;
             }
             let key = u32::try_from(key).expect("keys are below the key count");
-            let tables = &self.load.tables;
-            match tables.execute_operation(self.workload, key, &self.value, random.next()).await {
+            let (tables, value) = (&self.load.tables, random.value(self.load.value_bytes));
+            match tables.execute_operation(self.workload, key, &value, random.next()).await {
                 Ok(()) => done.times.note(due.elapsed()),
                 Err(why) => {
                     done.failures += 1;
@@ -174,6 +172,15 @@ struct Random(u64);
 impl Random {
     fn of(worker: u16) -> Self {
         Self(0x9E37_79B9_7F4A_7C15_u64.wrapping_mul(u64::from(worker) + 1))
+    }
+
+    /// Returns a value whose first half is random, so that it compresses to about half its size.
+    fn value(&mut self, len: usize) -> Bytes {
+        let mut value = vec![7; len];
+        for chunk in value[..len / 2].chunks_mut(8) {
+            chunk.copy_from_slice(&self.next().to_le_bytes()[..chunk.len()]);
+        }
+        value.into()
     }
 
     /// Marsaglia's xorshift.

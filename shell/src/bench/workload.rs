@@ -11,6 +11,11 @@ use crate::screen::note;
 /// The keyspace of the tables.
 const KEYSPACE: &str = "starling_bench";
 
+const ONE_VALUE: &str = "k bigint PRIMARY KEY, v blob";
+
+/// The number of rows in each partition of the table `series`.
+const PARTITION_ROWS: u32 = 100;
+
 /// A benchmark workload.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize,
@@ -27,6 +32,10 @@ pub(crate) enum Workload {
     Siblings,
     /// Read pages of 1000 rows from a last-write-wins table.
     Scan,
+    /// Read the newest ten of the 100 rows of a partition.
+    Partition,
+    /// Write rows of those partitions.
+    PartitionWrite,
     /// Write a single row of a last-write-wins table repeatedly.
     Hot,
     /// Overwrite rows of a merge table.
@@ -52,7 +61,8 @@ impl Workload {
     /// The workload that writes the rows that this one reads, on the client or on the replicas.
     pub(super) fn filled_by(self) -> Option<Self> {
         match self {
-            Self::Write | Self::Hot | Self::HotIncrement => None,
+            Self::Write | Self::Hot | Self::HotIncrement | Self::PartitionWrite => None,
+            Self::Partition => Some(Self::PartitionWrite),
             Self::Read | Self::Mixed | Self::Scan => Some(Self::Write),
             Self::MergeWrite | Self::MergeRead => Some(Self::MergeWrite),
             Self::Siblings | Self::Increment => Some(self),
@@ -68,6 +78,8 @@ impl fmt::Display for Workload {
             Self::Mixed => "mixed",
             Self::Siblings => "siblings",
             Self::Scan => "scan",
+            Self::Partition => "partition",
+            Self::PartitionWrite => "partition-write",
             Self::Hot => "hot",
             Self::MergeWrite => "merge-write",
             Self::MergeRead => "merge-read",
@@ -89,6 +101,8 @@ pub(super) struct Tables {
     /// The read and the write for the merge table.
     merge: Option<(Prepared, Prepared)>,
     increment: Option<Prepared>,
+    /// The read and the write for the table with clustering columns.
+    series: Option<(Prepared, Prepared)>,
 }
 
 impl Tables {
@@ -107,10 +121,10 @@ impl Tables {
         let keyspace =
             format!("CREATE KEYSPACE IF NOT EXISTS {KEYSPACE} WITH replication = {replication}");
         session.execute(keyspace.as_str()).await?;
-        let create = async |table: &str, column: &str, mode: Option<&str>| {
+        let create = async |table: &str, columns: &str, mode: Option<&str>| {
             let options = mode.map(|it| format!(" WITH conflict = '{it}'")).unwrap_or_default();
-            let columns = format!("(k bigint PRIMARY KEY, {column})");
-            let text = format!("CREATE TABLE IF NOT EXISTS {KEYSPACE}.{table} {columns}{options}");
+            let text =
+                format!("CREATE TABLE IF NOT EXISTS {KEYSPACE}.{table} ({columns}){options}");
             session.execute(text.as_str()).await
         };
         let prepare = async |text: &str| {
@@ -119,22 +133,29 @@ impl Tables {
             let text = text.replace("UPDATE ", &format!("UPDATE {KEYSPACE}."));
             session.prepare(&text).await.map(Prepared::routed)
         };
-        create("cells", "v blob", (!plain).then_some("lww")).await?;
-        let (mut siblings, mut merge, mut increment) = (None, None, None);
+        create("cells", ONE_VALUE, (!plain).then_some("lww")).await?;
+        let (mut siblings, mut merge, mut increment, mut series) = (None, None, None, None);
         if !plain {
-            create("versions", "v blob", Some("siblings")).await?;
+            create("versions", ONE_VALUE, Some("siblings")).await?;
             let read = prepare("SELECT context(), v FROM versions WHERE k = ?").await?;
             let write = "INSERT INTO versions (k, v) VALUES (?, ?) USING CONTEXT ?";
             siblings = Some((read, prepare(write).await?));
         }
         if workloads.iter().any(|it| matches!(it, Workload::MergeWrite | Workload::MergeRead)) {
-            create("merged", "v blob", Some("merge")).await?;
+            create("merged", ONE_VALUE, Some("merge")).await?;
             let read = prepare("SELECT v FROM merged WHERE k = ?").await?;
             merge = Some((read, prepare("INSERT INTO merged (k, v) VALUES (?, ?)").await?));
         }
         if workloads.iter().any(|it| matches!(it, Workload::Increment | Workload::HotIncrement)) {
-            create("counters", "n counter", None).await?;
+            create("counters", "k bigint PRIMARY KEY, n counter", None).await?;
             increment = Some(prepare("UPDATE counters SET n = n + 1 WHERE k = ?").await?);
+        }
+        if workloads.iter().any(|it| matches!(it, Workload::Partition | Workload::PartitionWrite)) {
+            let columns = "k bigint, at bigint, v blob, PRIMARY KEY (k, at)";
+            create("series", columns, (!plain).then_some("lww")).await?;
+            let read = prepare("SELECT at, v FROM series WHERE k = ? ORDER BY at DESC LIMIT 10");
+            let write = prepare("INSERT INTO series (k, at, v) VALUES (?, ?, ?)");
+            series = Some((read.await?, write.await?));
         }
         Ok(Self {
             write: prepare("INSERT INTO cells (k, v) VALUES (?, ?)").await?,
@@ -143,6 +164,7 @@ impl Tables {
             siblings,
             merge,
             increment,
+            series,
             session,
         })
     }
@@ -172,6 +194,7 @@ impl Tables {
         choice: u64,
     ) -> Result<(), String> {
         let bytes = |number: i64| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
+        let (partition, at) = (i64::from(key / PARTITION_ROWS), i64::from(key % PARTITION_ROWS));
         let key = bytes(key.into());
         let writes = match workload {
             Workload::Mixed => choice.is_multiple_of(2),
@@ -179,7 +202,13 @@ impl Tables {
         };
         let merge = || self.merge.as_ref().ok_or("there is no merge table");
         let increment = || self.increment.as_ref().ok_or("there is no counter table");
+        let series = || self.series.as_ref().ok_or("there is no table with partitions");
         match workload {
+            Workload::Partition => self.send(&series()?.0, vec![bytes(partition)]).await?,
+            Workload::PartitionWrite => {
+                let values = vec![bytes(partition), bytes(at), Some(value.clone())];
+                self.send(&series()?.1, values).await?
+            }
             Workload::MergeRead => self.send(&merge()?.0, vec![key]).await?,
             Workload::MergeWrite => self.send(&merge()?.1, vec![key, Some(value.clone())]).await?,
             Workload::Increment => self.send(increment()?, vec![key]).await?,

@@ -36,17 +36,18 @@ fn the_benchmark_counts_each_increment_that_it_reports() -> Result<()> {
     let host = cluster.addresses()[0].to_string();
     let mut command = vec!["bench", &host, "--json", &file];
     command.extend("--copies 1 --keys 10 --seconds 1 --rate 20".split(' '));
-    for workload in ["merge-read", "increment", "hot-increment"] {
+    for workload in ["merge-read", "increment", "hot-increment", "partition"] {
         command.extend(["--workload", workload]);
     }
     succeed(&command)?;
     let report: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
-    for outcome in (0..3).map(|at| &report["outcomes"][at]) {
+    for outcome in (0..4).map(|at| &report["outcomes"][at]) {
         ensure!(outcome["operations"] == 20 && outcome["failures"] == 0, "{outcome}");
     }
     let mut client = cluster.node(0).client()?;
     // Each table was filled with 10 rows first.
     assert_eq!(client.rows("SELECT count(v) FROM starling_bench.merged")?.shown()?, ["10"]);
+    assert_eq!(client.rows("SELECT count(v) FROM starling_bench.series")?.shown()?, ["10"]);
     assert_eq!(client.rows("SELECT sum(n) FROM starling_bench.counters")?.shown()?, ["50"]);
     cluster.finish()
 }
