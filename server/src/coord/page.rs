@@ -115,20 +115,23 @@ pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     let ends = pages.iter().filter(|page| page.has_more).filter_map(last_key);
     let known_to = ends.min_by(compare);
     let heads = merge_heads(pages.iter_mut().flat_map(|page| std::mem::take(&mut page.heads)));
-    let mut merged: BTreeMap<Bytes, RowCopy> = BTreeMap::new();
-    for page in pages {
-        for (key, row) in page.rows {
-            if known_to.as_ref().is_none_or(|end| compare(&key, end) != Ordering::Greater) {
-                merge_row(&mut merged, key, row);
-            }
+    // Usually the replicas agree, and the rows of their one page stay where they are.
+    let mut pages = pages.into_iter().map(|page| page.rows);
+    let mut rows = pages.next().unwrap_or_default();
+    rows.extend(pages.flatten());
+    rows.sort_by(|(one, _), (other, _)| compare(one, other));
+    if let Some(end) = &known_to {
+        rows.truncate(rows.partition_point(|(key, _)| compare(key, end) != Ordering::Greater));
+    }
+    rows.dedup_by(|(key, row), (kept_key, kept)| {
+        let is_same = key == kept_key;
+        if is_same {
+            kept.merge(row);
         }
-    }
-    for (key, row) in &mut merged {
+        is_same
+    });
+    for (key, row) in &mut rows {
         cover(key, row, &heads);
-    }
-    let mut rows: Vec<_> = merged.into_iter().collect();
-    if order == Order::Reverse {
-        rows.reverse();
     }
     MergedPage { rows, resume_after: known_to }
 }
@@ -190,13 +193,6 @@ pub(super) fn behind(page: &ReplicaPage, merged: &MergedPage) -> Vec<(Bytes, Row
 fn last_key(page: &ReplicaPage) -> Option<Bytes> {
     let row = page.rows.last().map(|(key, _)| key);
     row.or(page.heads.last().map(|(prefix, _)| prefix)).cloned()
-}
-
-fn merge_row(merged: &mut BTreeMap<Bytes, RowCopy>, key: Bytes, row: RowCopy) {
-    match merged.entry(key) {
-        Entry::Vacant(place) => drop(place.insert(row)),
-        Entry::Occupied(mut known) => known.get_mut().merge(&row),
-    }
 }
 
 /// Applies the range tombstone that covers the row, if there is one.
