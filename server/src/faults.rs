@@ -155,6 +155,8 @@ planted_bugs! {
     ReceiptInMemory = "receipt_in_memory",
     /// Expiry drops every cell that is not live, including nulls, resets and expired winners.
     DropExpiredWinner = "drop_expired_winner",
+    /// A row that is not cached is taken to be absent.
+    MissMeansAbsent = "miss_means_absent",
 }
 
 /// The set of faults that a node has.

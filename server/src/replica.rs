@@ -5,7 +5,7 @@
 //!           rows of siblings and merge tables   read, stamped and stored inside the commit loop
 //!           cells of LWW tables                 merged without a read
 //! apply   rows from another replica, merged in one commit, with or without a read
-//! fetch   a row, its digest, or a key range, read inline from committed data
+//! fetch   a row, its digest, or a key range, read from committed data
 //! hints   records of which replicas have missed local rows
 //! ```
 //!
@@ -25,6 +25,7 @@ mod bulk;
 mod cleanup;
 mod dead_cells;
 mod digests;
+mod disk_pool;
 mod estimates;
 mod expiry;
 mod failure;
@@ -36,6 +37,7 @@ mod hints;
 mod missed_unhinted;
 mod occupied;
 mod purge;
+mod reader;
 mod receipts;
 mod repair_rows;
 mod rewrite;
@@ -53,6 +55,7 @@ pub use batch_log::{BatchLog, BatchRecord, BatchesWaiting, CutRecords, Retention
 pub(crate) use bulk::yield_between_rows;
 pub use cleanup::UnownedRows;
 pub use digests::{DigestOptions, Digests, FoundRows, PartitionTree, RowDigests};
+pub use disk_pool::DiskPool;
 pub use expiry::ExpiredRows;
 pub use failure::WriteFailure;
 pub use fence::Fence;
@@ -62,6 +65,7 @@ pub use hints::{DeliveredHint, Missed};
 pub use missed_unhinted::MissedUnhinted;
 pub(crate) use occupied::occupied_partitions;
 pub use purge::PurgeCandidates;
+pub use reader::Reader;
 pub use receipts::ReceiptError;
 pub use repair_rows::RepairRows;
 pub use stamp::{Stamp, StampListener, StampedRows};
@@ -91,6 +95,8 @@ pub struct Replica {
     recent_purges: RecentPurges,
     /// The rows per commit of bulk work. If `None`, the number is derived from the fsync latency.
     piece_rows: Option<usize>,
+    /// Without a pool, all reads block their caller.
+    disk_pool: Option<Arc<DiskPool>>,
     faults: Faults,
 }
 
@@ -121,6 +127,8 @@ pub struct ReplicaCounters {
     pub receipts_deleted: AtomicU64,
     /// Increments that were not counted again, because they had a receipt.
     pub increments_repeated: AtomicU64,
+    /// Reads that missed the caches and were given to the [`DiskPool`].
+    pub pooled_reads: AtomicU64,
 }
 
 impl std::fmt::Debug for Replica {
@@ -151,6 +159,7 @@ impl Replica {
             expiring: ExpiringTables::default(),
             recent_purges: RecentPurges::default(),
             piece_rows: None,
+            disk_pool: None,
             faults: Faults::NONE,
         }
     }
@@ -179,6 +188,12 @@ impl Replica {
     #[must_use]
     pub fn behind(self, fence: Arc<Fence>) -> Self {
         Self { fence: Some(fence), ..self }
+    }
+
+    /// Attaches the pool for reads from a slow disk.
+    #[must_use]
+    pub fn with_disk_pool(self, pool: DiskPool) -> Self {
+        Self { disk_pool: Some(Arc::new(pool)), ..self }
     }
 
     /// Injects faults.

@@ -145,6 +145,8 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "receipts_deleted", deleted, &replica.receipts_deleted);
     let repeated = "Increments that were not counted again because they had a receipt";
     counter(registry, "increments_repeated", repeated, &replica.increments_repeated);
+    let pooled = "Reads and prefetches that missed the caches and ran in the disk pool";
+    counter(registry, "pooled_reads", pooled, &replica.pooled_reads);
     let expired = &state.replica.counters().expired_bytes;
     counter(registry, "expired_bytes", "Bytes of expired values dropped", expired);
     counter(registry, "purge_rounds", "Rounds of tombstone purging", &state.purged.rounds);

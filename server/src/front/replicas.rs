@@ -137,7 +137,9 @@ impl Reporter<RowReport> for RowLookups {
         let (replica, cluster) = (&self.coordinator.replica, &self.coordinator.cluster);
         let snapshot = cluster.snapshot().filter(|_| !replica.is_fenced()).ok_or("catching up")?;
         let key = RowKey::read(query.key).map_err(|_| "malformed query")?;
-        let row = replica.fetch(query.conflict, &key).map_err(|_| "unreadable row")?;
+        let (conflict, wanted) = (query.conflict, key.clone());
+        let row = replica.read(move |reader| reader.fetch(conflict, &wanted)).await;
+        let row = row.map_err(|_| "unreadable row")?;
         let row = row.filter(|row| !row.is_unwritten());
         let encoded = row.as_ref().map(|row| Bytes::from(row.encode()));
         let stored = encoded.as_ref().zip(row).map(|(it, row)| (it.len() as u64, row.digest().0));

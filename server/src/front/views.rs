@@ -114,8 +114,11 @@ impl Front {
     async fn scan_conflicts(&self, mut op: ConflictsOp) -> Result<LocalRows, ErrorReply> {
         let replica = Arc::clone(&self.parts.coordinator.replica);
         while let Some(round) = op.next_round() {
+            let (range, rows_max) = (round.range.clone(), round.rows_max);
             let conflict = schema::Conflict::Siblings;
-            let page = replica.fetch_range(conflict, &round.range, Order::Forward, round.rows_max);
+            let page =
+                replica.read(move |it| it.fetch_range(conflict, &range, Order::Forward, rows_max));
+            let page = page.await;
             let page = page.map_err(|_| ErrorReply::from(ViewFailure))?;
             op.on_rows(&page.rows, page.has_more)?;
             // Let other requests on this connection and thread run.

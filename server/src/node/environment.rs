@@ -21,6 +21,7 @@ use crate::auth::Credentials;
 use crate::clock::{Clock, Random, SystemClock};
 use crate::coord::BATCH_DOTS_MAX;
 use crate::network::{Network, TcpNetwork};
+use crate::replica::DiskPool;
 use crate::store::commit::{CommitFailure, CommitLoop};
 use crate::store::engine::EngineError;
 
@@ -83,6 +84,13 @@ impl Threads {
     /// has so few rows that only tiny pieces let a fault occur between two of them.
     pub(super) fn piece_rows(&self) -> Option<usize> {
         matches!(self, Self::None { .. }).then_some(3)
+    }
+
+    /// The pool for reads from a slow disk. A simulated read takes as long as a commit.
+    pub(super) fn disk_pool(&self) -> DiskPool {
+        let pool = DiskPool::new(Handle::current());
+        let Self::None { pace, .. } = self.clone() else { return pool };
+        pool.simulated(move || (pace.0)())
     }
 
     /// The cost of a password hash. The simulation has no thread for it, and guesses no passwords.

@@ -81,8 +81,11 @@ impl Handler for PeerHandler {
         }
         match received.request {
             PeerRequest::ReadRow { as_stand_in, digest } => {
-                let (answer, body) =
-                    response(self.read_row(from.host, received.body, as_stand_in, digest));
+                let key = received.body.clone();
+                let read = self.read_row_now(from.host, key, as_stand_in, digest).transpose();
+                let Some((answer, body)) = read.map(response) else {
+                    return HandlerStart::Later(received);
+                };
                 HandlerStart::Done(answer, body)
             }
             PeerRequest::Apply { made_us, missed, as_stand_in } => {
@@ -178,7 +181,7 @@ impl PeerHandler {
                 self.write(received.body, level, as_stand_in, wait, received.trace).await
             }
             PeerRequest::ReadRow { as_stand_in, digest } => {
-                self.read_row(from.host, received.body, as_stand_in, digest)
+                self.read_row(from.host, received.body, as_stand_in, digest, wait).await
             }
             PeerRequest::Apply { made_us, missed, as_stand_in } => {
                 let (sender, receiver) = oneshot::channel();
@@ -188,10 +191,11 @@ impl PeerHandler {
             }
             PeerRequest::RepairRows { made_us } => self.repair_rows(received.body, made_us).await,
             PeerRequest::ReadRange(range) => {
-                self.read_range(from.host, &received, range, PageForm::Stored)
+                self.read_range(from.host, &received, range, PageForm::Stored).await
             }
             PeerRequest::SeekRange { range, may_abridge } => {
                 self.read_range(from.host, &received, range, PageForm::Unshadowed { may_abridge })
+                    .await
             }
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,

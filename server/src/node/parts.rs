@@ -114,7 +114,8 @@ impl Parts {
         let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?);
         let replica =
             Replica::new(Arc::clone(&engine), commits.clone(), quota).behind(Arc::clone(&fence));
-        let replica = Arc::new(replica.with_faults(faults).in_pieces_of(threads.piece_rows()));
+        let replica = replica.with_faults(faults).in_pieces_of(threads.piece_rows());
+        let replica = Arc::new(replica.with_disk_pool(threads.disk_pool()));
         let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
             cluster: Arc::clone(&cluster),
             metadata_cache: Arc::clone(&metadata_cache),

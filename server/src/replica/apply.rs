@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::faults::{Rule, is_unlucky, static_row_tombstones};
 use super::hints::{Missed, put_hints};
+use super::reader::ReadsRows;
 use super::repair_rows::{Local, local_row, stored_row};
 use super::stamp::{Epochs, put_row};
 use super::{Replica, ReplicaCounters, WriteFailure};
@@ -103,6 +104,13 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         }
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
         Ok(())
+    }
+}
+
+impl<R: ActorRule + Send + 'static> ReadsRows for Apply<R> {
+    fn keys_to_read(&self) -> impl Iterator<Item = &Bytes> {
+        let is_read = |row: &&_| matches!(row, IncomingRow::Siblings { .. });
+        self.rows.iter().filter(is_read).map(IncomingRow::key)
     }
 }
 
@@ -207,7 +215,7 @@ impl Replica {
     ) {
         match self.to_apply(rows, missed) {
             Ok(Some(apply)) => {
-                self.commits.submit_with_callback(apply, move |applied: Result<_, CommitError>| {
+                self.submit_prefetched(apply, move |applied: Result<_, CommitError>| {
                     then(applied.unwrap_or_else(|error| Err(error.into())));
                 });
             }

@@ -1,4 +1,4 @@
-//! Local reads. They run on the caller's thread and see only committed rows.
+//! Local reads. They see only committed rows.
 
 use std::ops::ControlFlow;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use repair::cells::{Kind, Ranges, kind_of};
 use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 
-use super::Replica;
+use super::Reader;
 use crate::store::engine::Family;
 
 /// A page ends with the row that takes it over this size.
@@ -33,22 +33,22 @@ pub struct ReplicaPage {
 impl ReplicaPage {
     /// Returns a digest of the whole page. Equal pages have equal digests.
     pub fn digest(&self) -> ReadDigest {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&[u8::from(self.has_more)]);
+        // BLAKE3 hashes several kilobytes in parallel, but only if it gets them in one call.
+        let mut input = vec![u8::from(self.has_more)];
         let mut add = |key: &Bytes, value: Vec<u8>| {
             for part in [key.as_ref(), &value] {
-                hasher.update(&part.len().to_be_bytes());
-                hasher.update(part);
+                input.extend_from_slice(&part.len().to_be_bytes());
+                input.extend_from_slice(part);
             }
         };
         // Range tombstones and rows have distinct encodings, so the hash needs no separator.
         self.heads.iter().for_each(|(prefix, ranges)| add(prefix, ranges.encode()));
         self.rows.iter().for_each(|(key, row)| add(key, row.encode()));
-        hasher.finalize().into()
+        blake3::hash(&input).into()
     }
 }
 
-impl Replica {
+impl Reader<'_> {
     /// Reads the local copy of a row. Returns `None` if there is none.
     ///
     /// In a last-write-wins table, a range tombstone that covers the key is applied as a row
@@ -57,7 +57,7 @@ impl Replica {
     /// # Errors
     /// [`FetchFailure`] if the row is unreadable or the replica is fenced.
     pub fn fetch(&self, conflict: Conflict, key: &RowKey) -> Result<Option<RowCopy>, FetchFailure> {
-        if self.is_fenced() {
+        if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let row = self.read(key.as_bytes(), |value| RowCopy::decode(conflict, value))?;
@@ -75,7 +75,7 @@ impl Replica {
     /// Reads the local copy of a row and its digest. A missing row is returned as an empty row.
     ///
     /// # Errors
-    /// As [`Replica::fetch`].
+    /// As [`Reader::fetch`].
     pub fn fetch_with_digest(
         &self,
         conflict: Conflict,
@@ -87,7 +87,7 @@ impl Replica {
             let digest = row.digest();
             return Ok((row, digest));
         }
-        if self.is_fenced() {
+        if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let both = self.read(key.as_bytes(), |value| {
@@ -104,14 +104,14 @@ impl Replica {
     /// Returns the digest of the local copy of a row. A missing row has the digest of an empty row.
     ///
     /// # Errors
-    /// As [`Replica::fetch`].
+    /// As [`Reader::fetch`].
     pub fn digest(&self, conflict: Conflict, key: &RowKey) -> Result<ReadDigest, FetchFailure> {
         if conflict == Conflict::Lww && !key.clustering().is_empty() {
             // A range tombstone may cover it.
             let row = self.fetch(conflict, key)?;
             return Ok(row.unwrap_or_else(|| RowCopy::new(conflict)).digest());
         }
-        if self.is_fenced() {
+        if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let digest = self.read(key.as_bytes(), |value| RowCopy::digest_of(conflict, value))?;
@@ -122,7 +122,7 @@ impl Replica {
     /// the rows are large, but it has at least one row or head unless the range is empty.
     ///
     /// The page has every stored row and whole range tombstones, as nodes without
-    /// [`Replica::seek_range`] expect.
+    /// [`Reader::seek_range`] expect.
     ///
     /// # Errors
     /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
@@ -133,7 +133,7 @@ impl Replica {
         order: Order,
         rows_max: u32,
     ) -> Result<ReplicaPage, FetchFailure> {
-        if self.is_fenced() {
+        if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let mut scan = Scan {
@@ -143,13 +143,19 @@ impl Replica {
             bytes: 0,
         };
         let mut damage = None;
-        let scanned = self.engine.scan(Family::Rows, range, order, &mut |key, value| {
-            scan.take(key, value).unwrap_or_else(|error| {
-                damage = Some(self.counters.damaged(key, &error));
-                ControlFlow::Break(())
-            })
-        });
-        scanned.map_err(|error| self.counters.damaged(range.start(), &error))?;
+        let scanned = self.replica.engine.scan_in(
+            self.tier,
+            Family::Rows,
+            range,
+            order,
+            &mut |key, value| {
+                scan.take(key, value).unwrap_or_else(|error| {
+                    damage = Some(self.replica.counters.damaged(key, &error));
+                    ControlFlow::Break(())
+                })
+            },
+        );
+        scanned.map_err(|error| self.failed(range.start(), &error))?;
         if let Some(damage) = damage {
             return Err(damage);
         }
@@ -162,7 +168,7 @@ impl Replica {
 
     /// Returns the timestamp of the range tombstone that covers a row, if any.
     fn range_deletion(&self, key: &RowKey) -> Result<Option<i64>, FetchFailure> {
-        let (engine, partition) = (self.engine.as_ref(), key.partition());
+        let (engine, partition) = (self.replica.engine.as_ref(), key.partition());
         let (index, prefix) = (engine.range_index(), partition.as_bytes());
         if let Some(found) = index.and_then(|it| it.deletion_at(engine, prefix, key.clustering())) {
             return Ok(found.timestamp);
@@ -216,10 +222,8 @@ impl Replica {
         key: &Bytes,
         decode: impl FnOnce(&Bytes) -> Result<T, E>,
     ) -> Result<Option<T>, FetchFailure> {
-        let stored = self.engine.get(Family::Rows, key);
-        let stored = stored.map_err(|error| self.counters.damaged(key, &error))?;
-        let decoded = stored.as_ref().map(decode).transpose();
-        decoded.map_err(|error| self.counters.damaged(key, &error))
+        let decoded = self.get(key)?.as_ref().map(decode).transpose();
+        decoded.map_err(|error| self.replica.counters.damaged(key, &error))
     }
 }
 

@@ -16,8 +16,8 @@ use repair::cells::{DecodeError, Kind, Ranges, Row, kind_of};
 use schema::{Conflict, KeyRange, Order, RowCopy, RowKey};
 
 use super::fetch::PAGE_BYTES_MAX;
-use super::{FetchFailure, Replica, ReplicaPage};
-use crate::store::engine::{Engine, EngineError};
+use super::{FetchFailure, Reader, ReplicaPage};
+use crate::store::engine::{Engine, EngineError, Tier};
 use crate::store::range_index::{IndexedSnapshot, PartitionView, RangeIndex};
 use partition::PartitionScan;
 
@@ -25,8 +25,8 @@ use partition::PartitionScan;
 /// This bounds how long one request blocks its thread.
 const SCANNED_MAX: usize = 32_768;
 
-impl Replica {
-    /// Like [`Replica::fetch_range`] for a last-write-wins table with clustering columns, but omits
+impl Reader<'_> {
+    /// Like [`Reader::fetch_range`] for a last-write-wins table with clustering columns, but omits
     /// shadowed rows and cuts the range tombstones to the keys of the page.
     ///
     /// # Errors
@@ -37,14 +37,16 @@ impl Replica {
         order: Order,
         rows_max: u32,
     ) -> Result<ReplicaPage, FetchFailure> {
-        if self.is_fenced() {
+        if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let Some(request) = PageRequest::new(range, order, rows_max) else {
             return self.fetch_range(Conflict::Lww, range, order, rows_max);
         };
-        let page = request.read(self.engine.as_ref());
-        page.map_err(|error| self.counters.damaged(range.start(), &error))
+        request.read(self.replica.engine.as_ref(), self.tier).map_err(|error| match error {
+            SeekError::Engine(error) => self.failed(range.start(), &error),
+            SeekError::Decode(error) => self.replica.counters.damaged(range.start(), &error),
+        })
     }
 }
 
@@ -104,10 +106,10 @@ impl<'a> PageRequest<'a> {
     }
 
     /// Reads the page. Starts again at most once, after it has added a partition to the index.
-    fn read(&self, engine: &dyn Engine) -> Result<ReplicaPage, SeekError> {
+    fn read(&self, engine: &dyn Engine, tier: Tier) -> Result<ReplicaPage, SeekError> {
         let mut index = engine.range_index();
         loop {
-            let snapshot = RangeIndex::snapshot(engine, self.range)?;
+            let snapshot = RangeIndex::snapshot(engine, tier, self.range)?;
             let (partition, page, bytes, scanned) = Default::default();
             let mut scan = PageScan {
                 request: self,

@@ -15,6 +15,7 @@ use schema::{ReplicaMutation, RowKey};
 
 use super::faults::{Rule, with_stamp_bugs, without_found_cells};
 use super::hints::{Missed, put_hints};
+use super::reader::ReadsRows;
 use super::receipts::Receipt;
 use super::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
 use crate::faults::Fault;
@@ -124,6 +125,13 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         ReplicaCounters::count(&counters.hidden_values_overwritten, hidden);
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
         Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows }))
+    }
+}
+
+impl<R: ActorRule + Send + 'static> ReadsRows for Stamp<R> {
+    fn keys_to_read(&self) -> impl Iterator<Item = &Bytes> {
+        let is_read = |change: &&_| matches!(change, ReplicaMutation::Versioned { .. });
+        self.changes.iter().filter(is_read).map(ReplicaMutation::key)
     }
 }
 
@@ -240,7 +248,7 @@ impl Replica {
         let sends_early =
             !changes.iter().any(has_counters) || self.faults.on(Fault::SendBeforeFsync);
         match self.to_stamp(changes, missed) {
-            Ok(stamp) => self.commits.submit_with_callback(stamp, Writer { listener, sends_early }),
+            Ok(stamp) => self.submit_prefetched(stamp, Writer { listener, sends_early }),
             Err(refused) => listener.on_ended(Err(refused)),
         }
     }

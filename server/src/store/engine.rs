@@ -80,6 +80,15 @@ pub enum Durability {
     Unsynced,
 }
 
+/// Where a read may look for its data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tier {
+    /// Only the memtables and caches. The read fails with [`EngineError::NotCached`] otherwise.
+    Cache,
+    /// Also the disk, so the read may block.
+    Disk,
+}
+
 /// The state in which the WAL was found when the store was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recovery {
@@ -124,6 +133,9 @@ pub enum EngineError {
         /// The engine's message.
         reason: String,
     },
+    /// A read of [`Tier::Cache`] needs the disk. This says nothing about the row.
+    #[error("the data is not cached")]
+    NotCached,
     /// The engine was closed, or its simulated machine has crashed.
     #[error("the store is closed")]
     Closed,
@@ -215,7 +227,15 @@ pub trait RowSnapshot {
 /// Ordered rows with atomic batches. The module documentation lists the invariants.
 pub trait Engine: Send + Sync + 'static {
     /// Returns the value of `key`.
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+    fn get_in(&self, tier: Tier, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+
+    /// [`Engine::get_in`] for [`Tier::Disk`].
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.get_in(Tier::Disk, family, key)
+    }
+
+    /// Whether reads of [`Tier::Disk`] have recently waited longer than a switch of threads takes.
+    fn is_disk_slow(&self) -> bool;
 
     /// Like [`Engine::get`], but bypasses the row cache. Used to compare and repair replicas.
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -233,17 +253,29 @@ pub trait Engine: Send + Sync + 'static {
     /// its start.
     ///
     /// `visit` must not call the engine, which may hold a lock during the scan.
-    fn scan(
+    fn scan_in(
         &self,
+        tier: Tier,
         family: Family,
         range: &KeyRange,
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError>;
 
+    /// [`Engine::scan_in`] for [`Tier::Disk`].
+    fn scan(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        self.scan_in(Tier::Disk, family, range, order, visit)
+    }
+
     /// Takes a snapshot of the rows. The caller must not call the engine until it has dropped the
     /// snapshot, which may hold a lock.
-    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError>;
+    fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError>;
 
     /// The index of range tombstones, if the engine maintains one.
     fn range_index(&self) -> Option<&RangeIndex> {

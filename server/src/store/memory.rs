@@ -16,6 +16,7 @@ mod record;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -24,7 +25,7 @@ use schema::{KeyRange, Order};
 use super::directory::Directory;
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Space, StoreOp, Visitor,
+    RowSnapshot, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use record::{decode, encode};
@@ -73,11 +74,13 @@ struct Log {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the faults are independent")]
 struct Faults {
     room: Room,
     reads_fail: bool,
     syncs_fail: bool,
     replaces_fail: bool,
+    is_slow: bool,
 }
 
 impl MemoryDisk {
@@ -129,6 +132,12 @@ impl MemoryDisk {
     /// Sets whether reads of rows fail.
     pub fn set_reads_fail(&self, fail: bool) {
         self.write().faults.reads_fail = fail;
+    }
+
+    /// Sets whether the disk is slow. A third of its keys are then missing from [`Tier::Cache`],
+    /// and each commit changes which.
+    pub fn set_slow(&self, is_slow: bool) {
+        self.write().faults.is_slow = is_slow;
     }
 
     /// Sets whether syncs fail. After a failed sync, its records stay unsynced in the WAL and the
@@ -259,25 +268,30 @@ impl MemoryEngine {
 }
 
 impl Engine for MemoryEngine {
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    fn get_in(&self, tier: Tier, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let state = self.for_read()?;
+        state.check_cached(tier, key)?;
         state.reads.count_get(family);
         Ok(state.visible[family.index()].get(key).cloned())
     }
 
-    fn scan(
+    fn is_disk_slow(&self) -> bool {
+        self.disk.read_state().faults.is_slow
+    }
+
+    fn scan_in(
         &self,
+        tier: Tier,
         family: Family,
         range: &KeyRange,
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        State::scan(&*self.for_read()?, family, range, order, visit);
-        Ok(())
+        self.for_read()?.scan_in(tier, family, range, order, visit)
     }
 
-    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
-        Ok(Box::new(self.for_read()?))
+    fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
+        Ok(Box::new(MemorySnapshot { state: self.for_read()?, tier }))
     }
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
@@ -337,14 +351,20 @@ impl Engine for MemoryEngine {
     }
 }
 
-impl RowSnapshot for RwLockReadGuard<'_, State> {
+struct MemorySnapshot<'a> {
+    state: RwLockReadGuard<'a, State>,
+    tier: Tier,
+}
+
+impl RowSnapshot for MemorySnapshot<'_> {
     fn sequence(&self) -> u64 {
-        self.log.sequence
+        self.state.log.sequence
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.reads.count_get(Family::Rows);
-        Ok(self.visible[Family::Rows.index()].get(key).cloned())
+        self.state.check_cached(self.tier, key)?;
+        self.state.reads.count_get(Family::Rows);
+        Ok(self.state.visible[Family::Rows.index()].get(key).cloned())
     }
 
     fn scan(
@@ -353,12 +373,34 @@ impl RowSnapshot for RwLockReadGuard<'_, State> {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        State::scan(self, Family::Rows, range, order, visit);
-        Ok(())
+        self.state.scan_in(self.tier, Family::Rows, range, order, visit)
     }
 }
 
 impl State {
+    fn check_cached(&self, tier: Tier, key: &[u8]) -> Result<(), EngineError> {
+        let is_evicted = || (u64::from(crc32fast::hash(key)) + self.log.sequence).is_multiple_of(3);
+        let misses = tier == Tier::Cache && self.faults.is_slow && is_evicted();
+        if misses { Err(EngineError::NotCached) } else { Ok(()) }
+    }
+
+    /// Scans up to the first row that is not in `tier`.
+    fn scan_in(
+        &self,
+        tier: Tier,
+        family: Family,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        let mut cached = Ok(());
+        self.scan(family, range, order, &mut |key, value| {
+            cached = self.check_cached(tier, key);
+            if cached.is_ok() { visit(key, value) } else { ControlFlow::Break(()) }
+        });
+        cached
+    }
+
     fn scan(&self, family: Family, range: &KeyRange, order: Order, visit: &mut Visitor<'_>) {
         if range.is_empty() {
             return;

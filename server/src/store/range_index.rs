@@ -24,7 +24,7 @@ use bytes::Bytes;
 use repair::cells::Ranges;
 use schema::{KeyRange, Order};
 
-use super::engine::{Batch, Durability, Engine, EngineError, Family, RowSnapshot};
+use super::engine::{Batch, Durability, Engine, EngineError, Family, RowSnapshot, Tier};
 use crate::faults::Faults;
 use partition::IndexedPartition;
 pub use partition::SharedRanges;
@@ -191,11 +191,12 @@ impl RangeIndex {
     /// See [`Engine::snapshot`].
     pub fn snapshot<'a>(
         engine: &'a dyn Engine,
+        tier: Tier,
         range: &KeyRange,
     ) -> Result<IndexedSnapshot<'a>, EngineError> {
         if let Some(index) = engine.range_index().filter(|it| it.is_used.load(Ordering::Relaxed)) {
             for _ in 0..ATTEMPTS_MAX {
-                let rows = engine.snapshot()?;
+                let rows = engine.snapshot(tier)?;
                 let sequence = rows.sequence();
                 if let Some(partitions) = index.views(range, sequence) {
                     return Ok(IndexedSnapshot { rows, partitions });
@@ -204,7 +205,7 @@ impl RangeIndex {
                 drop(index.state_at(sequence));
             }
         }
-        Ok(IndexedSnapshot { rows: engine.snapshot()?, partitions: Vec::new() })
+        Ok(IndexedSnapshot { rows: engine.snapshot(tier)?, partitions: Vec::new() })
     }
 
     /// Returns the partitions that overlap `range`, or `None` if the index is ahead of or behind

@@ -13,13 +13,14 @@
 //! written with the same operator, so each value carries its format.
 //!
 //! All column families share one block cache and one memtable budget. Commits come from one thread,
-//! and reads run inline on any thread.
+//! and reads run on the caller's thread.
 
 mod chains;
 mod checkpoint;
 mod headers;
 mod leave_out;
 mod open;
+mod read_time;
 mod reclaim;
 mod reread;
 mod room;
@@ -31,14 +32,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use rocksdb::{
-    ColumnFamily, DB, ErrorKind, Range, ReadOptions, WriteBatch, WriteOptions, properties,
+    ColumnFamily, DB, ErrorKind, Range, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
 };
 use schema::{KeyRange, Order};
 use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Space, StoreOp, Visitor,
+    RowSnapshot, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
@@ -48,6 +49,7 @@ use crate::durations::Durations;
 use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader};
 use open::ReplayMode;
+use read_time::ReadTime;
 use reclaim::ReclaimState;
 use room::{FreeSpaceCheck, disk_bytes, free_bytes, is_out_of_room};
 
@@ -95,6 +97,7 @@ pub struct RocksEngine {
     room: FreeSpaceCheck,
     reclaimed: ReclaimState,
     reads: ReadCounters,
+    read_time: ReadTime,
     sync_times: Durations,
     merges: Arc<MergeCounters>,
     damage: watch::Sender<Option<String>>,
@@ -172,6 +175,7 @@ impl RocksEngine {
             room: FreeSpaceCheck::default(),
             reclaimed: ReclaimState::default(),
             reads: ReadCounters::default(),
+            read_time: ReadTime::default(),
             sync_times: Durations::default(),
             merges,
             damage: watch::Sender::default(),
@@ -251,9 +255,11 @@ impl RocksEngine {
     }
 
     /// Returns the value of `key` with `operand` merged in. Returns `None` if the value is
-    /// unreadable, and leaves it to a later read to report that.
+    /// unreadable, and leaves it to a later read to report that. It also returns `None` if the value
+    /// is on a slow disk, because all writes would wait for it.
     fn joined(&self, family: &ColumnFamily, key: &[u8], operand: &[u8]) -> Option<Vec<u8>> {
-        let value = self.db.get_pinned_cf(family, key).ok()?;
+        let tier = if self.is_disk_slow() { Tier::Cache } else { Tier::Disk };
+        let value = self.db.get_pinned_cf_opt(family, key, &options_for(tier)).ok()?;
         Some(self.merges.merge(value.as_deref(), [operand]))
     }
 
@@ -277,8 +283,23 @@ impl RocksEngine {
         self.noted(log.fail(error))
     }
 
+    fn read(
+        &self,
+        tier: Tier,
+        family: Family,
+        key: &[u8],
+        options: &ReadOptions,
+    ) -> Result<Option<Bytes>, EngineError> {
+        let get = || self.db.get_pinned_cf_opt(self.family(family), key, options);
+        let found = self.read_time.measure(tier, family, get);
+        let found = found.map_err(|error| self.noted(read_error(error)))?;
+        self.reads.count_get(family);
+        Ok(found.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
     fn show(
         &self,
+        tier: Tier,
         family: Family,
         range: &KeyRange,
         order: Order,
@@ -293,10 +314,10 @@ impl RocksEngine {
             options.set_iterate_upper_bound(end.to_vec());
         }
         let mut rows = self.db.raw_iterator_cf_opt(self.family(family), options);
-        match order {
+        self.read_time.measure(tier, family, || match order {
             Order::Forward => rows.seek_to_first(),
             Order::Reverse => rows.seek_to_last(),
-        }
+        });
         while let Some((key, value)) = rows.item() {
             self.reads.count_row(family);
             if visit(key, value).is_break() {
@@ -317,25 +338,27 @@ impl RocksEngine {
 }
 
 impl Engine for RocksEngine {
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.reads.count_get(family);
-        let found = self.db.get_pinned_cf(self.family(family), key);
-        let found = found.map_err(|error| self.noted(read_error(error)))?;
-        Ok(found.map(|value| Bytes::copy_from_slice(&value)))
+    fn get_in(&self, tier: Tier, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.read(tier, family, key, &options_for(tier))
     }
 
-    fn scan(
+    fn is_disk_slow(&self) -> bool {
+        self.read_time.is_slow()
+    }
+
+    fn scan_in(
         &self,
+        tier: Tier,
         family: Family,
         range: &KeyRange,
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        self.show(family, range, order, ReadOptions::default(), visit)
+        self.show(tier, family, range, order, options_for(tier), visit)
     }
 
-    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
-        Ok(Box::new(snapshot::RocksSnapshot::take(self)))
+    fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
+        Ok(Box::new(snapshot::RocksSnapshot::take(self, tier)))
     }
 
     fn scan_once(
@@ -347,7 +370,7 @@ impl Engine for RocksEngine {
     ) -> Result<(), EngineError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
-        self.show(family, range, order, options, visit)
+        self.show(Tier::Disk, family, range, order, options, visit)
     }
 
     fn reread(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {
@@ -495,6 +518,14 @@ impl Log {
     }
 }
 
+fn options_for(tier: Tier) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    if tier == Tier::Cache {
+        options.set_read_tier(ReadTier::BlockCache);
+    }
+    options
+}
+
 fn read_error(error: rocksdb::Error) -> EngineError {
     let kind = error.kind();
     let reason = error.into_string();
@@ -502,6 +533,7 @@ fn read_error(error: rocksdb::Error) -> EngineError {
         ErrorKind::Corruption => EngineError::Corrupt { reason },
         // A file in the manifest is missing. The crate does not expose the subtype of I/O errors.
         ErrorKind::IOError if reason.contains("No such file") => EngineError::Corrupt { reason },
+        ErrorKind::Incomplete => EngineError::NotCached,
         ErrorKind::ShutdownInProgress => EngineError::Closed,
         _ => EngineError::Io { kind: std::io::ErrorKind::Other, reason },
     }

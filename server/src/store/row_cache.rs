@@ -27,7 +27,7 @@ use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, Space,
-    StoreOp, Visitor,
+    StoreOp, Tier, Visitor,
 };
 use super::range_index::RangeIndex;
 use crate::durations::Durations;
@@ -228,9 +228,9 @@ impl RowCache {
 }
 
 impl Engine for RowCache {
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    fn get_in(&self, tier: Tier, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         if family != Family::Rows {
-            return self.engine.get(family, key);
+            return self.engine.get_in(tier, family, key);
         }
         let hash = self.hash(key);
         let changes = {
@@ -243,7 +243,7 @@ impl Engine for RowCache {
             }
             (!is_marked).then_some(shard.changes)
         };
-        let found = self.engine.get(family, key)?;
+        let found = self.engine.get_in(tier, family, key)?;
         let is_short = found.as_ref().is_none_or(|value| value.len() <= ROW_BYTES_MAX);
         if is_short && changes.is_some() {
             let mut shard = self.shard(hash);
@@ -255,6 +255,10 @@ impl Engine for RowCache {
             }
         }
         Ok(found)
+    }
+
+    fn is_disk_slow(&self) -> bool {
+        self.engine.is_disk_slow()
     }
 
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -275,18 +279,19 @@ impl Engine for RowCache {
         is_short.then(|| entry.value.clone())
     }
 
-    fn scan(
+    fn scan_in(
         &self,
+        tier: Tier,
         family: Family,
         range: &KeyRange,
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        self.engine.scan(family, range, order, visit)
+        self.engine.scan_in(tier, family, range, order, visit)
     }
 
-    fn snapshot(&self) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
-        self.engine.snapshot()
+    fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
+        self.engine.snapshot(tier)
     }
 
     fn range_index(&self) -> Option<&RangeIndex> {

@@ -202,17 +202,18 @@ fn a_range_tombstone_covers_rows_regardless_of_arrival_order() {
             store.stamp_all(vec![change], SafeRule).unwrap();
         }
         let replica = reader(&store.disk);
-        let fetch = |row| replica.fetch(Lww, row).unwrap().and_then(RowCopy::into_cells).unwrap();
+        let fetch =
+            |row| replica.reader().fetch(Lww, row).unwrap().and_then(RowCopy::into_cells).unwrap();
         let [first, second, third] = [fetch(&rows[0]), fetch(&rows[1]), fetch(&rows[2])];
         assert_eq!(first.cell(1, 0).unwrap().stamp.timestamp, 6);
         assert!(!second.is_living(0) && second.deletion() == Some(5));
         assert_eq!((third.is_living(0), third.deletion()), (true, None));
-        assert_eq!(replica.fetch(Lww, &partition(1).row(b"bb")).unwrap(), {
+        assert_eq!(replica.reader().fetch(Lww, &partition(1).row(b"bb")).unwrap(), {
             let mut never_there = cells::Row::default();
             never_there.delete(5);
             Some(RowCopy::Cells(never_there))
         });
-        assert_eq!(replica.fetch(Lww, &partition(2).row(b"b")), Ok(None));
+        assert_eq!(replica.reader().fetch(Lww, &partition(2).row(b"b")), Ok(None));
     }
 }
 
@@ -228,7 +229,7 @@ fn a_fetch_takes_one_read_without_a_clustering_key_and_two_with_one() {
     let replica = reader(&store.disk);
     for (row, expected) in [(&alone, 1), (&within, 2)] {
         let before = replica.engine().stats().reads;
-        assert!(replica.fetch(Lww, row).unwrap().is_some());
+        assert!(replica.reader().fetch(Lww, row).unwrap().is_some());
         assert_eq!(replica.engine().stats().reads - before, expected);
     }
 }
@@ -243,7 +244,7 @@ fn range_tombstones_come_with_every_page_of_their_partition_and_do_not_count_as_
     store.stamp_all(changes, SafeRule).unwrap();
     let replica = reader(&store.disk);
     let page = |range: &KeyRange, order, rows_max| {
-        let page = replica.fetch_range(Lww, range, order, rows_max).unwrap();
+        let page = replica.reader().fetch_range(Lww, range, order, rows_max).unwrap();
         let heads: Vec<_> = page.heads.into_iter().collect();
         assert_eq!(heads, [(partition(1).as_bytes().clone(), head.clone())]);
         (page.rows.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), page.has_more)
@@ -268,9 +269,9 @@ fn a_damaged_row_or_range_tombstone_is_counted_and_never_served() {
     let poisoned = merge_encoded(stored(&store, &rows[0]).as_deref(), [&b"?"[..]]);
     store.plant(&rows[0], Some(poisoned.into()));
     let replica = reader(&store.disk);
-    assert_eq!(replica.fetch(Lww, &rows[0]), Err(FetchFailure));
-    assert!(replica.fetch(Lww, &rows[1]).unwrap().is_some());
-    let page = replica.fetch_range(Lww, &partition(1).range(), Order::Forward, 9);
+    assert_eq!(replica.reader().fetch(Lww, &rows[0]), Err(FetchFailure));
+    assert!(replica.reader().fetch(Lww, &rows[1]).unwrap().is_some());
+    let page = replica.reader().fetch_range(Lww, &partition(1).range(), Order::Forward, 9);
     assert_eq!(page, Err(FetchFailure));
     assert_eq!(replica.counters().damaged_rows.load(Ordering::Relaxed), 2);
     // A later merge into a poisoned row is kept, and the row stays poisoned.
@@ -281,9 +282,9 @@ fn a_damaged_row_or_range_tombstone_is_counted_and_never_served() {
     store.plant(&rows[0], None);
     store.plant(&partition(1).row(b""), Some(Bytes::from_static(b"?")));
     let replica = reader(&store.disk);
-    assert_eq!(replica.fetch(Lww, &rows[1]), Err(FetchFailure));
+    assert_eq!(replica.reader().fetch(Lww, &rows[1]), Err(FetchFailure));
     for order in [Order::Forward, Order::Reverse] {
-        let page = replica.fetch_range(Lww, &partition(1).range(), order, 1);
+        let page = replica.reader().fetch_range(Lww, &partition(1).range(), order, 1);
         assert_eq!(page, Err(FetchFailure), "{order:?}");
     }
 }
@@ -390,7 +391,7 @@ proptest! {
         let has_more = rows.len() > rows_max as usize;
         rows.truncate(rows_max as usize);
         let ReplicaPage { heads, rows: found, has_more: more_found } =
-            reader(&store.disk).fetch_range(Lww, &range, order, rows_max).unwrap();
+            reader(&store.disk).reader().fetch_range(Lww, &range, order, rows_max).unwrap();
         let keys = |rows: Vec<(u8, Bytes)>| rows.into_iter().map(|(_, key)| key).collect::<Vec<_>>();
         prop_assert_eq!(found.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), keys(rows.clone()));
         prop_assert_eq!(more_found, has_more);
@@ -422,8 +423,8 @@ fn pages_of_siblings_tables_have_no_range_tombstones() {
     let mut store = Store::new(1);
     store.stamp_all(vec![versioned(1, insert("x"))], SafeRule).unwrap();
     let replica = reader(&store.disk);
-    let page = replica.fetch_range(Siblings, &KeyRange::all(), Order::Forward, 9).unwrap();
+    let page = replica.reader().fetch_range(Siblings, &KeyRange::all(), Order::Forward, 9).unwrap();
     assert_eq!((page.heads.len(), page.rows.len()), (0, 1));
-    let misread = replica.fetch_range(Lww, &KeyRange::all(), Order::Forward, 9);
+    let misread = replica.reader().fetch_range(Lww, &KeyRange::all(), Order::Forward, 9);
     assert_eq!(misread, Err(FetchFailure), "a row of the other kind is damage");
 }

@@ -197,8 +197,10 @@ fn pages_respect_the_row_limit_and_report_whether_more_rows_follow() {
     }
     let replica = reader(&store.disk);
     let page = |order, rows_max| {
-        let page =
-            replica.fetch_range(Conflict::Siblings, &KeyRange::all(), order, rows_max).unwrap();
+        let page = replica
+            .reader()
+            .fetch_range(Conflict::Siblings, &KeyRange::all(), order, rows_max)
+            .unwrap();
         let keys = page.rows.into_iter().map(|(key, _)| key).collect::<Vec<_>>();
         (keys, page.has_more)
     };
@@ -219,8 +221,10 @@ fn large_rows_make_short_pages_of_one_row_at_least() {
         stamped(&mut store, number, insert(&large));
     }
     let replica = reader(&store.disk);
-    let page =
-        replica.fetch_range(Conflict::Siblings, &KeyRange::all(), Order::Forward, 100).unwrap();
+    let page = replica
+        .reader()
+        .fetch_range(Conflict::Siblings, &KeyRange::all(), Order::Forward, 100)
+        .unwrap();
     assert_eq!((page.rows.len(), page.has_more), (2, true));
 }
 
@@ -231,8 +235,9 @@ fn a_page_with_a_damaged_row_is_not_served() {
     stamped(&mut store, 2, insert("y"));
     store.plant(&key(1), Some(damaged(&row)));
     let replica = reader(&store.disk);
-    assert_eq!(replica.fetch(Conflict::Siblings, &key(1)), Err(FetchFailure));
-    assert_eq!(replica.fetch(Conflict::Siblings, &key(3)), Ok(None));
-    let page = replica.fetch_range(Conflict::Siblings, &KeyRange::all(), Order::Forward, 100);
+    assert_eq!(replica.reader().fetch(Conflict::Siblings, &key(1)), Err(FetchFailure));
+    assert_eq!(replica.reader().fetch(Conflict::Siblings, &key(3)), Ok(None));
+    let page =
+        replica.reader().fetch_range(Conflict::Siblings, &KeyRange::all(), Order::Forward, 100);
     assert_eq!(page, Err(FetchFailure));
 }

@@ -149,6 +149,7 @@ impl Host {
         let mut stop = self.stop.subscribe();
         stop.mark_unchanged();
         let random = self.random();
+        self.disk.set_slow(Plan::of(self.seed).has_slow_reads(self.seed));
         let opened = open_in_memory(&self.disk, &mut || random.next_u128())?;
         let environment = self.environment(random);
         let stopped = async move {

@@ -17,6 +17,7 @@
 //! seed mod 8 = 7   Ring partitions move constantly over slow and cut links, so some nodes miss
 //!                  writes and others have outdated replica sets. Of four such seeds, two change
 //!                  weights, one changes the replication factor, and one makes all these changes.
+//! seed mod 11 = 7         Reads miss the caches and wait for the disk, except in scenarios.
 //! seed mod 32 = 17        Logged batches also write some of the rows.
 //! seed mod 16 = 4         Clients also add, delete and expire the elements of maps.
 //! seed mod 64 = 36        The scenario in which a replica misses the removal of map elements.
@@ -137,6 +138,11 @@ impl Plan {
     /// Whether clients also change map elements, as they do in half of the seeds that purge.
     pub(crate) fn writes_elements(self, seed: u64) -> bool {
         self == Self::Purges && seed % 16 == 4 || self == Self::Scenario(Scenario::DeadCells)
+    }
+
+    /// Whether reads miss the caches, and then wait for the disk.
+    pub(crate) fn has_slow_reads(self, seed: u64) -> bool {
+        seed % 11 == 7 && !self.is_scenario()
     }
 
     /// Whether clients also insert rows with unset values.

@@ -7,6 +7,7 @@ mod disks;
 mod kills;
 mod power;
 mod restored;
+mod slow_disk;
 mod stops;
 mod syncs;
 mod writers;

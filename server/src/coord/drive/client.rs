@@ -86,7 +86,8 @@ impl ReplicaClient<'_> {
         as_stand_in: bool,
     ) -> Result<Option<RowCopy>, NewerEpoch> {
         if let Some(replica) = self.here() {
-            let row = replica.fetch(conflict, key);
+            let key = key.clone();
+            let row = replica.read(move |reader| reader.fetch(conflict, &key)).await;
             self.coordinator.note_read(conflict, row.as_ref().map(Option::as_ref));
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
             return row.map_err(|_| NewerEpoch::default());
@@ -114,7 +115,8 @@ impl ReplicaClient<'_> {
         key: &RowKey,
     ) -> Result<ReadDigest, NewerEpoch> {
         if let Some(replica) = self.here() {
-            let digest = replica.digest(conflict, key);
+            let key = key.clone();
+            let digest = replica.read(move |reader| reader.digest(conflict, &key)).await;
             let trace = &self.coordinator.trace;
             trace.note(Component::Replica, || "Read a digest of the row here".to_owned());
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
@@ -157,8 +159,9 @@ impl ReplicaClient<'_> {
         let partitions = Span::of(snapshot.ring.partitions(), &piece_read.piece.tokens);
         let plan_epoch = PlanEpoch { snapshot, partitions };
         if let Some(replica) = self.here() {
-            let range = &piece_read.piece.range;
-            let page = form.read(replica, conflict, range, order, piece_read.rows_max);
+            let (range, rows_max) = (piece_read.piece.range.clone(), piece_read.rows_max);
+            let page =
+                replica.read(move |it| form.read(it, conflict, &range, order, rows_max)).await;
             self.coordinator.trace.note(Component::Replica, || match &page {
                 Ok(page) => format!("Read {} rows of a range here", page.rows.len()),
                 Err(failure) => failure.to_string(),

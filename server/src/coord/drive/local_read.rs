@@ -82,7 +82,8 @@ struct RankedCandidates {
 
 impl Coordinator {
     /// Reads the local copy of a row. Returns `None` if the read needs [`Self::read_row`]: this
-    /// node has no readable copy, a replica is down, or the level needs more than two replicas.
+    /// node has no readable copy or must wait for its disk, a replica is down, or the level needs
+    /// more than two replicas.
     pub fn read_locally(
         &self,
         table: &Table,
@@ -92,7 +93,7 @@ impl Coordinator {
         let plan = self.replica_plan([table], key.token(), level).ok()?;
         let candidates = plan.digest_candidates.as_deref()?;
         if candidates.is_enough {
-            let row = self.replica.fetch(table.conflict, key).ok()?;
+            let row = self.replica.read_now(|it| it.fetch(table.conflict, key))?.ok()?;
             let row = row.unwrap_or_else(|| RowCopy::new(table.conflict));
             self.note_read(table.conflict, Ok(Some(&row)));
             self.check_local_epoch(plan.plan_epoch()).ok()?;
@@ -101,7 +102,8 @@ impl Coordinator {
         if candidates.hosts.is_empty() {
             return None;
         }
-        let (row, local_digest) = self.replica.fetch_with_digest(table.conflict, key).ok()?;
+        let (row, local_digest) =
+            self.replica.read_now(|it| it.fetch_with_digest(table.conflict, key))?.ok()?;
         self.note_read(table.conflict, Ok(Some(&row)));
         self.check_local_epoch(plan.plan_epoch()).ok()?;
         let now = self.clock.now();

@@ -9,7 +9,7 @@ use schema::{Conflict, KeyRange, Order, RowCopy, TableEpoch};
 use super::len;
 use super::range::{PieceRead, RangeRequestKind, table_epoch};
 use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, RowList};
-use crate::replica::{FetchFailure, Replica, ReplicaPage};
+use crate::replica::{FetchFailure, Reader, ReplicaPage};
 
 /// A page is abridged if its range tombstones take more memory than this. That is about 1 KiB on
 /// the wire.
@@ -18,9 +18,9 @@ const HEADS_BYTES_MAX: usize = 8 << 10;
 /// What a page contains. Only pages of the same form have comparable digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageForm {
-    /// Every stored row, and whole range tombstones. See [`Replica::fetch_range`].
+    /// Every stored row, and whole range tombstones. See [`Reader::fetch_range`].
     Stored,
-    /// No shadowed rows. See [`Replica::seek_range`].
+    /// No shadowed rows. See [`Reader::seek_range`].
     Unshadowed {
         /// Whether the response may leave out the range tombstones if there are many.
         may_abridge: bool,
@@ -34,15 +34,15 @@ impl PageForm {
     /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
     pub fn read(
         self,
-        replica: &Replica,
+        reader: &Reader<'_>,
         conflict: Conflict,
         range: &KeyRange,
         order: Order,
         rows_max: u32,
     ) -> Result<ReplicaPage, FetchFailure> {
         match self {
-            Self::Stored => replica.fetch_range(conflict, range, order, rows_max),
-            Self::Unshadowed { .. } => replica.seek_range(range, order, rows_max),
+            Self::Stored => reader.fetch_range(conflict, range, order, rows_max),
+            Self::Unshadowed { .. } => reader.seek_range(range, order, rows_max),
         }
     }
 

@@ -353,7 +353,7 @@ impl Restarted {
     }
 
     fn fetch(&self, row: &[u8]) -> Option<RowCopy> {
-        self.coordinator.replica.fetch(Conflict::Siblings, &self.key(row)).unwrap()
+        self.coordinator.replica.reader().fetch(Conflict::Siblings, &self.key(row)).unwrap()
     }
 
     /// Writes a row and returns the number of replaced versions: 7 if a peer stamped it, 0 if this

@@ -14,8 +14,10 @@ use crate::cluster::{Cluster, Feature};
 use crate::coord::{PageForm, page_answer};
 use crate::node::table_epoch::current_table;
 use crate::peer::{Body, PeerAnswer, RangeRequest, ReceivedRequest, Refusal, RowList};
-use crate::replica::Missed;
+use crate::replica::{FetchFailure, Missed, Reader};
 use crate::trace::Trace;
+
+type ReadAnswer = Result<(PeerAnswer, Body), FetchFailure>;
 
 impl PeerHandler {
     /// Merges rows into the local store. `respond` gets the response after the fsync, or a refusal
@@ -41,26 +43,60 @@ impl PeerHandler {
         });
     }
 
-    pub(super) fn read_row(
+    /// Reads a row or its digest. Returns `None` if that needs [`Self::read_row`].
+    pub(super) fn read_row_now(
         &self,
         from: HostId,
         key: Bytes,
         as_stand_in: bool,
         digest: bool,
+    ) -> Result<Option<(PeerAnswer, Body)>, Refusal> {
+        let answer = self.replica.read_now(self.row_reading(key, as_stand_in, digest)?);
+        answer.map(|it| self.if_sendable(from, it.map_err(|_| Refusal::StoreFailed)?)).transpose()
+    }
+
+    pub(super) async fn read_row(
+        &self,
+        from: HostId,
+        key: Bytes,
+        as_stand_in: bool,
+        digest: bool,
+        wait: Duration,
     ) -> Outcome {
+        self.answer_read(from, wait, self.row_reading(key, as_stand_in, digest)?).await
+    }
+
+    /// Validates a request for a row, and returns the read that answers it.
+    fn row_reading(
+        &self,
+        key: Bytes,
+        as_stand_in: bool,
+        digest: bool,
+    ) -> Result<impl Fn(&Reader<'_>) -> ReadAnswer + use<>, Refusal> {
         if self.anti_entropy.fence().is_up() {
             return Err(Refusal::Fenced);
         }
         let (key, table) = self.row(key, as_stand_in)?;
-        if digest {
-            let digest = self.replica.digest(table.conflict, &key);
-            let ReadDigest(digest) = digest.map_err(|_| Refusal::StoreFailed)?;
-            return Ok((PeerAnswer::Digest(digest), Body::new()));
-        }
-        let row = self.replica.fetch(table.conflict, &key);
-        let row = row.map_err(|_| Refusal::StoreFailed)?;
-        let body = row.iter().map(|row| Bytes::from(row.encode())).collect();
-        self.if_sendable(from, (PeerAnswer::Row, body))
+        Ok(move |reader: &Reader<'_>| {
+            if digest {
+                let ReadDigest(digest) = reader.digest(table.conflict, &key)?;
+                return Ok((PeerAnswer::Digest(digest), Body::new()));
+            }
+            let row = reader.fetch(table.conflict, &key)?;
+            Ok((PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect()))
+        })
+    }
+
+    /// Runs a read. If the disk pool has no thread for it within `wait`, the read is dropped.
+    async fn answer_read(
+        &self,
+        to: HostId,
+        wait: Duration,
+        read: impl Fn(&Reader<'_>) -> ReadAnswer + Send + 'static,
+    ) -> Outcome {
+        let answer = tokio::time::timeout(wait, self.replica.read(read)).await;
+        let answer = answer.map_err(|_| Refusal::Overloaded)?;
+        self.if_sendable(to, answer.map_err(|_| Refusal::StoreFailed)?)
     }
 
     /// Refuses a read whose response is too large to send. An earlier release does not know that
@@ -133,7 +169,7 @@ impl PeerHandler {
     }
 
     /// Reads a page of a range of keys, or its digest.
-    pub(super) fn read_range(
+    pub(super) async fn read_range(
         &self,
         from: HostId,
         received: &ReceivedRequest,
@@ -166,8 +202,11 @@ impl PeerHandler {
             return Err(Refusal::Damaged);
         }
         let order = if is_reverse { Order::Reverse } else { Order::Forward };
-        let page = form.read(&self.replica, table.conflict, &range, order, rows_max);
-        self.if_sendable(from, page_answer(&page.map_err(|_| Refusal::StoreFailed)?, digest, form))
+        let read = move |reader: &Reader<'_>| {
+            let page = form.read(reader, table.conflict, &range, order, rows_max)?;
+            Ok(page_answer(&page, digest, form))
+        };
+        self.answer_read(from, Duration::from_millis(received.wait_ms.into()), read).await
     }
 
     /// Decodes a row key and returns it with its table. The key's table epoch must be current, and

@@ -12,7 +12,7 @@ use schema::{PartitionPrefix, TableEpoch};
 use super::partition::RUN_ROWS_MIN;
 use super::*;
 use crate::faults::Faults;
-use crate::replica::StandInQuota;
+use crate::replica::{Replica, StandInQuota};
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::memory::MemoryDisk;
@@ -81,13 +81,13 @@ fn keys(page: &ReplicaPage) -> Vec<Bytes> {
 /// Returns the first row of partition 0, and how many stored rows were read to find it.
 fn first_row(replica: &Replica, order: Order) -> (Vec<Bytes>, usize) {
     let before = replica.engine().stats().rows_read;
-    let page = replica.seek_range(&partition(0).range(), order, 1).unwrap();
+    let page = replica.reader().seek_range(&partition(0).range(), order, 1).unwrap();
     (keys(&page), usize::try_from(replica.engine().stats().rows_read - before).unwrap())
 }
 
 /// The oracle: reads every stored row of the range, and its whole range tombstones.
 fn expected(replica: &Replica, range: &KeyRange, order: Order, rows_max: usize) -> ReplicaPage {
-    let stored = replica.fetch_range(Conflict::Lww, range, order, u32::MAX).unwrap();
+    let stored = replica.reader().fetch_range(Conflict::Lww, range, order, u32::MAX).unwrap();
     let mut page = ReplicaPage::default();
     for (key, row) in stored.rows {
         let mut row = row.into_cells().unwrap();
@@ -157,7 +157,7 @@ fn pages_and_point_reads_equal_those_of_a_full_scan_whatever_the_index_holds() {
                 _ => (partition(of).range_with_static(), ORDERS[row as usize % 2]),
             };
             let rows_max = [1, 7, 2_000][random.random_range(0..3)];
-            let page = replica.seek_range(&range, order, rows_max).unwrap();
+            let page = replica.reader().seek_range(&range, order, rows_max).unwrap();
             assert_eq!(page, expected(&replica, &range, order, rows_max as usize), "{seed} {now}");
 
             let head = replica.engine().get_stored(Family::Rows, partition(of).as_bytes()).unwrap();
@@ -167,7 +167,7 @@ fn pages_and_point_reads_equal_those_of_a_full_scan_whatever_the_index_holds() {
             if let Some(at) = deletion {
                 stored.get_or_insert_default().delete(at);
             }
-            let found = replica.fetch(Conflict::Lww, &partition(of).row(&clustering(row)));
+            let found = replica.reader().fetch(Conflict::Lww, &partition(of).row(&clustering(row)));
             assert_eq!(found, Ok(stored.map(RowCopy::Cells)), "{seed} {now}");
         }
     }
@@ -214,7 +214,7 @@ fn a_page_ends_with_a_tombstone_after_scanning_too_many_shadowed_rows() {
     let (replica, scanned) = (in_memory(1 << 20), u32::try_from(SCANNED_MAX).unwrap());
     commit(&replica, |batch| insert(batch, 0, 0..scanned + 10, 1));
     commit(&replica, |batch| delete(batch, 0, 0..scanned + 9, 2));
-    let page = replica.seek_range(&partition(0).range(), Order::Forward, 9).unwrap();
+    let page = replica.reader().seek_range(&partition(0).range(), Order::Forward, 9).unwrap();
     assert_eq!((keys(&page), page.has_more), (vec![key(0, scanned - 1)], true));
     assert!(!page.rows[0].1.as_cells().unwrap().is_living(0));
     assert_eq!(first_row(&replica, Order::Forward), (vec![key(0, scanned + 9)], 11));
@@ -227,7 +227,8 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
     for row in (0..2_000).step_by(2) {
         commit(&replica, |batch| delete(batch, 0, row..row + 1, row.into()));
     }
-    let fetch = |row| replica.fetch(Conflict::Lww, &partition(0).row(&clustering(row))).unwrap();
+    let fetch =
+        |row| replica.reader().fetch(Conflict::Lww, &partition(0).row(&clustering(row))).unwrap();
     assert!(fetch(1_001).is_some());
     commit(&replica, |batch| delete(batch, 0, 3_000..3_001, 7));
     let before = replica.engine().stats().operands_merged;
@@ -236,11 +237,11 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
     around.cover(clustering(1_000), Some(clustering(1_001)), 1_000);
     for order in ORDERS {
         let slice = KeyRange::between(key(0, 999), key(0, 1_002));
-        let page = replica.seek_range(&slice, order, 9).unwrap();
+        let page = replica.reader().seek_range(&slice, order, 9).unwrap();
         assert_eq!(page.heads, [(partition(0).as_bytes().clone(), around.clone())]);
         assert_eq!(first_row(&replica, order).0, [key(0, 1_001)]);
     }
-    let scan = replica.seek_range(&TABLE.range(), Order::Forward, 9).unwrap();
+    let scan = replica.reader().seek_range(&TABLE.range(), Order::Forward, 9).unwrap();
     assert_eq!(keys(&scan), [key(0, 1_001)]);
     let merged = replica.engine().stats().operands_merged - before;
     assert_eq!(merged, 5, "each of the five pages merges the operand of its one row");
@@ -267,7 +268,8 @@ fn a_page_sees_a_batch_that_replaces_a_partition_completely_or_not_at_all() {
                 std::thread::yield_now();
             }
         });
-        let read = |turn: usize| replica.seek_range(&partition(0).range(), ORDERS[turn % 2], 9);
+        let read =
+            |turn: usize| replica.reader().seek_range(&partition(0).range(), ORDERS[turn % 2], 9);
         let sizes: Vec<_> = (0..300).map(|turn| read(turn).map(|page| page.rows.len())).collect();
         is_done.store(true, Ordering::Relaxed);
         assert!(sizes.iter().all(|size| *size == Ok(2)), "{sizes:?}");

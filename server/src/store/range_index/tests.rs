@@ -30,7 +30,7 @@ fn inserted(timestamp: i64) -> Vec<u8> {
 
 /// Returns the view of the partition `p`, without holding its snapshot.
 fn view(engine: &RowCache) -> PartitionView<'_> {
-    RangeIndex::snapshot(engine, &KeyRange::prefix("p")).unwrap().partitions.remove(0)
+    RangeIndex::snapshot(engine, Tier::Disk, &KeyRange::prefix("p")).unwrap().partitions.remove(0)
 }
 
 fn with_deleted_partition() -> RowCache {

@@ -4,18 +4,25 @@ use bytes::Bytes;
 use rocksdb::{ReadOptions, Snapshot};
 use schema::{KeyRange, Order};
 
-use super::{RocksEngine, read_error};
-use crate::store::engine::{EngineError, Family, RowSnapshot, Visitor};
+use super::{RocksEngine, options_for};
+use crate::store::engine::{EngineError, Family, RowSnapshot, Tier, Visitor};
 
 /// The rows of an engine at one point in time.
 pub(super) struct RocksSnapshot<'a> {
     engine: &'a RocksEngine,
     snapshot: Snapshot<'a>,
+    tier: Tier,
 }
 
 impl<'a> RocksSnapshot<'a> {
-    pub(super) fn take(engine: &'a RocksEngine) -> Self {
-        Self { engine, snapshot: engine.db.snapshot() }
+    pub(super) fn take(engine: &'a RocksEngine, tier: Tier) -> Self {
+        Self { engine, snapshot: engine.db.snapshot(), tier }
+    }
+
+    fn options(&self) -> ReadOptions {
+        let mut options = options_for(self.tier);
+        options.set_snapshot(&self.snapshot);
+        options
     }
 }
 
@@ -25,9 +32,7 @@ impl RowSnapshot for RocksSnapshot<'_> {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.engine.reads.count_get(Family::Rows);
-        let found = self.snapshot.get_cf(self.engine.family(Family::Rows), key);
-        Ok(found.map_err(|error| self.engine.noted(read_error(error)))?.map(Bytes::from))
+        self.engine.read(self.tier, Family::Rows, key, &self.options())
     }
 
     fn scan(
@@ -36,8 +41,6 @@ impl RowSnapshot for RocksSnapshot<'_> {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
-        self.engine.show(Family::Rows, range, order, options, visit)
+        self.engine.show(self.tier, Family::Rows, range, order, self.options(), visit)
     }
 }

@@ -244,6 +244,68 @@ fn operand_chain_stays_short_under_ten_thousand_blind_writes() {
     assert_eq!(operands_read(&lab, "hot"), 0, "a compaction leaves one value");
 }
 
+/// Reads all rows in every way that `tier` applies to.
+fn read_all(lab: &RocksLab, tier: Tier, keys: &[String]) -> [Result<Vec<Bytes>, EngineError>; 4] {
+    let engine = lab.engine();
+    let snapshot = engine.snapshot(tier).unwrap();
+    let scan = |order| {
+        let mut values = Vec::new();
+        let mut keep = |_: &[u8], value: &[u8]| {
+            values.push(Bytes::copy_from_slice(value));
+            std::ops::ControlFlow::Continue(())
+        };
+        match order {
+            Order::Forward => {
+                engine.scan_in(tier, Family::Rows, &KeyRange::all(), order, &mut keep)
+            }
+            Order::Reverse => snapshot.scan(&KeyRange::all(), order, &mut keep),
+        }
+        .map(|()| values)
+    };
+    let keys = || keys.iter().map(String::as_bytes);
+    [
+        keys().filter_map(|key| engine.get_in(tier, Family::Rows, key).transpose()).collect(),
+        keys().filter_map(|key| snapshot.get(key).transpose()).collect(),
+        scan(Order::Forward),
+        scan(Order::Reverse),
+    ]
+}
+
+#[test]
+fn the_cache_tier_returns_whole_rows_or_reports_a_miss() {
+    let (mut lab, mut random) = (RocksLab::new(), StdRng::seed_from_u64(1));
+    let keys: Vec<String> = (0..300).map(|number| format!("{number:03}")).collect();
+    // Each round writes one column, so a row is spread over SSTables and the memtable.
+    let mut write_column = |lab: &mut RocksLab, column: u32| {
+        let mut batch = Batch::default();
+        for key in keys.iter().filter(|_| random.next_u32() % 4 > 0) {
+            let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 1, operation: 1 });
+            row.set(column, stamp, Expiry::Never, Some(key.repeat(100).into()));
+            batch.merge(Family::Rows, key.clone(), row.encode());
+        }
+        lab.commit(&batch, Durability::Synced);
+    };
+    for column in 1..=2 {
+        write_column(&mut lab, column);
+        lab.flush();
+    }
+    lab.reopen();
+    write_column(&mut lab, 3);
+    let get = |tier, key: &String| lab.engine().get_in(tier, Family::Rows, key.as_bytes());
+    assert_eq!(read_all(&lab, Tier::Cache, &keys), [const { Err(EngineError::NotCached) }; 4]);
+    // Each read from the disk caches some blocks of later rows, but not all.
+    let mut misses = 0;
+    for key in &keys {
+        let (cached, stored) = (get(Tier::Cache, key), get(Tier::Disk, key));
+        misses += usize::from(cached.is_err());
+        assert!(cached == stored || cached == Err(EngineError::NotCached), "{key}: {cached:?}");
+    }
+    assert!((10..100).contains(&misses), "{misses} misses");
+    let stored = read_all(&lab, Tier::Disk, &keys);
+    assert_eq!(read_all(&lab, Tier::Cache, &keys), stored);
+    assert_eq!(*lab.engine().watch_damage().borrow(), None);
+}
+
 #[test]
 fn no_info_log_is_left_in_the_directory() {
     let lab = lab_with_rows();

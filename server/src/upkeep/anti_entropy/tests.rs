@@ -548,7 +548,7 @@ async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
     old[1].write(50..150, 1).await;
     new.write([1_000], 1).await;
     assert!(
-        new.all.replica.fetch(Conflict::Lww, &key(1_000)).is_err(),
+        new.all.replica.reader().fetch(Conflict::Lww, &key(1_000)).is_err(),
         "a fenced node rejects reads"
     );
     let refused = old[0].run_session(new, Mode::Repair).await.failure;
@@ -561,7 +561,7 @@ async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
     assert!(new.all.fetch(&mut fetched).await);
     assert_eq!(new.rows().len(), 151);
     assert_eq!((old[0].rows().len(), old[1].rows().len()), (100, 100), "it sent no rows");
-    assert!(new.all.replica.fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
+    assert!(new.all.replica.reader().fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
     new.all.round().await;
     old[0].all.round().await;
     assert!(new.rows() == old[0].rows() && new.rows() == old[1].rows());

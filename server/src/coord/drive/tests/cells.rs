@@ -23,7 +23,7 @@ impl Restarted {
     }
 
     fn cells_here(&self) -> Option<RowCopy> {
-        self.coordinator.replica.fetch(Conflict::Lww, &self.cells_key()).unwrap()
+        self.coordinator.replica.reader().fetch(Conflict::Lww, &self.cells_key()).unwrap()
     }
 
     /// How often each peer was sent rows to merge.

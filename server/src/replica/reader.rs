@@ -1,0 +1,112 @@
+//! Decides on which thread a local read waits for the disk.
+//!
+//! ```text
+//! fast disk   the caller's thread, from any tier
+//! slow disk   the caller's thread, from the caches ── miss ──> again, in the disk pool
+//! ```
+//!
+//! Invariant: the result of a read that has missed the caches is discarded.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{DiskPool, FetchFailure, Replica, ReplicaCounters};
+use crate::faults::Fault;
+use crate::store::commit::{Listener, Mutation};
+use crate::store::engine::{EngineError, Family, Tier};
+
+/// Reads the committed rows of a replica from one tier of its store.
+pub struct Reader<'a> {
+    pub(super) replica: &'a Replica,
+    pub(super) tier: Tier,
+    has_missed: Cell<bool>,
+}
+
+/// A mutation that reads rows in the commit loop.
+pub(super) trait ReadsRows: Mutation {
+    fn keys_to_read(&self) -> impl Iterator<Item = &Bytes>;
+}
+
+impl Reader<'_> {
+    /// Records why the engine could not read at `key`.
+    pub(super) fn failed(&self, key: &[u8], error: &EngineError) -> FetchFailure {
+        if *error == EngineError::NotCached {
+            self.has_missed.set(true);
+            return FetchFailure;
+        }
+        self.replica.counters.damaged(key, error)
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, FetchFailure> {
+        match self.replica.engine.get_in(self.tier, Family::Rows, key) {
+            Err(EngineError::NotCached) if self.replica.faults.on(Fault::MissMeansAbsent) => {
+                Ok(None)
+            }
+            found => found.map_err(|error| self.failed(key, &error)),
+        }
+    }
+}
+
+impl Replica {
+    /// Returns a reader that blocks its thread on the disk. Requests of clients use [`Self::read`].
+    pub fn reader(&self) -> Reader<'_> {
+        Reader { replica: self, tier: Tier::Disk, has_missed: Cell::new(false) }
+    }
+
+    /// Runs `read` at once. Returns `None` if it would have to wait for a slow disk.
+    pub fn read_now<T>(&self, read: impl FnOnce(&Reader<'_>) -> T) -> Option<T> {
+        let tier = self.pool_if_slow().map_or(Tier::Disk, |_| Tier::Cache);
+        let reader = Reader { tier, ..self.reader() };
+        let found = read(&reader);
+        (!reader.has_missed.get()).then_some(found)
+    }
+
+    /// Runs `read` at once if possible, and otherwise in the disk pool.
+    ///
+    /// # Errors
+    /// Those of `read`, or the node is shutting down.
+    pub async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl Fn(&Reader<'_>) -> Result<T, FetchFailure> + Send + 'static,
+    ) -> Result<T, FetchFailure> {
+        if let Some(found) = self.read_now(&read) {
+            return found;
+        }
+        ReplicaCounters::count(&self.counters.pooled_reads, 1);
+        let (pool, replica) = (self.disk_pool.as_ref().ok_or(FetchFailure)?, Arc::clone(self));
+        Box::pin(pool.run(move || read(&replica.reader()))).await.ok_or(FetchFailure)?
+    }
+
+    /// Queues a mutation. On a slow disk its rows are first loaded into the caches, because all
+    /// writes wait while the commit loop reads.
+    pub(super) fn submit_prefetched<M: ReadsRows>(
+        &self,
+        mutation: M,
+        listener: impl Listener<M::Answer>,
+    ) {
+        let Some(pool) = self.pool_if_slow() else {
+            return self.commits.submit_with_callback(mutation, listener);
+        };
+        let is_missing = |key: &&Bytes| {
+            self.engine.get_in(Tier::Cache, Family::Rows, key) == Err(EngineError::NotCached)
+        };
+        let missing: Vec<Bytes> = mutation.keys_to_read().filter(is_missing).cloned().collect();
+        if missing.is_empty() {
+            return self.commits.submit_with_callback(mutation, listener);
+        }
+        ReplicaCounters::count(&self.counters.pooled_reads, 1);
+        let (engine, commits) = (Arc::clone(&self.engine), self.commits.clone());
+        let prefetch = move || {
+            // The commit loop meets the same error, and reports it.
+            _ = missing.iter().try_for_each(|key| engine.get(Family::Rows, key).map(drop));
+        };
+        let bytes = mutation.size();
+        pool.run_before(prefetch, bytes, move || commits.submit_with_callback(mutation, listener));
+    }
+
+    fn pool_if_slow(&self) -> Option<&Arc<DiskPool>> {
+        self.disk_pool.as_ref().filter(|_| self.engine.is_disk_slow())
+    }
+}
