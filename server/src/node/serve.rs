@@ -158,6 +158,7 @@ async fn serve(
     jobs.stop().await;
     let stop_store = async {
         parts.coordinator.save_batch_actors().await;
+        parts.replica.drain_prefetches().await;
         parts.commits.stop().await;
         committing.ended().await;
     };

@@ -12,7 +12,6 @@ use tokio::sync::oneshot;
 
 use super::faults::{Rule, is_unlucky, static_row_tombstones};
 use super::hints::{Missed, put_hints};
-use super::reader::ReadsRows;
 use super::repair_rows::{Local, local_row, stored_row};
 use super::stamp::{Epochs, put_row};
 use super::{Replica, ReplicaCounters, WriteFailure};
@@ -104,13 +103,6 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         }
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
         Ok(())
-    }
-}
-
-impl<R: ActorRule + Send + 'static> ReadsRows for Apply<R> {
-    fn keys_to_read(&self) -> impl Iterator<Item = &Bytes> {
-        let is_read = |row: &&_| matches!(row, IncomingRow::Siblings { .. });
-        self.rows.iter().filter(is_read).map(IncomingRow::key)
     }
 }
 
@@ -213,15 +205,20 @@ impl Replica {
         missed: &[HostId],
         then: impl FnOnce(Result<(), WriteFailure>) + Send + 'static,
     ) {
-        match self.to_apply(rows, missed) {
-            Ok(Some(apply)) => {
-                self.submit_prefetched(apply, move |applied: Result<_, CommitError>| {
-                    then(applied.unwrap_or_else(|error| Err(error.into())));
-                });
-            }
-            Ok(None) => then(Ok(())),
-            Err(refused) => then(Err(refused)),
-        }
+        let apply = match self.to_apply(rows, missed) {
+            Ok(Some(apply)) => apply,
+            Ok(None) => return then(Ok(())),
+            Err(refused) => return then(Err(refused)),
+        };
+        let listener = move |applied: Result<_, CommitError>| {
+            then(applied.unwrap_or_else(|error| Err(error.into())));
+        };
+        let read = apply.rows.iter().filter(|row| matches!(row, IncomingRow::Siblings { .. }));
+        let Some(prefetch) = self.prefetch(read.map(IncomingRow::key)) else {
+            return self.commits.submit_with_callback(apply, listener);
+        };
+        let commits = self.commits.clone();
+        prefetch.then(apply.size(), move || commits.submit_with_callback(apply, listener));
     }
 
     /// Builds the mutation for the commit loop. Returns `None` if an injected fault drops the

@@ -4,16 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 /// How many reads run at once. Threads start on demand, and end after ten idle seconds.
 const THREADS_MAX: usize = 64;
 
-/// The total size of the writes that wait for their rows. Further writes are queued at once.
-const WAITING_BYTES_MAX: usize = 32 << 20;
+/// How many reads may be in the pool. Further reads block their caller, which slows its client down.
+const READS_MAX: usize = 2_048;
 
-/// A waiting write counts as at least this large, which limits their number to 4 096.
-const WAITING_BYTES_MIN: usize = 8 << 10;
+/// The total size of the writes that wait for their rows. Further writes are queued at once.
+const WAITING_BYTES_MAX: u32 = 32 << 20;
+
+/// A waiting write counts as at least this large, which limits their number to 1 024.
+const WAITING_BYTES_MIN: usize = 32 << 10;
 
 /// How long a write waits for its rows at most.
 const WAIT_MAX: Duration = Duration::from_millis(250);
@@ -27,6 +30,7 @@ pub struct DiskPool {
     /// The latency of a simulated disk. Its reads run on the caller's task after that time.
     simulated: Option<Latency>,
     threads: Arc<Semaphore>,
+    reads: Arc<Semaphore>,
     waiting_bytes: Arc<Semaphore>,
 }
 
@@ -34,8 +38,9 @@ impl DiskPool {
     /// Creates a pool on the blocking threads of `runtime`.
     pub fn new(runtime: Handle) -> Self {
         let permits = |count| Arc::new(Semaphore::new(count));
-        let (threads, waiting_bytes) = (permits(THREADS_MAX), permits(WAITING_BYTES_MAX));
-        Self { runtime, simulated: None, threads, waiting_bytes }
+        let (threads, reads) = (permits(THREADS_MAX), permits(READS_MAX));
+        let waiting_bytes = permits(WAITING_BYTES_MAX as usize);
+        Self { runtime, simulated: None, threads, reads, waiting_bytes }
     }
 
     /// Replaces the threads with a delay, for the simulation.
@@ -46,16 +51,31 @@ impl DiskPool {
 
     /// Runs `read`. Returns `None` if it panics or the runtime shuts down.
     pub(super) async fn run<T: Send + 'static>(
-        &self,
+        self: &Arc<Self>,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let thread = Arc::clone(&self.threads).acquire_owned().await.ok()?;
-        if let Some(latency) = &self.simulated {
-            tokio::time::sleep(latency()).await;
-            return Some(read());
-        }
-        // The thread keeps the permit, because it goes on even if this future is dropped.
-        self.runtime.spawn_blocking(move || (read(), thread).0).await.ok()
+        let Ok(place) = Arc::clone(&self.reads).try_acquire_owned() else { return Some(read()) };
+        let (pool, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
+        // This is a task of its own, so that a caller that stops polling keeps no thread from others.
+        self.runtime.spawn(async move {
+            let permits = (place, Arc::clone(&pool.threads).acquire_owned().await);
+            if sender.is_closed() {
+                return;
+            }
+            let read = move || drop((sender.send(read()), permits));
+            if let Some(latency) = &pool.simulated {
+                tokio::time::sleep(latency()).await;
+                read();
+            } else {
+                pool.runtime.spawn_blocking(read);
+            }
+        });
+        receiver.await.ok()
+    }
+
+    /// Waits until the writes that wait for their rows have been queued.
+    pub(super) async fn drain(&self) {
+        _ = self.waiting_bytes.acquire_many(WAITING_BYTES_MAX).await;
     }
 
     /// Runs `prefetch` and then `submit`, which queues a write of `bytes`. The prefetch is only an
@@ -67,7 +87,8 @@ impl DiskPool {
         submit: impl FnOnce() + Send + 'static,
     ) {
         let bytes = u32::try_from(bytes.max(WAITING_BYTES_MIN)).unwrap_or(u32::MAX);
-        let Ok(waiting) = Arc::clone(&self.waiting_bytes).try_acquire_many_owned(bytes) else {
+        let waiting = Arc::clone(&self.waiting_bytes).try_acquire_many_owned(bytes).ok();
+        let Some(waiting) = waiting.filter(|_| self.reads.available_permits() > 0) else {
             return submit();
         };
         let pool = Arc::clone(self);
@@ -90,7 +111,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_stuck_disk_takes_a_bounded_number_of_threads_and_holds_back_no_write() {
-        const WRITES: usize = 10 * WAITING_BYTES_MAX / WAITING_BYTES_MIN;
+        const WRITES: usize = 10 * WAITING_BYTES_MAX as usize / WAITING_BYTES_MIN;
         let pool = Arc::new(DiskPool::new(Handle::current()));
         let (disk, started) = (Arc::new(RwLock::new(())), Arc::new(AtomicUsize::new(0)));
         let (release, released) = std::sync::mpsc::channel::<()>();
@@ -111,9 +132,8 @@ mod tests {
             pool.run_before(prefetch, 100, move || sender.send(()).unwrap());
         }
         assert_eq!(submitted.len(), WRITES / 10 * 9, "these did not wait");
-        for _ in 0..WRITES {
-            submitted.recv().await.unwrap();
-        }
+        pool.drain().await;
+        assert_eq!(submitted.len(), WRITES);
         assert!(started.load(Ordering::Relaxed) <= THREADS_MAX);
         drop(release);
         assert_eq!(pool.run(|| 7).await, Some(7));

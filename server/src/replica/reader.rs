@@ -14,7 +14,6 @@ use bytes::Bytes;
 
 use super::{DiskPool, FetchFailure, Replica, ReplicaCounters};
 use crate::faults::Fault;
-use crate::store::commit::{Listener, Mutation};
 use crate::store::engine::{EngineError, Family, Tier};
 
 /// Reads the committed rows of a replica from one tier of its store.
@@ -24,9 +23,24 @@ pub struct Reader<'a> {
     has_missed: Cell<bool>,
 }
 
-/// A mutation that reads rows in the commit loop.
-pub(super) trait ReadsRows: Mutation {
-    fn keys_to_read(&self) -> impl Iterator<Item = &Bytes>;
+/// Rows that a write will read in the commit loop, and that are on a slow disk. They are loaded into
+/// the caches first, because all writes wait while the commit loop reads.
+pub(super) struct Prefetch<'a> {
+    replica: &'a Replica,
+    pool: &'a Arc<DiskPool>,
+    keys: Vec<Bytes>,
+}
+
+impl Prefetch<'_> {
+    /// Loads the rows, and then calls `submit`, which queues a write of `bytes`.
+    pub(super) fn then(self, bytes: usize, submit: impl FnOnce() + Send + 'static) {
+        let (engine, keys) = (Arc::clone(&self.replica.engine), self.keys);
+        ReplicaCounters::count(&self.replica.counters.pooled_reads, 1);
+        // After an error the commit loop fails in the same way, and reports it.
+        let load =
+            move || _ = keys.iter().try_for_each(|it| engine.get(Family::Rows, it).map(drop));
+        self.pool.run_before(load, bytes, submit);
+    }
 }
 
 impl Reader<'_> {
@@ -79,31 +93,29 @@ impl Replica {
         Box::pin(pool.run(move || read(&replica.reader()))).await.ok_or(FetchFailure)?
     }
 
-    /// Queues a mutation. On a slow disk its rows are first loaded into the caches, because all
-    /// writes wait while the commit loop reads.
-    pub(super) fn submit_prefetched<M: ReadsRows>(
+    /// Whether a local read may currently have to wait in the disk pool.
+    pub fn has_slow_disk(&self) -> bool {
+        self.pool_if_slow().is_some()
+    }
+
+    /// Waits until the writes that wait for a prefetch have been queued.
+    pub async fn drain_prefetches(&self) {
+        if let Some(pool) = &self.disk_pool {
+            pool.drain().await;
+        }
+    }
+
+    /// Returns the prefetch for a write that reads `keys`, if it needs one.
+    pub(super) fn prefetch<'k>(
         &self,
-        mutation: M,
-        listener: impl Listener<M::Answer>,
-    ) {
-        let Some(pool) = self.pool_if_slow() else {
-            return self.commits.submit_with_callback(mutation, listener);
-        };
+        keys: impl Iterator<Item = &'k Bytes>,
+    ) -> Option<Prefetch<'_>> {
+        let pool = self.pool_if_slow()?;
         let is_missing = |key: &&Bytes| {
             self.engine.get_in(Tier::Cache, Family::Rows, key) == Err(EngineError::NotCached)
         };
-        let missing: Vec<Bytes> = mutation.keys_to_read().filter(is_missing).cloned().collect();
-        if missing.is_empty() {
-            return self.commits.submit_with_callback(mutation, listener);
-        }
-        ReplicaCounters::count(&self.counters.pooled_reads, 1);
-        let (engine, commits) = (Arc::clone(&self.engine), self.commits.clone());
-        let prefetch = move || {
-            // The commit loop meets the same error, and reports it.
-            _ = missing.iter().try_for_each(|key| engine.get(Family::Rows, key).map(drop));
-        };
-        let bytes = mutation.size();
-        pool.run_before(prefetch, bytes, move || commits.submit_with_callback(mutation, listener));
+        let keys: Vec<Bytes> = keys.filter(is_missing).cloned().collect();
+        (!keys.is_empty()).then_some(Prefetch { replica: self, pool, keys })
     }
 
     fn pool_if_slow(&self) -> Option<&Arc<DiskPool>> {

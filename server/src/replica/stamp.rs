@@ -15,7 +15,6 @@ use schema::{ReplicaMutation, RowKey};
 
 use super::faults::{Rule, with_stamp_bugs, without_found_cells};
 use super::hints::{Missed, put_hints};
-use super::reader::ReadsRows;
 use super::receipts::Receipt;
 use super::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
 use crate::faults::Fault;
@@ -128,13 +127,6 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
     }
 }
 
-impl<R: ActorRule + Send + 'static> ReadsRows for Stamp<R> {
-    fn keys_to_read(&self) -> impl Iterator<Item = &Bytes> {
-        let is_read = |change: &&_| matches!(change, ReplicaMutation::Versioned { .. });
-        self.changes.iter().filter(is_read).map(ReplicaMutation::key)
-    }
-}
-
 /// Returns the keys that need hints, which is none if no replica has missed the write.
 fn hinted_keys(changes: &[ReplicaMutation], missed: &[HostId]) -> Vec<Bytes> {
     if missed.is_empty() {
@@ -237,8 +229,23 @@ impl Replica {
     }
 
     /// Like [`Self::write`], but reports to `listener`. The callbacks run on the commit loop's
-    /// thread, or immediately if the write is rejected before it is queued.
+    /// thread, unless the write is rejected before it is queued.
     pub fn write_with_callback(
+        self: &Arc<Self>,
+        changes: Vec<ReplicaMutation>,
+        missed: &[HostId],
+        listener: impl StampListener,
+    ) {
+        let read = changes.iter().filter(|it| matches!(it, ReplicaMutation::Versioned { .. }));
+        let Some(prefetch) = self.prefetch(read.map(ReplicaMutation::key)) else {
+            return self.submit_stamp(changes, missed, listener);
+        };
+        let (replica, missed) = (Arc::clone(self), missed.to_vec());
+        let bytes = changes.iter().map(ReplicaMutation::size).sum();
+        prefetch.then(bytes, move || replica.submit_stamp(changes, &missed, listener));
+    }
+
+    fn submit_stamp(
         &self,
         changes: Vec<ReplicaMutation>,
         missed: &[HostId],
@@ -248,7 +255,7 @@ impl Replica {
         let sends_early =
             !changes.iter().any(has_counters) || self.faults.on(Fault::SendBeforeFsync);
         match self.to_stamp(changes, missed) {
-            Ok(stamp) => self.submit_prefetched(stamp, Writer { listener, sends_early }),
+            Ok(stamp) => self.commits.submit_with_callback(stamp, Writer { listener, sends_early }),
             Err(refused) => listener.on_ended(Err(refused)),
         }
     }

@@ -238,7 +238,7 @@ impl RocksEngine {
                 match change {
                     StoreOp::Put(value) => out.put_cf(family, key, value),
                     StoreOp::Merge(operand) if chains.is_full(key) => {
-                        match self.joined(family, key, operand) {
+                        match self.joined(family, key, operand, chains) {
                             Some(value) => {
                                 chains.note_joined(key, value.len());
                                 out.put_cf(family, key, value);
@@ -255,11 +255,21 @@ impl RocksEngine {
     }
 
     /// Returns the value of `key` with `operand` merged in. Returns `None` if the value is
-    /// unreadable, and leaves it to a later read to report that. It also returns `None` if the value
-    /// is on a slow disk, because all writes would wait for it.
-    fn joined(&self, family: &ColumnFamily, key: &[u8], operand: &[u8]) -> Option<Vec<u8>> {
-        let tier = if self.is_disk_slow() { Tier::Cache } else { Tier::Disk };
-        let value = self.db.get_pinned_cf_opt(family, key, &options_for(tier)).ok()?;
+    /// unreadable, and leaves it to a later read to report that. All writes wait for this read, so a
+    /// slow disk is used only for rows that are written often.
+    fn joined(
+        &self,
+        family: &ColumnFamily,
+        key: &[u8],
+        operand: &[u8],
+        chains: &mut Chains,
+    ) -> Option<Vec<u8>> {
+        let read = |tier| self.db.get_pinned_cf_opt(family, key, &options_for(tier));
+        let value = match self.is_disk_slow().then(|| read(Tier::Cache)) {
+            Some(Ok(value)) => value,
+            Some(Err(_)) if chains.put_off(key) => return None,
+            _ => read(Tier::Disk).ok()?,
+        };
         Some(self.merges.merge(value.as_deref(), [operand]))
     }
 
@@ -291,7 +301,7 @@ impl RocksEngine {
         options: &ReadOptions,
     ) -> Result<Option<Bytes>, EngineError> {
         let get = || self.db.get_pinned_cf_opt(self.family(family), key, options);
-        let found = self.read_time.measure(tier, family, get);
+        let found = self.read_time.measure_get(tier, family, get);
         let found = found.map_err(|error| self.noted(read_error(error)))?;
         self.reads.count_get(family);
         Ok(found.map(|value| Bytes::copy_from_slice(&value)))
@@ -299,7 +309,6 @@ impl RocksEngine {
 
     fn show(
         &self,
-        tier: Tier,
         family: Family,
         range: &KeyRange,
         order: Order,
@@ -314,10 +323,10 @@ impl RocksEngine {
             options.set_iterate_upper_bound(end.to_vec());
         }
         let mut rows = self.db.raw_iterator_cf_opt(self.family(family), options);
-        self.read_time.measure(tier, family, || match order {
+        match order {
             Order::Forward => rows.seek_to_first(),
             Order::Reverse => rows.seek_to_last(),
-        });
+        }
         while let Some((key, value)) = rows.item() {
             self.reads.count_row(family);
             if visit(key, value).is_break() {
@@ -354,7 +363,9 @@ impl Engine for RocksEngine {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        self.show(tier, family, range, order, options_for(tier), visit)
+        let scan =
+            |visit: &mut Visitor<'_>| self.show(family, range, order, options_for(tier), visit);
+        self.read_time.measure_scan(tier, family, visit, scan)
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
@@ -370,7 +381,7 @@ impl Engine for RocksEngine {
     ) -> Result<(), EngineError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
-        self.show(Tier::Disk, family, range, order, options, visit)
+        self.show(family, range, order, options, visit)
     }
 
     fn reread(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {

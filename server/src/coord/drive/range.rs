@@ -170,11 +170,11 @@ impl Coordinator {
         newer: &mut NewerEpoch,
     ) -> Result<MergedPage, ReadError> {
         if self.clock.now() >= deadline {
-            // A local read never waits, so no timeout would notice the deadline.
+            // A local read from the caches never waits, so no timeout would notice the deadline.
             return Err(ReadError::timeout(plan.tally()));
         }
         let begun_us = self.clock.wall_us();
-        let (retry, nearest) = (piece_read.read.table.speculative_retry, self.nearest(plan));
+        let (retry, nearest) = (self.retry_of(plan, &piece_read.read.table), self.nearest(plan));
         let mut speculation = self.speculation(retry, &nearest, Kind::Range, deadline);
         let at_last = speculation.at_last();
         let helpers = self.helpers(plan, piece_read);

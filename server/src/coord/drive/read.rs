@@ -118,7 +118,7 @@ impl Coordinator {
         deadline: Instant,
         sent: Option<&DigestRequest>,
     ) -> (Hosts, Speculation, i64) {
-        let (retry, mut replicas) = (read.table.speculative_retry, self.nearest(plan));
+        let (retry, mut replicas) = (self.retry_of(plan, &read.table), self.nearest(plan));
         let Some(DigestRequest { timing, retry_delay, .. }) = sent else {
             let speculation = self.speculation(retry, &replicas, Kind::Row, deadline);
             return (replicas, speculation, self.clock.wall_us());

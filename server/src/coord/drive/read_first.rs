@@ -4,7 +4,7 @@
 //! level, so it finds every write that was acknowledged at such a level.
 //!
 //! Drivers default to `LOCAL_ONE`, and a DELETE right after an INSERT has to work there. At the
-//! lower levels the read therefore asks all live replicas of this data center. It goes on without
+//! lower levels the read therefore asks all live replicas of this data center. It continues without
 //! those that fail or are slow, which can only leave a replaced value behind as a concurrent one.
 
 use std::time::Duration;
@@ -95,21 +95,24 @@ impl Coordinator {
         let replicas = self.near_replicas(plan).into_iter().map(|host| (host, false));
         let targets = replicas.chain(plan.stand_ins().into_iter().map(|host| (host, true)));
         let ask = |(host, as_stand_in): (HostId, bool)| async move {
-            self.client(plan, host, deadline).row(read.table.conflict, &read.key, as_stand_in).await
+            let client = self.client(plan, host, deadline);
+            (host, client.row(read.table.conflict, &read.key, as_stand_in).await)
         };
         let mut asked: FuturesUnordered<_> =
             targets.filter(|(host, _)| !is_stamped_here || *host != me).map(ask).collect();
         let patient_until = deadline.min(self.clock.now() + self.patience());
         let mut merged = is_stamped_here.then(Siblings::default);
+        let mut awaits_local = !is_stamped_here && plan.alive.contains(&me);
         loop {
-            let until = if merged.is_some() { patient_until } else { deadline };
+            let until = if merged.is_some() && !awaits_local { patient_until } else { deadline };
             match timeout_at(until, asked.next()).await {
-                Ok(Some(Ok(row))) => {
+                Ok(Some((host, row))) => {
+                    awaits_local &= host != me;
+                    let Ok(row) = row else { continue };
                     let merged = merged.get_or_insert_default();
                     row.and_then(schema::RowCopy::into_siblings)
                         .inspect(|row| _ = merged.merge(row));
                 }
-                Ok(Some(Err(_))) => {}
                 Ok(None) | Err(_) => return merged.ok_or_else(|| ReadError::timeout(plan.tally())),
             }
         }

@@ -15,11 +15,12 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ring::HostId;
-use schema::SpeculativeRetry;
+use schema::{SpeculativeRetry, Table};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use super::Coordinator;
+use super::replica_plan::ReplicaPlan;
 use crate::clock::Clock;
 use crate::coord::latency::{Kind, Latencies};
 use crate::peer::{CallError, PeerAnswer, PeerReply, PeerRequest};
@@ -41,6 +42,14 @@ pub(super) struct Speculation {
 }
 
 impl Coordinator {
+    /// Returns the speculative retry of a read of `table`. A read that this node can answer alone
+    /// waits for its disk, because another replica may lack a write that this one has acknowledged.
+    pub(super) fn retry_of(&self, plan: &ReplicaPlan, table: &Table) -> SpeculativeRetry {
+        let is_alone = plan.tally().required() == 1 && plan.alive.contains(&self.cluster.me());
+        let waits = is_alone && self.replica.has_slow_disk() && !self.replica.is_fenced();
+        if waits { SpeculativeRetry::Never } else { table.speculative_retry }
+    }
+
     /// Schedules the speculative retry of a read that sends its first requests to `nearest` now.
     pub(super) fn speculation(
         &self,

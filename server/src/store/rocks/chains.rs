@@ -10,7 +10,7 @@
 //! WAL. So larger rows are collapsed less often, and adding an element costs the same in a map of
 //! any size.
 //!
-//! The counts use 256 KiB.
+//! The counts use 384 KiB.
 
 /// The chain length at which a small row is collapsed.
 pub(super) const CHAIN_MAX: u8 = 32;
@@ -35,11 +35,13 @@ pub(super) struct Chains {
 struct Chain {
     length: u16,
     max: u16,
+    /// A fingerprint of the row whose collapse was last put off, or 0.
+    put_off: u16,
 }
 
 impl Default for Chains {
     fn default() -> Self {
-        let none = Chain { length: 0, max: CHAIN_MAX.into() };
+        let none = Chain { length: 0, max: CHAIN_MAX.into(), put_off: 0 };
         Self { chains: vec![none; PLACES].into(), merges: 0 }
     }
 }
@@ -64,6 +66,13 @@ impl Chains {
     pub(super) fn note_joined(&mut self, key: &[u8], bytes: usize) {
         let max = usize::from(CHAIN_MAX).saturating_add(bytes / BYTES_PER_OPERAND);
         self.chain(key).max = u16::try_from(max).unwrap_or(u16::MAX);
+    }
+
+    /// Puts off the collapse of a row that is not cached. Returns `false` if that row was also the
+    /// last to be put off: it is then written often enough to be worth a read from the disk.
+    pub(super) fn put_off(&mut self, key: &[u8]) -> bool {
+        let fingerprint = (crc32fast::hash(key) >> 16) as u16 | 1;
+        std::mem::replace(&mut self.chain(key).put_off, fingerprint) != fingerprint
     }
 
     fn chain(&mut self, key: &[u8]) -> &mut Chain {

@@ -8,13 +8,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::clock::Stopwatch;
-use crate::store::engine::{Family, Tier};
+use crate::store::engine::{Family, Tier, Visitor};
 
 /// The disk is slow if the mean read takes longer. A read from the page cache takes about half.
 const SLOW: Duration = Duration::from_micros(75);
 
 /// Longer reads count as this long, so that one preempted thread does not make the disk slow.
 const SAMPLE_MAX: Duration = Duration::from_millis(4);
+
+/// A scan counts as one read for each block of this size.
+const BLOCK_BYTES: usize = 4 << 10;
 
 /// The mean covers about this many reads.
 const WINDOW: u64 = 128;
@@ -27,7 +30,7 @@ pub(super) struct ReadTime {
 }
 
 impl ReadTime {
-    pub(super) fn measure<T>(&self, tier: Tier, family: Family, read: impl FnOnce() -> T) -> T {
+    pub(super) fn measure_get<T>(&self, tier: Tier, family: Family, read: impl FnOnce() -> T) -> T {
         if tier == Tier::Cache || family != Family::Rows {
             return read();
         }
@@ -37,11 +40,32 @@ impl ReadTime {
         found
     }
 
+    /// Runs `scan` with `visit`, and records its mean time per block.
+    pub(super) fn measure_scan<T>(
+        &self,
+        tier: Tier,
+        family: Family,
+        visit: &mut Visitor<'_>,
+        scan: impl FnOnce(&mut Visitor<'_>) -> T,
+    ) -> T {
+        if tier == Tier::Cache || family != Family::Rows {
+            return scan(visit);
+        }
+        let (stopwatch, mut bytes) = (Stopwatch::start(), 0);
+        let scanned = scan(&mut |key, value| {
+            bytes += key.len() + value.len();
+            visit(key, value)
+        });
+        let blocks = u32::try_from(bytes / BLOCK_BYTES + 1).unwrap_or(u32::MAX);
+        self.note(stopwatch.elapsed() / blocks);
+        scanned
+    }
+
     pub(super) fn is_slow(&self) -> bool {
         Duration::from_nanos(self.sum_ns.load(Ordering::Relaxed) / WINDOW) > SLOW
     }
 
-    fn note(&self, took: Duration) {
+    pub(super) fn note(&self, took: Duration) {
         let sum_ns = self.sum_ns.load(Ordering::Relaxed);
         let sample_ns = u64::from(took.min(SAMPLE_MAX).subsec_nanos());
         self.sum_ns.store(sum_ns - sum_ns / WINDOW + sample_ns, Ordering::Relaxed);

@@ -41,6 +41,9 @@ impl RowSnapshot for RocksSnapshot<'_> {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        self.engine.show(self.tier, Family::Rows, range, order, self.options(), visit)
+        let (engine, family) = (self.engine, Family::Rows);
+        let scan =
+            |visit: &mut Visitor<'_>| engine.show(family, range, order, self.options(), visit);
+        engine.read_time.measure_scan(self.tier, family, visit, scan)
     }
 }

@@ -244,6 +244,25 @@ fn operand_chain_stays_short_under_ten_thousand_blind_writes() {
     assert_eq!(operands_read(&lab, "hot"), 0, "a compaction leaves one value");
 }
 
+#[test]
+fn operand_chain_of_an_uncached_row_stays_short_on_a_slow_disk() {
+    let mut lab = RocksLab::new();
+    let operand = |timestamp| {
+        let mut row = Row::default();
+        row.set(1, WriteStamp { timestamp, operation: 1 }, Expiry::Never, Some("v".into()));
+        Bytes::from(row.encode())
+    };
+    lab.merge("hot", &operand(0));
+    lab.flush();
+    lab.reopen();
+    let engine = lab.engine.as_ref().unwrap();
+    (0..100).for_each(|_| engine.read_time.note(std::time::Duration::from_millis(1)));
+    assert!(engine.is_disk_slow());
+    (1..1_000).for_each(|timestamp| lab.merge("hot", &operand(timestamp)));
+    assert!(operands_read(&lab, "hot") <= u64::from(CHAIN_MAX));
+    assert_eq!(lab.get("hot"), Some(operand(999)));
+}
+
 /// Reads all rows in every way that `tier` applies to.
 fn read_all(lab: &RocksLab, tier: Tier, keys: &[String]) -> [Result<Vec<Bytes>, EngineError>; 4] {
     let engine = lab.engine();
