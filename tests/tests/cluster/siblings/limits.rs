@@ -20,7 +20,7 @@ fn the_second_sibling_is_warned_of_with_both_ways_out_and_the_101st_is_refused()
         let warnings = client.warnings();
         let says = |phrase: &str| warnings.len() == 1 && warnings[0].contains(phrase);
         ensure!(says(&format!("{siblings} siblings")), "{warnings:?}");
-        ensure!(says("USING CONTEXT") && says("WITH conflict = 'lww'"), "{warnings:?}");
+        ensure!(says("USING CONTEXT") && says("WITH conflict = 'merge'"), "{warnings:?}");
     }
     // For clients that ignore warnings, the log names the table once.
     let named: usize = cluster.nodes().iter().try_fold(0, |sum, node| {
