@@ -124,7 +124,7 @@ pub(super) const CASES: &[(&str, i32, &str)] = &[
     (
         "BEGIN COUNTER BATCH INSERT INTO app.notes (note_id) VALUES (1); APPLY BATCH",
         INVALID,
-        "COUNTER",
+        "non-counter statement",
     ),
     (
         "BEGIN BATCH INSERT INTO app.notes (note_id) VALUES (1) IF NOT EXISTS; APPLY BATCH",

@@ -98,7 +98,7 @@ fn batches() -> Vec<Case> {
             INVALID,
             "x",
         ),
-        of("counters", batch(COUNTER, &[insert(1)]), INVALID, "COUNTER"),
+        of("counters", batch(COUNTER, &[insert(1)]), INVALID, "non-counter statement"),
         of("too many statements", batch(UNLOGGED, &many), INVALID, "batch"),
     ]
 }

@@ -112,7 +112,7 @@ const CASES: &[(&str, i32, &str)] = &[
         INVALID,
         "MATERIALIZED VIEW",
     ),
-    ("CREATE TABLE app.x (k int PRIMARY KEY, c counter)", INVALID, "counter"),
+    ("CREATE TABLE app.x (k counter PRIMARY KEY, c int)", INVALID, "counter"),
     ("SELECT * FROM app.notes WHERE body != 'x' ALLOW FILTERING", INVALID, "!="),
     ("TRUNCATE app.nosuch", INVALID, "doesn't exist"),
     ("ALTER TABLE app.nosuch ADD c int", INVALID, "doesn't exist"),
