@@ -287,7 +287,7 @@ impl Item {
         }
     }
 
-    /// Returns the type that the client is told.
+    /// Returns the type in the result metadata.
     fn result_kind(&self, counters: &[u32]) -> CqlType {
         let source = match self {
             Self::Aggregate(Aggregate::Count, _) | Self::Aggregate(_, None) | Self::Made(..) => {

@@ -56,7 +56,7 @@ impl DiskPool {
     ) -> Option<T> {
         let Ok(place) = Arc::clone(&self.reads).try_acquire_owned() else { return Some(read()) };
         let (pool, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
-        // This is a task of its own, so that a caller that stops polling keeps no thread from others.
+        // A separate task takes the permit, so a caller that stops polling cannot block the pool.
         self.runtime.spawn(async move {
             let permits = (place, Arc::clone(&pool.threads).acquire_owned().await);
             if sender.is_closed() {
