@@ -24,6 +24,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use litemap::LiteMap;
 use smallvec::{SmallVec, smallvec};
 
 use super::ranges::Step;
@@ -315,14 +316,14 @@ impl<'a> Decoder<'a> {
         Ok(Self { reader, whole, stamps, is_used })
     }
 
-    fn columns(&mut self) -> Result<BTreeMap<u32, Column>, DecodeError> {
-        let mut columns = SmallVec::<[_; 2]>::new();
+    fn columns(&mut self) -> Result<LiteMap<u32, Column>, DecodeError> {
+        let mut columns = Vec::new();
         while !self.reader.is_empty() {
             let id = u32::try_from(self.reader.number()?).map_err(|_| DecodeError::Number)?;
             ascend(&columns, &id)?;
             columns.push((id, self.column()?));
         }
-        Ok(columns.into_iter().collect())
+        Ok(LiteMap::from_sorted_store_unchecked(columns))
     }
 
     fn column(&mut self) -> Result<Column, DecodeError> {

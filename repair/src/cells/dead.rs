@@ -32,7 +32,7 @@ impl Row {
     /// Replaces the values that have expired at `now` by null cells. Returns whether there were
     /// any.
     pub(crate) fn drop_expired(&mut self, now: i64) -> bool {
-        let columns = self.columns.values_mut();
+        let columns = self.columns.iter_mut().map(|(_, column)| column);
         let cells = columns.flat_map(|it| it.cell.iter_mut().chain(it.elements.values_mut()));
         let mut has_dropped = false;
         for cell in cells.filter(|cell| cell.expiry.is_over(now)) {

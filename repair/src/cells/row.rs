@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
+use litemap::LiteMap;
 
 use super::{Expiry, WriteStamp};
 
@@ -108,7 +109,8 @@ impl Column {
 pub struct Row {
     pub(super) deletion: Option<i64>,
     pub(super) marker: Option<Marker>,
-    pub(super) columns: BTreeMap<u32, Column>,
+    /// A sorted vector: a B-tree would allocate over a kilobyte for a row with one column.
+    pub(super) columns: LiteMap<u32, Column>,
 }
 
 impl Row {
@@ -177,10 +179,8 @@ impl Row {
         }
         self.deletion = Some(timestamp);
         self.marker.take_if(|marker| marker.stamp.timestamp <= timestamp);
-        self.columns.retain(|_, column| {
-            column.delete(timestamp);
-            !column.is_empty()
-        });
+        self.columns.iter_mut().for_each(|(_, column)| column.delete(timestamp));
+        self.columns.retain(|_, column| !column.is_empty());
     }
 
     /// Merges `other` into `self`. This is a join.
@@ -209,7 +209,7 @@ impl Row {
     /// and the marker.
     pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
         let (mut parts, mut bytes) = (vec![Self::default()], 0);
-        let mut last = Self { columns: BTreeMap::new(), ..self.clone() };
+        let mut last = Self { columns: LiteMap::new(), ..self.clone() };
         for (id, column) in &self.columns {
             if column.reset.is_some() {
                 let reset = Column { reset: column.reset, ..Column::default() };
@@ -223,7 +223,7 @@ impl Row {
                 }
                 bytes += len;
                 let part = parts.last_mut().expect("`parts` is never empty");
-                part.merge(&Self { columns: BTreeMap::from([(*id, cell)]), ..Self::default() });
+                part.merge(&Self { columns: LiteMap::from_iter([(*id, cell)]), ..Self::default() });
             }
         }
         parts.push(last);
