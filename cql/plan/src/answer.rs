@@ -26,7 +26,7 @@ use types::key::decode_component;
 use types::{CqlType, with_all_fields};
 
 pub(crate) use self::evaluate::assembled;
-use self::evaluate::{Execution, ResultRow, RowCells, View};
+use self::evaluate::{Execution, KeyValues, ResultRow, RowCells, View};
 pub(super) use self::group::Group;
 use super::bind::BoundValues;
 use super::budget::Budget;
@@ -102,7 +102,14 @@ impl ResultFormat {
         };
         let has_writers = projection.shows(&names_writers);
         let writers = if has_writers { Writers::of(request.snapshot) } else { Writers::default() };
+        let is_of_key = |of: &ValueSource| {
+            matches!(
+                of,
+                ValueSource::Partition(_) | ValueSource::Clustering(_) | ValueSource::Token
+            )
+        };
         let execution = Execution {
+            shows_key: projection.shows(&is_of_key),
             shows_vector: has_writers && projection.shows(&|of| *of == ValueSource::VersionVector),
             projection: Arc::clone(projection),
             now_us: request.now_us,
@@ -343,7 +350,14 @@ impl ResultFormat {
         let vector = row.as_siblings().filter(|_| self.execution.shows_vector);
         let vector = vector.map(|row| self.execution.writers.vector(row.vector()).into_bytes());
         let (context, hidden) = (self.context(key, row), self.hidden(key, row));
-        Ok(RowCells { context, vector, siblings, hidden, ..self.key_cells(key)? })
+        let mut cells = if self.execution.shows_key || self.is_filtered() || self.by.is_some() {
+            self.key_cells(key)?
+        } else {
+            RowCells { is_static: key.is_static(), ..RowCells::default() }
+        };
+        (cells.context, cells.vector, cells.siblings) = (context, vector, siblings);
+        cells.hidden = hidden;
+        Ok(cells)
     }
 
     /// Returns the hidden values of the columns whose `conflicts()` are selected.
@@ -357,7 +371,9 @@ impl ResultFormat {
             };
             Some((*id, row.stored.hidden_values(&row.shown, *id, self.execution.now_us)))
         };
-        conflicts.iter().filter_map(of_column).collect()
+        let mut hidden = BTreeMap::new();
+        hidden.extend(conflicts.iter().filter_map(of_column));
+        hidden
     }
 
     /// Computes the shared values that derive from the key.
@@ -366,9 +382,12 @@ impl ResultFormat {
         let damaged = || DamagedKey { len: key.as_bytes().len() };
         let columns = table.partition_key().count();
         let partition_key = key.partition_key();
-        let partition =
-            ring::partition_key_components(&partition_key, columns).map_err(|_| damaged())?;
-        let partition = partition.into_iter().map(<[u8]>::to_vec).collect();
+        let partition = if columns == 1 {
+            KeyValues::from_buf([partition_key])
+        } else {
+            let components = ring::partition_key_components(&partition_key, columns);
+            components.map_err(|_| damaged())?.into_iter().map(<[u8]>::to_vec).collect()
+        };
         let mut rest = key.clustering();
         let clustering = table
             .clustering_key()

@@ -539,8 +539,12 @@ impl RowRange {
     }
 
     /// Returns a row's key without the prefix that all keys in the range share.
-    pub(super) fn tail(&self, key: &[u8]) -> Bytes {
-        Bytes::copy_from_slice(key.get(self.head().len()..).unwrap_or_default())
+    pub(super) fn tail(&self, key: &Bytes) -> Bytes {
+        let head_len = match self {
+            Self::Partition { partition, .. } => partition.as_bytes().len(),
+            Self::Scan { .. } => TABLE_EPOCH_BYTES,
+        };
+        key.slice(head_len.min(key.len())..)
     }
 
     /// Rebuilds a key from its [tail](Self::tail).

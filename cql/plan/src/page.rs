@@ -463,7 +463,7 @@ impl PageOp {
         }
     }
 
-    fn place_behind(&self, key: &[u8]) -> PagePosition {
+    fn place_behind(&self, key: &Bytes) -> PagePosition {
         let row_range = self.row_ranges.front().expect("rows come from a range");
         let taken = self.of_partition.as_ref().map_or(0, |limit| limit.taken_of(key));
         PagePosition { row_range: self.range_number(), behind: Some(row_range.tail(key)), taken }

@@ -19,7 +19,7 @@ use std::ops::{Bound, RangeInclusive};
 use bytes::Bytes;
 use repair::bucket::Slice;
 use ring::Token;
-use types::key::{decode_bytes, encode_bytes};
+use types::key::{decode_bytes, encode_bytes, skip_bytes};
 
 use super::key_range::KeyRange;
 
@@ -175,8 +175,8 @@ impl RowKey {
     pub fn read(bytes: impl Into<Bytes>) -> Result<Self, RowKeyError> {
         let bytes = bytes.into();
         let mut rest = bytes.get(HEAD..).ok_or(RowKeyError::TooShort { len: bytes.len() })?;
-        let clustering_at = match decode_bytes(&mut rest) {
-            Ok(_) => bytes.len() - rest.len(),
+        let clustering_at = match skip_bytes(&mut rest) {
+            Ok(()) => bytes.len() - rest.len(),
             Err(_) if static_row::is_whole(&bytes) => bytes.len(),
             Err(error) => return Err(error.into()),
         };
@@ -211,8 +211,8 @@ impl RowKey {
 
     /// The serialized partition key.
     pub fn partition_key(&self) -> Vec<u8> {
-        let partition = self.partition();
-        let mut escaped = &partition.0[HEAD..];
+        let of_static = self.is_static().then(|| static_row::prefix(&self.bytes));
+        let mut escaped = &of_static.as_ref().unwrap_or(&self.bytes)[HEAD..];
         decode_bytes(&mut escaped).expect("the constructor validated the partition key")
     }
 

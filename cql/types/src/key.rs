@@ -164,9 +164,15 @@ pub fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// Decodes the output of [`encode_bytes`] from the front of `input`.
 pub fn decode_bytes(input: &mut &[u8]) -> Result<Vec<u8>, KeyError> {
-    let mut value = Vec::new();
+    let mut value = Vec::with_capacity(input.len().min(64));
     Reader { input, inverted: 0 }.take_bytes(&mut value)?;
     Ok(value)
+}
+
+/// Like [`decode_bytes`], but only validates the bytes and advances `input`.
+#[inline]
+pub fn skip_bytes(input: &mut &[u8]) -> Result<(), KeyError> {
+    Reader { input, inverted: 0 }.visit_bytes(|_| {})
 }
 
 fn put(kind: &CqlType, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
@@ -488,14 +494,18 @@ impl Reader<'_, '_> {
 
     /// Reads an escaped byte string, including its terminator.
     fn take_bytes(&mut self, out: &mut Vec<u8>) -> Result<(), KeyError> {
+        self.visit_bytes(|byte| out.push(byte))
+    }
+
+    fn visit_bytes(&mut self, mut visit: impl FnMut(u8)) -> Result<(), KeyError> {
         loop {
             match self.take()? {
                 [0] => match self.take()? {
-                    [ZERO] => out.push(0),
+                    [ZERO] => visit(0),
                     [END] => return Ok(()),
                     [byte] => return Err(KeyError::Escape { byte }),
                 },
-                [byte] => out.push(byte),
+                [byte] => visit(byte),
             }
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use repair::cells;
 use repair::version::{Expiry, Version};
 use schema::RowCopy;
+use smallvec::SmallVec;
 use types::CqlType;
 use types::collection::{elements, normalise};
 use types::key::encode_comparable;
@@ -38,13 +39,19 @@ pub(super) struct Execution {
     pub(super) writers: Writers,
     /// Whether `version_vector()` is selected.
     pub(super) shows_vector: bool,
+    /// Whether a key column or the token is selected.
+    pub(super) shows_key: bool,
 }
+
+/// The values of the partition key columns or of the clustering columns.
+pub(super) type KeyValues = SmallVec<[Vec<u8>; 1]>;
 
 /// Values shared by all result rows of one stored row.
 #[derive(Default)]
 pub(super) struct RowCells {
-    pub(super) partition: Vec<Vec<u8>>,
-    pub(super) clustering: Vec<Vec<u8>>,
+    /// The key columns. Both lists are empty if the statement does not use the key.
+    pub(super) partition: KeyValues,
+    pub(super) clustering: KeyValues,
     pub(super) token: i64,
     pub(super) context: Option<Vec<u8>>,
     /// The version vector as text, if it is selected.
@@ -156,8 +163,8 @@ impl ResultRow<'_> {
     fn evaluate(&self, of: &ValueSource) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
         let known = |bytes: &'_ Vec<u8>| Cow::Owned(bytes.clone());
         Ok(match of {
-            ValueSource::Partition(at) => self.cells.partition.get(*at).map(known),
-            ValueSource::Clustering(at) => self.cells.clustering.get(*at).map(known),
+            ValueSource::Partition(at) => self.cells.partition.get(*at).map(Cow::from),
+            ValueSource::Clustering(at) => self.cells.clustering.get(*at).map(Cow::from),
             ValueSource::Regular(id) if self.execution.projection.counters.contains(id) => {
                 self.counter(*id)?
             }
