@@ -1,6 +1,7 @@
 //! The `starling` binary: parses the command line and calls the server or the shell.
 
 mod addresses;
+mod allocator;
 mod generate;
 mod processor;
 mod restore;
@@ -17,10 +18,6 @@ use shell::{
 
 use generate::{CompletionsArgs, ManArgs};
 use serve::ServeArgs;
-
-/// RocksDB and the server share this allocator.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The version of the program and the commit that it is built from.
 const VERSION: &str = env!("STARLING_VERSION");
