@@ -19,6 +19,7 @@ mod chains;
 mod checkpoint;
 mod headers;
 mod leave_out;
+mod log_padding;
 mod open;
 mod read_time;
 mod reclaim;
@@ -48,6 +49,7 @@ use crate::clock::Stopwatch;
 use crate::durations::Durations;
 use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader};
+use log_padding::LogPadding;
 use open::ReplayMode;
 use read_time::ReadTime;
 use reclaim::ReclaimState;
@@ -108,6 +110,7 @@ pub struct RocksEngine {
 struct Log {
     watermark: Watermark,
     chains: Chains,
+    padding: LogPadding,
     /// Why the WAL can no longer be trusted.
     failure: Option<String>,
     stats: EngineStats,
@@ -169,6 +172,7 @@ impl RocksEngine {
             log: Mutex::new(Log {
                 watermark,
                 chains: Chains::default(),
+                padding: LogPadding::default(),
                 failure: None,
                 stats: EngineStats::default(),
             }),
@@ -397,7 +401,9 @@ impl Engine for RocksEngine {
         let mut how = WriteOptions::default();
         how.set_sync(durability == Durability::Synced);
         let stopwatch = Stopwatch::start();
-        let written = self.db.write_opt(self.write_batch(batch, &mut log.chains)?, &how);
+        let record = self.write_batch(batch, &mut log.chains)?;
+        log.padding.before_write(&self.path, record.size_in_bytes());
+        let written = self.db.write_opt(record, &how);
         written.map_err(|error| self.refused(&mut log, &error))?;
         if removed > 0 {
             self.reclaimed.note_removed();
