@@ -55,6 +55,8 @@ planted_bugs! {
     SkipReadRepair = "skip_read_repair",
     /// A delivered hint and its row are deleted even if a write arrived meanwhile.
     DeleteHintUncompared = "delete_hint_uncompared",
+    /// A write does not outdate the cached pages of its CQL partition.
+    KeepStalePage = "keep_stale_page",
     /// A tombstone is purged although some replica may not have it.
     PurgeEarly = "purge_early",
     /// A slice's dirty mark is cleared after digesting, which hides concurrent writes.
@@ -161,7 +163,7 @@ planted_bugs! {
 
 /// The set of faults that a node has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Faults(u64);
+pub struct Faults(u128);
 
 /// The `[testing]` section of the configuration.
 #[cfg(feature = "faults")]
@@ -211,7 +213,7 @@ impl Faults {
 }
 
 // `LoseJob` is the last variant. Widen the set when this fails.
-const _: () = assert!((Fault::LoseJob as u32) < u64::BITS);
+const _: () = assert!((Fault::LoseJob as u32) < u128::BITS);
 
 #[cfg(feature = "faults")]
 impl From<TestingConfig> for Faults {

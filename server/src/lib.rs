@@ -22,6 +22,7 @@ pub mod peer;
 pub mod register;
 pub mod replica;
 pub mod reports;
+mod row_list;
 pub mod store;
 pub mod trace;
 pub mod upkeep;

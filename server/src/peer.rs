@@ -23,9 +23,11 @@ pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{
     Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest,
-    Refusal, RowList,
+    Refusal,
 };
 pub use pool::{Handshake, Pool, PoolOptions, Target};
+
+pub use crate::row_list::RowList;
 
 #[cfg(test)]
 mod tests;

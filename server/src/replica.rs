@@ -36,6 +36,8 @@ mod garbage;
 mod hints;
 mod missed_unhinted;
 mod occupied;
+mod page;
+mod partition_cache;
 mod purge;
 mod reader;
 mod receipts;
@@ -59,11 +61,13 @@ pub use disk_pool::DiskPool;
 pub use expiry::ExpiredRows;
 pub use failure::WriteFailure;
 pub use fence::Fence;
-pub use fetch::{FetchFailure, ReplicaPage};
+pub use fetch::FetchFailure;
 pub use garbage::{Garbage, GarbageRegion};
 pub use hints::{DeliveredHint, Missed};
 pub use missed_unhinted::MissedUnhinted;
 pub(crate) use occupied::occupied_partitions;
+pub use page::{EncodedPage, ReplicaPage};
+pub use partition_cache::PageQuery;
 pub use purge::PurgeCandidates;
 pub use reader::Reader;
 pub use receipts::ReceiptError;
@@ -76,6 +80,7 @@ use tokio::sync::watch;
 
 use self::dead_cells::RecentPurges;
 use self::expiry::ExpiringTables;
+use self::partition_cache::PartitionCache;
 use crate::faults::Faults;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
@@ -97,6 +102,7 @@ pub struct Replica {
     piece_rows: Option<usize>,
     /// Without a pool, all reads block their caller.
     disk_pool: Option<Arc<DiskPool>>,
+    partitions: Option<PartitionCache>,
     faults: Faults,
 }
 
@@ -129,6 +135,8 @@ pub struct ReplicaCounters {
     pub increments_repeated: AtomicU64,
     /// Reads that missed the caches and were given to the [`DiskPool`].
     pub pooled_reads: AtomicU64,
+    /// Pages that were served from the partition cache.
+    pub partition_cache_hits: AtomicU64,
 }
 
 impl std::fmt::Debug for Replica {
@@ -160,6 +168,7 @@ impl Replica {
             recent_purges: RecentPurges::default(),
             piece_rows: None,
             disk_pool: None,
+            partitions: None,
             faults: Faults::NONE,
         }
     }
@@ -194,6 +203,12 @@ impl Replica {
     #[must_use]
     pub fn with_disk_pool(self, pool: DiskPool) -> Self {
         Self { disk_pool: Some(Arc::new(pool)), ..self }
+    }
+
+    /// Adds a cache of `bytes_max` bytes for the pages of single CQL partitions.
+    #[must_use]
+    pub fn with_partition_cache(self, bytes_max: usize) -> Self {
+        Self { partitions: Some(PartitionCache::new(bytes_max)), ..self }
     }
 
     /// Injects faults.

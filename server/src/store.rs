@@ -37,6 +37,7 @@ mod salvage;
 mod suite;
 pub mod suspect_ranges;
 mod watermark;
+pub mod write_tracker;
 
 use std::path::Path;
 use std::sync::Arc;

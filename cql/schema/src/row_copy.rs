@@ -100,19 +100,24 @@ impl RowCopy {
         blake3::hash(&self.encode()).into()
     }
 
-    /// Returns the digest of an encoded row. Well-formed bytes are hashed without being decoded.
+    /// Checks the kind and the checksum of an encoded row, without decoding it.
     ///
     /// # Errors
     /// The same as [`RowCopy::decode`].
-    pub fn digest_of(conflict: Conflict, bytes: &Bytes) -> Result<ReadDigest, CopyError> {
-        let is_its_kind = match conflict {
-            Conflict::Lww => kind_of(bytes) == Some(Kind::Row),
-            _ => kind_of(bytes) == Some(Kind::Siblings),
-        };
-        if is_its_kind && is_sound(bytes) {
-            return Ok(blake3::hash(bytes).into());
+    pub fn verify(conflict: Conflict, bytes: &[u8]) -> Result<(), CopyError> {
+        let kind = if conflict == Conflict::Lww { Kind::Row } else { Kind::Siblings };
+        if kind_of(bytes) == Some(kind) && is_sound(bytes) {
+            return Ok(());
         }
-        Self::decode(conflict, bytes).map(|row| row.digest())
+        Self::decode(conflict, &Bytes::copy_from_slice(bytes)).map(drop)
+    }
+
+    /// Returns the digest of an encoded row, without decoding it.
+    ///
+    /// # Errors
+    /// The same as [`RowCopy::verify`].
+    pub fn digest_of(conflict: Conflict, bytes: &Bytes) -> Result<ReadDigest, CopyError> {
+        Self::verify(conflict, bytes).map(|()| blake3::hash(bytes).into())
     }
 
     /// Returns the approximate size of the row's columns in bytes.

@@ -147,6 +147,8 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "increments_repeated", repeated, &replica.increments_repeated);
     let pooled = "Reads and prefetches that missed the caches and ran in the disk pool";
     counter(registry, "pooled_reads", pooled, &replica.pooled_reads);
+    let hits = "Pages that the local replica served from the partition cache";
+    counter(registry, "partition_cache_hits", hits, &replica.partition_cache_hits);
     let expired = &state.replica.counters().expired_bytes;
     counter(registry, "expired_bytes", "Bytes of expired values dropped", expired);
     counter(registry, "purge_rounds", "Rounds of tombstone purging", &state.purged.rounds);

@@ -18,6 +18,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::Ranges;
@@ -26,7 +27,7 @@ use schema::{Conflict, KeyRange, Order, ReadDigest, RowCopy};
 use smallvec::SmallVec;
 
 use super::gather::Hosts;
-use crate::replica::ReplicaPage;
+use crate::replica::{EncodedPage, ReplicaPage};
 
 /// The result of merging the replicas' pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,7 +41,8 @@ pub struct MergedPage {
 /// One replica's response to a range request.
 #[derive(Debug)]
 pub(super) enum PageResponse {
-    Page(ReplicaPage),
+    /// A page, and the same page as it was read.
+    Page(ReplicaPage, Arc<EncodedPage>),
     /// A page without its range tombstones, and the digest of the page with them. It cannot be merged
     /// with other pages.
     Abridged(ReplicaPage, ReadDigest),
@@ -52,6 +54,8 @@ pub(super) enum PageResponse {
 pub(super) struct PageResponses {
     /// Each distinct page, with the replicas that have it.
     pages: Vec<(Hosts, ReplicaPage)>,
+    /// The same pages as they were read, for their digests.
+    encoded: SmallVec<[Arc<EncodedPage>; 1]>,
     digests: SmallVec<[(HostId, ReadDigest); HOSTS_INLINE]>,
     /// The abridged page, if there is one. Its digest is in `digests`.
     abridged: Option<ReplicaPage>,
@@ -66,10 +70,12 @@ impl PageResponses {
                 self.digests.push((from, digest));
                 self.abridged = Some(page);
             }
-            PageResponse::Page(page) => {
-                match self.pages.iter_mut().find(|(_, known)| *known == page) {
-                    Some((hosts, _)) => hosts.push(from),
-                    None => self.pages.push((Hosts::from_iter([from]), page)),
+            PageResponse::Page(page, encoded) => {
+                if let Some((hosts, _)) = self.pages.iter_mut().find(|(_, known)| *known == page) {
+                    hosts.push(from);
+                } else {
+                    self.pages.push((Hosts::from_iter([from]), page));
+                    self.encoded.push(encoded);
                 }
             }
         }
@@ -90,9 +96,8 @@ impl PageResponses {
             self.pages.push((self.digests.drain(..).map(|(host, _)| host).collect(), page));
             return different;
         }
-        let known: Vec<ReadDigest> = self.pages.iter().map(|(_, page)| page.digest()).collect();
         for (host, digest) in self.digests.drain(..) {
-            match known.iter().position(|it| *it == digest) {
+            match self.encoded.iter().position(|page| page.digest() == digest) {
                 Some(at) => self.pages[at].0.push(host),
                 None => different.push(host),
             }
@@ -118,8 +123,10 @@ pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     // Usually the replicas agree, and the rows of their one page stay where they are.
     let mut pages = pages.into_iter().map(|page| page.rows);
     let mut rows = pages.next().unwrap_or_default();
-    rows.extend(pages.flatten());
-    rows.sort_by(|(one, _), (other, _)| compare(one, other));
+    if pages.len() > 0 {
+        rows.extend(pages.flatten());
+        rows.sort_by(|(one, _), (other, _)| compare(one, other));
+    }
     if let Some(end) = &known_to {
         rows.truncate(rows.partition_point(|(key, _)| compare(key, end) != Ordering::Greater));
     }

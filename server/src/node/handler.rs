@@ -79,14 +79,15 @@ impl Handler for PeerHandler {
         if !is_ready || !self.may_serve(from, &received) {
             return HandlerStart::Later(received);
         }
-        match received.request {
-            PeerRequest::ReadRow { as_stand_in, digest } => {
-                let key = received.body.clone();
-                let read = self.read_row_now(from.host, key, as_stand_in, digest).transpose();
-                let Some((answer, body)) = read.map(response) else {
-                    return HandlerStart::Later(received);
-                };
-                HandlerStart::Done(answer, body)
+        let read = match received.request {
+            PeerRequest::ReadRow { as_stand_in, digest } => self
+                .read_now(from.host, self.row_reading(received.body.clone(), as_stand_in, digest)),
+            PeerRequest::ReadRange(range) => {
+                self.read_now(from.host, self.range_reading(&received, range, PageForm::Stored))
+            }
+            PeerRequest::SeekRange { range, may_abridge } => {
+                let form = PageForm::Unshadowed { may_abridge };
+                self.read_now(from.host, self.range_reading(&received, range, form))
             }
             PeerRequest::Apply { made_us, missed, as_stand_in } => {
                 let (id, answers) = (received.id, Arc::clone(answers));
@@ -94,9 +95,13 @@ impl Handler for PeerHandler {
                 self.apply(received.body, made_us, &missed, as_stand_in, move |cluster, answer| {
                     answers.put(id, early_epoch.unwrap_or_else(|| cluster.epoch()), answer);
                 });
-                HandlerStart::UnderWay
+                return HandlerStart::UnderWay;
             }
-            _ => HandlerStart::Later(received),
+            _ => None,
+        };
+        match read.map(response) {
+            Some((answer, body)) => HandlerStart::Done(answer, body),
+            None => HandlerStart::Later(received),
         }
     }
 

@@ -46,8 +46,11 @@ use crate::upkeep::scrub::Scrub;
 /// checks, or five seconds, without input.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The row cache gets one part in this many of the store's cache. The block cache gets the rest.
-pub(super) const ROW_CACHE_PART: usize = 4;
+/// The row cache gets one part in this many of the store's cache.
+const ROW_CACHE_PART: usize = 4;
+
+/// The same for the partition cache.
+const PARTITION_CACHE_PART: usize = 8;
 
 /// The components of a node.
 pub(super) struct Parts {
@@ -115,6 +118,8 @@ impl Parts {
         let replica =
             Replica::new(Arc::clone(&engine), commits.clone(), quota).behind(Arc::clone(&fence));
         let replica = replica.with_faults(faults).in_pieces_of(threads.piece_rows());
+        let replica =
+            replica.with_partition_cache(config.store.cache_bytes.as_len() / PARTITION_CACHE_PART);
         let replica = Arc::new(replica.with_disk_pool(threads.disk_pool()));
         let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
             cluster: Arc::clone(&cluster),
@@ -416,6 +421,12 @@ impl Parts {
             random: self.random.clone(),
         }
     }
+}
+
+/// What the row cache and the partition cache leave of the store's cache.
+pub(super) fn block_cache_bytes(config: &Config) -> usize {
+    let bytes = config.store.cache_bytes.as_len();
+    bytes - bytes / ROW_CACHE_PART - bytes / PARTITION_CACHE_PART
 }
 
 /// Wraps the storage engine in a row cache.

@@ -13,7 +13,7 @@ use super::auth_parts::credentials;
 use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
-use super::parts::{Parts, ROW_CACHE_PART, advertised};
+use super::parts::{Parts, advertised, block_cache_bytes};
 use crate::admin;
 use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
@@ -192,7 +192,7 @@ async fn damaged(engine: &dyn Engine) -> String {
 async fn open(config: &Config, files: Files, random: Random) -> anyhow::Result<Option<OpenStore>> {
     let path = config.node.data_dir.clone();
     let options = RocksOptions {
-        cache_bytes: config.store.cache_bytes.as_len() / ROW_CACHE_PART * (ROW_CACHE_PART - 1),
+        cache_bytes: block_cache_bytes(config),
         memtable_bytes: config.store.memtable_bytes.as_len(),
         reserve_bytes: config.store.reserve_bytes.bytes(),
         // Deletes and the register may use three quarters of the reserve. The rest stays free.

@@ -6,7 +6,7 @@
 
 use std::net::SocketAddr;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use ring::{HostId, StoreId};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -474,78 +474,5 @@ impl ReceivedRequest {
     pub fn split_body(&self, head_len: u32) -> Option<(Bytes, Bytes)> {
         let at = head_len as usize;
         (at <= self.body.len()).then(|| (self.body.slice(..at), self.body.slice(at..)))
-    }
-}
-
-/// Keys and rows in one body.
-///
-/// Each entry is `key length u32, row length u32, key, row`, big endian.
-#[derive(Debug, Default)]
-pub struct RowList {
-    bytes: BytesMut,
-}
-
-impl RowList {
-    /// Adds a key and its row.
-    pub fn push(&mut self, key: &[u8], row: &[u8]) {
-        let len =
-            |part: &[u8]| u32::try_from(part.len()).expect("keys and rows are far below 4 GiB");
-        self.bytes.reserve(8 + key.len() + row.len());
-        self.bytes.put_u32(len(key));
-        self.bytes.put_u32(len(row));
-        self.bytes.put_slice(key);
-        self.bytes.put_slice(row);
-    }
-
-    /// The length of the body so far, in bytes.
-    pub fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// Whether nothing was added.
-    pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
-    }
-
-    /// Returns the encoded body.
-    pub fn into_body(self) -> Bytes {
-        self.bytes.freeze()
-    }
-
-    /// Decodes the keys and rows of a body as slices of it. Returns `None` if it is malformed.
-    pub fn read(mut body: Bytes) -> Option<Vec<(Bytes, Bytes)>> {
-        let mut rows = Vec::new();
-        while body.has_remaining() {
-            if body.remaining() < 8 {
-                return None;
-            }
-            let (key_len, row_len) = (body.get_u32() as usize, body.get_u32() as usize);
-            if body.remaining() < key_len.checked_add(row_len)? {
-                return None;
-            }
-            let key = body.split_to(key_len);
-            rows.push((key, body.split_to(row_len)));
-        }
-        Some(rows)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn row_lists_round_trip_and_wrong_lengths_are_rejected() {
-        let mut list = RowList::default();
-        list.push(b"k1", b"row");
-        list.push(b"", b"");
-        let body = list.into_body();
-        let rows = RowList::read(body.clone()).unwrap();
-        assert_eq!(rows, [(Bytes::from("k1"), Bytes::from("row")), (Bytes::new(), Bytes::new())]);
-        for cut in 1..body.len() {
-            let cut_list = RowList::read(body.slice(..cut));
-            assert!(cut_list.is_none_or(|rows| rows.len() < 2), "{cut}");
-        }
-        assert_eq!(RowList::read(Bytes::from_static(&[255; 8])), None);
     }
 }

@@ -6,47 +6,14 @@ use bytes::Bytes;
 use repair::cells::{Kind, Ranges, kind_of};
 use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 
-use super::Reader;
+use super::page::{PAGE_BYTES_MAX, PageBuilder};
+use super::{EncodedPage, Reader, ReplicaPage};
 use crate::store::engine::Family;
-
-/// A page ends with the row that takes it over this size.
-pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// A row is unreadable, or the replica is fenced. This never means that the row does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the stored row cannot be read")]
 pub struct FetchFailure;
-
-/// A page of one replica's rows in a key range, in read order.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ReplicaPage {
-    /// For last-write-wins tables, the range tombstones of every CQL partition that the page
-    /// touches, even partly. They are keyed by partition prefix, in read order. They may be cut to
-    /// the keys of the page, and may already be applied to the rows.
-    pub heads: Vec<(Bytes, Ranges)>,
-    /// Keys and rows.
-    pub rows: Vec<(Bytes, RowCopy)>,
-    /// Whether more may follow the last row or, if the page has no rows, the last head.
-    pub has_more: bool,
-}
-
-impl ReplicaPage {
-    /// Returns a digest of the whole page. Equal pages have equal digests.
-    pub fn digest(&self) -> ReadDigest {
-        // BLAKE3 hashes several kilobytes in parallel, but only if it gets them in one call.
-        let mut input = vec![u8::from(self.has_more)];
-        let mut add = |key: &Bytes, value: Vec<u8>| {
-            for part in [key.as_ref(), &value] {
-                input.extend_from_slice(&part.len().to_be_bytes());
-                input.extend_from_slice(part);
-            }
-        };
-        // Range tombstones and rows have distinct encodings, so the hash needs no separator.
-        self.heads.iter().for_each(|(prefix, ranges)| add(prefix, ranges.encode()));
-        self.rows.iter().for_each(|(key, row)| add(key, row.encode()));
-        blake3::hash(&input).into()
-    }
-}
 
 impl Reader<'_> {
     /// Reads the local copy of a row. Returns `None` if there is none.
@@ -118,11 +85,7 @@ impl Reader<'_> {
         Ok(digest.unwrap_or_else(|| RowCopy::new(conflict).digest()))
     }
 
-    /// Reads up to `rows_max` rows of `range` in `order`. The page is shorter if the range ends or
-    /// the rows are large, but it has at least one row or head unless the range is empty.
-    ///
-    /// The page has every stored row and whole range tombstones, as nodes without
-    /// [`Reader::seek_range`] expect.
+    /// Like [`Reader::scan_range`], but decodes the rows.
     ///
     /// # Errors
     /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
@@ -133,12 +96,31 @@ impl Reader<'_> {
         order: Order,
         rows_max: u32,
     ) -> Result<ReplicaPage, FetchFailure> {
+        let page = self.scan_range(conflict, range, order, rows_max)?.decode(conflict);
+        page.map_err(|error| self.replica.counters.damaged(range.start(), &error))
+    }
+
+    /// Reads up to `rows_max` rows of `range` in `order`. The page is shorter if the range ends or
+    /// the rows are large, but it has at least one row or head unless the range is empty.
+    ///
+    /// The page has every stored row and whole range tombstones, as nodes without
+    /// [`Reader::seek_range`] expect.
+    ///
+    /// # Errors
+    /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
+    pub fn scan_range(
+        &self,
+        conflict: Conflict,
+        range: &KeyRange,
+        order: Order,
+        rows_max: u32,
+    ) -> Result<EncodedPage, FetchFailure> {
         if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let mut scan = Scan {
             conflict,
-            page: ReplicaPage::default(),
+            page: PageBuilder::default(),
             rows_max: (rows_max as usize).max(1),
             bytes: 0,
         };
@@ -163,7 +145,7 @@ impl Reader<'_> {
         if conflict == Conflict::Lww {
             self.add_hidden_head(range, order, &mut page)?;
         }
-        Ok(page)
+        Ok(page.finish())
     }
 
     /// Returns the timestamp of the range tombstone that covers a row, if any.
@@ -188,14 +170,12 @@ impl Reader<'_> {
         &self,
         range: &KeyRange,
         order: Order,
-        page: &mut ReplicaPage,
+        page: &mut PageBuilder,
     ) -> Result<(), FetchFailure> {
-        let lowest = match (order, page.rows.last()) {
-            (Order::Reverse, Some((last, _))) if page.has_more => last,
-            _ => range.start(),
-        };
+        let last = (order == Order::Reverse).then(|| page.cut_after()).flatten();
+        let lowest = last.unwrap_or_else(|| range.start().clone());
         // A range that starts at a token or a partition prefix does not start inside a partition.
-        let Ok(lowest) = RowKey::read(lowest.clone()) else { return Ok(()) };
+        let Ok(lowest) = RowKey::read(lowest) else { return Ok(()) };
         let prefix = lowest.partition();
         let prefix = prefix.as_bytes();
         let is_hidden = !lowest.clustering().is_empty()
@@ -230,7 +210,7 @@ impl Reader<'_> {
 /// A page being filled.
 struct Scan {
     conflict: Conflict,
-    page: ReplicaPage,
+    page: PageBuilder,
     rows_max: usize,
     bytes: usize,
 }
@@ -239,17 +219,18 @@ impl Scan {
     /// Adds the next entry to the page, or ends the page if it is full.
     fn take(&mut self, key: &[u8], value: &[u8]) -> Result<ControlFlow<()>, CopyError> {
         let is_head = self.conflict == Conflict::Lww && kind_of(value) == Some(Kind::Ranges);
-        let is_full = !is_head && self.page.rows.len() >= self.rows_max;
+        let is_full = !is_head && self.page.row_count() >= self.rows_max;
         if is_full || self.bytes >= PAGE_BYTES_MAX {
             self.page.has_more = true;
             return Ok(ControlFlow::Break(()));
         }
         self.bytes += key.len() + value.len();
-        let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
         if is_head {
-            self.page.heads.push((key, Ranges::decode(&value)?));
+            let ranges = Ranges::decode(&Bytes::copy_from_slice(value))?;
+            self.page.heads.push((Bytes::copy_from_slice(key), ranges));
         } else {
-            self.page.rows.push((key, RowCopy::decode(self.conflict, &value)?));
+            RowCopy::verify(self.conflict, value)?;
+            self.page.push(key, value);
         }
         Ok(ControlFlow::Continue(()))
     }

@@ -12,11 +12,11 @@ mod partition;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use repair::cells::{DecodeError, Kind, Ranges, Row, kind_of};
-use schema::{Conflict, KeyRange, Order, RowCopy, RowKey};
+use repair::cells::{Kind, Ranges, Row, kind_of};
+use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 
-use super::fetch::PAGE_BYTES_MAX;
-use super::{FetchFailure, Reader, ReplicaPage};
+use super::page::{PAGE_BYTES_MAX, PageBuilder};
+use super::{EncodedPage, FetchFailure, Reader};
 use crate::store::engine::{Engine, EngineError, Tier};
 use crate::store::range_index::{IndexedSnapshot, PartitionView, RangeIndex};
 use partition::PartitionScan;
@@ -26,7 +26,7 @@ use partition::PartitionScan;
 const SCANNED_MAX: usize = 32_768;
 
 impl Reader<'_> {
-    /// Like [`Reader::fetch_range`] for a last-write-wins table with clustering columns, but omits
+    /// Like [`Reader::scan_range`] for a last-write-wins table with clustering columns, but omits
     /// shadowed rows and cuts the range tombstones to the keys of the page.
     ///
     /// # Errors
@@ -36,12 +36,12 @@ impl Reader<'_> {
         range: &KeyRange,
         order: Order,
         rows_max: u32,
-    ) -> Result<ReplicaPage, FetchFailure> {
+    ) -> Result<EncodedPage, FetchFailure> {
         if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let Some(request) = PageRequest::new(range, order, rows_max) else {
-            return self.fetch_range(Conflict::Lww, range, order, rows_max);
+            return self.scan_range(Conflict::Lww, range, order, rows_max);
         };
         request.read(self.replica.engine.as_ref(), self.tier).map_err(|error| match error {
             SeekError::Engine(error) => self.failed(range.start(), &error),
@@ -56,7 +56,7 @@ enum SeekError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error(transparent)]
-    Decode(#[from] DecodeError),
+    Decode(#[from] CopyError),
 }
 
 struct PageRequest<'a> {
@@ -85,7 +85,7 @@ struct PageScan<'a> {
     index: Option<&'a RangeIndex>,
     /// The current CQL partition, if it has range tombstones.
     partition: Option<PartitionScan<'a>>,
-    page: ReplicaPage,
+    page: PageBuilder,
     bytes: usize,
     /// The number of shadowed rows scanned.
     scanned: usize,
@@ -106,7 +106,7 @@ impl<'a> PageRequest<'a> {
     }
 
     /// Reads the page. Starts again at most once, after it has added a partition to the index.
-    fn read(&self, engine: &dyn Engine, tier: Tier) -> Result<ReplicaPage, SeekError> {
+    fn read(&self, engine: &dyn Engine, tier: Tier) -> Result<EncodedPage, SeekError> {
         let mut index = engine.range_index();
         loop {
             let snapshot = RangeIndex::snapshot(engine, tier, self.range)?;
@@ -174,7 +174,7 @@ impl<'a> PageScan<'a> {
         Ok(step?)
     }
 
-    fn visit(&mut self, key: &[u8], value: &[u8]) -> Result<Step, DecodeError> {
+    fn visit(&mut self, key: &[u8], value: &[u8]) -> Result<Step, CopyError> {
         if kind_of(value) == Some(Kind::Ranges) {
             // A reverse scan entered its partition at the start.
             let is_forward = self.request.order == Order::Forward;
@@ -183,10 +183,12 @@ impl<'a> PageScan<'a> {
         if self.partition.as_ref().is_some_and(|partition| !partition.contains(key)) {
             self.leave(self.request.range);
         }
+        let Some(partition) = &mut self.partition else {
+            RowCopy::verify(Conflict::Lww, value)?;
+            return Ok(self.push(key, value));
+        };
         let mut row = Row::decode(&Bytes::copy_from_slice(value))?;
-        if let Some(partition) = &mut self.partition
-            && partition.shadows(key, &mut row)
-        {
+        if partition.shadows(key, &mut row) {
             if let Some(span) = partition.pass_shadowed(key) {
                 return Ok(Step::SeekPast(span));
             }
@@ -198,12 +200,17 @@ impl<'a> PageScan<'a> {
                 return Ok(Step::Continue);
             }
         }
-        self.bytes += key.len() + row.bytes();
-        self.page.rows.push((Bytes::copy_from_slice(key), RowCopy::Cells(row)));
-        self.page.has_more = self.page.rows.len() >= self.request.rows_max
+        Ok(self.push(key, &row.encode()))
+    }
+
+    /// Adds an encoded row, and ends the page if it is full.
+    fn push(&mut self, key: &[u8], row: &[u8]) -> Step {
+        self.bytes += key.len() + row.len();
+        self.page.push(key, row);
+        self.page.has_more = self.page.row_count() >= self.request.rows_max
             || self.bytes >= PAGE_BYTES_MAX
             || self.scanned >= SCANNED_MAX;
-        Ok(if self.page.has_more { Step::End } else { Step::Continue })
+        if self.page.has_more { Step::End } else { Step::Continue }
     }
 
     fn enter_first_partition(&mut self) -> Result<Step, SeekError> {
@@ -218,7 +225,7 @@ impl<'a> PageScan<'a> {
     }
 
     /// Enters a partition that is not indexed, given its stored range tombstones.
-    fn enter_stored(&mut self, prefix: &[u8], value: &[u8]) -> Result<Step, DecodeError> {
+    fn enter_stored(&mut self, prefix: &[u8], value: &[u8]) -> Result<Step, CopyError> {
         let prefix = Bytes::copy_from_slice(prefix);
         if self.index.is_some_and(|index| index.wants(value.len())) {
             return Ok(Step::Index(prefix));
@@ -250,13 +257,13 @@ impl<'a> PageScan<'a> {
         }
     }
 
-    fn finish(mut self) -> ReplicaPage {
+    fn finish(mut self) -> EncodedPage {
         let PageRequest { range, order, .. } = *self.request;
-        match self.page.rows.last().filter(|_| self.page.has_more) {
-            Some((last, _)) => self.leave(&range.through(last, order)),
+        match self.page.cut_after() {
+            Some(last) => self.leave(&range.through(&last, order)),
             None => self.leave(range),
         }
-        self.page
+        self.page.finish()
     }
 
     fn view_of(&self, prefix: &Bytes) -> Option<&'a PartitionView<'a>> {

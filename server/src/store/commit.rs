@@ -107,11 +107,12 @@ impl View<'_> {
     /// Merges `operand` into the value of `key` without reading the disk.
     pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
         let key = key.into();
-        if self.batch.get(family, &key).is_none() {
-            match self.engine.known(family, &key) {
-                Some(Some(value)) => self.batch.put(family, key.clone(), value),
-                Some(None) => self.batch.delete(family, key.clone()),
-                None => {}
+        if let Some(known) = self.engine.known(family, &key)
+            && self.batch.get(family, &key).is_none()
+        {
+            match known {
+                Some(value) => self.batch.put(family, key.clone(), value),
+                None => self.batch.delete(family, key.clone()),
             }
         }
         self.batch.merge(family, key, operand);

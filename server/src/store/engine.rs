@@ -26,6 +26,7 @@ use tokio::sync::watch;
 pub use batch::{Batch, StoreOp};
 
 use super::range_index::RangeIndex;
+use super::write_tracker::WriteTracker;
 use crate::durations::Durations;
 
 /// A column family: a separate, ordered key space in the store.
@@ -279,6 +280,11 @@ pub trait Engine: Send + Sync + 'static {
 
     /// The index of range tombstones, if the engine maintains one.
     fn range_index(&self) -> Option<&RangeIndex> {
+        None
+    }
+
+    /// The tracker of writes to CQL partitions, if the engine maintains one.
+    fn write_tracker(&self) -> Option<&WriteTracker> {
         None
     }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use repair::cells::{self, Kind, Merged};
 use repair::is_sound;
+use smallvec::SmallVec;
 
 use super::engine::EngineStats;
 
@@ -32,7 +33,7 @@ impl MergeCounters {
         base: Option<&'a [u8]>,
         operands: impl IntoIterator<Item = &'a [u8]>,
     ) -> Vec<u8> {
-        let operands: Vec<&[u8]> = operands.into_iter().collect();
+        let operands: SmallVec<[&[u8]; 4]> = operands.into_iter().collect();
         self.operands.fetch_add(operands.len() as u64, Ordering::Relaxed);
         let Merged { value, unreadable } = merge(base, &operands);
         self.note_unreadable(unreadable);

@@ -30,6 +30,7 @@ use super::engine::{
     StoreOp, Tier, Visitor,
 };
 use super::range_index::RangeIndex;
+use super::write_tracker::WriteTracker;
 use crate::durations::Durations;
 use crate::faults::{Fault, Faults};
 
@@ -44,6 +45,10 @@ const ENTRY_BYTES: usize = 128;
 
 const SHARDS: usize = 64;
 
+/// The write tracker gets one slot for this many bytes of the cache, up to [`SLOTS_MAX`].
+const BYTES_PER_SLOT: usize = 512;
+const SLOTS_MAX: usize = 1 << 20;
+
 /// The cache is cleared after this many range deletions.
 const REMOVED_MAX: u16 = 256;
 
@@ -55,6 +60,7 @@ pub struct RowCache {
     hashes: RandomState,
     hits: AtomicU64,
     range_index: RangeIndex,
+    write_tracker: WriteTracker,
     faults: Faults,
 }
 
@@ -167,6 +173,7 @@ impl RowCache {
             hashes: RandomState::new(),
             hits: AtomicU64::new(0),
             range_index: RangeIndex::new(bytes_max, faults),
+            write_tracker: WriteTracker::new((bytes_max / BYTES_PER_SLOT).min(SLOTS_MAX), faults),
             faults,
         }
     }
@@ -298,6 +305,10 @@ impl Engine for RowCache {
         Some(&self.range_index)
     }
 
+    fn write_tracker(&self) -> Option<&WriteTracker> {
+        Some(&self.write_tracker)
+    }
+
     fn scan_once(
         &self,
         family: Family,
@@ -314,7 +325,8 @@ impl Engine for RowCache {
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
         let hashes = self.mark(batch);
-        let committed = self.range_index.commit(self.engine.as_ref(), batch, durability);
+        let commit = || self.range_index.commit(self.engine.as_ref(), batch, durability);
+        let committed = self.write_tracker.commit(batch, commit);
         for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
             for shard in &self.shards {
                 shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use super::Coordinator;
 use super::in_flight::row_list;
-use super::page_codec::{PageForm, decode_page, page_request};
+use super::page_codec::{PageForm, page_request, parse_page};
 use super::range::{PieceRead, RangeRequestKind};
 use super::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
 use crate::coord::page::PageResponse;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
-use crate::replica::Replica;
+use crate::replica::{Reader, Replica};
 use crate::trace::Component;
 
 /// Keys and rows in their stored encoding.
@@ -159,34 +159,42 @@ impl ReplicaClient<'_> {
         let partitions = Span::of(snapshot.ring.partitions(), &piece_read.piece.tokens);
         let plan_epoch = PlanEpoch { snapshot, partitions };
         if let Some(replica) = self.here() {
-            let (range, rows_max) = (piece_read.piece.range.clone(), piece_read.rows_max);
-            let page =
-                replica.read(move |it| form.read(it, conflict, &range, order, rows_max)).await;
-            self.coordinator.trace.note(Component::Replica, || match &page {
-                Ok(page) => format!("Read {} rows of a range here", page.rows.len()),
+            let query =
+                form.query(conflict, piece_read.piece.range.clone(), order, piece_read.rows_max);
+            let read = move |reader: &Reader<'_>| {
+                let page = reader.page(&query)?;
+                let found = match wanted {
+                    RangeRequestKind::Digest => PageResponse::Digest(page.digest()),
+                    _ => PageResponse::Page(reader.decode(&query, &page)?, Arc::clone(&page)),
+                };
+                Ok((page.row_count(), found))
+            };
+            let found = replica.read(read).await;
+            self.coordinator.trace.note(Component::Replica, || match &found {
+                Ok((count, _)) => format!("Read {count} rows of a range here"),
                 Err(failure) => failure.to_string(),
             });
-            let found = page.map(|page| match wanted {
-                RangeRequestKind::Digest => PageResponse::Digest(page.digest()),
-                RangeRequestKind::Page | RangeRequestKind::HeldPage => PageResponse::Page(page),
-            });
             self.coordinator.check_local_epoch(plan_epoch)?;
-            return found.map_err(|_| NewerEpoch::default());
+            return found.map(|(_, found)| found).map_err(|_| NewerEpoch::default());
         }
+        let decode = |body: &Bytes, heads, has_more| {
+            let page = parse_page(order, body, heads, has_more);
+            let both = page.and_then(|page| Some((page.decode(conflict).ok()?, page)));
+            both.ok_or_else(NewerEpoch::default)
+        };
         let (request, body) = page_request(piece_read, wanted, form);
         match self.ask(request, body).await {
             Ok(reply @ PeerReply { answer: PeerAnswer::Rows { heads, more }, .. }) => {
                 self.check_epoch(plan_epoch, &reply).await?;
-                let page = decode_page(conflict, order, reply.body, heads, more);
-                page.map(PageResponse::Page).ok_or_else(NewerEpoch::default)
+                let (page, encoded) = decode(&reply.body, heads, more)?;
+                Ok(PageResponse::Page(page, Arc::new(encoded)))
             }
             Ok(reply @ PeerReply { answer: PeerAnswer::AbridgedRows { more, digest }, .. })
                 if form.may_abridge() =>
             {
                 self.check_epoch(plan_epoch, &reply).await?;
-                let page = decode_page(conflict, order, reply.body, 0, more);
-                let abridged = |page| PageResponse::Abridged(page, ReadDigest(digest));
-                page.map(abridged).ok_or_else(NewerEpoch::default)
+                let (page, _) = decode(&reply.body, 0, more)?;
+                Ok(PageResponse::Abridged(page, ReadDigest(digest)))
             }
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. })
                 if wanted == RangeRequestKind::Digest =>

@@ -3,13 +3,12 @@
 //! The encoding and the decoding are both here, so that they stay in step; `node` calls the encoder.
 
 use bytes::Bytes;
-use repair::cells::Ranges;
-use schema::{Conflict, KeyRange, Order, RowCopy, TableEpoch};
+use schema::{Conflict, KeyRange, Order, TableEpoch};
 
 use super::len;
 use super::range::{PieceRead, RangeRequestKind, table_epoch};
 use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, RowList};
-use crate::replica::{FetchFailure, Reader, ReplicaPage};
+use crate::replica::{EncodedPage, PageQuery};
 
 /// A page is abridged if its range tombstones take more memory than this. That is about 1 KiB on
 /// the wire.
@@ -18,9 +17,9 @@ const HEADS_BYTES_MAX: usize = 8 << 10;
 /// What a page contains. Only pages of the same form have comparable digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageForm {
-    /// Every stored row, and whole range tombstones. See [`Reader::fetch_range`].
+    /// Every stored row, and whole range tombstones. See `Reader::scan_range`.
     Stored,
-    /// No shadowed rows. See [`Reader::seek_range`].
+    /// No shadowed rows. See `Reader::seek_range`.
     Unshadowed {
         /// Whether the response may leave out the range tombstones if there are many.
         may_abridge: bool,
@@ -28,22 +27,15 @@ pub enum PageForm {
 }
 
 impl PageForm {
-    /// Reads a page of this form from the local replica.
-    ///
-    /// # Errors
-    /// [`FetchFailure`] if a row is unreadable or the replica is fenced.
-    pub fn read(
+    /// Returns the query for a page of this form.
+    pub fn query(
         self,
-        reader: &Reader<'_>,
         conflict: Conflict,
-        range: &KeyRange,
+        range: KeyRange,
         order: Order,
         rows_max: u32,
-    ) -> Result<ReplicaPage, FetchFailure> {
-        match self {
-            Self::Stored => reader.fetch_range(conflict, range, order, rows_max),
-            Self::Unshadowed { .. } => reader.seek_range(range, order, rows_max),
-        }
+    ) -> PageQuery {
+        PageQuery { conflict, range, order, rows_max, omits_shadowed: self != Self::Stored }
     }
 
     pub(super) fn may_abridge(self) -> bool {
@@ -85,69 +77,37 @@ pub(super) fn page_request(
 }
 
 /// Encodes a page, or its digest, as a response.
-pub fn page_answer(page: &ReplicaPage, digest: bool, form: PageForm) -> (PeerAnswer, Body) {
+pub fn page_answer(page: &EncodedPage, digest: bool, form: PageForm) -> (PeerAnswer, Body) {
     if digest {
         return (PeerAnswer::Digest(page.digest().0), Body::new());
     }
+    let more = page.has_more();
     // An incomplete page without rows needs its last head, which tells where it ends.
     let is_abridged = form.may_abridge()
-        && !(page.has_more && page.rows.is_empty())
-        && page.heads.iter().map(|(_, ranges)| ranges.bytes()).sum::<usize>() > HEADS_BYTES_MAX;
-    let mut rows = RowList::default();
-    for (prefix, ranges) in page.heads.iter().filter(|_| !is_abridged) {
-        rows.push(prefix, &ranges.encode());
+        && !(more && page.row_count() == 0)
+        && page.heads().iter().map(|(_, ranges)| ranges.bytes()).sum::<usize>() > HEADS_BYTES_MAX;
+    if is_abridged {
+        let answer = PeerAnswer::AbridgedRows { more, digest: page.digest().0 };
+        return (answer, Body::from_iter([page.rows().clone()]));
     }
-    for (key, row) in &page.rows {
-        rows.push(key, &row.encode());
+    let mut list = RowList::default();
+    for (prefix, ranges) in page.heads() {
+        list.push(prefix, &ranges.encode());
     }
-    let heads = u32::try_from(page.heads.len()).expect("a page is at most a few megabytes");
-    let answer = if is_abridged {
-        PeerAnswer::AbridgedRows { more: page.has_more, digest: page.digest().0 }
-    } else {
-        PeerAnswer::Rows { heads, more: page.has_more }
-    };
-    (answer, Body::from_iter([rows.into_body()]))
+    let heads = u32::try_from(page.heads().len()).expect("a page is at most a few megabytes");
+    (PeerAnswer::Rows { heads, more }, Body::from_iter([list.into_body(), page.rows().clone()]))
 }
 
-pub(super) fn decode_page(
-    conflict: Conflict,
+pub(super) fn parse_page(
     order: Order,
-    body: Bytes,
+    body: &Bytes,
     heads: u32,
     has_more: bool,
-) -> Option<ReplicaPage> {
-    let mut list = RowList::read(body)?.into_iter();
-    let decode_head = |(prefix, ranges)| Some((prefix, Ranges::decode(&ranges).ok()?));
-    let heads = list.by_ref().take(heads as usize).map(decode_head).collect::<Option<Vec<_>>>()?;
-    let decode_row = |(key, row)| Some((key, RowCopy::decode(conflict, &row).ok()?));
-    let rows = list.map(decode_row).collect::<Option<Vec<_>>>()?;
+) -> Option<EncodedPage> {
+    let page = EncodedPage::from_body(body, heads as usize, has_more)?;
     // A page that made no progress must be the last one, or the next round would repeat it. Range
     // tombstones count as progress only in forward order, where they precede their CQL partition's
     // rows.
-    let has_moved = !rows.is_empty() || (order == Order::Forward && !heads.is_empty());
-    (has_moved || !has_more).then_some(ReplicaPage { heads, rows, has_more })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn many_range_tombstones_are_sent_only_if_the_coordinator_needs_them() {
-        let mut ranges = Ranges::default();
-        for key in 0..200 {
-            ranges.cover(vec![key].into(), Some(vec![key + 1].into()), key.into());
-        }
-        let page = ReplicaPage { heads: vec![("p".into(), ranges)], ..ReplicaPage::default() };
-        let form = PageForm::Unshadowed { may_abridge: true };
-        let (answer, body) = page_answer(&page, false, form);
-        assert_eq!(answer, PeerAnswer::AbridgedRows { more: false, digest: page.digest().0 });
-        assert!(body[0].is_empty());
-        let (answer, body) = page_answer(&page, false, form.unabridged());
-        assert_eq!(answer, PeerAnswer::Rows { heads: 1, more: false });
-        assert_eq!(
-            decode_page(Conflict::Lww, Order::Forward, body[0].clone(), 1, false),
-            Some(page)
-        );
-    }
+    let has_moved = page.row_count() > 0 || (order == Order::Forward && !page.heads().is_empty());
+    (has_moved || !has_more).then_some(page)
 }

@@ -189,7 +189,7 @@ impl Coordinator {
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
-            Ok(Ok(PageResponse::Page(page))) => Some(page),
+            Ok(Ok(PageResponse::Page(page, _))) => Some(page),
             _ => None,
         });
         let (merged, lacking) = self.merge(piece_read, answers, held.collect());

@@ -118,7 +118,7 @@ impl Handler for Peer {
                 }
                 let page = self.page(&received, start_len, rows_max as usize);
                 self.pages.fetch_add(usize::from(!digest), Ordering::Relaxed);
-                return Some(page_answer(&page, digest, PageForm::Stored));
+                return Some(page_answer(&(&page).into(), digest, PageForm::Stored));
             }
             PeerRequest::Metadata => {
                 return Some((

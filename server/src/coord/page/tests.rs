@@ -11,6 +11,14 @@ fn page(keys: &[&'static str], has_more: bool) -> ReplicaPage {
     ReplicaPage { heads: Vec::new(), rows, has_more }
 }
 
+fn response(page: &ReplicaPage) -> PageResponse {
+    PageResponse::Page(page.clone(), Arc::new(page.into()))
+}
+
+fn digest(page: &ReplicaPage) -> ReadDigest {
+    EncodedPage::from(page).digest()
+}
+
 fn keys(page: &MergedPage) -> Vec<&[u8]> {
     page.rows.iter().map(|(key, _)| &key[..]).collect()
 }
@@ -138,13 +146,13 @@ fn a_digest_that_matches_no_page_is_reported_as_different() {
     let [one, two, three, four] = hosts(&[1, 2, 3, 4])[..] else { unreachable!() };
     let (known, other) = (page(&["a"], false), page(&["a", "b"], false));
     let mut answers = PageResponses::default();
-    answers.add(two, PageResponse::Digest(known.digest()));
-    answers.add(three, PageResponse::Digest(other.digest()));
-    answers.add(one, PageResponse::Page(known.clone()));
-    answers.add(four, PageResponse::Page(known.clone()));
+    answers.add(two, PageResponse::Digest(digest(&known)));
+    answers.add(three, PageResponse::Digest(digest(&other)));
+    answers.add(one, response(&known));
+    answers.add(four, response(&known));
     assert_eq!(answers.take_different(), hosts(&[3]));
     assert_eq!(answers.take_different(), hosts(&[]));
-    answers.add(three, PageResponse::Page(other.clone()));
+    answers.add(three, response(&other));
     assert_eq!(answers.into_pages(), [(hosts(&[1, 4, 2]), known), (hosts(&[3]), other)]);
 }
 
@@ -162,7 +170,7 @@ fn pages_that_differ_have_different_digests() {
         covered(&[("a", 6)], Some(6)),
     ];
     for (place, page) in pages.iter().enumerate() {
-        let same = pages.iter().position(|other| other.digest() == page.digest());
+        let same = pages.iter().position(|other| digest(other) == digest(page));
         assert_eq!(same, Some(place));
     }
 }
@@ -185,13 +193,13 @@ fn an_abridged_page_is_used_only_if_all_responses_agree() {
     let both = hosts(&[1, 2]);
     let with = |other| {
         let mut responses = PageResponses::default();
-        responses.add(both[0], PageResponse::Abridged(abridged.clone(), whole.digest()));
+        responses.add(both[0], PageResponse::Abridged(abridged.clone(), digest(&whole)));
         responses.add(both[1], other);
         (responses.take_different(), responses.into_pages())
     };
-    let agreed = with(PageResponse::Digest(whole.digest()));
+    let agreed = with(PageResponse::Digest(digest(&whole)));
     assert_eq!(agreed, (Hosts::new(), vec![(both.clone(), abridged.clone())]));
-    assert_eq!(with(PageResponse::Digest(abridged.digest())), (both.clone(), Vec::new()));
+    assert_eq!(with(PageResponse::Digest(digest(&abridged))), (both.clone(), Vec::new()));
     let other = covered(&[("pb", 5)], None);
-    assert_eq!(with(PageResponse::Page(other.clone())), (hosts(&[1]), vec![(hosts(&[2]), other)]));
+    assert_eq!(with(response(&other)), (hosts(&[1]), vec![(hosts(&[2]), other)]));
 }

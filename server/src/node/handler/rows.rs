@@ -43,16 +43,17 @@ impl PeerHandler {
         });
     }
 
-    /// Reads a row or its digest. Returns `None` if that needs [`Self::read_row`].
-    pub(super) fn read_row_now(
+    /// Runs a validated read at once. Returns `None` if it would have to wait for a slow disk.
+    pub(super) fn read_now(
         &self,
         from: HostId,
-        key: Bytes,
-        as_stand_in: bool,
-        digest: bool,
-    ) -> Result<Option<(PeerAnswer, Body)>, Refusal> {
-        let answer = self.replica.read_now(self.row_reading(key, as_stand_in, digest)?);
-        answer.map(|it| self.if_sendable(from, it.map_err(|_| Refusal::StoreFailed)?)).transpose()
+        read: Result<impl Fn(&Reader<'_>) -> ReadAnswer, Refusal>,
+    ) -> Option<Outcome> {
+        let answer = match read {
+            Ok(read) => self.replica.read_now(read)?.map_err(|_| Refusal::StoreFailed),
+            Err(refusal) => Err(refusal),
+        };
+        Some(answer.and_then(|answer| self.if_sendable(from, answer)))
     }
 
     pub(super) async fn read_row(
@@ -67,7 +68,7 @@ impl PeerHandler {
     }
 
     /// Validates a request for a row, and returns the read that answers it.
-    fn row_reading(
+    pub(super) fn row_reading(
         &self,
         key: Bytes,
         as_stand_in: bool,
@@ -176,6 +177,17 @@ impl PeerHandler {
         request: RangeRequest,
         form: PageForm,
     ) -> Outcome {
+        let wait = Duration::from_millis(received.wait_ms.into());
+        self.answer_read(from, wait, self.range_reading(received, request, form)?).await
+    }
+
+    /// Validates a request for a page, and returns the read that answers it.
+    pub(super) fn range_reading(
+        &self,
+        received: &ReceivedRequest,
+        request: RangeRequest,
+        form: PageForm,
+    ) -> Result<impl Fn(&Reader<'_>) -> ReadAnswer + use<>, Refusal> {
         let RangeRequest {
             table,
             table_epoch,
@@ -202,11 +214,8 @@ impl PeerHandler {
             return Err(Refusal::Damaged);
         }
         let order = if is_reverse { Order::Reverse } else { Order::Forward };
-        let read = move |reader: &Reader<'_>| {
-            let page = form.read(reader, table.conflict, &range, order, rows_max)?;
-            Ok(page_answer(&page, digest, form))
-        };
-        self.answer_read(from, Duration::from_millis(received.wait_ms.into()), read).await
+        let query = form.query(table.conflict, range, order, rows_max);
+        Ok(move |reader: &Reader<'_>| Ok(page_answer(&*reader.page(&query)?, digest, form)))
     }
 
     /// Decodes a row key and returns it with its table. The key's table epoch must be current, and

@@ -12,7 +12,7 @@ use schema::{PartitionPrefix, TableEpoch};
 use super::partition::RUN_ROWS_MIN;
 use super::*;
 use crate::faults::Faults;
-use crate::replica::{Replica, StandInQuota};
+use crate::replica::{Replica, ReplicaPage, StandInQuota};
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::memory::MemoryDisk;
@@ -74,6 +74,10 @@ fn commit(replica: &Replica, fill: impl FnOnce(&mut Batch)) {
     replica.engine().commit(&batch, Durability::Unsynced).unwrap();
 }
 
+fn seek(replica: &Replica, range: &KeyRange, order: Order, rows_max: u32) -> ReplicaPage {
+    replica.reader().seek_range(range, order, rows_max).unwrap().decode(Conflict::Lww).unwrap()
+}
+
 fn keys(page: &ReplicaPage) -> Vec<Bytes> {
     page.rows.iter().map(|(key, _)| key.clone()).collect()
 }
@@ -81,7 +85,7 @@ fn keys(page: &ReplicaPage) -> Vec<Bytes> {
 /// Returns the first row of partition 0, and how many stored rows were read to find it.
 fn first_row(replica: &Replica, order: Order) -> (Vec<Bytes>, usize) {
     let before = replica.engine().stats().rows_read;
-    let page = replica.reader().seek_range(&partition(0).range(), order, 1).unwrap();
+    let page = seek(replica, &partition(0).range(), order, 1);
     (keys(&page), usize::try_from(replica.engine().stats().rows_read - before).unwrap())
 }
 
@@ -157,7 +161,7 @@ fn pages_and_point_reads_equal_those_of_a_full_scan_whatever_the_index_holds() {
                 _ => (partition(of).range_with_static(), ORDERS[row as usize % 2]),
             };
             let rows_max = [1, 7, 2_000][random.random_range(0..3)];
-            let page = replica.reader().seek_range(&range, order, rows_max).unwrap();
+            let page = seek(&replica, &range, order, rows_max);
             assert_eq!(page, expected(&replica, &range, order, rows_max as usize), "{seed} {now}");
 
             let head = replica.engine().get_stored(Family::Rows, partition(of).as_bytes()).unwrap();
@@ -214,7 +218,7 @@ fn a_page_ends_with_a_tombstone_after_scanning_too_many_shadowed_rows() {
     let (replica, scanned) = (in_memory(1 << 20), u32::try_from(SCANNED_MAX).unwrap());
     commit(&replica, |batch| insert(batch, 0, 0..scanned + 10, 1));
     commit(&replica, |batch| delete(batch, 0, 0..scanned + 9, 2));
-    let page = replica.reader().seek_range(&partition(0).range(), Order::Forward, 9).unwrap();
+    let page = seek(&replica, &partition(0).range(), Order::Forward, 9);
     assert_eq!((keys(&page), page.has_more), (vec![key(0, scanned - 1)], true));
     assert!(!page.rows[0].1.as_cells().unwrap().is_living(0));
     assert_eq!(first_row(&replica, Order::Forward), (vec![key(0, scanned + 9)], 11));
@@ -237,11 +241,11 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
     around.cover(clustering(1_000), Some(clustering(1_001)), 1_000);
     for order in ORDERS {
         let slice = KeyRange::between(key(0, 999), key(0, 1_002));
-        let page = replica.reader().seek_range(&slice, order, 9).unwrap();
+        let page = seek(&replica, &slice, order, 9);
         assert_eq!(page.heads, [(partition(0).as_bytes().clone(), around.clone())]);
         assert_eq!(first_row(&replica, order).0, [key(0, 1_001)]);
     }
-    let scan = replica.reader().seek_range(&TABLE.range(), Order::Forward, 9).unwrap();
+    let scan = seek(&replica, &TABLE.range(), Order::Forward, 9);
     assert_eq!(keys(&scan), [key(0, 1_001)]);
     let merged = replica.engine().stats().operands_merged - before;
     assert_eq!(merged, 5, "each of the five pages merges the operand of its one row");
@@ -270,7 +274,7 @@ fn a_page_sees_a_batch_that_replaces_a_partition_completely_or_not_at_all() {
         });
         let read =
             |turn: usize| replica.reader().seek_range(&partition(0).range(), ORDERS[turn % 2], 9);
-        let sizes: Vec<_> = (0..300).map(|turn| read(turn).map(|page| page.rows.len())).collect();
+        let sizes: Vec<_> = (0..300).map(|turn| read(turn).map(|page| page.row_count())).collect();
         is_done.store(true, Ordering::Relaxed);
         assert!(sizes.iter().all(|size| *size == Ok(2)), "{sizes:?}");
     });

@@ -1,0 +1,140 @@
+//! Tells whether a CQL partition may have been written since some point in time.
+//!
+//! Commits are numbered. A fixed table of slots holds the number of the last commit that wrote a
+//! key of each slot, and the table epoch and the token of a key select its slot. Partitions that
+//! share a slot look written more often than they are, which is safe.
+//!
+//! Invariant: a commit marks its slots before the engine can show its rows, and counts as finished
+//! only after the engine shows them. So data that was read after a [`ReadPoint`] is current for as
+//! long as its slot has no later commit.
+
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU64, fence};
+use std::sync::{Mutex, PoisonError};
+
+use schema::KeyRange;
+
+use super::engine::{Batch, Family};
+use crate::faults::{Fault, Faults};
+
+/// The length of the table id, the table epoch and the token at the start of a row key.
+const HEAD_BYTES: usize = 16;
+
+/// The write history of one engine. All commits to it must go through [`WriteTracker::commit`].
+#[derive(Debug)]
+pub struct WriteTracker {
+    slots: Box<[AtomicU64]>,
+    /// The number of the last commit with a range deletion, which may affect any slot.
+    removed: AtomicU64,
+    /// The number of the last commit that has finished.
+    finished: AtomicU64,
+    /// Held during a commit, so that commits finish in the order of their numbers.
+    writer: Mutex<()>,
+    faults: Faults,
+}
+
+/// The state of one token of one table, noted before its rows are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadPoint {
+    /// The token's slot.
+    pub slot: usize,
+    finished: u64,
+}
+
+impl WriteTracker {
+    /// Creates a tracker with this many slots, or with one if `slots` is 0.
+    pub fn new(slots: usize, faults: Faults) -> Self {
+        let slots = (0..slots.max(1)).map(|_| AtomicU64::new(0)).collect();
+        let (removed, finished, writer) = Default::default();
+        Self { slots, removed, finished, writer, faults }
+    }
+
+    /// Records the writes of `batch`, which `commit` applies to the engine.
+    pub fn commit<T>(&self, batch: &Batch, commit: impl FnOnce() -> T) -> T {
+        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = self.finished.load(SeqCst) + 1;
+        if batch.removed().any(|(family, _)| family == Family::Rows) {
+            self.removed.store(number, SeqCst);
+        }
+        if !self.faults.on(Fault::KeepStalePage) {
+            for head in batch.keys(Family::Rows).filter_map(|key| key.first_chunk()) {
+                self.slots[self.slot_of(head)].store(number, Relaxed);
+            }
+        }
+        fence(SeqCst);
+        let outcome = commit();
+        self.finished.store(number, SeqCst);
+        outcome
+    }
+
+    /// Returns the current point for a range, or `None` if the range spans several tokens.
+    pub fn point(&self, range: &KeyRange) -> Option<ReadPoint> {
+        let head = range.start().first_chunk()?;
+        let is_one_token = range.end()?.starts_with(head);
+        is_one_token
+            .then(|| ReadPoint { slot: self.slot_of(head), finished: self.finished.load(SeqCst) })
+    }
+
+    /// Whether every commit that may affect the point's token had finished before that point.
+    pub fn is_unwritten_since(&self, point: ReadPoint) -> bool {
+        self.slots[point.slot].load(SeqCst).max(self.removed.load(SeqCst)) <= point.finished
+    }
+
+    fn slot_of(&self, head: &[u8; HEAD_BYTES]) -> usize {
+        crc32fast::hash(head) as usize % self.slots.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ring::Token;
+    use schema::{PartitionPrefix, TableEpoch};
+
+    use super::*;
+
+    const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };
+
+    fn partition(token: i64) -> PartitionPrefix {
+        PartitionPrefix::new(TABLE, Token::new(token), b"k")
+    }
+
+    fn write_to(token: i64) -> Batch {
+        let mut batch = Batch::default();
+        batch.put(Family::Rows, partition(token).row(b"c"), "row");
+        batch
+    }
+
+    #[test]
+    fn a_commit_outdates_the_points_of_its_token_from_before_its_end() {
+        let tracker = WriteTracker::new(1_024, Faults::NONE);
+        let point = |token| tracker.point(&partition(token).range()).unwrap();
+        let (before, other) = (point(1), point(2));
+        let during = tracker.commit(&write_to(1), || {
+            assert!(!tracker.is_unwritten_since(before));
+            point(1)
+        });
+        let are_current =
+            [before, during, point(1), other].map(|it| tracker.is_unwritten_since(it));
+        assert_eq!(are_current, [false, false, true, true]);
+    }
+
+    #[test]
+    fn a_range_deletion_outdates_all_points() {
+        let tracker = WriteTracker::new(1_024, Faults::NONE);
+        let before = tracker.point(&partition(1).range()).unwrap();
+        let mut batch = Batch::default();
+        batch.remove_range(Family::Rows, TABLE.range());
+        tracker.commit(&batch, || ());
+        assert!(!tracker.is_unwritten_since(before));
+    }
+
+    #[test]
+    fn only_a_range_within_one_token_has_a_point() {
+        let tracker = WriteTracker::new(1_024, Faults::NONE);
+        assert!(tracker.point(&partition(1).range_with_static()).is_some());
+        let two_tokens = TABLE.range_of_tokens(&(Token::new(1)..=Token::new(2)));
+        for range in [two_tokens, TABLE.range(), KeyRange::all()] {
+            assert_eq!(tracker.point(&range), None);
+        }
+    }
+}
