@@ -1,8 +1,10 @@
 //! Compares a cluster with its building blocks in one run: `make bench`.
 //!
 //! ```text
+//! before:      [the warm-up of Cassandra, in `beside/cassandra.rs`]
 //! each round:  raw echo · raw RocksDB · starling bench · [starling bench --plain on Cassandra]
-//! afterwards:  the rounds of an open and a secured cluster, in `beside/secured.rs`
+//! afterwards:  the rounds on a data set larger than the cache, in `beside/uncached.rs`
+//!              the rounds of an open and a secured cluster, in `beside/secured.rs`
 //! ```
 //!
 //! A machine's speed varies from minute to minute, so every round runs every workload, and the
@@ -19,8 +21,14 @@
     reason = "a standalone benchmark uses the real clock and network"
 )]
 
+#[path = "beside/cassandra.rs"]
+mod cassandra;
+#[path = "beside/nodes.rs"]
+mod nodes;
 #[path = "beside/secured.rs"]
 mod secured;
+#[path = "beside/uncached.rs"]
+mod uncached;
 
 use std::collections::BTreeMap;
 use std::env;
@@ -35,16 +43,36 @@ use starling_server::clock::{Stopwatch, cpu_time};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use self::cassandra::Cassandra;
+
 const ROUNDS: usize = 5;
 const SECONDS: u32 = 4;
 const KEYS: u32 = 30_000;
 const IN_FLIGHT: u32 = 256;
 
-const WORKLOADS: &[&str] =
-    &["write", "read", "siblings", "merge-write", "merge-read", "increment", "hot-increment"];
+/// A scan reads 1 000 rows, so fewer concurrent ones saturate the nodes.
+const SCANS_IN_FLIGHT: u32 = 8;
+
+const WORKLOADS: &[&str] = &[
+    "write",
+    "read",
+    "siblings",
+    "partition",
+    "scan",
+    "merge-write",
+    "merge-read",
+    "increment",
+    "hot-increment",
+];
 /// The names under which the first workloads are recorded for the program in `BASELINE`. It skips
 /// the others, because it may not have merge tables.
-const BASELINE_WORKLOADS: &[&str] = &["baseline write", "baseline read", "baseline siblings"];
+const BASELINE_WORKLOADS: &[&str] = &[
+    "baseline write",
+    "baseline read",
+    "baseline siblings",
+    "baseline partition",
+    "baseline scan",
+];
 
 /// How many rows are written with one fsync.
 const GROUP: u32 = 64;
@@ -66,18 +94,19 @@ impl Costs {
     }
 
     fn median(&self, name: &str, of: impl Fn(&Cost) -> f64) -> Option<f64> {
-        let mut all: Vec<f64> = self.0.get(name)?.iter().map(of).collect();
-        all.sort_by(f64::total_cmp);
-        all.get(all.len() / 2).copied()
+        median(self.0.get(name)?.iter().map(of).collect())
     }
 
     /// The CPU cost of one workload relative to another, as the median of the per-round ratios.
     fn ratio(&self, name: &str, other: &str) -> Option<f64> {
         let pairs = self.0.get(name)?.iter().zip(self.0.get(other)?);
-        let mut ratios: Vec<f64> = pairs.map(|(one, other)| one.cpu_us / other.cpu_us).collect();
-        ratios.sort_by(f64::total_cmp);
-        ratios.get(ratios.len() / 2).copied()
+        median(pairs.map(|(one, other)| one.cpu_us / other.cpu_us).collect())
     }
+}
+
+fn median(mut values: Vec<f64>) -> Option<f64> {
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
 }
 
 fn main() -> Result<()> {
@@ -89,6 +118,10 @@ fn main() -> Result<()> {
     let baseline = env::var("BASELINE").ok();
     let mut programs = vec![(starling.as_str(), WORKLOADS)];
     programs.extend(baseline.as_deref().map(|program| (program, BASELINE_WORKLOADS)));
+    let cassandra = Cassandra::from_environment();
+    if let Some(cassandra) = &cassandra {
+        cassandra.warm_up(&starling)?;
+    }
     let mut running = None;
     for round in 1..=ROUNDS {
         eprintln!("round {round} of {ROUNDS}");
@@ -106,15 +139,12 @@ fn main() -> Result<()> {
             }
         }
         programs.reverse();
-        let Ok(cassandra) = env::var("CASSANDRA") else { continue };
-        let pids = env::var("CASSANDRA_PIDS").unwrap_or_default();
-        let pids = pids.split(',').filter(|pid| !pid.is_empty());
-        let more: Vec<&str> =
-            ["--plain"].into_iter().chain(pids.flat_map(|pid| ["--pid", pid])).collect();
-        costs.note("cassandra write", bench(&starling, &cassandra, "write", &more)?);
-        costs.note("cassandra read", bench(&starling, &cassandra, "read", &more)?);
+        if let Some(cassandra) = &cassandra {
+            cassandra.measure(&starling, &mut costs)?;
+        }
     }
     drop(running);
+    uncached::measure(&starling, &home.path().join("uncached"), &mut costs)?;
     secured::measure(&starling, &home.path().join("secured"), &mut costs)?;
     show(&costs);
     Ok(())
@@ -129,6 +159,11 @@ fn show(costs: &Costs) {
         ("write", "a write, three copies", Some(("put", "raw writes"))),
         ("read", "a read at QUORUM", Some(("get", "raw reads"))),
         ("siblings", "a read and a write with its context", Some(("put", "raw writes"))),
+        ("partition", "the newest ten rows of a partition", Some(("read", "point reads"))),
+        ("scan", "a scanned page of up to 1 000 rows", Some(("read", "point reads"))),
+        ("uncached write", "a write, data larger than the cache", Some(("write", "cached"))),
+        ("uncached read", "a read, data larger than the cache", Some(("read", "cached"))),
+        ("uncached partition", "ten rows, larger than the cache", Some(("partition", "cached"))),
         ("merge-write", "a write to a merge table", Some(("write", "LWW writes"))),
         ("merge-read", "a read of a merge table", Some(("read", "LWW reads"))),
         ("increment", "an increment", Some(("write", "LWW writes"))),
@@ -136,8 +171,12 @@ fn show(costs: &Costs) {
         ("baseline write", "a write, baseline", Some(("write", "this build's"))),
         ("baseline read", "a read, baseline", Some(("read", "this build's"))),
         ("baseline siblings", "a read and a write, baseline", Some(("siblings", "this build's"))),
+        ("baseline partition", "ten rows, baseline", Some(("partition", "this build's"))),
+        ("baseline scan", "a scanned page, baseline", Some(("scan", "this build's"))),
         ("cassandra write", "a write, Cassandra", Some(("write", "Starling's"))),
         ("cassandra read", "a read, Cassandra", Some(("read", "Starling's"))),
+        ("cassandra partition", "ten rows, Cassandra", Some(("partition", "Starling's"))),
+        ("cassandra scan", "a scanned page, Cassandra", Some(("scan", "Starling's"))),
         ("secured write", "a write with TLS and grants", Some(("open write", "open writes"))),
         ("secured read", "a read with TLS and grants", Some(("open read", "open reads"))),
         ("check", "the permission check of a statement", Some(("open read", "open reads"))),
@@ -185,19 +224,28 @@ impl Drop for Playground {
 
 /// Runs one workload of `starling bench`.
 fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Cost> {
+    bench_each(starling, host, &[workload], more)?.pop().context("the report has no outcome")
+}
+
+/// Runs workloads in one `starling bench` command, and returns their costs in the same order.
+fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> Result<Vec<Cost>> {
+    let in_flight = if workloads.contains(&"scan") { SCANS_IN_FLIGHT } else { IN_FLIGHT };
     let json = tempfile::NamedTempFile::new()?;
-    let numbers = [("--seconds", SECONDS), ("--keys", KEYS), ("--in-flight", IN_FLIGHT)];
+    let numbers = [("--seconds", SECONDS), ("--keys", KEYS), ("--in-flight", in_flight)];
     let mut command = Command::new(starling);
-    command.args(["bench", host, "--workload", workload, "--json"]).arg(json.path()).args(more);
+    command.args(["bench", host, "--json"]).arg(json.path()).args(more);
+    command.args(workloads.iter().flat_map(|workload| ["--workload", workload]));
     for (flag, number) in numbers.iter().filter(|(flag, _)| !more.contains(flag)) {
         command.arg(flag).arg(number.to_string());
     }
     let ran = command.output()?;
-    ensure!(ran.status.success(), "{workload}: {}", String::from_utf8_lossy(&ran.stderr));
+    ensure!(ran.status.success(), "{workloads:?}: {}", String::from_utf8_lossy(&ran.stderr));
     let report: Value = serde_json::from_slice(&std::fs::read(json.path())?)?;
-    let figure = |name: &str| report["outcomes"][0][name].as_f64();
-    let per_second = figure("per_second").context("the report has no per_second field")?;
-    Ok(Cost { cpu_us: figure("cpu_us").unwrap_or(f64::NAN), per_second })
+    let cost = |outcome: &Value| {
+        let per_second = outcome["per_second"].as_f64().context("an outcome has no per_second")?;
+        Ok(Cost { cpu_us: outcome["cpu_us"].as_f64().unwrap_or(f64::NAN), per_second })
+    };
+    report["outcomes"].as_array().context("the report has no outcomes")?.iter().map(cost).collect()
 }
 
 /// Measures `count` operations in this process.

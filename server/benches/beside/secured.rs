@@ -11,11 +11,10 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use schema::access::{ADMIN, Access, Actor, Permission, Resource, Role, RoleId};
 use schema::testing::formed;
 use schema::{ClusterMetadata, Snapshot};
@@ -24,6 +23,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
+use super::nodes::{Nodes, run};
 use super::{Cost, Costs, ROUNDS, bench, timed};
 
 const OPEN: &str = "127.0.1.1";
@@ -103,47 +103,6 @@ fn check_permissions() -> Result<Cost> {
         }
         Ok(())
     })
-}
-
-fn run(starling: &str, words: &[&str]) -> Result<()> {
-    let ran = Command::new(starling).args(words).output()?;
-    ensure!(ran.status.success(), "{}: {}", words[0], String::from_utf8_lossy(&ran.stderr));
-    Ok(())
-}
-
-/// Three nodes on `127.0.network.1` to `.3`.
-struct Nodes(Vec<Child>);
-
-impl Nodes {
-    fn start(starling: &str, home: &Path, network: u8, options: &[&str]) -> Result<Self> {
-        let addresses = [1, 2, 3].map(|node| format!("127.0.{network}.{node}"));
-        let mut nodes = Self(Vec::new());
-        for address in &addresses {
-            let mut command = Command::new(starling);
-            command.args(["serve", "--listen", address, "--data-dir"]).arg(home.join(address));
-            command.args(addresses.iter().map(|seed| format!("--seed={seed}:7000")));
-            nodes.0.push(command.args(options).stderr(Stdio::null()).spawn()?);
-        }
-        for _ in 0..120 {
-            if addresses
-                .iter()
-                .all(|it| run(starling, &["status", "--ready", "--host", it]).is_ok())
-            {
-                return Ok(nodes);
-            }
-            std::thread::sleep(Duration::from_millis(250));
-        }
-        bail!("the nodes are not ready after 30 s")
-    }
-}
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for node in &mut self.0 {
-            // A node that has ended already needs neither.
-            let _ = node.kill().and_then(|()| node.wait());
-        }
-    }
 }
 
 fn during_flood<T>(round: u8, work: impl FnOnce() -> Result<T>) -> Result<T> {
