@@ -4,14 +4,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use server::network::{Connection, Network as _};
+use server::network::{Connection, Network};
 use tests::cql::{self, Ask, Frame, HEADER_BYTES, Reply, opcode};
 use tests::place::CQL_PORT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use types::Consistency;
-
-use crate::fabric::HostNetwork;
 
 /// Response timeout, longer than every server timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(6);
@@ -27,7 +25,7 @@ pub(crate) struct Client {
 
 impl Client {
     /// Connects to a node and sends STARTUP.
-    pub(crate) async fn connect(network: &HostNetwork, node: IpAddr) -> Result<Self> {
+    pub(crate) async fn connect(network: &impl Network, node: IpAddr) -> Result<Self> {
         let mut client = Self::dial(network, node).await?;
         match client.exchange(opcode::STARTUP, &cql::startup_body()).await? {
             Reply::Ready => Ok(client),
@@ -37,7 +35,7 @@ impl Client {
 
     /// Connects to a node over simulated TLS and logs in.
     pub(crate) async fn log_in(
-        network: &HostNetwork,
+        network: &impl Network,
         node: IpAddr,
         user: &str,
         password: &str,
@@ -57,7 +55,7 @@ impl Client {
         self.exchange(opcode::QUERY, &cql::query_body(statement, &ask)).await
     }
 
-    async fn dial(network: &HostNetwork, node: IpAddr) -> Result<Self> {
+    async fn dial(network: &impl Network, node: IpAddr) -> Result<Self> {
         let address = SocketAddr::new(node, CQL_PORT);
         let connected = timeout(CONNECT_MAX, network.connect(address, "requests")).await;
         Ok(Self { connection: connected.context("connect timed out")??, stream: 0 })

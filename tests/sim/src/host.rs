@@ -34,7 +34,7 @@ pub(crate) const SEEDS: u8 = 3;
 const PARTITIONS: u32 = 16;
 
 /// The start of the simulation, in microseconds since the Unix epoch.
-const EPOCH_US: i64 = 1_790_000_000_000_000;
+pub(crate) const EPOCH_US: i64 = 1_790_000_000_000_000;
 
 /// Maximum skew of a node's wall clock.
 pub(crate) const SKEW_MAX: Duration = Duration::from_millis(200);

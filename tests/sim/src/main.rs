@@ -2,20 +2,21 @@
 //!
 //! ```text
 //! main ─ many ──> one process per seed, on all cores
-//!      └ run  ──> turmoil   : one runtime per host, one clock
-//!                 fabric    : connections, with tracing, cuts, duplication and reordering
-//!                 host      : server::node::run_on over store::memory
-//!                 writer    : a client, through the CQL port
-//!                 tables    : the tables and their guarantees
-//!                 form      : regular or static columns
-//!                 plan      : the focus of a seed
-//!                 chaos     : the fault schedule
-//!                 trouble   : how each fault is injected and healed
-//!                 members   : membership and replication changes
-//!                 scenarios : scripted fault sequences that random faults rarely produce
-//!                 staleness : an experiment that checks the staleness views
-//!                 copies    : inspection of the disks
-//!                 ledger    : the clients' history, checked by tests::promise
+//!      ├ run  ──> turmoil   : one runtime per host, one clock
+//!      │          fabric    : connections, with tracing, cuts, duplication and reordering
+//!      │          host      : server::node::run_on over store::memory
+//!      │          writer    : a client, through the CQL port
+//!      │          tables    : the tables and their guarantees
+//!      │          form      : regular or static columns
+//!      │          plan      : the focus of a seed
+//!      │          chaos     : the fault schedule
+//!      │          trouble   : how each fault is injected and healed
+//!      │          members   : membership and replication changes
+//!      │          scenarios : scripted fault sequences that random faults rarely produce
+//!      │          staleness : an experiment that checks the staleness views
+//!      │          copies    : inspection of the disks
+//!      │          ledger    : the clients' history, checked by tests::promise
+//!      └ scale ─> experiments on large clusters
 //! ```
 //!
 //! Each seed runs in its own process, because the randomness that libraries use (std hash maps,
@@ -38,6 +39,7 @@ mod members;
 mod plan;
 mod record;
 mod run;
+mod scale;
 mod scenarios;
 mod staleness;
 mod tables;
@@ -52,6 +54,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use server::faults::Fault;
+
+use crate::scale::Experiment;
 
 /// Command-line options.
 #[derive(Debug, Clone, Default)]
@@ -68,6 +72,8 @@ struct Options {
     planted: Option<(Fault, &'static str)>,
     /// The number of rows of the staleness experiment, which then replaces the ordinary run.
     staleness: Option<u32>,
+    /// An experiment on a large cluster, which then replaces the ordinary run.
+    scale: Option<Experiment>,
     /// The file to write the trace to.
     trace: Option<PathBuf>,
     /// Filter for the nodes' logs, such as `debug`. Logged errors are always checked.
@@ -75,7 +81,8 @@ struct Options {
 }
 
 const USAGE: &str = "--seed N [--trace FILE] [--log FILTER] [--planted BUG] [--staleness ROWS] | \
-                     --seeds FIRST-LAST [--merging] [--search] [--planted BUG] | --bugs";
+                     --seeds FIRST-LAST [--merging] [--search] [--planted BUG] | --bugs | \
+                     --balance NODES | --cluster NODES";
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Result<Self> {
@@ -89,6 +96,8 @@ impl Options {
                 "--merging" => options.is_merging = true,
                 "--planted" => options.planted = Some(planted_bug(&value()?)?),
                 "--staleness" => options.staleness = Some(value()?.parse()?),
+                "--balance" => options.scale = Some(Experiment::Balance(value()?.parse()?)),
+                "--cluster" => options.scale = Some(Experiment::Cluster(value()?.parse()?)),
                 "--trace" => options.trace = Some(value()?.into()),
                 "--log" => options.log = Some(value()?),
                 _ => bail!("unknown option {word}; usage: {USAGE}"),
@@ -123,6 +132,13 @@ fn main() -> ExitCode {
         Ok(options) => options,
         Err(error) => return say(&format!("sim: {error:#}"), ExitCode::from(2)),
     };
+    if let Some(experiment) = options.scale {
+        entropy::follow(options.seed);
+        return match experiment.run() {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => say(&format!("sim: {error:#}"), ExitCode::FAILURE),
+        };
+    }
     match &options.seeds {
         Some(seeds) => many::run(seeds.clone(), &options),
         None => run_one(&options),
