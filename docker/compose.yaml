@@ -25,6 +25,10 @@ x-node: &node
 x-settings: &settings
   STARLING_CLUSTER__SEEDS: north1:7000,north2:7000,south1:7000
   STARLING_CLUSTER__NODES_MIN: 5
+  # The nodes share one machine, so they do not size their stores for it.
+  STARLING_STORE__CACHE_BYTES: 256MiB
+  STARLING_STORE__MEMTABLE_BYTES: 64MiB
+  STARLING_STORE__BACKGROUND_JOBS: 2
 
 services:
   north1:

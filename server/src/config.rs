@@ -10,6 +10,7 @@ mod layers;
 mod limits;
 mod security;
 mod settings;
+mod sizes;
 mod units;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use self::security::{ClientTlsMode, SecurityConfig, is_certificate_name};
 pub use advertise::{Advertise, NotFound};
 pub use layers::{ConfigError, Layers};
+pub use sizes::{Machine, StoreSizes};
 pub use units::ByteSize;
 
 use crate::faults::Faults;
@@ -594,10 +596,16 @@ impl Default for MovesConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoreConfig {
-    /// Cache memory: a quarter for the row cache, the rest for `SSTable` blocks.
-    pub cache_bytes: ByteSize,
-    /// Memtable memory, for rows that are in the WAL but not yet in an `SSTable`.
-    pub memtable_bytes: ByteSize,
+    /// Cache memory: a quarter for the row cache, the rest for `SSTable` blocks. `None` means
+    /// that [`Self::sizes`] chooses it.
+    #[serde(with = "units::size_or_auto")]
+    pub cache_bytes: Option<ByteSize>,
+    /// Memtable memory, for rows that are in the WAL but not yet in an `SSTable`. `None` means
+    /// that [`Self::sizes`] chooses it.
+    #[serde(with = "units::size_or_auto")]
+    pub memtable_bytes: Option<ByteSize>,
+    /// The number of concurrent flushes and compactions. 0 means that [`Self::sizes`] chooses it.
+    pub background_jobs: u16,
     /// The disk space to keep free. Below it, writes are refused. Below a quarter of it, deletes
     /// are refused too.
     pub reserve_bytes: ByteSize,
@@ -608,8 +616,9 @@ pub struct StoreConfig {
 impl Default for StoreConfig {
     fn default() -> Self {
         Self {
-            cache_bytes: ByteSize::mib(256),
-            memtable_bytes: ByteSize::mib(64),
+            cache_bytes: None,
+            memtable_bytes: None,
+            background_jobs: 0,
             reserve_bytes: ByteSize::mib(64),
             queue_max: 16_384,
         }

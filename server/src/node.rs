@@ -14,6 +14,7 @@ mod files;
 mod handler;
 mod introduction;
 mod jobs;
+mod machine;
 mod parts;
 mod serve;
 mod table_epoch;

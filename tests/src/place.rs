@@ -47,6 +47,10 @@ pub fn binary() -> Result<PathBuf> {
     Ok(path)
 }
 
+/// The options that give a node the same store sizes on every machine. Later options override them.
+pub const STORE_SIZES: &str = "--set store.cache_bytes=256MiB --set store.memtable_bytes=64MiB \
+                               --set store.background_jobs=2";
+
 /// The directory under target/ that all tests share.
 pub fn shared() -> Result<PathBuf> {
     let profile = profile_dir()?;

@@ -6,6 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
+/// The store sizes of the playground's nodes. Later options override them.
+const STORE_SIZES: [&str; 3] = [
+    "--set=store.cache_bytes=256MiB",
+    "--set=store.memtable_bytes=64MiB",
+    "--set=store.background_jobs=2",
+];
+
 /// Three nodes on `127.0.network.1` to `.3`.
 pub(super) struct Nodes(Vec<Child>);
 
@@ -22,7 +29,7 @@ impl Nodes {
             let mut command = Command::new(starling);
             command.args(["serve", "--listen", address, "--data-dir"]).arg(home.join(address));
             command.args(addresses.iter().map(|seed| format!("--seed={seed}:7000")));
-            nodes.0.push(command.args(options).stderr(Stdio::null()).spawn()?);
+            nodes.0.push(command.args(STORE_SIZES).args(options).stderr(Stdio::null()).spawn()?);
         }
         for _ in 0..120 {
             if addresses

@@ -102,6 +102,16 @@ fn units_are_read_and_shown() {
 }
 
 #[test]
+fn a_store_size_is_a_size_or_auto() {
+    let cache = |text| Config::load(&flags(&[("store.cache_bytes", text)]));
+    assert_eq!(cache("32MiB").unwrap().store.cache_bytes, Some(ByteSize::mib(32)));
+    assert_eq!(cache("0").unwrap().store.cache_bytes, Some(ByteSize::mib(0)));
+    assert_eq!(cache("auto").unwrap().store.cache_bytes, None);
+    let error = cache("large").unwrap_err().to_string();
+    assert!(error.ends_with("MiB or GiB, or \"auto\""), "{error}");
+}
+
+#[test]
 fn seeds_are_given_as_a_list() {
     let config =
         Config::load(&flags(&[("cluster.seeds", "127.0.0.1:7000, b:7000, c:7000")])).unwrap();

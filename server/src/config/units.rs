@@ -97,6 +97,37 @@ pub(super) mod duration {
     }
 }
 
+/// Serde adapter for a size that the node can choose. The string `auto` means `None`.
+pub(super) mod size_or_auto {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::ByteSize;
+
+    const AUTO: &str = "auto";
+
+    #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+    pub(in crate::config) fn serialize<S: Serializer>(
+        value: &Option<ByteSize>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        match value {
+            Some(size) => serializer.collect_str(size),
+            None => serializer.serialize_str(AUTO),
+        }
+    }
+
+    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<ByteSize>, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        if text == AUTO {
+            return Ok(None);
+        }
+        let wrong = |why| serde::de::Error::custom(format!("{why}, or {AUTO:?}"));
+        text.parse().map(Some).map_err(wrong)
+    }
+}
+
 /// Serde adapter for an optional IP address. The empty string means `None`.
 pub(super) mod optional_address {
     use std::net::IpAddr;

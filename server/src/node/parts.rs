@@ -20,7 +20,7 @@ use crate::admin::{AdminState, AllowedHosts, Views};
 use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::Cluster;
-use crate::config::Config;
+use crate::config::{Config, Machine};
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
@@ -118,8 +118,7 @@ impl Parts {
         let replica =
             Replica::new(Arc::clone(&engine), commits.clone(), quota).behind(Arc::clone(&fence));
         let replica = replica.with_faults(faults).in_pieces_of(threads.piece_rows());
-        let replica =
-            replica.with_partition_cache(config.store.cache_bytes.as_len() / PARTITION_CACHE_PART);
+        let replica = replica.with_partition_cache(cache_bytes(&config) / PARTITION_CACHE_PART);
         let replica = Arc::new(replica.with_disk_pool(threads.disk_pool()));
         let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
             cluster: Arc::clone(&cluster),
@@ -423,15 +422,19 @@ impl Parts {
     }
 }
 
+/// The size of all caches. A process has set it by now, and a simulated host gets the standard one.
+fn cache_bytes(config: &Config) -> usize {
+    config.store.sizes(Machine::STANDARD).cache.as_len()
+}
+
 /// What the row cache and the partition cache leave of the store's cache.
-pub(super) fn block_cache_bytes(config: &Config) -> usize {
-    let bytes = config.store.cache_bytes.as_len();
+pub(super) fn block_cache_bytes(bytes: usize) -> usize {
     bytes - bytes / ROW_CACHE_PART - bytes / PARTITION_CACHE_PART
 }
 
 /// Wraps the storage engine in a row cache.
 fn cached(config: &Config, opened: &mut OpenStore) -> Arc<dyn Engine> {
-    let bytes_max = config.store.cache_bytes.as_len() / ROW_CACHE_PART;
+    let bytes_max = cache_bytes(config) / ROW_CACHE_PART;
     let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, config.faults());
     opened.engine = Arc::new(cache);
     Arc::clone(&opened.engine)

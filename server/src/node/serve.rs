@@ -13,11 +13,12 @@ use super::auth_parts::credentials;
 use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
+use super::machine::size_store;
 use super::parts::{Parts, advertised, block_cache_bytes};
 use crate::admin;
 use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
-use crate::config::Config;
+use crate::config::{Config, StoreSizes};
 use crate::front::Front;
 use crate::network::{ListenSocket, Purpose};
 use crate::peer::{Handshake, Listener};
@@ -79,7 +80,8 @@ pub async fn run(
     let mut environment = Environment::system(config.listen.address, upkeep);
     environment.credentials = credentials(&config, &environment.clock)?;
     let files = Files::take(&mut config);
-    let Some(opened) = open(&config, files, environment.random.clone()).await? else {
+    let sizes = size_store(&mut config);
+    let Some(opened) = open(&config, sizes, files, environment.random.clone()).await? else {
         return Ok(restart());
     };
     let damage = opened.engine.watch_damage();
@@ -189,16 +191,22 @@ async fn damaged(engine: &dyn Engine) -> String {
 }
 
 /// Opens the store. Returns `None` if it is damaged and must be salvaged by a restart.
-async fn open(config: &Config, files: Files, random: Random) -> anyhow::Result<Option<OpenStore>> {
+async fn open(
+    config: &Config,
+    sizes: StoreSizes,
+    files: Files,
+    random: Random,
+) -> anyhow::Result<Option<OpenStore>> {
     let path = config.node.data_dir.clone();
     let options = RocksOptions {
-        cache_bytes: block_cache_bytes(config),
-        memtable_bytes: config.store.memtable_bytes.as_len(),
+        cache_bytes: block_cache_bytes(sizes.cache.as_len()),
+        memtable_bytes: sizes.memtables.as_len(),
+        log_bytes_max: sizes.wal.bytes(),
+        background_jobs: sizes.background_jobs,
         reserve_bytes: config.store.reserve_bytes.bytes(),
         // Deletes and the register may use three quarters of the reserve. The rest stays free.
         floor_bytes: config.store.reserve_bytes.bytes() / 4,
         open_files_max: files.tables,
-        ..RocksOptions::default()
     };
     let open = move || store::open(&path, &options, &mut || random.next_u128());
     let opened = match tokio::task::spawn_blocking(open).await? {

@@ -65,6 +65,8 @@ pub struct RocksOptions {
     pub cache_bytes: usize,
     /// The total size of the memtables of all column families.
     pub memtable_bytes: usize,
+    /// The number of concurrent flushes and compactions.
+    pub background_jobs: u16,
     /// The maximum number of open files.
     pub open_files_max: u16,
     /// The maximum size of the WAL, which limits how much a restart must replay.
@@ -81,6 +83,7 @@ impl Default for RocksOptions {
         Self {
             cache_bytes: 64 << 20,
             memtable_bytes: 32 << 20,
+            background_jobs: 2,
             open_files_max: 512,
             log_bytes_max: 64 << 20,
             reserve_bytes: 256 << 20,

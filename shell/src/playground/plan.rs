@@ -79,6 +79,10 @@ impl Plan {
             "cluster.ordered_ring=true".to_owned(),
             format!("tables.default_conflict={conflict}"),
             format!("node.threads={}", (self.processors / self.founders).max(1)),
+            // Each node would otherwise size its store for the whole machine.
+            "store.cache_bytes=256MiB".to_owned(),
+            "store.memtable_bytes=64MiB".to_owned(),
+            "store.background_jobs=2".to_owned(),
         ];
         arguments.extend(settings.into_iter().flat_map(|it| ["--set".to_owned(), it]));
         arguments
@@ -124,7 +128,8 @@ mod tests {
         let expected = "serve --data-dir /play/node3/data --listen 127.0.0.3 \
                         --seed 127.0.0.1:7000 --set cluster.nodes_min=2 \
                         --set cluster.ordered_ring=true --set tables.default_conflict=lww \
-                        --set node.threads=4";
+                        --set node.threads=4 --set store.cache_bytes=256MiB \
+                        --set store.memtable_bytes=64MiB --set store.background_jobs=2";
         assert_eq!(arguments, expected);
     }
 }

@@ -11,7 +11,7 @@ use schema::{MetadataChange, WEIGHT};
 
 use server::auth::Credentials;
 use server::clock::{Clock, Random};
-use server::config::{ByteSize, Config};
+use server::config::{ByteSize, Config, Machine};
 use server::faults::Fault;
 use server::node::{Environment, Pace, Threads, run_on};
 use server::store::memory::{MemoryDisk, Room};
@@ -279,6 +279,7 @@ impl Host {
         config.node.weight = self.weight.get();
         config.listen.address = address(self.node);
         config.listen.insecure = true;
+        config.store.set_sizes(config.store.sizes(Machine::STANDARD));
         config.timeouts.write = Duration::from_secs(1);
         config.timeouts.read = Duration::from_secs(1);
         config.timeouts.metadata = Duration::from_secs(3);
@@ -296,7 +297,7 @@ impl Host {
         if self.seed.is_multiple_of(2) && !Plan::deletes_ranges(self.seed) {
             // The row cache would hide a row that vanishes from the disk. This also turns off the
             // range index.
-            config.store.cache_bytes = ByteSize::mib(0);
+            config.store.cache_bytes = Some(ByteSize::mib(0));
         }
         config.testing.forget_hints = match plan {
             Plan::Scenario(scenario) => {

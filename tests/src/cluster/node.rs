@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use uuid::Uuid;
 
-use crate::{Client, Consistency, PowerDisk, Tear, TestRng, TestSecret, admin, log, wait};
+use crate::{Client, Consistency, PowerDisk, Tear, TestRng, TestSecret, admin, log, place, wait};
 
 /// Shutdown timeout. SIGTERM stops a node within 10 s; a busy machine gets three times that.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
@@ -256,6 +256,10 @@ impl Node {
         command.arg("--listen").arg(plan.address.to_string());
         for seed in &plan.seeds {
             command.arg("--seed").arg(seed);
+        }
+        // Earlier releases have these sizes by default, and reject `store.background_jobs`.
+        if place::binary().is_ok_and(|current| current == plan.binary) {
+            command.args(place::STORE_SIZES.split(' '));
         }
         for setting in &plan.settings {
             command.arg("--set").arg(setting);

@@ -11,6 +11,7 @@ use serde_json::Value;
 use starling_tests::cluster::READY_LIMIT;
 use starling_tests::machines::Machines;
 use starling_tests::manual::{self, Manual};
+use starling_tests::place::STORE_SIZES;
 use starling_tests::wait;
 
 /// A machine without a node.
@@ -226,7 +227,7 @@ impl Operator {
         let line = documented.replace("--listen 10.0.0.1", &format!("--listen 10.0.0.{machine}"));
         let line = format!("{line} {options}");
         self.manual.note(line.trim_end());
-        self.machines.start(machine, &format!("{line} {QUICK}"))
+        self.machines.start(machine, &format!("{line} {QUICK} {STORE_SIZES}"))
     }
 
     fn alter_app(&self, replication: &str) -> Result<()> {

@@ -155,7 +155,7 @@ pub(super) fn set_db_options(whole: &mut Options, options: &RocksOptions) {
     whole.create_missing_column_families(true);
     whole.set_paranoid_checks(true);
     whole.set_max_open_files(i32::from(options.open_files_max));
-    whole.set_max_background_jobs(2);
+    whole.set_max_background_jobs(i32::from(options.background_jobs));
     // Otherwise the last reader of a compacted SSTable deletes the file while a client waits.
     whole.set_avoid_unnecessary_blocking_io(true);
     whole.set_bytes_per_sync(1 << 20);

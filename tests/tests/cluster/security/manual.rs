@@ -9,6 +9,7 @@ use serde_json::Value;
 use starling_tests::cluster::READY_LIMIT;
 use starling_tests::machines::Machines;
 use starling_tests::manual::Manual;
+use starling_tests::place::STORE_SIZES;
 use starling_tests::python::{self, Python};
 use starling_tests::wait::{self, Outcome};
 
@@ -221,7 +222,7 @@ impl Operator {
         let documented = self.manual.command(start)?;
         self.manual.note(&documented);
         let line = documented.replace("--listen 10.0.0.1", &format!("--listen 10.0.0.{node}"));
-        self.machines.start(node, &format!("{} {QUICK}", edit(&line)))
+        self.machines.start(node, &format!("{} {QUICK} {STORE_SIZES}", edit(&line)))
     }
 
     fn restart_all(&mut self, start: &str, options: &str) -> Result<()> {

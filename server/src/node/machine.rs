@@ -1,0 +1,73 @@
+//! Measures the memory, cores and disk that this process may use, and sizes the store for them.
+
+use std::path::{self, Path};
+use std::thread;
+
+use rustix::fs::statvfs;
+use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
+
+use crate::config::{Config, Machine, StoreSizes};
+
+/// Chooses the sizes that `config` leaves open, and writes them into it, so that the node reports
+/// the effective values as its settings.
+pub(super) fn size_store(config: &mut Config) -> StoreSizes {
+    let machine = Machine {
+        memory_bytes: memory_bytes().unwrap_or(Machine::STANDARD.memory_bytes),
+        cores: thread::available_parallelism().map_or(Machine::STANDARD.cores, usize::from),
+        disk_bytes: disk_bytes(&config.node.data_dir).unwrap_or(Machine::STANDARD.disk_bytes),
+    };
+    let sizes = config.store.sizes(machine);
+    config.store.set_sizes(sizes);
+    tracing::info!(
+        memory_mib = machine.memory_bytes >> 20, cores = machine.cores,
+        cache = %sizes.cache, memtables = %sizes.memtables, wal = %sizes.wal,
+        background_jobs = sizes.background_jobs, "store sizes"
+    );
+    sizes
+}
+
+/// Returns the lowest memory limit of this process's cgroup and its ancestors, in cgroup v1 or v2.
+/// Without a limit, returns the machine's memory.
+fn memory_bytes() -> Option<u64> {
+    let mut system = System::new().ok()?;
+    system.refresh_memory();
+    let machine_bytes = Some(system.total_memory()).filter(|bytes| *bytes > 0)?;
+    let own = sysinfo::get_current_pid().ok().and_then(|pid| {
+        let only_this = ProcessesToUpdate::Some(&[pid]);
+        system.refresh_processes_specifics(only_this, false, ProcessRefreshKind::nothing());
+        system.process(pid)?.cgroup_limits()
+    });
+    // In some containers only the root of the cgroup file system is readable.
+    let limits = own.or_else(|| system.cgroup_limits());
+    Some(limits.map_or(machine_bytes, |limits| limits.total_memory.min(machine_bytes)))
+}
+
+/// Returns the size of the file system that holds `data_dir`, which may not exist yet.
+fn disk_bytes(data_dir: &Path) -> Option<u64> {
+    let disk = path::absolute(data_dir).ok()?.ancestors().find_map(|dir| statvfs(dir).ok())?;
+    Some(disk.f_blocks.saturating_mul(disk.f_frsize))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_and_disk_are_measured_before_the_data_directory_exists() {
+        assert!(memory_bytes().is_some_and(|bytes| bytes > 0));
+        assert_eq!(disk_bytes(Path::new("not/created/yet")), disk_bytes(Path::new(".")));
+    }
+
+    #[test]
+    fn the_settings_show_the_chosen_sizes() {
+        let mut config = Config::default();
+        let sizes = size_store(&mut config);
+        for (key, value) in [
+            ("store.cache_bytes", sizes.cache.to_string()),
+            ("store.memtable_bytes", sizes.memtables.to_string()),
+            ("store.background_jobs", sizes.background_jobs.to_string()),
+        ] {
+            assert!(config.settings().contains(&(key.to_owned(), value)), "{key}");
+        }
+    }
+}
