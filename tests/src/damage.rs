@@ -128,7 +128,9 @@ pub fn damage(data: &Path, kind: Kind, chance: &mut TestRng) -> Result<Option<Ap
     }
     let file = chance.of_these(&files).clone();
     let sound = fs::read(&file)?;
-    let length = sound.len();
+    // Damage to the zeros that pad a WAL would test nothing.
+    let last = sound.iter().rposition(|byte| *byte != 0).filter(|_| kind == Kind::Log);
+    let length = last.map_or(sound.len(), |last| last + 1);
     let mut damage = *chance.of_these(&[Damage::Flip, Damage::Copy, Damage::Truncate]);
     if length < 2 * CHUNK && damage == Damage::Copy {
         damage = Damage::Flip;

@@ -1,4 +1,5 @@
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -6,10 +7,11 @@ use repair::cells::{Expiry, Row, WriteStamp};
 use tempfile::TempDir;
 
 use super::chains::CHAIN_MAX;
+use super::log_padding::PADDING_BYTES;
 use super::*;
 use crate::store::suite::{Lab, conformance};
 
-/// An engine in a temporary directory. A power cut is simulated by a copy with a truncated WAL.
+/// An engine in a temporary directory. A power cut is simulated by a copy without the WAL's tail.
 struct RocksLab {
     home: TempDir,
     options: RocksOptions,
@@ -22,8 +24,35 @@ impl RocksLab {
         newest_log(self.home.path())
     }
 
+    /// The end of the last record in the WAL. Padding may follow it.
     fn log_bytes(&self) -> u64 {
-        fs::metadata(self.log_path()).unwrap().len()
+        const BLOCK: usize = 32 << 10;
+        let (log, mut end) = (fs::read(self.log_path()).unwrap(), 0_usize);
+        loop {
+            let at = if end % BLOCK > BLOCK - 7 { end.next_multiple_of(BLOCK) } else { end };
+            match log.get(at + 4..at + 7) {
+                Some(&[low, high, 1..]) => {
+                    end = at + 7 + usize::from(u16::from_le_bytes([low, high]))
+                }
+                _ => return end as u64,
+            }
+        }
+    }
+
+    /// Replaces the directory by a copy of the running engine's, with `spoil` applied to its WAL.
+    fn crash_with(&mut self, spoil: impl FnOnce(&fs::File)) {
+        let after = tempfile::tempdir().unwrap();
+        // No file may be created during the copy. Obsolete files can still be deleted.
+        self.engine.as_ref().expect("open").db.cancel_all_background_work(true);
+        for entry in fs::read_dir(self.home.path()).unwrap() {
+            let entry = entry.unwrap();
+            let copied = fs::copy(entry.path(), after.path().join(entry.file_name()));
+            assert!(copied.is_ok() || !entry.path().exists(), "{copied:?}");
+        }
+        spoil(&fs::OpenOptions::new().write(true).open(newest_log(after.path())).unwrap());
+        self.engine = None;
+        self.home = after;
+        self.reopen();
     }
 
     fn set_options(&mut self, options: RocksOptions) {
@@ -68,19 +97,15 @@ impl Lab for RocksLab {
     }
 
     fn crash(&mut self, kept_bytes: usize) {
-        let after = tempfile::tempdir().unwrap();
-        // No file may be created during the copy. Obsolete files can still be deleted.
-        self.engine.as_ref().expect("open").db.cancel_all_background_work(true);
-        for entry in fs::read_dir(self.home.path()).unwrap() {
-            let entry = entry.unwrap();
-            let copied = fs::copy(entry.path(), after.path().join(entry.file_name()));
-            assert!(copied.is_ok() || !entry.path().exists(), "{copied:?}");
-        }
-        let log = fs::OpenOptions::new().write(true).open(newest_log(after.path())).unwrap();
-        log.set_len(self.synced_bytes + kept_bytes as u64).unwrap();
-        self.engine = None;
-        self.home = after;
-        self.reopen();
+        let end = self.synced_bytes + kept_bytes as u64;
+        self.crash_with(|log| {
+            let len = log.metadata().unwrap().len();
+            log.set_len(end).unwrap();
+            // A lost append leaves a shorter file, and a lost overwrite leaves the padding.
+            if kept_bytes % 2 == 1 {
+                log.set_len(len).unwrap();
+            }
+        });
     }
 
     fn flush(&mut self) {
@@ -150,6 +175,37 @@ fn log_that_ends_too_early_is_damaged() {
     });
     assert_eq!(lab.engine().recovery(), Recovery::Damaged);
     assert_eq!(lab.rows(Family::Rows).len(), 49);
+}
+
+#[test]
+fn small_commits_overwrite_padding_that_does_not_accumulate() {
+    let mut lab = lab_with_rows();
+    let (mut lengths, value) = (Vec::new(), "value".repeat(200));
+    for _ in 0..10 * PADDING_BYTES / value.len() {
+        let mut batch = Batch::default();
+        batch.put(Family::Rows, "key", value.clone());
+        lab.commit(&batch, Durability::Unsynced);
+        lengths.push(fs::metadata(lab.log_path()).unwrap().len());
+    }
+    lengths.dedup();
+    assert!(lengths.len() < 25, "the file grew {} times", lengths.len());
+    assert!(lengths.last().unwrap() - lab.log_bytes() <= PADDING_BYTES as u64);
+    lab.crash_with(|_| {});
+    assert_eq!(lab.engine().recovery(), Recovery::Whole);
+    assert_eq!(lab.rows(Family::Rows).len(), 51);
+}
+
+#[test]
+fn padding_hides_no_damage_to_synced_records() {
+    let end = lab_with_rows().log_bytes();
+    let lost_tails = [1, 20, 200, 1_000].map(|len| (end - len as u64, vec![0; len]));
+    let overwritten = [end / 2, end - 1].map(|at| (at, vec![0xAA]));
+    for (at, bytes) in lost_tails.into_iter().chain(overwritten).chain([(end / 2, vec![0; 512])]) {
+        let mut lab = lab_with_rows();
+        assert!(fs::metadata(lab.log_path()).unwrap().len() > end);
+        lab.crash_with(|log| log.write_all_at(&bytes, at).unwrap());
+        assert_eq!(lab.engine().recovery(), Recovery::Damaged, "{} bytes at {at}", bytes.len());
+    }
 }
 
 #[test]
