@@ -596,7 +596,7 @@ impl Default for MovesConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoreConfig {
-    /// Cache memory: a quarter for the row cache, the rest for `SSTable` blocks. `None` means
+    /// The memory of the caches for rows, for pages and for `SSTable` blocks. `None` means
     /// that [`Self::sizes`] chooses it.
     #[serde(with = "units::size_or_auto")]
     pub cache_bytes: Option<ByteSize>,

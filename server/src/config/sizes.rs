@@ -53,7 +53,7 @@ impl Machine {
 /// The sizes that a store runs with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreSizes {
-    /// The row cache and the block cache together.
+    /// The caches for rows, pages and blocks together.
     pub cache: ByteSize,
     /// The memtables of all column families.
     pub memtables: ByteSize,
