@@ -23,25 +23,38 @@ use crate::store::engine::EngineError;
 const BLOCK: usize = 32 << 10;
 const HEADER: usize = 7;
 
-/// Restores the original record types in all WAL files and manifests in a directory.
+/// Restores the original record types in all WAL files and manifests of a closed database.
 ///
 /// # Errors
 /// [`EngineError::Io`] if a file cannot be read or written.
 pub(super) fn repair(rows: &Path) -> Result<(), EngineError> {
+    repair_open(rows, || ())
+}
+
+/// Like [`repair`], for an open database. `pause` returns a guard that stops its commits.
+///
+/// A commit overwrites the WAL's padding, so a scan beside it may take a record's data for a
+/// header. A file is therefore scanned again, without commits, before it is changed.
+pub(super) fn repair_open<G>(rows: &Path, pause: impl Fn() -> G) -> Result<(), EngineError> {
     let is_log = |path: &Path| path.extension().is_some_and(|found| found == "log");
     for path in list(rows)?.into_iter().filter(|path| is_log(path) || is_manifest(path)) {
-        repair_file(&path)
+        repair_file(&path, &pause)
             .map_err(|error| EngineError::io(&error, &format!("read {}", path.display())))?;
     }
     Ok(())
 }
 
-fn repair_file(path: &Path) -> io::Result<()> {
-    let found = match File::open(path) {
+fn repair_file<G>(path: &Path, pause: impl Fn() -> G) -> io::Result<()> {
+    let scan = || match File::open(path) {
         // An open database deletes obsolete WAL files.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        file => recycled_in(file?)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        file => recycled_in(file?),
     };
+    if scan()?.is_empty() {
+        return Ok(());
+    }
+    let _paused = pause();
+    let found = scan()?;
     if found.is_empty() {
         return Ok(());
     }
@@ -71,7 +84,8 @@ fn recycled_in(mut file: impl Read) -> io::Result<Vec<(u64, u8)>> {
 fn recycled(block: &[u8]) -> impl Iterator<Item = (usize, u8)> {
     let mut at = 0;
     let headers = std::iter::from_fn(move || {
-        let header = block.get(at..at + HEADER)?;
+        // Like RocksDB, skip the rest of a block after a header with length 0 and type 0.
+        let header = block.get(at..at + HEADER).filter(|header| header[4..] != [0; 3])?;
         let place = at + HEADER - 1;
         at += HEADER + usize::from(u16::from_le_bytes([header[4], header[5]]));
         Some((place, header[6]))
@@ -114,11 +128,25 @@ mod tests {
             repair(directory.path()).unwrap();
             assert_eq!(std::fs::read(&path).unwrap(), file(written));
         }
-        repair_file(&directory.path().join("gone.log")).unwrap();
+        repair_file(&directory.path().join("gone.log"), || ()).unwrap();
         // A corrupt length only ends the scan of its block.
         std::fs::write(&path, [record(1, u16::MAX), record(2, 3)].concat()).unwrap();
         repair(directory.path()).unwrap();
     }
+
+    #[test]
+    fn a_record_that_was_being_written_during_the_scan_is_not_changed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, whole) = (directory.path().join("000007.log"), record(1, 100));
+        // The scan has read the length before the commit, and the rest after it.
+        let mut torn = whole.clone();
+        torn[4..6].fill(0);
+        assert_eq!(recycled(&torn).count(), 1);
+        std::fs::write(&path, torn).unwrap();
+        repair_open(directory.path(), || std::fs::write(&path, &whole).unwrap()).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), whole);
+    }
+
     /// A file that reports its end, and has grown by the next read.
     struct Growing(Vec<Vec<u8>>);
 

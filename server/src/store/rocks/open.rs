@@ -83,7 +83,9 @@ fn open_with_damaged_log(
             leave_out::reject_unlisted_sstables(&db, path)?;
         }
     }
-    open_db(path, options, merges, ReplayMode::Salvage).map_err(read_error)
+    // This flushes the replayed records. It does not track WAL files, so it is not kept open.
+    drop(open_db(path, options, merges, ReplayMode::Salvage).map_err(read_error)?);
+    open_db(path, options, merges, ReplayMode::Strict).map_err(read_error)
 }
 
 pub(super) fn open_db(

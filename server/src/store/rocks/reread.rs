@@ -27,7 +27,7 @@ impl RocksEngine {
     pub(super) fn read_tables(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {
         // Flush first, because opening the second instance replays the WAL.
         self.flush()?;
-        headers::repair(&self.path)?;
+        headers::repair_open(&self.path, || self.log())?;
         let (mut place, mut tries) = (Place::default(), 0);
         loop {
             let before = place.clone();

@@ -209,6 +209,17 @@ fn padding_hides_no_damage_to_synced_records() {
 }
 
 #[test]
+fn a_store_that_had_a_torn_write_still_tracks_its_wal_files() {
+    let mut lab = lab_with_rows();
+    let end = lab.log_bytes();
+    lab.crash_with(|log| log.write_all_at(&[1, 2, 3, 4, 100, 0, 1, 9, 9], end).unwrap());
+    assert_eq!((lab.engine().recovery(), lab.rows(Family::Rows).len()), (Recovery::Whole, 50));
+    let options = fs::read_dir(lab.home.path()).unwrap().map(|entry| entry.unwrap().path());
+    let newest = options.filter(|path| path.to_string_lossy().contains("OPTIONS-")).max().unwrap();
+    assert!(fs::read_to_string(newest).unwrap().contains("track_and_verify_wals_in_manifest=true"));
+}
+
+#[test]
 fn log_that_is_missing_is_damaged() {
     let mut lab = lab_with_rows();
     lab.spoil(|home| fs::remove_file(newest_log(home)).unwrap());
