@@ -14,6 +14,7 @@
 #   make prove-growth     a million rows go from three nodes to four while clients are timed
 #   make prove-soak       30 minutes of expiring, deleted and hot rows, in which nothing may grow
 #   make prove-console    load time and CPU cost of the web console, with 20 nodes and 1 000 tables
+#   make prove-scale      simulates clusters of 100 and 500 nodes: balance, gossip, metadata, joins
 #   make bench            three nodes, compared with raw RocksDB, a raw connection and a secured cluster
 #   make bench-parts      microbenchmarks of merges, plans, frames and commits
 #   make fuzz             every fuzz target for FUZZ_S seconds
@@ -33,7 +34,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-soak prove-console prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-soak prove-console prove-scale prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -170,6 +171,15 @@ prove-console: deps build
 	cargo nextest run --release --locked --workspace --profile prove \
 	    --run-ignored only --no-capture -E 'binary(=cluster) and test(/^page::scale::/)'
 
+# docs/scaling.md has the results.
+prove-scale: deps
+	cargo build --release --locked --workspace --bin sim
+	$(TARGET)/release/sim --balance 100
+	$(TARGET)/release/sim --balance 500
+	$(TARGET)/release/sim --cluster 100
+	cargo nextest run --config .cargo/edit.toml --release --locked --workspace --lib --profile prove \
+	    --run-ignored only --no-capture -E 'test(/^upkeep::gossip::tests::scale::/)'
+
 # Results that are older than the program are discarded.
 prove-power: deps build
 	@mkdir -p $(PROVED)
@@ -181,7 +191,7 @@ prove-power: deps build
 	@cd $(PROVED) && grep -H . power-cuts-* corruptions
 
 # BASELINE=PROGRAM adds another build of Starling to the comparison.
-# CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3 adds a running Cassandra.
+# CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3 adds a running Cassandra, which is warmed up first.
 bench: shipped
 	STARLING=$(abspath $(SHIPPED)) cargo bench --profile release --locked --workspace --bench beside
 

@@ -443,6 +443,8 @@ async fn ask(
 
 #[cfg(test)]
 mod tests {
+    mod scale;
+
     use chitchat::transport::ChannelTransport;
 
     use super::*;
