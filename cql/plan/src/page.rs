@@ -673,6 +673,11 @@ impl Page {
         self.paging_state.as_deref()
     }
 
+    /// The size of the page's cells in bytes.
+    pub fn bytes(&self) -> usize {
+        self.cells.bytes()
+    }
+
     /// Warnings for the client.
     pub fn warnings(&self) -> &[String] {
         &self.warnings

@@ -11,6 +11,12 @@ use super::statement_id::{Ids, StatementId};
 use super::{Front, FrontCounters};
 use crate::cluster::Feature;
 
+/// The usual size of a result without its rows. Reserving it saves growing the buffer.
+const HEAD_BYTES: usize = 256;
+
+/// No more is reserved for a stored row, because the result may show little of it.
+const RESERVED_MAX: usize = 4 << 10;
+
 impl Front {
     /// Answers PREPARE.
     pub(super) fn prepare(
@@ -109,6 +115,11 @@ fn writer<'a>(out: &'a mut BytesMut, context: &RequestContext) -> ReplyWriter<'a
 /// They may have changed since the PREPARE, and v4 has no other way to say so. In v5, the client
 /// sends the id of the columns that it knows, so they can be skipped safely.
 fn write_done(done: &Done, out: &mut BytesMut, context: &RequestContext) -> Result<(), PlanError> {
+    match &done.outcome {
+        Outcome::Row { row, .. } => out.reserve(HEAD_BYTES + row.bytes().min(RESERVED_MAX)),
+        Outcome::Page(page) => out.reserve(HEAD_BYTES + page.bytes()),
+        _ => {}
+    }
     let writer = writer(out, context)
         .warned(&done.warnings)
         .with_known_columns(context.known_columns.as_deref());

@@ -18,6 +18,9 @@ pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
 /// The initial capacity of a page's buffer. It fits a typical slice of a CQL partition.
 const BUFFER_BYTES: usize = 4 << 10;
 
+/// BLAKE3 hashes this many bytes in parallel if it gets them in one call. They fit the CPU's cache.
+const HASHED_BYTES: usize = 16 << 10;
+
 /// A page with decoded rows, in read order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplicaPage {
@@ -93,19 +96,25 @@ impl EncodedPage {
     /// Returns a digest of the whole page. Equal pages have equal digests, in all releases.
     pub fn digest(&self) -> ReadDigest {
         *self.digest.get_or_init(|| {
-            // BLAKE3 hashes several kilobytes in parallel, but only if it gets them in one call.
-            let mut input = Vec::with_capacity(1 + self.rows.len() + 8 * self.len);
+            let mut hasher = blake3::Hasher::new();
+            let mut input =
+                Vec::with_capacity((1 + self.rows.len() + 8 * self.len).min(2 * HASHED_BYTES));
             input.push(u8::from(self.has_more));
             let mut add = |key: &[u8], value: &[u8]| {
                 for part in [key, value] {
                     input.extend_from_slice(&(part.len() as u64).to_be_bytes());
                     input.extend_from_slice(part);
                 }
+                let whole = input.len() - input.len() % HASHED_BYTES;
+                if whole > 0 {
+                    hasher.update(&input[..whole]);
+                    input.drain(..whole);
+                }
             };
             // Range tombstones and rows have distinct encodings, so the hash needs no separator.
             self.heads.iter().for_each(|(prefix, ranges)| add(prefix, &ranges.encode()));
             RowList::entries(&self.rows).flatten().for_each(|(key, row)| add(key, row));
-            blake3::hash(&input).into()
+            hasher.update(&input).finalize().into()
         })
     }
 
@@ -180,7 +189,9 @@ mod tests {
 
     #[test]
     fn the_digest_is_the_one_that_earlier_releases_compute() {
-        let page = page();
+        let mut page = page();
+        // This is long enough to be hashed in pieces.
+        page.rows = page.rows.iter().cycle().take(2_000).cloned().collect();
         let mut hasher = blake3::Hasher::new();
         hasher.update(&[1]);
         let heads = page.heads.iter().map(|(key, ranges)| (key, ranges.encode()));
