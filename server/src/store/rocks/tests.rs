@@ -32,7 +32,7 @@ impl RocksLab {
             let at = if end % BLOCK > BLOCK - 7 { end.next_multiple_of(BLOCK) } else { end };
             match log.get(at + 4..at + 7) {
                 Some(&[low, high, 1..=u8::MAX]) => {
-                    end = at + 7 + usize::from(u16::from_le_bytes([low, high]))
+                    end = at + 7 + usize::from(u16::from_le_bytes([low, high]));
                 }
                 _ => return end as u64,
             }
