@@ -11,8 +11,18 @@
 use super::{Source, assert_none, rust_files};
 
 /// Base modules. Any module may import them, and they import only each other.
-const BASE: &[&str] =
-    &["auth", "clock", "cluster", "config", "durations", "faults", "network", "outbox", "trace"];
+const BASE: &[&str] = &[
+    "auth",
+    "clock",
+    "cluster",
+    "config",
+    "durations",
+    "faults",
+    "network",
+    "outbox",
+    "row_list",
+    "trace",
+];
 
 /// Each layer and the layers that it may import, all of which are listed below it.
 const ROOMS: &[(&str, &[&str])] = &[
