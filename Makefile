@@ -244,9 +244,9 @@ deny:
 build: build-deps
 	cargo build --release --locked --workspace --bin starling
 
-# The program for packages and images.
+# The program for packages and images. PGO=1 adds profile-guided optimization.
 shipped: build-deps
-	cargo build $(WITHOUT_FAULTS)
+	$(if $(PGO),package/optimize $(TARGET),cargo build) $(WITHOUT_FAULTS)
 	install -D $(TARGET)/release/starling $(SHIPPED)
 	package/check-no-faults $(SHIPPED)
 
