@@ -21,6 +21,9 @@ const PARTS: i32 = 6;
 /// How often the coordinator is killed.
 const KILLS: i32 = 4;
 
+/// A kill may come at a moment when no batch is logged, so a test tries this often.
+const KILLS_MAX: i32 = 12;
+
 /// Deadline for all batches to complete. Replay starts after 5 s; the rest is for a busy machine.
 const WHOLE: Duration = Duration::from_secs(40);
 
@@ -54,32 +57,44 @@ fn found(client: &mut Client) -> Result<BTreeMap<i32, i32>> {
     Ok(found)
 }
 
-#[test]
+/// Kills the first node while clients write batches through it. Returns the acknowledged batches.
 #[expect(clippy::disallowed_methods, reason = "clients write while their coordinator is killed")]
+fn write_and_kill(cluster: &mut Cluster, kill: i32, level: Consistency) -> Result<Vec<i32>> {
+    let clients = (0..CLIENTS).map(|_| cluster.node(0).client()).collect::<Result<Vec<_>>>()?;
+    let first = move |client: i32| (kill * CLIENTS + client) * 100_000;
+    let writers: Vec<_> = (0..)
+        .zip(clients)
+        .map(|(number, client)| thread::spawn(move || write(client, first(number), level)))
+        .collect();
+    thread::sleep(Duration::from_millis(700));
+    cluster.node(0).kill()?;
+    Ok(writers.into_iter().flat_map(|it| it.join().expect("a client does not panic")).collect())
+}
+
+fn check_none_waits(cluster: &Cluster) -> Result<()> {
+    for node in cluster.running() {
+        let waiting = admin::gauge(node.address(), "starling_logged_batches_waiting")?;
+        ensure!(waiting == 0, "{waiting} batches wait at {}", node.address());
+    }
+    Ok(())
+}
+
+/// How many batches the running nodes have replayed since they started.
+fn replayed(cluster: &Cluster) -> Result<u64> {
+    let name = "starling_logged_batches_replayed_total";
+    cluster.running().map(|node| admin::counter(node.address(), name)).sum()
+}
+
+#[test]
 fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
     let mut cluster = Cluster::builder("logged").nodes(4).listed(log::PEER_LOSS).start()?;
     cluster.define(DEFINITIONS)?;
     let mut acknowledged = Vec::new();
     for kill in 0..KILLS {
-        let clients = (0..CLIENTS).map(|_| cluster.node(0).client()).collect::<Result<Vec<_>>>()?;
-        let first = move |client: i32| (kill * CLIENTS + client) * 1_000;
-        let writers: Vec<_> = (0..)
-            .zip(clients)
-            .map(|(number, client)| {
-                thread::spawn(move || write(client, first(number), Consistency::Quorum))
-            })
-            .collect();
-        thread::sleep(Duration::from_millis(700));
-        cluster.node(0).kill()?;
-        for writer in writers {
-            acknowledged.extend(writer.join().expect("a client does not panic"));
-        }
+        acknowledged.extend(write_and_kill(&mut cluster, kill, Consistency::Quorum)?);
         let mut client = cluster.node(1).client()?;
         wait::until_ok("all batches to complete", WHOLE, || {
-            for node in cluster.running() {
-                let waiting = admin::gauge(node.address(), "starling_logged_batches_waiting")?;
-                ensure!(waiting == 0, "{waiting} batches wait at {}", node.address());
-            }
+            check_none_waits(&cluster)?;
             let found = found(&mut client)?;
             let torn: Vec<_> = found.iter().filter(|(_, rows)| **rows != 2 * PARTS).collect();
             ensure!(torn.is_empty(), "partial batches among {}: {torn:?}", found.len());
@@ -90,43 +105,26 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
         cluster.node(0).start()?;
         cluster.wait_ready()?;
     }
-    let replayed = cluster
-        .running()
-        .map(|node| admin::counter(node.address(), "starling_logged_batches_replayed_total"));
-    let replayed: u64 = replayed.sum::<Result<_>>()?;
-    ensure!(replayed > 0, "of {} batches none was replayed", acknowledged.len());
+    ensure!(replayed(&cluster)? > 0, "of {} batches none was replayed", acknowledged.len());
     cluster.finish()
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "clients write while their coordinator is killed")]
 fn a_data_center_without_replicas_replays_batches_of_a_local_level() -> Result<()> {
     let builder = Cluster::builder("logged-far").nodes(3).listed(log::PEER_LOSS);
     let mut cluster = builder.set_on(0, "node.datacenter=near").start()?;
     cluster.define(&["CREATE KEYSPACE app WITH replication = \
                       {'class': 'NetworkTopologyStrategy', 'near': 1}"])?;
     cluster.define(&DEFINITIONS[1..])?;
-    let clients = (0..CLIENTS).map(|_| cluster.node(0).client()).collect::<Result<Vec<_>>>()?;
-    let writers = (0..).zip(clients).map(|(number, client)| {
-        thread::spawn(move || write(client, number * 100_000, Consistency::LocalOne))
-    });
-    let writers: Vec<_> = writers.collect();
-    thread::sleep(Duration::from_millis(700));
-    cluster.node(0).kill()?;
-    for writer in writers {
-        writer.join().expect("a client does not panic");
+    let mut kills = 0;
+    while replayed(&cluster)? == 0 {
+        ensure!(kills < KILLS_MAX, "no batch was replayed after {kills} kills");
+        write_and_kill(&mut cluster, kills, Consistency::LocalOne)?;
+        kills += 1;
+        cluster.node(0).start()?;
+        cluster.wait_ready()?;
+        wait::until_ok("all batches to be replayed", WHOLE, || check_none_waits(&cluster))?;
     }
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
-    wait::until_ok("all batches to be replayed", WHOLE, || {
-        let mut replayed = 0;
-        for node in cluster.running().map(starling_tests::Node::address) {
-            ensure!(admin::gauge(node, "starling_logged_batches_waiting")? == 0);
-            replayed += admin::counter(node, "starling_logged_batches_replayed_total")?;
-        }
-        ensure!(replayed > 0);
-        Ok(())
-    })?;
     ensure!(found(&mut cluster.node(0).client()?)?.values().all(|rows| *rows == 2 * PARTS));
     cluster.finish()
 }
