@@ -23,6 +23,7 @@
 #   make prove-image      builds the image from the sources and starts five nodes of it ten times
 #   make prove-kubernetes runs docker/k8s on a local Kubernetes; needs root, see docker/test/kubernetes
 #   make package          a tarball and a Debian package, in target/package or OUT=DIRECTORY
+#   make package PGO=1    the same with profile-guided optimization; needs llvm-profdata
 #   make prove-install    follows the install guide, with cargo and on a fresh Debian; needs root
 #   make prove-examples   the manual's Java, Go and benchmark examples; JAVA_DRIVER=DIRECTORY of jars
 #   make deny             licences, advisories and sources of the dependencies
