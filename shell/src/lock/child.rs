@@ -2,17 +2,20 @@
 //!
 //! The command gets its own process group, so that signals also reach the processes that it starts.
 //! If standard input is a terminal, it stays in this process's group instead, because only the
-//! foreground group may read the terminal.
+//! foreground group may read the terminal. Its descendants are then terminated one by one.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::future::poll_fn;
 use std::io::{self, IsTerminal as _};
+use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt as _;
 use std::task::Poll;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, kill_process, kill_process_group, pidfd_open, pidfd_send_signal,
+};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::timeout;
@@ -68,8 +71,18 @@ impl Supervised {
 
     /// Sends SIGTERM, and SIGKILL to whatever is left when the command exits or `grace` has passed.
     pub(super) async fn terminate(&mut self, grace: Duration) -> io::Result<()> {
+        // Once the command has exited, its children can no longer be found.
+        let children = if self.has_own_group { Vec::new() } else { descendants(self.pid) };
+        // An error means that the process has exited.
+        let signal_children =
+            |signal| children.iter().for_each(|it| _ = pidfd_send_signal(it, signal));
         self.signal(Signal::TERM);
+        signal_children(Signal::TERM);
         let has_exited = timeout(grace, self.child.wait()).await.is_ok();
+        signal_children(Signal::KILL);
+        if !self.has_own_group && !has_exited {
+            descendants(self.pid).iter().for_each(|it| _ = pidfd_send_signal(it, Signal::KILL));
+        }
         if self.has_own_group || !has_exited {
             self.signal(Signal::KILL);
         }
@@ -96,6 +109,26 @@ async fn next_signal(listeners: &mut [(Signal, unix::Signal)]) -> Signal {
         received.map_or(Poll::Pending, Poll::Ready)
     })
     .await
+}
+
+/// Returns handles of all descendants of a process. A handle never refers to a later process that
+/// reuses the id.
+fn descendants(root: Pid) -> Vec<OwnedFd> {
+    let with_parent = |entry: io::Result<fs::DirEntry>| {
+        let stat = fs::read(entry.ok()?.path().join("stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        // The fields are: id (name) state parent. The name may contain anything.
+        let parent = stat.rsplit_once(')')?.1.split_whitespace().nth(1)?;
+        let pid = |text: &str| Pid::from_raw(text.parse().ok()?);
+        Some((pid(stat.split_once(' ')?.0)?, pid(parent)?))
+    };
+    let mut others: Vec<_> =
+        fs::read_dir("/proc").into_iter().flatten().filter_map(with_parent).collect();
+    let mut found = vec![root];
+    while let Some(at) = others.iter().position(|(_, parent)| found.contains(parent)) {
+        found.push(others.swap_remove(at).0);
+    }
+    found[1..].iter().filter_map(|pid| pidfd_open(*pid, PidfdFlags::empty()).ok()).collect()
 }
 
 /// Returns the signals that this process ignores. Bit 0 stands for signal 1.

@@ -74,6 +74,12 @@ fn the_lock_is_held_until_a_signal_or_the_loss_of_the_lease_ends_the_command() -
     let (status, stderr) = holder.finish()?;
     ensure!(status == Some(76) && stderr.contains("the lease was lost"), "{status:?}: {stderr}");
 
+    // With a terminal, the command has no process group of its own.
+    let terminal = File::options().read(true).write(true).open("/dev/ptmx")?;
+    let mut holder = user.start_with(terminal.into(), SLEEP)?;
+    cluster.node(0).client()?.run(free)?;
+    assert_eq!(holder.finish()?.0, Some(76));
+
     // The cluster stops responding.
     let mut holder = user.start(SLEEP)?;
     cluster.node(0).pause()?;
@@ -115,9 +121,13 @@ impl User {
 
     /// Starts a script that ends with [`SLEEP`], under a lease of three seconds.
     fn start(&self, script: &str) -> Result<Holder<'_>> {
+        self.start_with(Stdio::null(), script)
+    }
+
+    fn start_with(&self, stdin: Stdio, script: &str) -> Result<Holder<'_>> {
         let home = self.home.path();
         let mut command = self.command("--ttl 3s")?;
-        command.args(["sh", "-c", script]).stdin(Stdio::null()).stdout(Stdio::null());
+        command.args(["sh", "-c", script]).stdin(stdin).stdout(Stdio::null());
         let process = command.stderr(File::create(home.join("stderr"))?).spawn()?;
         let holder = Holder { process, home };
         wait::until("the command to start", LIMIT, || Ok(home.join("pid").exists().then_some(())))?;
