@@ -63,6 +63,7 @@ const WORKLOADS: &[&str] = &[
     "merge-read",
     "increment",
     "hot-increment",
+    "cas",
 ];
 /// The names under which the first workloads are recorded for the program in `BASELINE`. It skips
 /// the others, because it may not have merge tables.
@@ -168,6 +169,7 @@ fn show(costs: &Costs) {
         ("merge-read", "a read of a merge table", Some(("read", "LWW reads"))),
         ("increment", "an increment", Some(("write", "LWW writes"))),
         ("hot-increment", "an increment of one hot counter", Some(("write", "LWW writes"))),
+        ("cas", "a conditional write", Some(("write", "LWW writes"))),
         ("baseline write", "a write, baseline", Some(("write", "this build's"))),
         ("baseline read", "a read, baseline", Some(("read", "this build's"))),
         ("baseline siblings", "a read and a write, baseline", Some(("siblings", "this build's"))),
@@ -177,6 +179,7 @@ fn show(costs: &Costs) {
         ("cassandra read", "a read, Cassandra", Some(("read", "Starling's"))),
         ("cassandra partition", "ten rows, Cassandra", Some(("partition", "Starling's"))),
         ("cassandra scan", "a scanned page, Cassandra", Some(("scan", "Starling's"))),
+        ("cassandra cas", "a conditional write, Cassandra", Some(("cas", "Starling's"))),
         ("secured write", "a write with TLS and grants", Some(("open write", "open writes"))),
         ("secured read", "a read with TLS and grants", Some(("open read", "open reads"))),
         ("check", "the permission check of a statement", Some(("open read", "open reads"))),

@@ -12,11 +12,12 @@ use starling_server::clock::Stopwatch;
 use super::{Cost, Costs, bench, median};
 
 /// The workloads that need no feature of Starling, and the names under which they are recorded.
-const WORKLOADS: [(&str, &str); 4] = [
+const WORKLOADS: [(&str, &str); 5] = [
     ("write", "cassandra write"),
     ("read", "cassandra read"),
     ("partition", "cassandra partition"),
     ("scan", "cassandra scan"),
+    ("cas", "cassandra cas"),
 ];
 
 /// How long each workload runs in one pass of the warm-up.
