@@ -22,7 +22,8 @@ use crate::{HostId, StoreId};
 /// Identifies a term. Ballots are ordered by their fields, in the order of declaration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
-    /// The metadata epoch in which the replica lists last changed.
+    /// The metadata epoch in which the replica lists last changed, or a later one from a ballot that
+    /// the proposer has seen.
     pub since: u64,
     /// Greater than the counter of every ballot that the proposer has seen.
     pub counter: u64,

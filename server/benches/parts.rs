@@ -223,6 +223,7 @@ impl Planner {
         BindContext {
             now_us: 1_700_000_000_000_000,
             wall_us: 1_700_000_000_000_000,
+            own_wall_us: 1_700_000_000_000_000,
             write_time_us: 1_700_000_000_000_001,
             client_timestamp_us: None,
             operation: 1,

@@ -67,6 +67,8 @@ pub struct Config {
     pub gc: GcConfig,
     /// Counters.
     pub counters: CounterConfig,
+    /// Secondary indexes.
+    pub indexes: IndexConfig,
     /// Anti-entropy repair.
     pub repair: RepairConfig,
     /// Streaming of ring partitions when nodes join or leave.
@@ -515,6 +517,21 @@ pub struct StandInConfig {
 impl Default for StandInConfig {
     fn default() -> Self {
         Self { bytes_max: ByteSize::mib(1024) }
+    }
+}
+
+/// Secondary indexes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct IndexConfig {
+    /// The memory for the graphs of all vector indexes, in addition to the cache. A search of an
+    /// index whose vectors do not fit scans the rows.
+    pub vector_bytes_max: ByteSize,
+}
+
+impl Default for IndexConfig {
+    fn default() -> Self {
+        Self { vector_bytes_max: ByteSize::mib(1024) }
     }
 }
 

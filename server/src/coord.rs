@@ -39,6 +39,7 @@ mod log_holders;
 mod page;
 mod read;
 mod scan;
+mod search;
 mod staleness;
 mod timeouts;
 mod write;
@@ -49,7 +50,7 @@ pub use availability::{ClusterView, Extent};
 pub use batch_dots::BATCH_DOTS_MAX;
 pub use drive::{
     BACKGROUND_MAX, CoordCounters, Coordinator, CoordinatorParts, DigestListener, DigestRequest,
-    LocalRead, PageForm, ReplicaPlanCache, page_answer,
+    LocalRead, PageForm, ReplicaPlanCache, SearchRequest, page_answer, selected_ranges,
 };
 pub use error::{BatchError, ReadError, RowError, WriteError};
 pub use gather::Hosts;
@@ -60,3 +61,5 @@ pub use scan::{Piece, ScanOp, ScanStep, ScanSteps, cut};
 pub use staleness::{DelayHistogram, DelayTotals, ReplicationDelays};
 pub use timeouts::Timeouts;
 pub use write::{WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
+
+pub use crate::replica::{Candidates, SearchQuery};

@@ -179,6 +179,20 @@ planted_bugs! {
     CompleteWithoutTerm = "complete_without_term",
     /// A conditional write is stamped with the clock, even if it has read later cells.
     StampByClock = "stamp_by_clock",
+    /// Only one replica searches its index, whatever the level.
+    SearchOneReplica = "search_one_replica",
+    /// The rows that an index finds are read from only one replica.
+    TrustCandidates = "trust_candidates",
+    /// A search continues after the highest frontier of the replicas, not the lowest.
+    IgnoreFrontier = "ignore_frontier",
+    /// Cells that are merged without a read get no index entries.
+    OperandsUnindexed = "operands_unindexed",
+    /// A stale index entry is deleted without reading its row again in the commit loop.
+    CleanUnchecked = "clean_unchecked",
+    /// The build of an index reads rows before the commit loop knows the index.
+    BuildFirst = "build_first",
+    /// An index is searched before its build has ended.
+    SearchHalfBuilt = "search_half_built",
 }
 
 /// The set of faults that a node has.

@@ -24,6 +24,7 @@ mod execute;
 mod framing;
 mod listen;
 mod memory;
+mod nearest;
 mod point_read;
 mod replicas;
 mod reply;

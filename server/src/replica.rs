@@ -6,6 +6,7 @@
 //!           cells of LWW tables                 merged without a read
 //! apply   rows from another replica, merged in one commit, with or without a read
 //! fetch   a row, its digest, or a key range, read from committed data
+//! search  the keys of the rows that a secondary index finds
 //! hints   records of which replicas have missed local rows
 //! votes   the ballots and proposals of conditional statements
 //! ```
@@ -35,6 +36,7 @@ mod fence;
 mod fetch;
 mod garbage;
 mod hints;
+mod index;
 mod missed_unhinted;
 mod occupied;
 mod page;
@@ -45,6 +47,7 @@ mod receipts;
 mod repair_rows;
 mod rewrite;
 mod seek;
+mod select;
 mod stamp;
 mod stand_in_quota;
 mod suspect_ranges;
@@ -66,6 +69,9 @@ pub use fence::Fence;
 pub use fetch::FetchFailure;
 pub use garbage::{Garbage, GarbageRegion};
 pub use hints::{DeliveredHint, Missed};
+pub use index::{
+    CANDIDATE_BYTES_MAX, Candidates, IndexError, IndexState, LocalSearch, SearchQuery, Sweep,
+};
 pub use missed_unhinted::MissedUnhinted;
 pub(crate) use occupied::occupied_partitions;
 pub use page::{EncodedPage, ReplicaPage};
@@ -84,6 +90,7 @@ use tokio::sync::watch;
 use self::dead_cells::RecentPurges;
 use self::expiry::ExpiringTables;
 use self::partition_cache::PartitionCache;
+use self::votes::CurrentTerms;
 use crate::faults::Faults;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
@@ -101,6 +108,7 @@ pub struct Replica {
     garbage: Garbage,
     expiring: ExpiringTables,
     recent_purges: RecentPurges,
+    current_terms: CurrentTerms,
     /// The rows per commit of bulk work. If `None`, the number is derived from the fsync latency.
     piece_rows: Option<usize>,
     /// Without a pool, all reads block their caller.
@@ -140,6 +148,10 @@ pub struct ReplicaCounters {
     pub pooled_reads: AtomicU64,
     /// Pages that were served from the partition cache.
     pub partition_cache_hits: AtomicU64,
+    /// Searches of a local secondary index.
+    pub index_searches: AtomicU64,
+    /// Searches after which the coordinator had to scan the rows.
+    pub index_searches_declined: AtomicU64,
 }
 
 impl std::fmt::Debug for Replica {
@@ -169,6 +181,7 @@ impl Replica {
             garbage: Garbage::default(),
             expiring: ExpiringTables::default(),
             recent_purges: RecentPurges::default(),
+            current_terms: CurrentTerms::default(),
             piece_rows: None,
             disk_pool: None,
             partitions: None,

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | `route` | finds the proposer of a key, and forwards the statement to it |
 //! | `queue`, `execute` | the proposer's queue per key, and the evaluation of its statements |
-//! | `select` | SERIAL reads |
+//! | `select`, `view` | SERIAL reads |
 //! | `term`, `read`, `propose` | the steps of the protocol, on the proposer |
 //! | `acceptor`, `message`, `send` | the other side of these steps, and their transport |
 //! | `group` | the replicas of one instance of the protocol |
@@ -35,6 +35,7 @@ mod send;
 mod settle;
 mod term;
 mod upkeep;
+mod view;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,6 +48,7 @@ pub use self::execute::Verdict;
 pub use self::message::Failure;
 use self::queue::Queues;
 use self::term::Terms;
+pub use self::view::PartitionView;
 use crate::clock::HybridClock;
 use crate::config::Config;
 use crate::coord::Coordinator;

@@ -22,6 +22,7 @@ pub mod directory;
 pub mod engine;
 pub mod exchanged;
 pub mod identity;
+pub mod index;
 pub mod joined;
 
 pub mod marks;

@@ -9,6 +9,7 @@ mod duty_cycle;
 pub mod expiry;
 pub mod gossip;
 pub mod handoff;
+pub mod index;
 pub mod liveness;
 pub mod membership;
 pub mod moves;

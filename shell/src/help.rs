@@ -172,6 +172,12 @@ pub(crate) const STATEMENTS: &[Topic] = &[
          the shell forgets those of the rows that it writes; for IF, see HELP CONDITIONS",
     ),
     topic(
+        &["CREATE INDEX", "CREATE CUSTOM INDEX"],
+        "CREATE [CUSTOM] INDEX [IF NOT EXISTS] [name] ON table (column | KEYS(column) | \
+         VALUES(column) | ENTRIES(column) | FULL(column)) [USING 'sai'] [WITH OPTIONS = {…}];",
+        "creates a secondary index, which finds rows by the value of a column; see HELP INDEXES",
+    ),
+    topic(
         &["CREATE KEYSPACE"],
         "CREATE KEYSPACE [IF NOT EXISTS] name WITH replication = {'class': 'SimpleStrategy', \
          'replication_factor': n} [AND conflict = 'siblings'|'merge'|'lww'] [AND sloppy_quorum = \
@@ -205,6 +211,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "deletes rows or columns; with a context, deletes only the versions that the context \
          covers",
     ),
+    topic(&["DROP INDEX"], "DROP INDEX [IF EXISTS] name;", "removes a secondary index"),
     topic(
         &["DROP KEYSPACE"],
         "DROP KEYSPACE [IF EXISTS] name;",

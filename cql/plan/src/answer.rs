@@ -14,6 +14,7 @@
 mod conditional;
 mod evaluate;
 mod group;
+mod nearest;
 mod static_row;
 
 use std::collections::BTreeMap;
@@ -186,6 +187,11 @@ impl ResultFormat {
     /// The columns of the result.
     pub fn columns(&self) -> &wire::Columns {
         &self.execution.projection.columns
+    }
+
+    /// The number of columns in a result row.
+    pub(super) fn column_count(&self) -> usize {
+        self.execution.projection.items.len()
     }
 
     /// Prepares a stored row to be shown. Only the rows of merge tables need this.

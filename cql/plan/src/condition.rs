@@ -141,7 +141,7 @@ impl ColumnCondition {
         }
         let (passes, accepts_null) = self.operator.bind(&of.kind, values)?;
         let is_negated = matches!(self.operator, Operator::Compare(Comparison::NotEqual, _));
-        Ok(ColumnTest { test: RowTest { of: vec![of], passes }, accepts_null, is_negated })
+        Ok(ColumnTest { test: RowTest::without_index(of, passes), accepts_null, is_negated })
     }
 }
 

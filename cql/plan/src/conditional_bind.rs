@@ -31,9 +31,10 @@ pub(super) struct ConditionalBinder {
 
 impl ConditionalBinder {
     /// Returns the context in which the statements are bound. It ignores the client's timestamp and
-    /// the client's time, with which one client could end the lease of another.
+    /// the client's time, with which one client could end the lease of another. A TTL starts by the
+    /// proposer's clock, by which it also ends.
     pub(super) fn context<'a>(request: &BindContext<'a>) -> BindContext<'a> {
-        BindContext { now_us: request.wall_us, client_timestamp_us: None, ..*request }
+        BindContext { now_us: request.own_wall_us, client_timestamp_us: None, ..*request }
     }
 
     /// Adds a statement, which need not have a condition.

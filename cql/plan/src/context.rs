@@ -21,6 +21,9 @@ pub struct BindContext<'a> {
     pub now_us: i64,
     /// The wall clock, in microseconds since the Unix epoch. Used for everything except expiry.
     pub wall_us: i64,
+    /// The wall clock of the node that binds. It differs from `wall_us` only on the proposer of a
+    /// forwarded conditional statement, which gets `wall_us` from the coordinator.
+    pub own_wall_us: i64,
     /// The hybrid logical clock, in microseconds since the Unix epoch: the time of a write.
     pub write_time_us: i64,
     /// The client's write timestamp, if any. Drivers send one with every request. LWW tables use it

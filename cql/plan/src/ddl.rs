@@ -5,6 +5,7 @@
 
 mod alter;
 mod counters;
+mod index;
 mod keyspace;
 mod kind;
 mod options;
@@ -77,6 +78,11 @@ impl Definition {
             Statement::CreateType(create) => user_type::create(create, session)?,
             Statement::AlterType(alter) => user_type::alter(alter, session)?,
             Statement::DropType(drop) => user_type::drop(drop, session)?,
+            Statement::CreateIndex(create) => index::create(create, session)?,
+            Statement::DropIndex(drop) => match index::drop(drop, session)? {
+                Some(plan) => plan,
+                None => return Ok(None),
+            },
             Statement::Truncate(table) => {
                 return Ok(Some(Self::Truncate(table::truncate(table, session)?)));
             }

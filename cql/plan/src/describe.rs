@@ -5,9 +5,8 @@
 //! script.
 //!
 //! The syntax and result columns are those of Cassandra 4, whose `cqlsh` sends DESCRIBE to the
-//! server. Functions, aggregates, indexes and views are not supported yet, so their lists are empty
-//! and lookups fail. WITH INTERNALS adds nothing, because no internal detail is needed to recreate
-//! an object.
+//! server. Functions, aggregates and views are not supported, so their lists are empty and lookups
+//! fail. WITH INTERNALS adds nothing, because no internal detail is needed to recreate an object.
 
 mod create;
 #[cfg(test)]
@@ -19,12 +18,12 @@ use schema::{Keyspace, Snapshot};
 use sql::{Describe, DescribeKind, DescribeSubject, Name, Qualified};
 use types::{CqlType, UserType, Value};
 
-use self::create::{added_field_text, keyspace_text, table_text, type_text};
+use self::create::{added_field_text, index_text, keyspace_text, table_text, type_text};
 use self::user_types::{Creation, creations};
 use super::catalog::PrepareContext;
 use super::error::{DescribeError, PlanError};
 use super::rows::LocalRows;
-use super::system::{self, DescribedTable};
+use super::system::{self, DescribedIndex, DescribedTable};
 
 /// The keyspace and table that Cassandra reports in the result metadata of DESCRIBE.
 const KEYSPACE: &str = "system";
@@ -80,7 +79,7 @@ impl DescribePlan {
             DescribeSubject::Keyspace { is_only, keyspace } => {
                 schema.keyspace(schema.keyspace_or_current(keyspace.as_ref())?, *is_only)?
             }
-            DescribeSubject::One { kind, name } => vec![schema.one(*kind, name)?],
+            DescribeSubject::One { kind, name } => schema.one(*kind, name)?,
             DescribeSubject::Any(name) => schema.any(name)?,
         };
         Ok(elements.iter().map(Element::row).collect())
@@ -94,6 +93,15 @@ impl Element {
             kind: "table",
             name: table.name.to_owned(),
             create: table_text(table),
+        }
+    }
+
+    fn of_index(index: &DescribedIndex<'_>) -> Self {
+        Self {
+            keyspace: index.keyspace.to_owned(),
+            kind: "index",
+            name: index.name.to_owned(),
+            create: index_text(index),
         }
     }
 
@@ -170,7 +178,7 @@ impl<'a> Schema<'a> {
         Ok(tables.map(|table| listed(table.keyspace, "table", table.name)).collect())
     }
 
-    /// Describes a keyspace and, unless `is_only` is set, its types and tables.
+    /// Describes a keyspace and, unless `is_only` is set, its types, tables and indexes.
     fn keyspace(&self, keyspace: &str, is_only: bool) -> Result<Vec<Element>, DescribeError> {
         self.check(keyspace)?;
         let create = keyspace_text(keyspace, self.own(keyspace), &self.snapshot.value.members);
@@ -181,7 +189,7 @@ impl<'a> Schema<'a> {
             for Creation { user, fields } in &types {
                 elements.push(Element::of_type(user, type_text(user, *fields)));
             }
-            elements.extend(self.tables(keyspace).iter().map(Element::of_table));
+            elements.extend(self.tables(keyspace).iter().flat_map(|it| self.table(it)));
             for Creation { user, fields } in types.iter().rev() {
                 let added = user.fields().skip(*fields).map(|it| added_field_text(user, it));
                 elements.extend(added.map(|text| Element::of_type(user, text)));
@@ -196,11 +204,12 @@ impl<'a> Schema<'a> {
         wanted.flat_map(|name| self.keyspace(name, false).unwrap_or_default()).collect()
     }
 
-    fn one(&self, kind: DescribeKind, name: &Qualified) -> Result<Element, DescribeError> {
+    fn one(&self, kind: DescribeKind, name: &Qualified) -> Result<Vec<Element>, DescribeError> {
         let keyspace = self.keyspace_or_current(name.keyspace.as_ref())?;
         self.check(keyspace)?;
         let found = match kind {
-            DescribeKind::Table => self.find(keyspace, &name.name.text),
+            DescribeKind::Table => self.find_table(keyspace, &name.name.text),
+            DescribeKind::Index => self.find_index(keyspace, &name.name.text),
             DescribeKind::Type => self.find_type(keyspace, &name.name.text),
             _ => None,
         };
@@ -220,17 +229,31 @@ impl<'a> Schema<'a> {
         self.check(keyspace)?;
         let missing =
             || DescribeError::NotFound { name: text.to_owned(), keyspace: keyspace.to_owned() };
-        let found = self.find(keyspace, text).or_else(|| self.find_type(keyspace, text));
-        found.map(|found| vec![found]).ok_or_else(missing)
+        let found = self.find_table(keyspace, text).or_else(|| self.find_type(keyspace, text));
+        found.or_else(|| self.find_index(keyspace, text)).ok_or_else(missing)
     }
 
-    fn find_type(&self, keyspace: &str, name: &str) -> Option<Element> {
+    fn find_type(&self, keyspace: &str, name: &str) -> Option<Vec<Element>> {
         let user = self.own(keyspace)?.types.get(name)?;
-        Some(Element::of_type(user, type_text(user, user.kinds.len())))
+        Some(vec![Element::of_type(user, type_text(user, user.kinds.len()))])
     }
 
-    fn find(&self, keyspace: &str, table: &str) -> Option<Element> {
-        self.tables(keyspace).iter().find(|it| it.name == table).map(Element::of_table)
+    fn find_index(&self, keyspace: &str, name: &str) -> Option<Vec<Element>> {
+        let (table, _) = self.own(keyspace)?.index(name)?;
+        let index = DescribedIndex::all(table).find(|index| index.name == name)?;
+        Some(vec![Element::of_index(&index)])
+    }
+
+    fn find_table(&self, keyspace: &str, table: &str) -> Option<Vec<Element>> {
+        self.tables(keyspace).iter().find(|it| it.name == table).map(|it| self.table(it))
+    }
+
+    /// Describes a table, followed by its indexes.
+    fn table(&self, table: &DescribedTable<'_>) -> Vec<Element> {
+        let stored = self.snapshot.table(table.keyspace, table.name);
+        let indexes = stored.into_iter().flat_map(|stored| DescribedIndex::all(stored));
+        let indexes = indexes.map(|index| Element::of_index(&index));
+        [Element::of_table(table)].into_iter().chain(indexes).collect()
     }
 
     /// Describes the cluster. If the session uses a user keyspace, includes its token ownership.

@@ -10,7 +10,9 @@ mod definition;
 mod describe;
 mod filter;
 mod group;
+mod index_definition;
 mod lookup;
+mod nearest;
 mod operation;
 mod role;
 mod static_columns;
@@ -31,7 +33,9 @@ pub(crate) use definition::TABLE;
 pub use describe::DescribeError;
 pub use filter::FilterError;
 pub use group::GroupError;
+pub use index_definition::IndexDefinitionError;
 pub use lookup::LookupError;
+pub use nearest::NearestError;
 pub use operation::{ArithmeticError, JsonError};
 pub use role::RoleError;
 pub use static_columns::StaticError;
@@ -426,6 +430,12 @@ pub enum PlanError {
     /// ORDER BY in a token range scan.
     #[error("ORDER BY is only supported when the partition key is restricted by an EQ or an IN.")]
     OrderByOfScan,
+    /// ORDER BY in a SELECT that relies on an index.
+    #[error("ORDER BY with 2ndary indexes is not supported, except for ANN queries.")]
+    OrderByOfIndex,
+    /// An invalid ANN ordering.
+    #[error(transparent)]
+    Nearest(#[from] NearestError),
     /// A write selects by a column outside the primary key.
     #[error("Non PRIMARY KEY columns found in where clause: {column}")]
     NotKey {
@@ -679,6 +689,9 @@ pub enum PlanError {
     /// An invalid keyspace, table or type definition.
     #[error(transparent)]
     Definition(#[from] DefinitionError),
+    /// An invalid CREATE INDEX or DROP INDEX.
+    #[error(transparent)]
+    IndexDefinition(#[from] IndexDefinitionError),
     /// An invalid use of static columns.
     #[error(transparent)]
     Static(#[from] StaticError),
@@ -755,8 +768,8 @@ impl PlanError {
     pub(super) fn unsupported_statement(what: &'static str) -> Self {
         let instead = match what.split_once(' ') {
             Some((_, "MATERIALIZED VIEW")) => {
-                "there are no materialized views: CREATE TABLE with the other primary key, and \
-                 write both tables in one BATCH"
+                "there are no materialized views: CREATE INDEX on the column, or CREATE TABLE with \
+                 the other primary key and write both tables in one logged BATCH"
             }
             Some((_, "FUNCTION")) => {
                 "there are no user-defined functions: use the built-in ones, or compute in the \
@@ -821,6 +834,7 @@ impl PlanError {
                 wire::ErrorKind::Server
             }
             Self::Definition(error) => error.kind(),
+            Self::IndexDefinition(error) => error.kind(),
             Self::Arithmetic { operator, arguments, .. } => wire::ErrorKind::FunctionFailure {
                 keyspace: "system".to_owned(),
                 function: operator.to_string(),

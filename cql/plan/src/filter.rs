@@ -3,10 +3,14 @@
 //! Values are compared by their order-preserving encoding, so 1.5 equals 1.50. Types without an
 //! ordering support only equality. Null fails every predicate. Filters run on the coordinator after
 //! rows are merged, because a single replica may hold stale values.
+//!
+//! If a predicate has an index, text is folded as in that index. If the index splits text into
+//! tokens, a value passes if one of its tokens does.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use schema::{Analyzer, IndexId};
 use types::collection::elements;
 use types::key::encode_comparable;
 use types::{CqlType, ValueError};
@@ -26,6 +30,10 @@ pub(super) struct Filter {
 pub(super) struct RowTest {
     pub(super) of: Vec<ResolvedSelector>,
     pub(super) passes: Predicate,
+    /// The index that can find the rows that pass.
+    pub(super) index: Option<IndexId>,
+    /// The text options of that index. The operands are already folded.
+    pub(super) analyzer: Analyzer,
 }
 
 /// The condition of a predicate. All values are in their [comparable] form.
@@ -37,6 +45,8 @@ pub(super) enum Predicate {
     Above(Vec<u8>, bool),
     /// Less than the value, or equal to it if the flag is set.
     Below(Vec<u8>, bool),
+    /// Text whose encoding starts with these bytes.
+    Prefix(Vec<u8>),
     /// A collection with this element, or a map with this value.
     Element(Vec<u8>),
     /// A map with this key.
@@ -50,6 +60,11 @@ impl Filter {
         let is_regular = |shown: &ResolvedSelector| matches!(shown.of, ValueSource::Regular(_));
         let needs_key = !tests.iter().flat_map(|test| &test.of).all(is_regular);
         Self { tests, needs_key }
+    }
+
+    /// The predicates, in statement order.
+    pub(super) fn tests(&self) -> &[RowTest] {
+        &self.tests
     }
 
     /// Whether any predicate reads primary key columns.
@@ -72,61 +87,69 @@ impl Filter {
 }
 
 impl RowTest {
+    /// Creates a test that compares text exactly.
+    pub(super) fn without_index(of: ResolvedSelector, passes: Predicate) -> Self {
+        Self { of: vec![of], passes, index: None, analyzer: Analyzer::default() }
+    }
+
     /// Whether the values that `value_of` supplies pass the predicate.
     pub(super) fn passes<'v>(
         &self,
         value_of: &impl Fn(&ValueSource) -> Result<Option<Cow<'v, [u8]>>, PlanError>,
     ) -> Result<bool, PlanError> {
-        if let (Predicate::Element(_) | Predicate::Key(_) | Predicate::Entry(..), [shown]) =
-            (&self.passes, &self.of[..])
-        {
-            let collection = value_of(&shown.of)?;
-            return collection.map_or(Ok(false), |value| self.passes.has(&shown.kind, &value));
+        if let [shown] = &self.of[..] {
+            let Some(value) = value_of(&shown.of)? else { return Ok(false) };
+            return match self.passes {
+                Predicate::Element(_) | Predicate::Key(_) | Predicate::Entry(..) => {
+                    self.has(&shown.kind, &value)
+                }
+                _ => self.accepts_token(&shown.kind, &value),
+            };
         }
         let mut joined = Vec::new();
         for shown in &self.of {
             let Some(value) = value_of(&shown.of)? else { return Ok(false) };
             comparable(&shown.kind, &value, &mut joined)?;
         }
-        Ok(match &self.passes {
-            Predicate::Among(values) => values.contains(&joined),
-            Predicate::Above(than, is_inclusive) => {
-                joined > *than || (*is_inclusive && joined == *than)
-            }
-            Predicate::Below(than, is_inclusive) => {
-                joined < *than || (*is_inclusive && joined == *than)
-            }
-            Predicate::Element(_) | Predicate::Key(_) | Predicate::Entry(..) => false,
-        })
+        Ok(self.passes.accepts(&joined))
     }
-}
 
-impl Predicate {
+    /// Whether a value, or one of its tokens, passes.
+    fn accepts_token(&self, kind: &CqlType, value: &[u8]) -> Result<bool, PlanError> {
+        let mut encoded = Vec::new();
+        for token in self.analyzer.for_type(kind).tokens(value) {
+            encoded.clear();
+            comparable(kind, &token, &mut encoded)?;
+            if self.passes.accepts(&encoded) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether the collection contains the element, key or entry.
     fn has(&self, kind: &CqlType, collection: &[u8]) -> Result<bool, PlanError> {
         let is = |kind: &CqlType, value: &[u8], wanted: &[u8]| {
             let mut found = Vec::new();
-            comparable(kind, value, &mut found)?;
+            comparable(kind, &self.analyzer.for_type(kind).fold(value), &mut found)?;
             Ok::<_, PlanError>(found == wanted)
         };
         let mut each = elements(kind, collection).map_err(refused)?;
         while let Some(first) = each.next().transpose().map_err(refused)? {
-            let found = match kind.thawed() {
-                CqlType::Map(of_key, of_value) => {
+            let found = match (kind.thawed(), &self.passes) {
+                (CqlType::Map(of_key, of_value), predicate) => {
                     let value = each.next().transpose().map_err(refused)?.unwrap_or_default();
-                    match self {
-                        Self::Element(wanted) => is(of_value, value, wanted)?,
-                        Self::Key(wanted) => is(of_key, first, wanted)?,
-                        Self::Entry(key, wanted) => {
+                    match predicate {
+                        Predicate::Key(_) => self.accepts_token(of_key, first)?,
+                        Predicate::Entry(key, wanted) => {
                             is(of_key, first, key)? && is(of_value, value, wanted)?
                         }
-                        _ => false,
+                        _ => self.accepts_token(of_value, value)?,
                     }
                 }
-                CqlType::List(of) | CqlType::Set(of) => match self {
-                    Self::Element(wanted) => is(of, first, wanted)?,
-                    _ => false,
-                },
+                (CqlType::List(of) | CqlType::Set(of), Predicate::Element(_)) => {
+                    self.accepts_token(of, first)?
+                }
                 _ => false,
             };
             if found {
@@ -134,6 +157,20 @@ impl Predicate {
             }
         }
         Ok(false)
+    }
+}
+
+impl Predicate {
+    /// Whether an encoded value, element or map key passes.
+    fn accepts(&self, encoded: &Vec<u8>) -> bool {
+        match self {
+            Self::Among(values) => values.contains(encoded),
+            Self::Above(than, is_inclusive) => encoded > than || (*is_inclusive && encoded == than),
+            Self::Below(than, is_inclusive) => encoded < than || (*is_inclusive && encoded == than),
+            Self::Prefix(prefix) => encoded.starts_with(prefix),
+            Self::Element(wanted) | Self::Key(wanted) => encoded == wanted,
+            Self::Entry(..) => false,
+        }
     }
 }
 

@@ -105,6 +105,7 @@ impl Fixture {
         BindContext {
             now_us: NOW_US,
             wall_us: NOW_US,
+            own_wall_us: NOW_US,
             write_time_us: NOW_US + 1,
             client_timestamp_us: None,
             operation: 0x0ABC_0000_0000_1234,

@@ -11,10 +11,12 @@
 //! Invariant: rows and ranges are disjoint and are returned in read order: by partition key value,
 //! then in clustering order. Their number is limited, because IN lists multiply.
 //!
-//! `relations` parses the WHERE clause, `filter` separates the relations that need filtering, and
-//! `span` computes clustering key ranges. INSERT gives the key as columns instead of relations.
+//! `relations` parses the WHERE clause, `filter` separates the relations that need filtering,
+//! `index` finds their indexes, and `span` computes clustering key ranges. INSERT gives the key as
+//! columns instead of relations.
 
 mod filter;
+mod index;
 mod relations;
 mod span;
 mod static_row;
@@ -31,6 +33,7 @@ use types::CqlType;
 use types::tuple::fields;
 
 pub(super) use self::filter::{FilterPlan, element_of, field_of};
+pub(super) use self::index::create_sai_index;
 pub(super) use self::span::span_bytes;
 use super::bind::{BoundValues, Expression};
 use super::budget::ITEM_BYTES;
@@ -564,6 +567,8 @@ impl RowRange {
     /// Returns a row's key without the prefix that all keys in the range share.
     pub(super) fn tail(&self, key: &Bytes) -> Bytes {
         let head_len = match self {
+            // An index search may stop between the static row and the first regular row.
+            Self::Partition { partition, .. } if key < partition.as_bytes() => key.len(),
             Self::Partition { partition, .. } => partition.as_bytes().len(),
             Self::Scan { .. } => TABLE_EPOCH_BYTES,
         };

@@ -46,6 +46,7 @@ mod key;
 mod limit;
 mod merge_write;
 mod modification;
+mod nearest;
 mod needs;
 mod page;
 mod partition_key;
@@ -56,6 +57,7 @@ mod remove;
 mod role;
 mod rows;
 mod seal;
+mod search;
 mod select;
 mod static_read;
 mod static_write;
@@ -80,8 +82,8 @@ pub use context::{BindContext, Limits, LocalNode, TypeNames};
 pub use decision::{DecideError, Decision};
 pub use error::{
     ArithmeticError, ConditionError, CounterError, DamagedKey, DefinitionError, DescribeError,
-    FilterError, GroupError, JsonError, LookupError, OverBudget, PlanError, Resource, RoleError,
-    StaticError,
+    FilterError, GroupError, IndexDefinitionError, JsonError, LookupError, NearestError,
+    OverBudget, PlanError, Resource, RoleError, StaticError,
 };
 pub use found::FoundRows;
 pub use guard::{Guardrail, Guardrails};
@@ -95,8 +97,8 @@ pub use remove::{Removal, RemoveOp};
 pub use rows::LocalRows;
 pub use seal::SealError;
 pub use system::{
-    CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, NodeQuery, NodeRows,
-    NodeTable, RELEASE_VERSION, Record, RepairPair, RepairStats, RequestStats, SizeEstimate,
-    SlowQuery, StalenessStats, TableSize, is_gathered, is_system, records, views,
+    CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, IndexStats, NodeQuery,
+    NodeRows, NodeTable, RELEASE_VERSION, Record, RepairPair, RepairStats, RequestStats,
+    SizeEstimate, SlowQuery, StalenessStats, TableSize, is_gathered, is_system, records, views,
 };
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};

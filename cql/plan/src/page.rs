@@ -14,13 +14,15 @@
 //! `PER PARTITION LIMIT` counts the result rows of one CQL partition. The paging state carries both
 //! counts. SELECT DISTINCT returns one result row per partition. Once a partition reaches its
 //! limit, the next round starts after it. Aggregates read to the end and return one page. GROUP BY
-//! (`group`) returns as many pages as its groups fill.
+//! (`group`) returns as many pages as its groups fill. An ANN ordering (`nearest`) reads to the end
+//! and returns its best rows as one page.
 //!
 //! `output` collects and sorts the result rows, `place` encodes paging states and `static_row`
 //! handles static columns. The server's `front` module executes the rounds.
 
 mod group;
 mod guard;
+mod nearest;
 mod output;
 mod place;
 mod static_row;
@@ -44,6 +46,7 @@ use super::answer::{AggregateRow, Group, ResultFormat};
 use super::context::BindContext;
 use super::error::{DamagedKey, PlanError};
 use super::key::RowRange;
+use super::nearest::Ranking;
 use super::seal::SealError;
 
 /// A page ends once its cells reach this many bytes.
@@ -95,6 +98,7 @@ pub struct PageOp {
     cells: Output,
     totals: Option<AggregateRow>,
     groups: Option<Groups>,
+    ranking: Option<Ranking>,
     /// The position at which the page started.
     start: Option<PagePosition>,
     /// The number of result rows in the page.
@@ -160,6 +164,8 @@ pub(super) struct PageRequest<'a> {
     pub(super) statics: StaticRead,
     /// How the rows are sorted across partitions. It requires an unpaged request.
     pub(super) sort: Option<Sort>,
+    /// The ANN ordering.
+    pub(super) ranking: Option<Ranking>,
 }
 
 impl PageOp {
@@ -170,11 +176,16 @@ impl PageOp {
         request: &BindContext<'_>,
     ) -> Result<Self, PlanError> {
         let PageRequest { table, statement, row_ranges, order, limit, per_partition, .. } = asked;
-        let PageRequest { is_distinct, statics, sort, .. } = asked;
+        let PageRequest { is_distinct, statics, sort, ranking, .. } = asked;
+        let columns = answer.column_count();
+        let (cells, answer) = match &ranking {
+            Some(it) => (Output::keeping(it.search.limit as usize, columns), answer.ranked(it)),
+            None => (Output::new(sort, columns), answer),
+        };
         let groups = answer.is_grouped().then_some(Groups { open: None, is_distinct });
         let totals = answer.is_total().then(|| answer.totals());
         let rows_max = request.limits.page_rows_max;
-        let is_whole = request.page_size.is_none() && totals.is_none();
+        let is_whole = (request.page_size.is_none() || ranking.is_some()) && totals.is_none();
         let asked_rows = request.page_size.filter(|_| totals.is_none());
         let page_rows =
             asked_rows.map_or(rows_max, |size| size.get().min(rows_max)).max(1) as usize;
@@ -182,7 +193,7 @@ impl PageOp {
             .with_groups(groups.is_some());
         let guard = PageGuard::new(table, row_ranges.len(), request)?;
         let mut op = Self {
-            left: limit.filter(|_| totals.is_none()),
+            left: limit.filter(|_| totals.is_none() && ranking.is_none()),
             totals,
             answer,
             order,
@@ -198,13 +209,14 @@ impl PageOp {
             }),
             statics: StaticRows::new(statics),
             groups,
+            ranking,
             start: None,
             paging,
             sparse: 0,
             has_grown: false,
             deleted: 0,
             guard,
-            cells: Output::new(sort),
+            cells,
             shown: 0,
             last: None,
             state: State::Reading,
@@ -225,9 +237,23 @@ impl PageOp {
     /// Returns the next read to run, or `None` if the page is complete.
     pub fn next_round(&self) -> Option<Round> {
         let row_range = self.row_ranges.front().filter(|_| self.state == State::Reading)?;
-        if let Some(round) = self.static_round() {
-            return Some(round);
-        }
+        Some(self.static_round().unwrap_or_else(|| Round {
+            tokens: row_range.tokens(),
+            range: self.rest.clone(),
+            rows_max: self.rows_wanted(),
+        }))
+    }
+
+    /// Returns the key ranges that later rounds may read, in read order. Static rows may be read
+    /// besides.
+    pub fn unread_ranges(&self) -> impl Iterator<Item = KeyRange> {
+        std::iter::once(self.rest.clone())
+            .chain(self.row_ranges.iter().skip(1).map(RowRange::range))
+    }
+
+    /// Returns the number of stored rows that are expected to complete the page.
+    pub fn rows_wanted(&self) -> u32 {
+        let Some(row_range) = self.row_ranges.front() else { return 0 };
         // One extra row reveals whether this is the last page.
         let wanted = self.page_rows.saturating_sub(self.shown).saturating_add(1);
         let wanted = self.left.map_or(wanted, |left| wanted.min(left));
@@ -242,12 +268,15 @@ impl PageOp {
         let has_static = RowKey::is_of_static_row(self.rest.start());
         let wanted = wanted.saturating_add(usize::from(has_static));
         let wanted = wanted.max(1).saturating_mul(1 << self.sparse).min(self.round_rows_max);
-        let rows_max = u32::try_from(wanted).unwrap_or(u32::MAX);
-        Some(Round { tokens: row_range.tokens(), range: self.rest.clone(), rows_max })
+        u32::try_from(wanted).unwrap_or(u32::MAX)
     }
 
     /// Accepts the rows of a round in read order, including tombstones. `resume_after` is the key
     /// after which the next round starts, or `None` at the end of the range.
+    ///
+    /// An index search may omit the rows that cannot pass the filter, so a round may have no rows,
+    /// and `resume_after` need not be the key of a row. Each row must follow the static row of its
+    /// CQL partition. That may be omitted if it lies before the round's range.
     ///
     /// # Errors
     /// Returns [`PlanError::Damaged`] for a corrupt key, [`PlanError::ResultTooLong`], or the error
@@ -258,8 +287,12 @@ impl PageOp {
         resume_after: Option<Bytes>,
     ) -> Result<(), PlanError> {
         if self.takes_static_rows(&rows)? {
-            return Ok(());
+            let deferred = self.statics.take_deferred();
+            return deferred.map_or(Ok(()), |(rows, key)| self.on_rows(rows, key));
         }
+        let Some((rows, resume_after)) = self.with_static_row((rows, resume_after))? else {
+            return Ok(());
+        };
         let (shown, count) = (self.shown, rows.len());
         let (mut deleted, mut passed) = (0, 0);
         self.guard.meet(self.row_ranges.front(), &rows)?;
@@ -284,7 +317,8 @@ impl PageOp {
         }
         let idle =
             if self.is_searching() { count.saturating_sub(self.shown - shown) } else { deleted };
-        self.sparse = if idle * 2 > count {
+        // An index search returns nothing if all the entries that it read were stale.
+        self.sparse = if idle * 2 > count || (count == 0 && resume_after.is_some()) {
             (self.sparse + SPARSE_STEP).min(SPARSE_MAX)
         } else {
             self.sparse.saturating_sub(1)
@@ -297,12 +331,13 @@ impl PageOp {
         self.skip_partition()
     }
 
-    /// Whether the next round gets a fresh deadline. An aggregate must read to the end, and an
-    /// unpaged read continues while it makes progress. An ordinary page has one deadline for all
-    /// its rounds.
+    /// Whether the next round gets a fresh deadline. An aggregate and an ANN ordering must read to
+    /// the end, and an unpaged read continues while it makes progress. An ordinary page has one
+    /// deadline for all its rounds.
     pub fn extends_deadline(&self) -> bool {
         let is_whole = self.whole_bytes_max.is_some();
         self.totals.is_some()
+            || self.ranking.is_some()
             || (is_whole && (self.has_grown || self.is_searching()))
             || self.groups.as_ref().is_some_and(|groups| groups.carried().is_none())
     }
@@ -310,7 +345,9 @@ impl PageOp {
     /// Whether the read filters or groups rows. Such a page should be returned, even if empty, once
     /// half of its timeout has elapsed.
     pub fn is_searching(&self) -> bool {
-        self.totals.is_none() && (self.groups.is_some() || self.answer.is_filtered())
+        self.totals.is_none()
+            && self.ranking.is_none()
+            && (self.groups.is_some() || self.answer.is_filtered())
     }
 
     /// Returns the number of deleted or expired rows read.
@@ -374,6 +411,13 @@ impl PageOp {
             // An aggregate reads all rows anyway, so deleted rows need not enlarge its rounds.
             self.deleted += usize::from(self.answer.living(row) == 0);
             self.add_to_totals(key, row)?;
+            return Ok(RowOutcome::Shown);
+        }
+        if self.ranking.is_some() {
+            if self.answer.living(row) == 0 {
+                return Ok(RowOutcome::Deleted);
+            }
+            self.rank(key, row)?;
             return Ok(RowOutcome::Shown);
         }
         let count = self.answer.count(key, row)?;
@@ -482,7 +526,10 @@ impl PageOp {
         if self.rest.is_empty() {
             return self.end_range();
         }
-        self.pause_behind(key);
+        self.leave_static_row()?;
+        if self.state == State::Reading {
+            self.pause_behind(key);
+        }
         Ok(())
     }
 

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use repair::version::VersionVector;
 use schema::access::RoleChange;
-use schema::{MetadataChange, Order, PartitionPrefix, RowKey, Table};
+use schema::{
+    IndexSearch, MetadataChange, NearestSearch, Order, PartitionPrefix, RangeRead, RowKey, Table,
+};
 use types::Consistency;
 
 use super::answer::ResultFormat;
 use super::changes::ChangesOp;
 use super::conditional::ConditionalPlan;
 use super::idempotency::KeyRequest;
-use super::page::PageOp;
+use super::page::{PageOp, Round};
 use super::rows::LocalRows;
 use super::system::{ConflictsOp, NodeQuery, SystemAnswer};
 
@@ -122,7 +124,7 @@ pub struct ReadRowPlan {
     pub answer: ResultFormat,
 }
 
-/// A read of one page. Each round becomes one [`RangeRead`](schema::RangeRead).
+/// A read of one page. Each round becomes one [`RangeRead`].
 #[derive(Debug, Clone)]
 pub struct ReadPartitionPlan {
     /// The table.
@@ -134,8 +136,22 @@ pub struct ReadPartitionPlan {
     /// The CQL partition of a read at SERIAL. `None` at other levels, for a scan, and for a read
     /// that selects no range.
     pub serial_key: Option<PartitionPrefix>,
+    /// The index searches that may answer the rounds instead of a plain read. Each of them finds
+    /// all rows that pass the filter; see [`PageOp::on_rows`].
+    pub searches: Vec<IndexSearch>,
+    /// The vector search of an ANN ordering. The page ranks whatever rows its rounds return.
+    pub nearest: Option<NearestSearch>,
     /// Yields the rounds and assembles the page.
     pub page: PageOp,
+}
+
+impl ReadPartitionPlan {
+    /// Returns the read that executes a round.
+    pub fn range_read(&self, round: Round) -> RangeRead {
+        let Round { tokens, range, rows_max } = round;
+        let (table, order, level) = (Arc::clone(&self.table), self.order, self.level);
+        RangeRead { table, tokens, range, rows_max, order, level }
+    }
 }
 
 impl Plan {

@@ -15,10 +15,12 @@ use super::error::{ConditionError, PlanError};
 use super::group::groups;
 use super::key::{FilterPlan, KeyPlan, RowRange};
 use super::limit::{bind_limit, limit, per_partition};
+use super::nearest::NearestPlan;
 use super::page::{PageOp, PageRequest, Sort, StaticRead};
 use super::plan::{Plan, ReadPartitionPlan, ReadRowPlan};
 use super::project::{Projection, ValueSource};
 use super::seal::SealError;
+use super::search::searches;
 use super::static_read;
 use super::using::{UsingPlan, Verb};
 
@@ -35,6 +37,7 @@ pub(super) struct SelectPlan {
     order: Order,
     /// For an ORDER BY across CQL partitions, the number of leading clustering columns to sort by.
     sorted_columns: Option<usize>,
+    nearest: Option<NearestPlan>,
     is_distinct: bool,
     limit: Option<Expression>,
     per_partition: Option<Expression>,
@@ -53,6 +56,7 @@ impl SelectPlan {
         let projection = Arc::new(Projection::of(select, &table, markers)?);
         let using = UsingPlan::new(&select.using, &table, Verb::Select, markers)?;
         let (key, filter) = KeyPlan::of_select(&table, select, markers)?;
+        let nearest = NearestPlan::new(select, &table, &projection, markers)?;
         let groups = groups(select, &table, markers)?;
         if select.is_distinct {
             check_distinct(&table, (&key, &filter), &projection)?;
@@ -81,6 +85,7 @@ impl SelectPlan {
             groups,
             order,
             sorted_columns,
+            nearest,
             is_distinct,
             limit,
             per_partition,
@@ -114,14 +119,28 @@ impl SelectPlan {
         let per_partition = bind_limit(self.per_partition.as_ref(), "PER PARTITION LIMIT", values)?;
         let is_distinct = self.is_distinct && !self.key.is_static();
         let per_partition = if is_distinct { Some(1) } else { per_partition };
-        let answer = ResultFormat::new(&self.projection, self.projection.bind(values)?, request)
-            .filtered(self.filter.bind(values)?)
+        let terms = self.projection.bind(values)?;
+        let filter = self.filter.bind(values)?;
+        let is_paged = !self.key.is_row() || self.groups.is_some() || self.nearest.is_some();
+        let may_search = is_paged
+            && self.order == Order::Forward
+            && level != Consistency::Serial
+            && !self.is_distinct;
+        let searches = match &filter {
+            Some(filter) if may_search => searches(&self.table, filter, self.key.is_scan()),
+            _ => Vec::new(),
+        };
+        let answer = ResultFormat::new(&self.projection, terms, request)
+            .filtered(filter)
             .testing_static(self.filter.tests_static(&self.projection));
         let answer = match &self.groups {
             Some(groups) => answer.grouped(groups, groups.bind(values)?),
             None => answer,
         };
-        if !self.key.is_row() || self.groups.is_some() {
+        if is_paged {
+            let ranking =
+                self.nearest.as_ref().map(|it| it.bind(limit, level, values)).transpose()?;
+            let nearest = ranking.as_ref().map(|ranking| ranking.search.clone());
             let row_ranges = self.key.bind_ranges(values, request.limits.in_max)?;
             let serial_key = serial_key(level, &row_ranges)?;
             let sort = self.sort(limit, request)?;
@@ -140,10 +159,12 @@ impl SelectPlan {
                 is_distinct: self.is_distinct,
                 statics: self.statics,
                 sort,
+                ranking,
             };
             let page = PageOp::new(asked, answer.holding(values), request)?;
             let (table, order) = (Arc::clone(&self.table), self.order);
-            let plan = ReadPartitionPlan { table, order, level, serial_key, page };
+            let plan =
+                ReadPartitionPlan { table, order, level, serial_key, searches, nearest, page };
             return Ok(Plan::ReadPartition(Box::new(plan)));
         }
         if request.paging_state.is_some() {
@@ -182,7 +203,6 @@ impl SelectPlan {
             table: Arc::clone(&self.table),
             key_columns,
             order: self.order,
-            result_columns: self.projection.items.len(),
             limit,
         }))
     }
@@ -266,7 +286,7 @@ fn order(table: &Table, order_by: &[OrderBy], fixed: usize) -> Result<Order, Pla
     let mut ways = order_by.iter().map(|item| {
         let (name, order) = match item {
             OrderBy::Column { column, order } => (column, *order),
-            OrderBy::Nearest { .. } => return Err(PlanError::unsupported("ORDER BY … ANN OF")),
+            OrderBy::Nearest { .. } => return Ok(Order::Forward),
         };
         let column = column::named(table, name)?;
         if !table.clustering_key().any(|key| key.id == column.id) {

@@ -17,6 +17,7 @@ mod conflicts;
 mod describe;
 mod estimates;
 mod gathered;
+mod indexes;
 mod node;
 mod repair_pairs;
 mod replicas;
@@ -32,7 +33,7 @@ use schema::Snapshot;
 use schema::access::Stage;
 use types::CqlType;
 
-pub(super) use describe::Described as DescribedTable;
+pub(super) use describe::{Described as DescribedTable, DescribedIndex, INDEX_CLASS_OPTION};
 pub(super) use select::{SystemAnswer, SystemSelect};
 pub(super) use table::{SystemTable, is_virtual};
 
@@ -41,6 +42,7 @@ pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
 pub use gathered::{NodeRows, is_gathered};
+pub use indexes::IndexStats;
 pub use node::NodeQuery;
 pub use repair_pairs::RepairPair;
 pub use replicas::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
@@ -53,6 +55,7 @@ pub use views::{HintStats, RepairStats};
 pub mod records {
     pub use crate::system::activity::{clients, disk_usage, requests, settings, slow_queries};
     pub use crate::system::estimates::{size_estimates, table_estimates};
+    pub use crate::system::indexes::{built_indexes, indexes};
     pub use crate::system::repair_pairs::repair_pairs;
     pub use crate::system::staleness::staleness;
     pub use crate::system::traces::{events, sessions};
@@ -61,6 +64,7 @@ pub mod records {
 
 /// The system tables of every cluster, by keyspace and name.
 const TABLES: &[&[SystemTable]] = &[
+    indexes::SYSTEM,
     cluster::TABLES,
     system_schema::TABLES,
     traces::TABLES,
@@ -68,6 +72,7 @@ const TABLES: &[&[SystemTable]] = &[
     views::TABLES,
     activity::TABLES,
     gathered::TABLES,
+    indexes::VIEWS,
     repair_pairs::TABLES,
     replicas::TABLES,
     staleness::TABLES,

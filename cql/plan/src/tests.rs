@@ -9,6 +9,7 @@ mod expiry;
 mod expressions;
 mod filters;
 mod groups;
+mod indexes;
 mod lww;
 mod metadata;
 mod pages;

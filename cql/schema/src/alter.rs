@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use types::CqlType;
 
 use super::change::ChangeError;
+use super::index_change::refuse_indexed;
 use super::speculative::SpeculativeRetry;
 use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnId, ColumnKind, Table};
 
@@ -130,6 +131,7 @@ fn drop(table: &mut Table, name: &str, if_exists: bool) -> Result<(), ChangeErro
     if table.columns[at].kind.is_key() {
         return Err(ChangeError::KeyColumnDropped { column: name.to_owned() });
     }
+    refuse_indexed(table, &table.columns[at], "drop")?;
     table.columns.remove(at);
     Ok(())
 }
@@ -143,6 +145,7 @@ fn rename(table: &mut Table, from: &str, to: &str, if_exists: bool) -> Result<()
         let (from, to) = (from.to_owned(), to.to_owned());
         return Err(ChangeError::ColumnNameTaken { from, to, table: full_name(table) });
     }
+    refuse_indexed(table, &table.columns[at], "rename")?;
     to.clone_into(&mut table.columns[at].name);
     Ok(())
 }

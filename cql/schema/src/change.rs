@@ -14,6 +14,7 @@ use uuid::Uuid;
 pub use self::error::ChangeError;
 use super::access::{self, Access, Actor, RoleChange, SecureStep};
 use super::alter::{Alteration, truncate};
+use super::index_change::{self, IndexSpec};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::size::{SchemaLimits, SizeError};
 use super::tables::{
@@ -137,7 +138,8 @@ pub enum MetadataChange {
         /// The member.
         host: HostId,
     },
-    /// Recreates a table from a backup, with a new table id and the original column ids.
+    /// Recreates a table from a backup, with a new table id and the original column ids. Its
+    /// indexes get new ids. This change is never sent to another node.
     RestoreTable {
         /// The table, with the keyspace and name to restore it under.
         table: Table,
@@ -189,6 +191,24 @@ pub enum MetadataChange {
     /// Like [`Self::Join`]. While the cluster is forming, it also orders the ring by address. This
     /// change is never sent to another node.
     JoinInOrder(Member),
+    /// CREATE INDEX.
+    CreateIndex {
+        /// The index definition.
+        spec: IndexSpec,
+        /// Whether the statement has IF NOT EXISTS.
+        if_not_exists: bool,
+    },
+    /// DROP INDEX.
+    DropIndex {
+        /// The keyspace of the index.
+        keyspace: String,
+        /// The indexed table.
+        table: String,
+        /// The index name.
+        name: String,
+        /// Whether the statement has IF EXISTS.
+        if_exists: bool,
+    },
 }
 
 /// The default weight of a member.
@@ -319,6 +339,16 @@ impl MetadataChange {
         }
     }
 
+    /// Whether the change names a secondary index, which earlier releases do not know.
+    pub fn names_index(&self) -> bool {
+        match self {
+            Self::CreateIndex { .. } | Self::DropIndex { .. } => true,
+            Self::RestoreTable { table } => !table.indexes.is_empty(),
+            Self::OnBehalfOf { change, .. } => change.names_index(),
+            _ => false,
+        }
+    }
+
     /// The match has no wildcard, so that a new change cannot skip the limits by accident.
     fn may_grow_schema(&self) -> bool {
         match self {
@@ -327,7 +357,8 @@ impl MetadataChange {
             | Self::AlterTable { .. }
             | Self::RestoreTable { .. }
             | Self::CreateType { .. }
-            | Self::AlterType { .. } => true,
+            | Self::AlterType { .. }
+            | Self::CreateIndex { .. } => true,
             Self::Join(_)
             | Self::JoinInOrder(_)
             | Self::AlterKeyspace { .. }
@@ -342,6 +373,7 @@ impl MetadataChange {
             | Self::Withdraw { .. }
             | Self::Left { .. }
             | Self::DropType { .. }
+            | Self::DropIndex { .. }
             | Self::LeaveWithoutRebalance { .. }
             | Self::Secure(_)
             | Self::Role(_) => false,
@@ -425,6 +457,12 @@ impl MetadataChange {
                 Err(_) if *if_exists => Ok(()),
                 keyspace => user_types::drop(keyspace?, name, *if_exists),
             },
+            Self::CreateIndex { spec, if_not_exists } => {
+                index_change::create(next.schema_mut(), spec, *if_not_exists)
+            }
+            Self::DropIndex { keyspace, table, name, if_exists } => {
+                index_change::drop(next.schema_mut(), keyspace, table, name, *if_exists)
+            }
             Self::Secure(step) => Ok(step.apply(next)?),
             Self::Role(change) => Ok(change.apply(next)?),
             Self::OnBehalfOf { actor, change } => access::apply_as(actor, change, next),
@@ -514,6 +552,7 @@ fn table(spec: &TableSpec, id: TableId, conflict: Conflict) -> Table {
         columns,
         comment: spec.comment.clone(),
         next_column,
+        indexes: Vec::new(),
         default_ttl: spec.default_ttl,
         options: spec.options.clone(),
     }

@@ -86,6 +86,7 @@ mod tests {
             include_str!("../golden/metadata-3.hex"),
             include_str!("../golden/metadata-4.hex"),
             include_str!("../golden/metadata-5.hex"),
+            include_str!("../golden/metadata-7.hex"),
         ] {
             let value = ClusterMetadata::decode(&golden(text)).unwrap();
             let encoded = EncodedMetadata::new(golden(text).into()).unwrap();

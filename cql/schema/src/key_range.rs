@@ -34,6 +34,12 @@ impl KeyRange {
         Self { start: start.into(), end: None }
     }
 
+    /// The range that contains only `key`.
+    pub fn single(key: &[u8]) -> Self {
+        let end = Bytes::from([key, &[0]].concat());
+        Self { start: end.slice(..key.len()), end: Some(end) }
+    }
+
     /// The keys that begin with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let start = prefix.into();
@@ -106,6 +112,11 @@ impl KeyRange {
     #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start.as_ref() <= key && self.end.as_ref().is_none_or(|end| key < end.as_ref())
+    }
+
+    /// Whether the range contains only its start.
+    pub fn is_single_key(&self) -> bool {
+        self.end.as_ref().is_some_and(|end| end.strip_suffix(&[0]) == Some(&self.start))
     }
 
     /// Whether no key can lie in the range.

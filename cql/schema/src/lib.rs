@@ -27,6 +27,8 @@ mod alter;
 mod change;
 mod copy_change;
 mod encoded;
+mod index;
+mod index_change;
 mod key_range;
 mod keys;
 mod layout;
@@ -38,6 +40,7 @@ mod size;
 mod snapshot;
 mod speculative;
 mod stored;
+mod stored_indexes;
 mod stored_third;
 mod tables;
 pub mod testing;
@@ -49,6 +52,11 @@ pub use alter::{Alteration, TableOptions};
 pub use change::{ChangeDeclined, ChangeError, InitialMetadata, MetadataChange, WEIGHT};
 pub use copy_change::{ReplicaMutation, removes_only};
 pub use encoded::EncodedMetadata;
+pub use index::{
+    Analyzer, Index, IndexClass, IndexId, IndexSearch, IndexTarget, Indexer, NearestSearch,
+    Similarity, TERM_VERSION, TermRange, decode_vector,
+};
+pub use index_change::{INDEX_NAME_BYTES_MAX, INDEXES_MAX, IndexSpec};
 pub use key_range::{KeyRange, Order};
 pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
 pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::ChangeError;
 use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnKind, Table, TableId};
-use super::user_types;
 use super::value::ClusterMetadata;
+use super::{index_change, user_types};
 
 /// Why a table cannot accept the rows of a backed-up table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +113,7 @@ impl Table {
     }
 }
 
-/// Recreates a table with a new table id, unless a compatible table already exists.
+/// Recreates a table and its indexes with new ids, unless a compatible table already exists.
 pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), ChangeError> {
     let name = || (stored.keyspace.clone(), stored.name.clone());
     let id = TableId(next.schema.next_table);
@@ -129,10 +129,11 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
         let (keyspace, table) = name();
         return Err(ChangeError::InvalidTable { keyspace, table });
     }
-    keyspace.tables.insert(stored.name.clone(), Table { id, epoch: 0, ..stored.clone() });
+    let table = Table { id, epoch: 0, indexes: Vec::new(), ..stored.clone() };
+    keyspace.tables.insert(stored.name.clone(), table);
     user_types::resolve_table(keyspace, &stored.name)?;
     next.schema_mut().next_table += 1;
-    Ok(())
+    index_change::restore(next.schema_mut(), stored)
 }
 
 #[cfg(test)]

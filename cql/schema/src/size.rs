@@ -2,11 +2,13 @@
 //!
 //! Every metadata change stores the whole schema, and every node keeps it in memory. A user-defined
 //! type is inlined wherever it is used, so nested types grow exponentially. Sizes are therefore
-//! measured after expansion. Text counts with its length. Keyspaces, tables and types count with
-//! fixed amounts, because they take far more memory than their encodings.
+//! measured after expansion. Text counts with its length. Keyspaces, tables, indexes and types
+//! count with fixed amounts, because they take far more memory than their encodings.
 //!
 //! Invariant: a change is refused only if it makes something larger. Metadata that an earlier
 //! release let grow past a limit can still shrink, and its members can still change.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{CqlType, UserType};
@@ -16,16 +18,16 @@ use super::tables::{Keyspace, Schema, Table};
 /// The fixed size of a keyspace, which has a replica set for every ring partition.
 const KEYSPACE_BYTES: usize = 1_024;
 
-/// The fixed size of a table, and of each use of a user-defined type.
+/// The fixed size of a table, of an index, and of each use of a user-defined type.
 const DEFINITION_BYTES: usize = 64;
 
-/// The fixed size of each level of a type, and of a table option.
+/// The fixed size of each level of a type, and of a table or index option.
 const PART_BYTES: usize = 16;
 
 /// How large a change may make the schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SchemaLimits {
-    /// The maximum size of one table or user-defined type.
+    /// The maximum size of one table with its indexes, or of one user-defined type.
     pub definition_bytes: usize,
     /// The maximum size of all keyspaces, tables and user-defined types together.
     pub schema_bytes: usize,
@@ -160,6 +162,10 @@ fn keyspace_size(keyspace: &Keyspace) -> usize {
     KEYSPACE_BYTES + tables.chain(keyspace.types.values().map(user_type_size)).sum::<usize>()
 }
 
+fn options_size(options: &BTreeMap<String, String>) -> usize {
+    options.iter().map(|(key, value)| PART_BYTES + key.len() + value.len()).sum()
+}
+
 /// The size and the nesting depth of a definition or a type.
 #[derive(Clone, Copy)]
 struct Extent {
@@ -170,10 +176,14 @@ struct Extent {
 impl Extent {
     fn of_table(table: &Table) -> Self {
         let names = table.columns.iter().map(|column| column.name.len());
-        let options = table.options.iter().map(|(key, value)| PART_BYTES + key.len() + value.len());
+        let indexes = table.indexes.iter();
+        let indexes =
+            indexes.map(|it| DEFINITION_BYTES + it.name.len() + options_size(&it.options));
         let text = table.keyspace.len() + table.name.len() + table.comment.len();
-        let own = DEFINITION_BYTES + text + names.chain(options).sum::<usize>();
-        Self::containing(own, table.columns.iter().map(|column| &column.ty))
+        let parts = options_size(&table.options) + names.chain(indexes).sum::<usize>();
+        let kinds = table.columns.iter().map(|column| &column.ty);
+        let kinds = kinds.chain(table.indexes.iter().map(|index| &index.ty));
+        Self::containing(DEFINITION_BYTES + text + parts, kinds)
     }
 
     fn of_user_type(user: &UserType) -> Self {

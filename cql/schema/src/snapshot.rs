@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::access::RightsByRole;
 use super::layout::KeyspacePlacements;
+use super::stored_indexes::StoredIndexes;
 use super::stored_third::SchemaV3;
 use super::tables::{Keyspace, Table, TableId};
 use super::value::{ClusterMetadata, Member};
@@ -209,9 +210,10 @@ fn schema_version(value: &ClusterMetadata) -> Uuid {
         keyspace.tables.values_mut().for_each(|table| table.epoch = 0);
     }
     // Hash format 3 if possible, so that old and new nodes agree during a rolling upgrade.
-    let bytes = match SchemaV3::of(&schema) {
-        Some(third) => postcard::to_stdvec(&third),
-        None => postcard::to_stdvec(&schema),
+    let bytes = match (SchemaV3::of(&schema), StoredIndexes::of(&schema)) {
+        (_, Some(indexes)) => postcard::to_stdvec(&(&schema, indexes)),
+        (Some(third), None) => postcard::to_stdvec(&third),
+        (None, None) => postcard::to_stdvec(&schema),
     };
     let bytes = bytes.expect("serializing to a Vec cannot fail");
     let digest: [u8; 32] = blake3::hash(&bytes).into();

@@ -12,6 +12,7 @@
 //!    default TTLs and Cassandra's table options
 //! 5  adds roles, grants and the security stage, after the fields of version 4
 //! 6  adds merge tables and counters; the fields are those of version 5
+//! 7  adds secondary indexes and the next index id, after the fields of version 6
 //! ```
 //!
 //! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
@@ -29,12 +30,16 @@ use uuid::Uuid;
 use super::access::{Access, Stage};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::speculative::SpeculativeRetry;
+use super::stored_indexes::StoredIndexes;
 use super::stored_third::SchemaV3;
 use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
 
 /// The newest format version.
-pub const FORMAT: u8 = 6;
+pub const FORMAT: u8 = 7;
+
+/// The newest format version without secondary indexes.
+const WITHOUT_INDEXES: u8 = 6;
 
 /// The newest format version without merge tables.
 const WITHOUT_MERGE: u8 = 5;
@@ -68,8 +73,10 @@ impl ClusterMetadata {
         let third =
             self.only_owners().and_then(|owners| Some((owners, SchemaV3::of(&self.schema)?)));
         let fourth = || self.stored(self.schema.as_ref(), Plans::of(self));
-        let bytes = if self.schema.uses_merge() {
-            postcard::to_stdvec(&(FORMAT, fourth(), self.access.as_ref()))
+        let bytes = if let Some(indexes) = StoredIndexes::of(&self.schema) {
+            postcard::to_stdvec(&(FORMAT, fourth(), self.access.as_ref(), indexes))
+        } else if self.schema.uses_merge() {
+            postcard::to_stdvec(&(WITHOUT_INDEXES, fourth(), self.access.as_ref()))
         } else if self.access.stage != Stage::Open {
             postcard::to_stdvec(&(WITHOUT_MERGE, fourth(), self.access.as_ref()))
         } else if let Some((owners, schema)) = third {
@@ -122,9 +129,12 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            WITHOUT_MERGE | FORMAT => whole::<(Stored<Schema, Plans>, Access)>(rest)
-                .map(|(stored, access)| Self { access: Arc::new(access), ..stored.into() })
-                .filter(Self::is_sound),
+            FORMAT => whole(rest).and_then(|(stored, access, indexes)| {
+                let mut value = with_access((stored, access))?;
+                StoredIndexes::add_to(indexes, value.schema_mut())?;
+                Some(value)
+            }),
+            WITHOUT_MERGE | WITHOUT_INDEXES => whole(rest).and_then(with_access),
             WITHOUT_ROLES => {
                 whole::<Stored<Schema, Plans>>(rest).map(Self::from).filter(Self::is_sound)
             }
@@ -136,6 +146,12 @@ impl ClusterMetadata {
         };
         value.ok_or_else(malformed)
     }
+}
+
+/// Builds the metadata from the fields of format 5. Returns `None` if they are inconsistent.
+fn with_access((stored, access): (Stored<Schema, Plans>, Access)) -> Option<ClusterMetadata> {
+    let value = ClusterMetadata { access: Arc::new(access), ..stored.into() };
+    value.is_sound().then_some(value)
 }
 
 /// Deserializes a value. Returns `None` if the bytes are invalid or some are left over.
@@ -303,6 +319,7 @@ impl<T: Into<Table>> From<EarlierSchema<T>> for Schema {
         Self {
             keyspaces: keyspaces.map(|(name, keyspace)| (name, keyspace.into())).collect(),
             next_table: schema.next_table,
+            next_index: 0,
         }
     }
 }
@@ -342,6 +359,7 @@ impl From<TableV2> for Table {
             columns,
             comment,
             next_column,
+            indexes: Vec::new(),
             default_ttl: 0,
             options: BTreeMap::new(),
         }

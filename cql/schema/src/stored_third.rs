@@ -57,7 +57,7 @@ impl SchemaV3 {
                 && table.columns.iter().all(|it| it.kind != ColumnKind::Static && is_known(&it.ty))
         };
         let is_plain = |it: &Keyspace| it.types.is_empty() && it.tables.values().all(is_plain);
-        schema.keyspaces.values().all(is_plain) && !schema.uses_merge()
+        schema.keyspaces.values().all(is_plain) && !schema.uses_merge() && !schema.uses_indexes()
     }
 }
 
@@ -96,7 +96,7 @@ fn is_known(kind: &CqlType) -> bool {
 impl From<SchemaV3> for Schema {
     fn from(schema: SchemaV3) -> Self {
         let keyspaces = schema.keyspaces.into_iter().map(|(name, of)| (name, of.into()));
-        Self { keyspaces: keyspaces.collect(), next_table: schema.next_table }
+        Self { keyspaces: keyspaces.collect(), next_table: schema.next_table, next_index: 0 }
     }
 }
 
@@ -129,6 +129,7 @@ impl From<TableV3> for Table {
             comment: table.comment,
             next_column: table.next_column,
             default_ttl: 0,
+            indexes: Vec::new(),
             options: BTreeMap::new(),
         }
     }

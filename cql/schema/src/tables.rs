@@ -10,6 +10,7 @@ use ring::Strategy;
 use serde::{Deserialize, Serialize};
 use types::{CqlType, Order, UserType};
 
+use super::index::{Index, IndexId};
 use super::speculative::SpeculativeRetry;
 
 /// The maximum number of columns in a table.
@@ -164,6 +165,9 @@ pub struct Table {
     pub default_ttl: u32,
     /// Cassandra's other table options, with each value as CQL text.
     pub options: BTreeMap<String, String>,
+    /// The secondary indexes, sorted by name. `stored` encodes them after all other metadata.
+    #[serde(skip)]
+    pub indexes: Vec<Index>,
 }
 
 impl Table {
@@ -184,6 +188,11 @@ impl Table {
     /// Looks up a column by name.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)
+    }
+
+    /// Looks up an index by id.
+    pub fn index(&self, id: IndexId) -> Option<&Index> {
+        self.indexes.iter().find(|index| index.id == id)
     }
 
     /// The columns of the partition key, in order.
@@ -233,13 +242,17 @@ pub struct Keyspace {
     pub types: BTreeMap<String, UserType>,
 }
 
-/// All keyspaces, and the next table id.
+/// All keyspaces, and the next table id and index id.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Schema {
     /// The keyspaces by name.
     pub keyspaces: BTreeMap<String, Keyspace>,
     /// The id of the next table to be created.
     pub next_table: u32,
+    /// The id of the next index to be created. A lower id that no table has was dropped. `stored`
+    /// encodes it with the indexes.
+    #[serde(skip)]
+    pub next_index: u32,
 }
 
 impl Schema {
@@ -249,5 +262,11 @@ impl Schema {
             let of_tables = keyspace.tables.values().map(|table| table.conflict);
             of_tables.chain(keyspace.conflict).any(Conflict::is_merge)
         })
+    }
+
+    /// Whether an index was ever created. This stays true after all indexes are dropped, because
+    /// their ids must not be reused.
+    pub fn uses_indexes(&self) -> bool {
+        self.next_index > 0
     }
 }

@@ -9,6 +9,8 @@ use types::{CqlType, Order, UserType};
 use uuid::Uuid;
 
 use super::change::{InitialMetadata, MetadataChange};
+use super::index::{Analyzer, IndexClass, IndexTarget};
+use super::index_change::IndexSpec;
 use super::speculative::SpeculativeRetry;
 use super::tables::{ColumnKind, Conflict, Keyspace, TableSpec};
 use super::value::{ClusterMetadata, Member, Secret, Secrets};
@@ -123,6 +125,22 @@ pub fn create_rich_table() -> MetadataChange {
 /// Drops the table that [`create_table`] creates.
 pub fn drop_table(if_exists: bool) -> MetadataChange {
     MetadataChange::DropTable { keyspace: "app".to_owned(), name: "t".to_owned(), if_exists }
+}
+
+/// Defines an unnamed plain index on the column `v` of the table that [`create_table`] creates.
+pub fn index_spec() -> IndexSpec {
+    IndexSpec {
+        keyspace: "app".to_owned(),
+        table: "t".to_owned(),
+        name: None,
+        column: "v".to_owned(),
+        ty: CqlType::Text,
+        target: IndexTarget::Whole,
+        class: IndexClass::Plain,
+        analyzer: Analyzer::default(),
+        similarity: None,
+        options: BTreeMap::new(),
+    }
 }
 
 /// Applies the changes in order. Panics if one is rejected or has no effect.

@@ -217,10 +217,10 @@ fn is_lower(line: &Line<'_>) -> bool {
     first.contains(|char: char| char.is_ascii_lowercase())
 }
 
-/// Returns the optional keyspace and the name of the table that a statement reads or writes.
+/// Returns the optional keyspace and the name of the table that a statement is about.
 fn table_of(statement: &[Token<'_>]) -> Option<(Option<String>, String)> {
     let is_before_table = |token: &Token<'_>| {
-        ["FROM", "INTO", "UPDATE", "TABLE"].iter().any(|keyword| token.is(keyword))
+        ["FROM", "INTO", "UPDATE", "TABLE", "ON"].iter().any(|keyword| token.is(keyword))
     };
     let place = statement.iter().position(is_before_table)?;
     let named = &statement[place + 1..];

@@ -31,6 +31,8 @@ impl Statement {
             | Self::CreateType(_)
             | Self::AlterType(_)
             | Self::DropType(_)
+            | Self::CreateIndex(_)
+            | Self::DropIndex(_)
             | Self::Truncate(_)
             | Self::Use(_)
             | Self::Unsupported { .. }

@@ -9,6 +9,7 @@ mod clause;
 mod definition;
 mod describe;
 mod expression;
+mod index;
 mod query;
 mod role;
 #[cfg(test)]
@@ -99,15 +100,12 @@ impl FromStr for PropertyValue {
 const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["DROP", "AGGREGATE", "IF", "EXISTS"], "DROP AGGREGATE IF EXISTS"),
     (&["DROP", "FUNCTION", "IF", "EXISTS"], "DROP FUNCTION IF EXISTS"),
-    (&["DROP", "INDEX", "IF", "EXISTS"], "DROP INDEX IF EXISTS"),
     (&["DROP", "MATERIALIZED", "VIEW", "IF", "EXISTS"], "DROP MATERIALIZED VIEW IF EXISTS"),
     (&["DROP", "TRIGGER", "IF", "EXISTS"], "DROP TRIGGER IF EXISTS"),
     (&["ADD", "IDENTITY"], "ADD IDENTITY"),
     (&["ALTER", "MATERIALIZED", "VIEW"], "ALTER MATERIALIZED VIEW"),
     (&["CREATE", "AGGREGATE"], "CREATE AGGREGATE"),
-    (&["CREATE", "CUSTOM", "INDEX"], "CREATE INDEX"),
     (&["CREATE", "FUNCTION"], "CREATE FUNCTION"),
-    (&["CREATE", "INDEX"], "CREATE INDEX"),
     (&["CREATE", "MATERIALIZED", "VIEW"], "CREATE MATERIALIZED VIEW"),
     (&["CREATE", "OR", "REPLACE", "AGGREGATE"], "CREATE AGGREGATE"),
     (&["CREATE", "OR", "REPLACE", "FUNCTION"], "CREATE FUNCTION"),
@@ -115,7 +113,6 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["DROP", "AGGREGATE"], "DROP AGGREGATE"),
     (&["DROP", "FUNCTION"], "DROP FUNCTION"),
     (&["DROP", "IDENTITY"], "DROP IDENTITY"),
-    (&["DROP", "INDEX"], "DROP INDEX"),
     (&["DROP", "MATERIALIZED", "VIEW"], "DROP MATERIALIZED VIEW"),
     (&["DROP", "TRIGGER"], "DROP TRIGGER"),
     (&["LIST", "SUPERUSERS"], "LIST SUPERUSERS"),

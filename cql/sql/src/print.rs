@@ -4,6 +4,7 @@
 //! necessary, and clauses are in the grammar's order. Passwords are masked.
 
 mod definition;
+mod index;
 mod role;
 mod user_type;
 
@@ -30,6 +31,8 @@ impl Display for Statement {
             Self::CreateType(statement) => statement.fmt(f),
             Self::AlterType(statement) => statement.fmt(f),
             Self::DropType(statement) => statement.fmt(f),
+            Self::CreateIndex(statement) => statement.fmt(f),
+            Self::DropIndex(statement) => statement.fmt(f),
             Self::Truncate(table) => write!(f, "TRUNCATE {table}"),
             Self::Use(keyspace) => write!(f, "USE {keyspace}"),
             Self::Select(statement) => statement.fmt(f),

@@ -8,6 +8,7 @@ use types::Order;
 use crate::clause::{
     Assignment, Condition, OrderBy, PropertyValue, Relation, Selection, Selector, Target, Using,
 };
+use crate::index::{CreateIndex, DropIndex};
 use crate::user_type::{AlterType, CreateType, DropType};
 use crate::{Describe, Name, Qualified, RoleStatement, Term, TypeName};
 
@@ -33,6 +34,10 @@ pub enum Statement {
     AlterType(AlterType),
     /// `DROP TYPE`.
     DropType(DropType),
+    /// `CREATE INDEX`.
+    CreateIndex(CreateIndex),
+    /// `DROP INDEX`.
+    DropIndex(DropIndex),
     /// `TRUNCATE table`.
     Truncate(Qualified),
     /// `USE keyspace`.
@@ -49,7 +54,7 @@ pub enum Statement {
     Batch(Batch),
     /// An unsupported Cassandra statement, recognized only by its leading keywords.
     Unsupported {
-        /// The statement's name, such as `CREATE INDEX`.
+        /// The statement's name, such as `CREATE TRIGGER`.
         what: &'static str,
         /// The whole text.
         text: String,

@@ -86,6 +86,10 @@ pub enum KeyError {
     TooDeep,
 }
 
+/// The length of the terminator of a byte string. Without it, the encoding of a string is a prefix
+/// of the encodings of exactly those strings that start with that string.
+pub const TERMINATOR_BYTES: usize = 2;
+
 /// Follows 00 to encode a literal zero byte.
 const ZERO: u8 = 0xFF;
 /// Follows 00 to terminate a byte string.
@@ -123,8 +127,8 @@ pub fn encode_component(
     Ok(())
 }
 
-/// Appends bytes that sort like `value`, with the empty value first. They are only for comparisons
-/// in memory and are never stored.
+/// Appends bytes that sort like `value`, with the empty value first. Secondary indexes store them
+/// as terms, so a change to them needs a new `schema::TERM_VERSION`.
 ///
 /// # Errors
 /// The same as [`encode_component`].

@@ -151,6 +151,10 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "pooled_reads", pooled, &replica.pooled_reads);
     let hits = "Pages that the local replica served from the partition cache";
     counter(registry, "partition_cache_hits", hits, &replica.partition_cache_hits);
+    let searches = "Searches of a secondary index on this node";
+    counter(registry, "index_searches", searches, &replica.index_searches);
+    let declined = "Index searches after which the coordinator had to scan the rows";
+    counter(registry, "index_searches_declined", declined, &replica.index_searches_declined);
     let expired = &state.replica.counters().expired_bytes;
     counter(registry, "expired_bytes", "Bytes of expired values dropped", expired);
     counter(registry, "purge_rounds", "Rounds of tombstone purging", &state.purged.rounds);

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use plan::{HintStats, RepairPair, RepairStats, TableSize};
+use plan::{HintStats, IndexStats, RepairPair, RepairStats, TableSize};
 use repair::completeness::CompletenessByPeer;
 use repair::hint::Hint;
 use ring::HostId;
-use schema::{KeyRange, Order, Table, TableEpoch};
+use schema::{Index, KeyRange, Order, Table, TableEpoch};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -146,6 +146,28 @@ impl NodeViews for Views {
             }
         };
         tables.map(size).collect()
+    }
+
+    fn indexes(&self) -> Vec<IndexStats> {
+        let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
+        let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
+        let stats = |table: &Table, index: &Index| {
+            let state = self
+                .replica
+                .index_state(TableEpoch { table: table.id.0, epoch: table.epoch }, index.id);
+            IndexStats {
+                keyspace: table.keyspace.clone(),
+                index: index.name.clone(),
+                table: table.name.clone(),
+                column: table.indexed_column(index).map(|it| it.name.clone()).unwrap_or_default(),
+                is_building: !state.is_built,
+                progress: state.progress,
+                entries: state.entries,
+                size_bytes: state.bytes,
+                stale_entries_removed: state.removed,
+            }
+        };
+        tables.flat_map(|table| table.indexes.iter().map(|index| stats(table, index))).collect()
     }
 }
 

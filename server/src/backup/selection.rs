@@ -81,6 +81,7 @@ impl Selection {
         let lacks = |(_, into): &&(Table, Table)| now.table(&into.keyspace, &into.name).is_none();
         let lacking: Vec<_> = tables.iter().filter(lacks).collect();
         let mut planned = SchemaChanges { changes: Vec::new(), warnings: merged_tables(tables) };
+        planned.warnings.extend(tables.iter().filter_map(|(_, into)| missing_indexes(into, now)));
         let mut sources: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for keyspace in self.keyspaces(stored) {
             sources.entry(self.target_of(&keyspace.name).0).or_default().push(keyspace);
@@ -204,6 +205,20 @@ fn lower_replication(sources: &[&Keyspace], there: &Keyspace) -> Option<String> 
     })
 }
 
+/// Returns a warning if the target table exists and lacks indexes that the backup has. A restore
+/// never alters an existing table.
+fn missing_indexes(into: &Table, now: &Snapshot) -> Option<String> {
+    let missing = now.table(&into.keyspace, &into.name)?.missing_indexes(into);
+    let names: Vec<&str> = missing.iter().map(|index| index.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "table {} lacks these indexes of the backup: {}. Use CREATE INDEX to add them",
+            into.full_name(),
+            names.join(", ")
+        )
+    })
+}
+
 /// Returns a warning for each target table that gets the rows of several tables.
 fn merged_tables(tables: &[(Table, Table)]) -> Vec<String> {
     let mut sources: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -228,7 +243,7 @@ fn check_name(name: &str, bytes_max: usize) -> Result<(), RestoreError> {
 
 #[cfg(test)]
 mod tests {
-    use schema::testing::{founded, keyspace};
+    use schema::testing::{after, founded, index_spec, keyspace};
 
     use super::super::restore::tests::stored;
     use super::*;
@@ -303,6 +318,19 @@ mod tests {
         assert_eq!(created, [simple(3)]);
         assert!(warnings.contains("takes that of b,"), "{warnings}");
         assert!(warnings.contains("the tables a.t, b.t are merged into x.t"), "{warnings}");
+    }
+
+    #[test]
+    fn an_existing_table_that_lacks_an_index_is_reported() {
+        let create = MetadataChange::CreateIndex { spec: index_spec(), if_not_exists: false };
+        let (backup, selection) = (after(stored(), &[create]), Selection::default());
+        let tables = selection.tables(&backup, |_| false).unwrap();
+        let warnings = |now: ClusterMetadata| {
+            let now = Snapshot::new(now).unwrap();
+            selection.schema_changes(&backup, &tables, &now, Strategy::clone).unwrap().warnings
+        };
+        assert!(warnings(backup.clone()).is_empty() && warnings(founded(1)).is_empty());
+        assert!(warnings(stored()).concat().contains("lacks these indexes of the backup: t_v_idx"));
     }
 
     #[test]

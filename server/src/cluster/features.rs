@@ -46,6 +46,8 @@ pub enum Feature {
     MergeTables,
     /// Conditional statements and SERIAL reads.
     Conditions,
+    /// Metadata format 7, with secondary indexes.
+    Indexes,
 }
 
 /// The features of one node.
@@ -65,7 +67,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -80,6 +82,7 @@ impl Feature {
         Self::Reports,
         Self::MergeTables,
         Self::Conditions,
+        Self::Indexes,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -100,6 +103,7 @@ impl Feature {
             Self::Reports => ("reports", "1"),
             Self::MergeTables => ("merge", "1"),
             Self::Conditions => ("paxos", "1"),
+            Self::Indexes => ("indexes", "1"),
         }
     }
 
@@ -120,6 +124,7 @@ impl Feature {
             Self::Reports => "a view of the whole cluster",
             Self::MergeTables => "a merge table or a counter",
             Self::Conditions => "a conditional statement",
+            Self::Indexes => "an index",
         }
     }
 }

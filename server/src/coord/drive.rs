@@ -8,6 +8,7 @@
 //! | `deadlines`, `background` | write timeouts, and hints after a write |
 //! | `local_read`, `read` | point reads: the first round, and the rest |
 //! | `range`, `range_repair` | range reads and scans |
+//! | `search`, `search_codec` | searches of secondary indexes |
 //! | `speculation` | speculative retry |
 //! | `logged`, `stamp_ahead`, `replay` | logged batches |
 //! | `client` | one interface to the local replica and to remote ones |
@@ -35,6 +36,8 @@ mod read;
 mod read_first;
 mod replay;
 mod replica_plan;
+mod search;
+mod search_codec;
 mod speculation;
 mod stamp;
 mod stamp_ahead;
@@ -57,9 +60,10 @@ use self::batch_turns::BatchTurns;
 pub use self::counters::CoordCounters;
 use self::deadlines::Deadlines;
 pub use self::local_read::{DigestListener, DigestRequest, LocalRead};
-pub use self::page_codec::{PageForm, page_answer};
+pub use self::page_codec::{PageForm, page_answer, selected_ranges};
 pub use self::plan_cache::ReplicaPlanCache;
 use self::replica_plan::ReplicaPlan;
+pub use self::search_codec::SearchRequest;
 
 use self::speculation::kind_of;
 use super::batch_dots::BatchDots;

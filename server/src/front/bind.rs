@@ -139,6 +139,7 @@ impl Front {
         BindContext {
             now_us: params.now_us().unwrap_or(wall_us),
             wall_us,
+            own_wall_us: wall_us,
             write_time_us: self.parts.write_clock.tick_us(),
             client_timestamp_us: params.timestamp_us,
             operation: self.parts.random.next_u64(),
@@ -158,14 +159,24 @@ impl Front {
 /// The parameters that all statements of a batch share.
 pub(super) fn batch_params(batch: &Batch) -> QueryParams {
     QueryParams {
-        consistency: batch.consistency,
+        serial_consistency: batch.serial_consistency,
+        timestamp_us: batch.timestamp_us,
+        overrides: batch.overrides.clone(),
+        ..default_params(batch.consistency)
+    }
+}
+
+/// The parameters of a request that sets only its consistency level.
+pub(super) fn default_params(consistency: types::Consistency) -> QueryParams {
+    QueryParams {
+        consistency,
         values: Values::default(),
         skip_metadata: false,
         page_size: None,
         paging_state: None,
-        serial_consistency: batch.serial_consistency,
-        timestamp_us: batch.timestamp_us,
-        overrides: batch.overrides.clone(),
+        serial_consistency: None,
+        timestamp_us: None,
+        overrides: None,
     }
 }
 

@@ -8,20 +8,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use plan::{
-    BindContext, BindInputs, Budget, ConditionalPlan, FoundRows, Plan, Prepared, ReadRowPlan,
-    TypeNames,
+    BindContext, BindInputs, Budget, ConditionalPlan, FoundRows, PageOp, Plan, Prepared,
+    ReadRowPlan, TypeNames,
 };
 use schema::access::Rights;
-use schema::{RowCopy, RowKey, Snapshot};
+use schema::{Order, PartitionPrefix, RowCopy, RowKey, Snapshot, Table};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use types::Consistency;
-use wire::{BatchKind, ErrorKind, ErrorReply, QueryParams, Values};
+use wire::{BatchKind, ErrorKind, ErrorReply, Values};
 
-use super::bind::plan_text;
+use super::bind::{default_params, plan_text};
 use super::request::{Done, InFlightRequest, Outcome, StatementRequest};
 use super::statement::{KnownStatement, unprepared};
 use super::{Front, errors};
 use crate::serial::Verdict;
+
+/// The factor by which a SERIAL read asks for more rows if its page was not complete.
+const VIEW_GROWTH: u32 = 4;
 
 /// The internode encoding of a request with conditions.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +84,7 @@ impl Front {
         context.note(|| format!("The proposer has answered: [applied] = {is_applied}"));
         let (rows, more_warnings) = plan.answer(is_applied, &found, now_us)?;
         warnings.extend(more_warnings);
-        Ok(Done { warnings, ..Outcome::Rows(rows).into() })
+        Ok(Done { warnings, is_final: is_applied, ..Outcome::Rows(rows).into() })
     }
 
     /// Reads a row at SERIAL, together with its static row if the result shows that.
@@ -100,6 +104,32 @@ impl Front {
         }
         let memory = self.memory.share(row.bytes())?;
         Ok(Done { memory, ..Outcome::Row { answer, key, row }.into() })
+    }
+
+    /// Feeds `page` with rows that were all read at one instant. If they do not complete it, the page
+    /// starts again with more rows. Only a page of very many ranges or bytes needs another call.
+    pub(super) async fn read_page_serially(
+        &self,
+        partition: (&Table, &PartitionPrefix),
+        order: Order,
+        page: &mut PageOp,
+        deadline: Instant,
+    ) -> Result<(), ErrorReply> {
+        let mut rows_max = page.rows_wanted();
+        loop {
+            let ranges = (page.unread_ranges(), order);
+            let view = self.parts.serial.read_ranges(partition, ranges, rows_max, deadline).await;
+            let view = view.map_err(|error| errors::of_serial_read(&error))?;
+            let mut attempt = page.clone();
+            while let Some(merged) = attempt.next_round().and_then(|it| view.read(&it.range)) {
+                attempt.on_rows(merged.rows, merged.resume_after)?;
+            }
+            if attempt.next_round().is_none() || !view.can_grow() {
+                *page = attempt;
+                return Ok(());
+            }
+            rows_max = rows_max.saturating_mul(VIEW_GROWTH);
+        }
     }
 
     /// Binds a request that its coordinator has forwarded to this node as the proposer.
@@ -122,19 +152,10 @@ impl Front {
         let texts = Budget::of_plan();
         let planned = statements.iter().map(|it| self.plan_statement(it, &snapshot, &texts));
         let planned = planned.collect::<Result<Vec<_>, _>>()?;
-        let params = QueryParams {
-            consistency: level,
-            values: Values::default(),
-            skip_metadata: false,
-            page_size: None,
-            paging_state: None,
-            serial_consistency: None,
-            timestamp_us: None,
-            overrides: None,
-        };
+        let params = default_params(level);
         let (rights, peers) = (Rights::anonymous(), self.parts.cluster.peer_metadata());
         let own = self.bind_context(&params, TypeNames::default(), &snapshot, &rights, &peers);
-        let context = BindContext { now_us: wall_us, wall_us, write_time_us, operation, ..own };
+        let context = BindContext { wall_us, write_time_us, operation, ..own };
         Ok(match (form, planned.as_slice()) {
             (Form::Single, [(prepared, values)]) => prepared.bind(values, &context)?,
             (Form::Single, _) => return Err(unreadable()),

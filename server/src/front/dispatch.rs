@@ -24,7 +24,6 @@ use super::request::{ClientReply, Done, InFlightRequest, Outcome, StatementReque
 use super::requests::{Operation, RequestOutcome, Series};
 use super::traced::shown;
 use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
-use super::write::is_logged;
 use super::{Front, errors};
 use crate::outbox::Outbox;
 
@@ -103,7 +102,7 @@ impl Front {
     /// Ends an attempt: updates the metrics and the logs, and encodes the reply.
     pub(super) fn finish(&self, (request, mut done): Attempt) -> Finish {
         let is_outdated = !request.prepared.iter().all(|it| self.is_current(it));
-        if is_outdated && !is_logged(&done) && !would_count_twice(&request.prepared) {
+        if is_outdated && !is_final(&request, &done) && !would_count_twice(&request.prepared) {
             if request.attempts < ATTEMPTS_MAX {
                 return Finish::Retry(request);
             }
@@ -172,6 +171,19 @@ impl Front {
             || "a prepared statement that is no longer cached".to_owned(),
             |it| it.text.to_string(),
         )
+    }
+}
+
+/// Whether a logged batch or a conditional statement may have taken effect, and so must not be
+/// executed again. Its rows in tables that were truncated meanwhile are gone, as if it had run first.
+fn is_final(request: &InFlightRequest, done: &Result<Done, ErrorReply>) -> bool {
+    let is_conditional = request.series == Some((Operation::Write, types::Consistency::Serial));
+    match done.as_ref().map_err(|error| &error.kind) {
+        Ok(done) => done.is_final,
+        Err(ErrorKind::WriteTimeout { write_type, .. }) => {
+            is_conditional || *write_type == wire::WriteType::Batch
+        }
+        Err(kind) => matches!(kind, ErrorKind::CasWriteUnknown { .. }),
     }
 }
 

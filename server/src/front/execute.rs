@@ -1,17 +1,16 @@
 //! Executes the plans that need a future: pages, metadata changes, and the reads and writes that
 //! callbacks cannot finish.
 
-use std::sync::Arc;
-
 use plan::{
     ChangesRead, ConditionalPlan, ConflictsOp, NodeQuery, ReadPartitionPlan, ReadRowPlan, RolePlan,
     SchemaPlan, TruncatePlan, WritePlan,
 };
-use schema::{MetadataChange, RangeRead};
+use schema::MetadataChange;
 use tokio::time::Instant;
 use wire::ErrorReply;
 
 use super::memory::MemoryPermit;
+use super::nearest::read_nearest;
 use super::point_read::FirstRound;
 use super::request::{Done, InFlightRequest, Outcome, RequestContext};
 use super::write::ReadyWrites;
@@ -132,29 +131,34 @@ impl Front {
         plan: &mut ReadPartitionPlan,
         coordinator: &Coordinator,
     ) -> Result<Option<MemoryPermit>, ErrorReply> {
-        let ReadPartitionPlan { ref table, order, level, ref mut page, ref serial_key } = *plan;
         let mut deadline = coordinator.read_deadline();
-        let mut memory = None;
-        while let Some(round) = page.next_round() {
-            let read = RangeRead {
-                table: Arc::clone(table),
-                tokens: round.tokens,
-                range: round.range,
-                rows_max: round.rows_max,
-                order,
-                level,
-            };
-            let merged = match serial_key {
-                Some(key) => {
-                    let merged = Box::pin(self.parts.serial.read_range(key, &read, deadline)).await;
-                    Ok(merged.map_err(|error| errors::of_serial_read(&error))?)
+        let (mut memory, mut search) = (None, None);
+        if let Some(nearest) = plan.nearest.take() {
+            Box::pin(read_nearest(plan, &nearest, coordinator, deadline)).await?;
+            memory = self.memory.share(plan.page.bytes())?;
+            deadline = coordinator.read_deadline();
+        }
+        while let Some(round) = plan.page.next_round() {
+            let may_search = !round.is_static() && !plan.searches.is_empty();
+            let read = plan.range_read(round);
+            let ReadPartitionPlan { table, page, serial_key, searches, .. } = &mut *plan;
+            if let Some(key) = serial_key {
+                Box::pin(self.read_page_serially((table, key), read.order, page, deadline)).await?;
+            } else {
+                if may_search && search.is_none() {
+                    search = Box::pin(coordinator.most_selective(&read, searches)).await.cloned();
                 }
-                None => coordinator.read_range(&read, deadline).await,
-            };
-            match merged {
-                Ok(merged) => page.on_rows(merged.rows, merged.resume_after)?,
-                Err(ReadError::Timeout { .. }) if page.on_late() => break,
-                Err(error) => return Err(errors::of_read(&error)),
+                let merged = match search.as_ref().filter(|_| may_search) {
+                    Some(it) => Box::pin(coordinator.read_matching(&read, it, deadline)).await,
+                    None => coordinator.read_range(&read, deadline).await.map(Some),
+                };
+                match merged {
+                    Ok(Some(merged)) => page.on_rows(merged.rows, merged.resume_after)?,
+                    // The rest of the page is scanned.
+                    Ok(None) => searches.clear(),
+                    Err(ReadError::Timeout { .. }) if page.on_late() => break,
+                    Err(error) => return Err(errors::of_read(&error)),
+                }
             }
             drop(memory.take());
             memory = self.memory.share(page.bytes())?;

@@ -132,14 +132,15 @@ pub(super) struct Done {
     pub(super) warnings: Vec<String>,
     /// The written table, if the client is warned about siblings in it.
     pub(super) collects: Option<Arc<Table>>,
-    /// Whether the request was a logged batch, which must not be executed again.
-    pub(super) is_logged: bool,
+    /// Whether the request was a logged batch or an applied conditional statement, which must not
+    /// be executed again.
+    pub(super) is_final: bool,
     /// Accounts for large rows.
     pub(super) memory: Option<MemoryPermit>,
 }
 
 impl From<Outcome> for Done {
     fn from(outcome: Outcome) -> Self {
-        Self { outcome, warnings: Vec::new(), collects: None, is_logged: false, memory: None }
+        Self { outcome, warnings: Vec::new(), collects: None, is_final: false, memory: None }
     }
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use plan::{
-    ConflictsOp, HintStats, LocalRows, NodeQuery, NodeTable, RepairPair, RepairStats, TableSize,
-    records,
+    ConflictsOp, HintStats, IndexStats, LocalRows, NodeQuery, NodeTable, RepairPair, RepairStats,
+    TableSize, records,
 };
 use repair::completeness::CompletenessByPeer;
 use schema::{Order, Table};
@@ -45,6 +45,9 @@ pub trait NodeViews: fmt::Debug + Send + Sync {
 
     /// Returns the disk usage of each table.
     fn table_sizes(&self) -> Vec<TableSize>;
+
+    /// Returns the state of each secondary index on this node.
+    fn indexes(&self) -> Vec<IndexStats>;
 }
 
 impl Front {
@@ -99,6 +102,8 @@ impl Front {
             NodeTable::Clients => records::clients(&self.parts.clients.all()),
             NodeTable::SlowQueries => records::slow_queries(&self.slow.all()),
             NodeTable::DiskUsage => records::disk_usage(&views.table_sizes()),
+            NodeTable::Indexes => records::indexes(&views.indexes()),
+            NodeTable::BuiltIndexes => records::built_indexes(&views.indexes()),
             NodeTable::Settings => records::settings(&self.parts.config.settings()),
             // These tables have their own paths; see `conflicts` and `replica_rows`.
             NodeTable::Conflicts | NodeTable::Replicas => Vec::new(),

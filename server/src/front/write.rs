@@ -17,7 +17,7 @@ use futures::stream::FuturesUnordered;
 use plan::{Changes, ChangesOp, ChangesRead, ResultFormat, WritePlan};
 use schema::{Order, PartitionWrite, RangeRead, RowCopy, RowKey, RowRead, Table};
 use types::Consistency;
-use wire::{ErrorKind, ErrorReply, WriteType};
+use wire::{ErrorKind, ErrorReply};
 
 use super::request::{Done, Outcome};
 use super::static_row::Returning;
@@ -186,18 +186,7 @@ impl ReadyWrites {
             }
             _ => Outcome::Void,
         };
-        Done { outcome, warnings, collects, is_logged, memory: None }
-    }
-}
-
-/// Whether the request was a batch that has been logged, and so must not be executed again. Its
-/// rows in tables that were truncated meanwhile are gone, as if the batch had run first.
-pub(super) fn is_logged(done: &Result<Done, ErrorReply>) -> bool {
-    match done {
-        Ok(done) => done.is_logged,
-        Err(error) => {
-            matches!(error.kind, ErrorKind::WriteTimeout { write_type: WriteType::Batch, .. })
-        }
+        Done { outcome, warnings, collects, is_final: is_logged, memory: None }
     }
 }
 

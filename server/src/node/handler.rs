@@ -7,6 +7,7 @@
 mod batches;
 mod metadata;
 mod rows;
+mod search;
 mod upkeep;
 
 use std::net::SocketAddr;
@@ -207,6 +208,10 @@ impl PeerHandler {
                 self.read_range(from.host, &received, range, PageForm::Unshadowed { may_abridge })
                     .await
             }
+            PeerRequest::Search => self.search(&received.body, wait).await,
+            PeerRequest::ReadSelected(range) => {
+                self.read_selected(from.host, range, received.body, wait).await
+            }
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
             PeerRequest::Exchange { table, table_epoch, is_fenced, made_us } => {
@@ -302,6 +307,8 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::ReadRow { .. }
         | PeerRequest::ReadRange(_)
         | PeerRequest::SeekRange { .. }
+        | PeerRequest::Search
+        | PeerRequest::ReadSelected(_)
         | PeerRequest::Hint { .. }
         | PeerRequest::Exchange { .. }
         | PeerRequest::CompareTables { .. }
@@ -349,6 +356,8 @@ fn work(received: &ReceivedRequest) -> String {
             let digest = if range.digest { "a digest of " } else { "" };
             format!("{digest}up to {} rows of a range", range.rows_max)
         }
+        PeerRequest::Search => "a search of an index".to_owned(),
+        PeerRequest::ReadSelected(_) => "the rows that an index has found".to_owned(),
         PeerRequest::Hint { .. } => "hints to keep".to_owned(),
         _ => format!("{bytes} bytes"),
     }

@@ -38,6 +38,7 @@ use crate::trace::{TraceLimits, Traces};
 use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, AntiEntropyParts};
 use crate::upkeep::gossip::Heartbeat;
 use crate::upkeep::handoff::{HandOff, HandOffProgress};
+use crate::upkeep::index::IndexWorker;
 use crate::upkeep::membership::{FormationSettings, MemberAddress, Membership, Phase};
 use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
 use crate::upkeep::purge::{PurgeCounters, PurgeWorker};
@@ -330,6 +331,16 @@ impl Parts {
             age: self.config.gc.age,
             counters: Arc::clone(&self.purged),
             faults: self.config.faults(),
+        }
+    }
+
+    pub(super) fn index_worker(&self) -> IndexWorker {
+        IndexWorker {
+            cluster: Arc::clone(&self.cluster),
+            replica: Arc::clone(&self.replica),
+            clock: Arc::clone(&self.clock),
+            sweep_interval: self.config.repair.scrub_interval,
+            graph_bytes_max: self.config.indexes.vector_bytes_max.as_len(),
         }
     }
 

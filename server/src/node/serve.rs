@@ -296,6 +296,7 @@ impl Parts {
         let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
         let receipt_age = self.config.counters.receipt_age;
         jobs.start_on(&bulk, "receipts", upkeep::receipts::run(replica, clock, receipt_age));
+        jobs.start_on(&bulk, "indexes", self.index_worker().run());
         let moves = self.moves(front);
         jobs.start_on(&bulk, "moves", async move { moves.run().await });
         let anti_entropy = Arc::clone(&self.anti_entropy);

@@ -245,6 +245,12 @@ pub enum PeerRequest {
     Paxos,
     /// Lists the ring partitions of each table in which the node has voted.
     PaxosGroups,
+    /// Searches a secondary index. Like the next one, it is sent only if an index exists, which
+    /// needs `Feature::Indexes`. Body: the search.
+    Search,
+    /// Like [`PeerRequest::ReadRange`], for several ranges. Body: a [`RowList`] with the start and
+    /// the end of each. The end is empty if the range contains only its start.
+    ReadSelected(RangeRequest),
 }
 
 /// The parameters of a request for a page of rows.
@@ -339,6 +345,8 @@ pub enum PeerAnswer {
     Report,
     /// Body: the outcome of a conditional statement, an acceptor's reply or a list of groups.
     Paxos,
+    /// Body: the keys that a search has found, or that the rows must be scanned.
+    Candidates,
 }
 
 /// Why a node rejected a request. Nothing was done.

@@ -373,8 +373,9 @@ impl Proposals {
         let can_decode = |to: &Member| match &named.change {
             MetadataChange::JoinInOrder(_) => false,
             change => {
-                !change.names_merge()
-                    || self.cluster.supports(to.host, Feature::MergeTables) == Some(true)
+                let supports = |feature| self.cluster.supports(to.host, feature) == Some(true);
+                (!change.names_merge() || supports(Feature::MergeTables))
+                    && (!change.names_index() || supports(Feature::Indexes))
             }
         };
         let Some(to) = self.lowest_acceptor().filter(can_decode) else {
@@ -418,7 +419,9 @@ impl Proposals {
         let known = snapshot.value.clone();
         let needs_new_nodes = known.is_readable_by_all()
             && change.apply_within(&known, id, limits).is_ok_and(|next| !next.is_readable_by_all());
-        if needs_new_nodes || (change.names_merge() && !known.schema.uses_merge()) {
+        let needs_feature = (change.names_merge() && !known.schema.uses_merge())
+            || (change.names_index() && !known.schema.uses_indexes());
+        if needs_new_nodes || needs_feature {
             // A node that was just upgraded does not know yet which peers run an older release.
             self.cluster.snapshot_with_liveness(self.clock.as_ref()).await;
         }
@@ -428,6 +431,9 @@ impl Proposals {
                 let next = change.apply_within(&current, id, limits)?;
                 if next.schema.uses_merge() && !current.schema.uses_merge() {
                     self.require(Feature::MergeTables, &next.members)?;
+                }
+                if next.schema.uses_indexes() && !current.schema.uses_indexes() {
+                    self.require(Feature::Indexes, &next.members)?;
                 }
                 if !next.is_readable_by_all() && current.is_readable_by_all() {
                     self.require_new_format(&next)?;

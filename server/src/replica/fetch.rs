@@ -118,12 +118,7 @@ impl Reader<'_> {
         if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
-        let mut scan = Scan {
-            conflict,
-            page: PageBuilder::default(),
-            rows_max: (rows_max as usize).max(1),
-            bytes: 0,
-        };
+        let mut scan = Scan::new(conflict, rows_max);
         let mut damage = None;
         let scanned = self.replica.engine.scan_in(
             self.tier,
@@ -208,16 +203,21 @@ impl Reader<'_> {
 }
 
 /// A page being filled.
-struct Scan {
+pub(super) struct Scan {
     conflict: Conflict,
-    page: PageBuilder,
+    pub(super) page: PageBuilder,
     rows_max: usize,
     bytes: usize,
 }
 
 impl Scan {
+    pub(super) fn new(conflict: Conflict, rows_max: u32) -> Self {
+        let rows_max = (rows_max as usize).max(1);
+        Self { conflict, page: PageBuilder::default(), rows_max, bytes: 0 }
+    }
+
     /// Adds the next entry to the page, or ends the page if it is full.
-    fn take(&mut self, key: &[u8], value: &[u8]) -> Result<ControlFlow<()>, CopyError> {
+    pub(super) fn take(&mut self, key: &[u8], value: &[u8]) -> Result<ControlFlow<()>, CopyError> {
         let is_head = self.conflict == Conflict::Lww && kind_of(value) == Some(Kind::Ranges);
         let is_full = !is_head && self.page.row_count() >= self.rows_max;
         if is_full || self.bytes >= PAGE_BYTES_MAX {

@@ -10,7 +10,9 @@
 //! Invariant: a proposal is stored outside the rows until it is chosen. No vote is reported before
 //! its fsync.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, BufMut, Bytes};
 use ring::StoreId;
@@ -92,6 +94,20 @@ pub enum VoteFailure {
     Write(WriteFailure),
 }
 
+/// The promised ballot of each group that has voted since the start, and whether its term is
+/// established. Each statement checks that, so it is kept in memory.
+///
+/// Invariant: a higher ballot is noted before its batch is visible, and a term is noted as
+/// established only after its fsync.
+#[derive(Debug, Clone, Default)]
+pub(super) struct CurrentTerms(Arc<Mutex<BTreeMap<GroupId, (Ballot, bool)>>>);
+
+impl CurrentTerms {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Ballot, bool)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl GroupId {
     /// Names the group of a ring partition of a table epoch.
     pub fn new(table_epoch: TableEpoch, partition: u16) -> Self {
@@ -141,10 +157,20 @@ impl Replica {
         };
         let replaces_damage = self.has_lost_data();
         let (sender, receiver) = oneshot::channel();
-        let voting = Voting { group, vote, apply, is_current, replaces_damage };
+        let terms = self.current_terms.clone();
+        let voting =
+            Voting { group, terms: terms.clone(), vote, apply, is_current, replaces_damage };
         let is_early = self.faults.on(Fault::AcceptBeforeFsync);
-        self.commits.submit_with_callback(voting, Voted { sender: Some(sender), is_early });
+        self.commits
+            .submit_with_callback(voting, Voted { group, terms, sender: Some(sender), is_early });
         receiver.await.unwrap_or(Err(VoteFailure::Write(WriteFailure::Store)))
+    }
+
+    /// Returns the ballot of a group's established term, if no higher one was promised. It may also
+    /// return `None` for a term that is current.
+    pub fn current_term(&self, group: GroupId) -> Option<Ballot> {
+        let (ballot, is_established) = *self.current_terms.lock().get(&group)?;
+        is_established.then_some(ballot)
     }
 
     /// Reads the committed state of a group. Returns `None` if it is unreadable.
@@ -193,12 +219,18 @@ impl Replica {
         groups: Vec<GroupId>,
         is_obsolete: impl Fn(GroupId) -> bool + Send + 'static,
     ) -> Result<(), CommitError> {
-        self.commits.commit(Forget { groups, is_obsolete }).await
+        let forgotten = self.commits.commit(Forget { groups: groups.clone(), is_obsolete }).await;
+        let mut terms = self.current_terms.lock();
+        for group in &groups {
+            terms.remove(group);
+        }
+        forgotten
     }
 }
 
 struct Voting<F> {
     group: GroupId,
+    terms: CurrentTerms,
     vote: Vote,
     /// The rows of a proposal.
     apply: Option<Apply<Rule>>,
@@ -246,6 +278,11 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
                 }
             }
         }
+        if let Some(promised) = state.promised() {
+            let mut terms = self.terms.lock();
+            let known = terms.entry(self.group).or_insert((promised, false));
+            *known = (promised, *known == (promised, true));
+        }
         let record = encode(&state);
         if state.promised().is_some() && stored.flatten().is_none_or(|stored| stored != record) {
             view.put(Family::Local, key, record);
@@ -256,6 +293,8 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
 
 /// Reports the outcome of a vote.
 struct Voted {
+    group: GroupId,
+    terms: CurrentTerms,
     sender: Option<oneshot::Sender<Result<GroupState, VoteFailure>>>,
     /// Fault injection: reports before the fsync.
     is_early: bool,
@@ -268,6 +307,11 @@ impl Listener<Result<GroupState, VoteFailure>> for Voted {
     }
 
     fn on_ended(self, outcome: Result<Result<GroupState, VoteFailure>, CommitError>) {
+        if let Ok(Ok(state)) = &outcome
+            && let Some((ballot, is_established)) = self.terms.lock().get_mut(&self.group)
+        {
+            *is_established |= state.established() == Some(*ballot);
+        }
         if let Some(sender) = self.sender {
             // The proposer may have stopped waiting.
             let _ = sender.send(outcome.unwrap_or_else(|it| Err(VoteFailure::Write(it.into()))));
@@ -305,7 +349,11 @@ impl From<Rejected> for VoteFailure {
 }
 
 fn encode(state: &GroupState) -> Vec<u8> {
-    let record = postcard::to_extend(state, vec![VERSION]);
+    let proposals =
+        state.proposals().iter().map(|it| RECORD_BYTES + it.key.len() + it.value.rows.len());
+    let mut record = Vec::with_capacity(RECORD_BYTES + proposals.sum::<usize>());
+    record.push(VERSION);
+    let record = postcard::to_extend(state, record);
     let mut record = record.expect("serializing to memory cannot fail");
     record.put_u32(crc32fast::hash(&record));
     record

@@ -107,11 +107,8 @@ impl Serial {
             Ok(differing)
         };
         let rows = replica.read(read).await.map_err(|_| Failure::Damaged)?;
-        let state = replica.group_state(group.id).ok_or(Failure::Damaged)?;
-        let is_established = state.established() == Some(ballot)
-            || self.coordinator.faults.on(Fault::KeepOldProposals);
-        let is_recorded = is_established && state.promised() == Some(ballot);
-        if !is_recorded || !replica.store_identity().is_confirmed {
+        if replica.current_term(group.id) != Some(ballot) || !replica.store_identity().is_confirmed
+        {
             self.vote(group, Vote::Establish(ballot)).await?;
         }
         Ok(Reply::Rows(rows))

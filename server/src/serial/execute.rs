@@ -8,13 +8,13 @@
 //! The statements share the read and the proposal. Each is evaluated on the result of the earlier
 //! ones, and all are answered together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use plan::{ConditionalPlan, DecideError, Decision, FoundRows};
-use schema::{Order, RowKey};
+use schema::{Order, RowCopy, RowKey};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use types::Consistency;
@@ -81,19 +81,20 @@ impl Serial {
             Ok(group) => group,
             Err(error) => return refuse(statements, &error),
         };
-        let term = match self.term(&group).await {
+        let deadline = statements.iter().map(|it| it.statement.deadline).max();
+        let term = match self.term(&group, deadline.unwrap_or_else(|| self.step_deadline())).await {
             Ok(term) => term,
             Err(error) => return self.retry_or_refuse(statements, error).await,
         };
         let mut found = FoundRows::default();
         // A statement with ranges runs alone.
-        let page = match self.read_ranges(&group, &statements[0].statement, &mut found).await {
+        let page = match self.read_ranges_of(&group, &statements[0].statement, &mut found).await {
             Ok(page) => page,
             Err(error) => return refuse(statements, &error),
         };
         let keys: BTreeSet<Bytes> =
             statements.iter().flat_map(|it| it.statement.rows()).cloned().collect();
-        let differing = match self.read(&term, keys.into_iter(), &mut found).await {
+        let differing = match self.read_for_proposal(&term, keys, &mut found).await {
             Ok(differing) => differing,
             Err(error) => {
                 self.end_term(&term, error);
@@ -135,21 +136,21 @@ impl Serial {
 
     /// Returns the page that a statement selects, or merges the ranges that it deletes into `found`.
     /// The read of single rows then confirms the term.
-    async fn read_ranges(
+    async fn read_ranges_of(
         &self,
         group: &Group,
         statement: &Statement,
         found: &mut FoundRows,
     ) -> Result<Option<Verdict>, SerialError> {
         let Some(plan) = statement.plan() else {
-            return self.read_selected_page(&group.table, statement).await;
+            return self.read_selected_ranges(&group.table, statement).await;
         };
         let (mut rows, mut bytes) = (0, 0);
         for mut range in plan.ranges().iter().cloned() {
             loop {
-                let (key, rest) = (&statement.key, range.clone());
+                let rest = range.clone();
                 let page = self
-                    .read_page(&group.table, key, rest, Order::Forward, RANGE_PAGE_ROWS)
+                    .read_page(&group.table, statement, rest, Order::Forward, RANGE_PAGE_ROWS)
                     .await?;
                 for (key, row) in page.rows {
                     (rows, bytes) = (rows + 1, bytes + key.len() + row.bytes());
@@ -167,6 +168,22 @@ impl Serial {
             }
         }
         Ok(None)
+    }
+
+    /// Reads the rows at `keys`, and returns the keys whose copies differ. If these rows are too large
+    /// to be sent with a proposal, they are repaired now.
+    async fn read_for_proposal(
+        self: &Arc<Self>,
+        term: &Term,
+        keys: BTreeSet<Bytes>,
+        found: &mut FoundRows,
+    ) -> Result<Vec<Bytes>, TermError> {
+        let differing = self.read(term, keys.into_iter(), found).await?;
+        let rows = differing.iter().filter_map(|key| found.get(key));
+        if rows.map(RowCopy::bytes).sum::<usize>() <= SHARED_BYTES_MAX {
+            return Ok(differing);
+        }
+        Box::pin(self.repair(term, &differing, found)).await.map(|()| Vec::new())
     }
 
     /// Evaluates statements in order, and merges what they write into `found`. Also returns the
@@ -237,10 +254,13 @@ impl Serial {
         differing: &[Bytes],
     ) -> Result<Option<Commits>, TermError> {
         let mut rows = RowList::default();
-        for (key, row) in found.written() {
-            rows.push(&key, &row);
-        }
-        if !rows.is_empty() {
+        let mut written: BTreeMap<_, _> = found.written().into_iter().collect();
+        if !written.is_empty() {
+            // The proposal also repairs the rows on which the conditions were evaluated.
+            written.extend(encode_rows(differing.iter(), found, &mut 0));
+            for (key, row) in &written {
+                rows.push(key, row);
+            }
             let made_us = self.coordinator.clock.wall_us();
             let value = ProposedRows { made_us, rows: rows.into_body() };
             return self.propose(term, key.as_bytes().clone(), value, true).await.map(Some);

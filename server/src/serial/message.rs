@@ -11,6 +11,9 @@ use super::group::Membership;
 use super::select::Selection;
 use crate::replica::{GroupId, GroupState, Vote, VoteFailure, WriteFailure};
 
+/// Most messages fit a buffer of this size, which then never grows.
+const USUAL_BYTES: usize = 512;
+
 /// A request from a proposer to an acceptor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Message {
@@ -101,7 +104,8 @@ pub(super) struct GroupList {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_stdvec(value).expect("serializing to memory cannot fail").into()
+    let encoded = postcard::to_extend(value, Vec::with_capacity(USUAL_BYTES));
+    encoded.expect("serializing to memory cannot fail").into()
 }
 
 impl From<WriteFailure> for Failure {

@@ -94,6 +94,8 @@ impl Serial {
             round.until(|it| term.voters.is_quorum(&it.committed) && has_own(it)).await?;
         }
         term.progress().finish(sequence);
+        // These replicas have the rows, so the next read will not find them behind.
+        term.responders().clone_from(&round.committed);
         term.needs_release.store(true, Ordering::Release);
         let (sender, commits) = watch::channel(round.committed.clone());
         let replicas = term.group.replicas().into();

@@ -83,7 +83,7 @@ impl Statement {
         let (written, selected): (&[RowKey], &[Bytes]) = match &self.action {
             Action::Write(plan) => (plan.rows(), &[]),
             Action::Read(Selection::Rows(keys)) => (&[], keys),
-            Action::Read(Selection::Range { .. }) => (&[], &[]),
+            Action::Read(Selection::Ranges { .. }) => (&[], &[]),
         };
         written.iter().map(RowKey::as_bytes).chain(selected)
     }
@@ -92,7 +92,7 @@ impl Statement {
     fn has_ranges(&self) -> bool {
         match &self.action {
             Action::Write(plan) => !plan.ranges().is_empty(),
-            Action::Read(selection) => matches!(selection, Selection::Range { .. }),
+            Action::Read(selection) => matches!(selection, Selection::Ranges { .. }),
         }
     }
 }

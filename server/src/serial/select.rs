@@ -12,16 +12,22 @@ use types::Consistency;
 use super::execute::Verdict;
 use super::message::Failure;
 use super::queue::{Action, Statement};
-use super::{Serial, SerialError};
+use super::{PartitionView, Serial, SerialError};
 use crate::coord::{MergedPage, ReadError};
+
+/// The maximum number of ranges that are read at one instant.
+const RANGES_MAX: usize = 256;
+
+/// A read of ranges ends with the row that takes it to this size.
+const VIEW_BYTES_MAX: usize = 4 << 20;
 
 /// What a SERIAL read asks the proposer for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Selection {
     /// The rows with these keys.
     Rows(Vec<Bytes>),
-    /// One page of a key range.
-    Range { start: Bytes, end: Option<Bytes>, rows_max: u32, is_reverse: bool },
+    /// The static row, and the first rows of key ranges, each given by its start and its end.
+    Ranges { ranges: Vec<(Bytes, Option<Bytes>)>, rows_max: u32, is_reverse: bool },
 }
 
 impl Serial {
@@ -39,60 +45,89 @@ impl Serial {
         Ok(self.select(conflict, partition, Selection::Rows(keys), deadline).await?.rows)
     }
 
-    /// Reads one round of a range in a CQL partition at one instant.
+    /// Reads the static row and the first `rows_max` rows of `ranges` at one instant. The ranges
+    /// belong to one CQL partition and are in read order.
     ///
     /// # Errors
     /// [`SerialError`].
-    pub async fn read_range(
+    pub async fn read_ranges(
         self: &Arc<Self>,
-        partition: &PartitionPrefix,
-        read: &RangeRead,
+        (table, partition): (&Table, &PartitionPrefix),
+        (ranges, order): (impl Iterator<Item = KeyRange>, Order),
+        rows_max: u32,
         deadline: Instant,
-    ) -> Result<MergedPage, SerialError> {
-        let selection = Selection::Range {
-            start: read.range.start().clone(),
-            end: read.range.end().cloned(),
-            rows_max: read.rows_max,
-            is_reverse: read.order == Order::Reverse,
+    ) -> Result<PartitionView, SerialError> {
+        let ranges: Vec<_> = ranges.filter(|it| !it.is_empty()).take(RANGES_MAX).collect();
+        let selection = Selection::Ranges {
+            ranges: ranges.iter().map(|it| (it.start().clone(), it.end().cloned())).collect(),
+            rows_max,
+            is_reverse: order == Order::Reverse,
         };
-        self.select(read.table.conflict, partition, selection, deadline).await
+        let page = self.select(table.conflict, partition, selection, deadline).await?;
+        Ok(PartitionView::new(partition, ranges, order, rows_max, page))
     }
 
-    /// On the proposer, reads the page that a statement selects, if it selects one.
-    pub(super) async fn read_selected_page(
+    /// On the proposer, reads the ranges that a statement selects, if it selects any.
+    pub(super) async fn read_selected_ranges(
         &self,
         table: &Arc<Table>,
         statement: &Statement,
     ) -> Result<Option<Verdict>, SerialError> {
-        let Action::Read(Selection::Range { start, end, rows_max, is_reverse }) = &statement.action
+        let Action::Read(Selection::Ranges { ranges, rows_max, is_reverse }) = &statement.action
         else {
             return Ok(None);
         };
-        let range = match end {
-            Some(end) => KeyRange::between(start.clone(), end.clone()),
-            None => KeyRange::from(start.clone()),
-        };
         let order = if *is_reverse { Order::Reverse } else { Order::Forward };
-        let MergedPage { rows, resume_after } =
-            self.read_page(table, &statement.key, range, order, *rows_max).await?;
-        let rows = rows.into_iter().map(|(key, row)| (key, row.encode().into())).collect();
-        Ok(Some(Verdict::Read { rows, resume_after }))
+        let encode = |(key, row): (Bytes, RowCopy)| (key, Bytes::from(row.encode()));
+        let mut rows = Vec::new();
+        if table.statics().next().is_some() {
+            let range = statement.key.partition().static_range();
+            let page = self.read_page(table, statement, range, Order::Forward, 1).await?;
+            rows.extend(page.rows.into_iter().map(encode));
+        }
+        let (mut left, mut bytes) = ((*rows_max).max(1), 0);
+        for (number, (start, end)) in ranges.iter().enumerate() {
+            let mut range = match end {
+                Some(end) => KeyRange::between(start.clone(), end.clone()),
+                None => KeyRange::from(start.clone()),
+            };
+            while !range.is_empty() {
+                let page = self.read_page(table, statement, range.clone(), order, left).await?;
+                let is_last = page.resume_after.is_none() && number + 1 == ranges.len();
+                let mut regular = page.rows;
+                regular.retain(|(key, _)| !RowKey::is_of_static_row(key));
+                let mut rest = regular.into_iter().map(encode);
+                while let Some((key, row)) = rest.next() {
+                    (left, bytes) = (left - 1, bytes + key.len() + row.len());
+                    rows.push((key.clone(), row));
+                    if left == 0 || bytes >= VIEW_BYTES_MAX {
+                        let resume_after = (!is_last || rest.len() > 0).then_some(key);
+                        return Ok(Some(Verdict::Read { rows, resume_after }));
+                    }
+                }
+                range = match (page.resume_after, order) {
+                    (None, _) => break,
+                    (Some(last), Order::Forward) => range.after(&last),
+                    (Some(last), Order::Reverse) => range.before(&last),
+                };
+            }
+        }
+        Ok(Some(Verdict::Read { rows, resume_after: None }))
     }
 
-    /// Reads a page of the CQL partition `key` from a quorum, and repairs that quorum. It is current
+    /// Reads a page of a statement's CQL partition from a quorum, and repairs that quorum. It is current
     /// only if the term is confirmed afterwards.
     pub(super) async fn read_page(
         &self,
         table: &Arc<Table>,
-        key: &RowKey,
+        Statement { key, deadline, .. }: &Statement,
         range: KeyRange,
         order: Order,
         rows_max: u32,
     ) -> Result<MergedPage, SerialError> {
         let (table, tokens) = (Arc::clone(table), key.token()..=key.token());
         let read = RangeRead { table, tokens, range, rows_max, order, level: Consistency::Serial };
-        let deadline = self.coordinator.read_deadline();
-        Box::pin(self.coordinator.read_range(&read, deadline)).await.map_err(|error| match error {
+        Box::pin(self.coordinator.read_range(&read, *deadline)).await.map_err(|error| match error {
             ReadError::TooLarge { .. } => SerialError::Invalid(error.to_string()),
             ReadError::Outdated => SerialError::TableEnded,
             _ => SerialError::Timeout,

@@ -1,13 +1,14 @@
 //! Sends a proposer's requests to the acceptors, and waits for a quorum of replies.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use ring::HostId;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::Serial;
 use super::group::Group;
@@ -16,6 +17,9 @@ use super::term::{Term, TermError};
 use crate::cluster::Feature;
 use crate::coord::Hosts;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
+
+/// A read goes to the remaining replicas if the first ones have not responded in this time.
+const SLOW_READ: Duration = Duration::from_millis(50);
 
 /// A request in flight. It ends with the acceptor and its reply, within the write timeout.
 pub(super) type Call = BoxFuture<'static, (HostId, Result<Reply, Failure>)>;
@@ -60,17 +64,30 @@ impl Serial {
 
     /// Sends `request` to the other replicas, and returns their replies as soon as they are a
     /// quorum together with this node, which must have executed the request already.
+    ///
+    /// A read goes only to the replicas that were fastest last time, unless they fail or are slow.
     pub(super) async fn ask_quorum(
         self: &Arc<Self>,
         term: &Term,
         request: &Request,
     ) -> Result<Vec<(HostId, Reply)>, TermError> {
         let ask = |host| self.ask(&term.group, host, request.clone());
-        let mut calls: FuturesUnordered<_> = self.peers(&term.group).into_iter().map(ask).collect();
+        let (mut first, mut spare) = (self.peers(&term.group), Hosts::new());
+        if let Request::Read { .. } = request {
+            let responders = term.responders();
+            (first, spare) = first.into_iter().partition(|host| responders.contains(host));
+        }
+        let mut calls: FuturesUnordered<_> = first.into_iter().map(ask).collect();
+        let slow_at = self.coordinator.clock.now() + SLOW_READ;
         let mut hosts = Hosts::from_iter([self.coordinator.cluster.me()]);
         let (mut replies, mut cause) = (Vec::new(), Failure::Uncertain);
         while !term.voters.is_quorum(&hosts) {
-            match calls.next().await {
+            let next = if spare.is_empty() {
+                calls.next().await
+            } else {
+                timeout_at(slow_at, calls.next()).await.ok().flatten()
+            };
+            match next {
                 Some((host, Ok(reply))) => {
                     hosts.push(host);
                     replies.push((host, reply));
@@ -80,9 +97,11 @@ impl Serial {
                     return Err(TermError::NoQuorum(failure));
                 }
                 Some((_, Err(failure))) => cause = failure,
-                None => return Err(TermError::NoQuorum(cause)),
+                None if spare.is_empty() => return Err(TermError::NoQuorum(cause)),
+                None => calls.extend(spare.drain(..).map(ask)),
             }
         }
+        *term.responders() = hosts[1..].into();
         Ok(replies)
     }
 

@@ -15,12 +15,13 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use ring::serial::{Ballot, Progress, Voters, recover};
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::group::Group;
 use super::message::{Failure, Reply, Request};
 use super::propose::IN_FLIGHT_MAX;
 use super::{Serial, count};
+use crate::coord::Hosts;
 use crate::faults::Fault;
 use crate::replica::{GroupId, GroupState, Vote};
 
@@ -40,6 +41,8 @@ pub(super) struct Term {
     /// Whether acceptors may still store a proposal that a quorum has committed.
     pub(super) needs_release: AtomicBool,
     progress: Mutex<Progress>,
+    /// The other replicas of the quorum that responded first to the last request.
+    responders: Mutex<Hosts>,
     is_ended: AtomicBool,
 }
 
@@ -69,6 +72,10 @@ struct Slot {
 impl Term {
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn responders(&self) -> MutexGuard<'_, Hosts> {
+        self.responders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn is_ended(&self) -> bool {
@@ -111,12 +118,21 @@ impl Slot {
 
 impl Serial {
     /// Returns this node's established term in a group, and starts one if necessary.
-    pub(super) async fn term(self: &Arc<Self>, group: &Group) -> Result<Arc<Term>, TermError> {
+    /// It waits for the attempts of other keys only until `deadline`.
+    pub(super) async fn term(
+        self: &Arc<Self>,
+        group: &Group,
+        deadline: Instant,
+    ) -> Result<Arc<Term>, TermError> {
         let slot = self.terms.slot(group.id);
-        let mut current = slot.term.lock().await;
+        let current = timeout_at(deadline, slot.term.lock()).await;
+        let mut current = current.map_err(|_| TermError::NoQuorum(Failure::Uncertain))?;
         let is_usable = |it: &&Arc<Term>| !it.is_ended() && it.group.membership == group.membership;
         if let Some(term) = current.as_ref().filter(is_usable) {
             return Ok(Arc::clone(term));
+        }
+        if self.leaves_proposing_to_others(group) {
+            return Err(TermError::Local(Failure::NoSpace));
         }
         let term = Arc::new(Box::pin(self.start_term(&slot, group, group.voters())).await?);
         Ok(Arc::clone(current.insert(term)))
@@ -150,6 +166,14 @@ impl Serial {
         }
     }
 
+    /// Whether this node's disk is nearly full, and a later replica can propose instead. A term of
+    /// this node would preempt that replica, and end at its first write.
+    fn leaves_proposing_to_others(&self, group: &Group) -> bool {
+        let me = self.coordinator.cluster.me();
+        let mut later = group.proposers().iter().skip_while(|host| **host != me).skip(1);
+        self.coordinator.replica.engine().room().is_err() && later.any(|it| self.is_reachable(*it))
+    }
+
     async fn start_term(
         self: &Arc<Self>,
         slot: &Slot,
@@ -162,8 +186,11 @@ impl Serial {
             sleep(BACKOFF_MIN + self.coordinator.random.up_to(BACKOFF_JITTER)).await;
         }
         let promised = replica.group_state(group.id).and_then(|state| state.promised());
-        let counter = promised.max(rival).map_or(0, |seen| seen.counter).saturating_add(1);
-        let (since, store) = (group.membership.since, replica.store_identity().store);
+        let seen = promised.max(rival);
+        let counter = seen.map_or(0, |seen| seen.counter).saturating_add(1);
+        // A forced reform of the cluster can lower the metadata epoch.
+        let since = group.membership.since.max(seen.map_or(0, |seen| seen.since));
+        let store = replica.store_identity().store;
         let term = Term {
             group: group.clone(),
             voters,
@@ -171,6 +198,7 @@ impl Serial {
             window: Semaphore::new(IN_FLIGHT_MAX as usize),
             needs_release: AtomicBool::new(false),
             progress: Mutex::default(),
+            responders: Mutex::default(),
             is_ended: AtomicBool::new(false),
         };
         if let Err(error) = self.establish(&term).await {

@@ -69,7 +69,10 @@ impl Serial {
             Some(state) => {
                 proposals.extend(state.proposals().iter().map(|it| (id, it.ballot, it.sequence)));
             }
-            None => tracing::error!(group = ?id, "a Paxos record is damaged: it casts no votes"),
+            None => tracing::error!(
+                group = ?id,
+                "a Paxos record is damaged and casts no votes: rebuild this node's data directory"
+            ),
         });
         if let Err(error) = scanned {
             tracing::warn!(%error, "could not read the Paxos records, will retry");

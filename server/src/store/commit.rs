@@ -20,6 +20,7 @@
 //! core of the loop, which tests run without a queue or thread. This module does not read the
 //! clock.
 
+mod index;
 mod job;
 mod queue;
 mod removal;
@@ -32,6 +33,7 @@ use repair::bucket::Slice;
 use ring::StoreId;
 use schema::TableEpoch;
 
+pub use index::{BuildIndex, CleanIndex, CreateIndex, DropIndex};
 pub use job::{Job, Listener};
 pub use queue::{CommitHandle, CommitLoop, Pending, QueueLimits, queue};
 pub use removal::Removal;
@@ -39,6 +41,7 @@ pub use removal::Removal;
 use super::OpenStore;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
 use super::identity::{EpochError, Identity, RenewalReason, StoreIdentity};
+use super::index::Indexes;
 use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
 use crate::faults::{Fault, Faults};
@@ -73,6 +76,7 @@ pub struct View<'a> {
     peers: &'a mut PeerEpochs,
     counters: &'a CommitCounters,
     marks: &'a Marks,
+    indexes: &'a Indexes,
     emptied: &'a mut Vec<(TableEpoch, Slice)>,
     sequence: u64,
 }
@@ -291,6 +295,7 @@ pub struct Committer {
     peers: PeerEpochs,
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
+    indexes: Arc<Indexes>,
     /// The slices covered by the range deletions of the pending group.
     emptied: Vec<(TableEpoch, Slice)>,
     faults: Faults,
@@ -303,7 +308,18 @@ impl Committer {
         let OpenStore { engine, identity } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
         let (counters, marks, emptied) = (Arc::default(), Arc::default(), Vec::new());
-        Ok(Self { engine, identity, peers, counters, marks, emptied, faults, failure: None })
+        let indexes = Arc::new(Indexes::load(engine.as_ref())?);
+        Ok(Self {
+            engine,
+            identity,
+            peers,
+            counters,
+            marks,
+            indexes,
+            emptied,
+            faults,
+            failure: None,
+        })
     }
 
     /// The store's current identity.
@@ -434,6 +450,7 @@ impl Committer {
             peers: &mut self.peers,
             counters: &self.counters,
             marks: &self.marks,
+            indexes: &self.indexes,
             emptied: &mut self.emptied,
             batch,
         }
@@ -448,6 +465,7 @@ impl Committer {
             }
             durability = Durability::Unsynced;
         }
+        self.indexes.stage(batch, self.faults);
         self.peers.stage(batch);
         self.identity.stage(batch);
         if batch.is_empty() {
@@ -457,7 +475,9 @@ impl Committer {
         // Raise the marks after a failed commit too, because the batch may have been applied.
         let sequence = self.engine.sequence();
         self.marks.raise(batch, self.emptied.drain(..), sequence);
+        self.indexes.committed(batch);
         committed?;
+        self.indexes.forget_dropped(batch);
         self.peers.committed();
         if self.identity.committed()? {
             count(&self.counters.lease_renewals, 1);

@@ -34,8 +34,9 @@ use crate::durations::Durations;
 pub enum Family {
     /// The rows of all tables, in the order of [`schema::RowKey`].
     Rows,
-    /// Purge confirmations, which can be collected again if they are lost. The dirty marks that
-    /// gave the family its name are kept in memory, see [`super::marks`].
+    /// What can be derived again if it is lost: purge confirmations, and the entries of
+    /// [secondary indexes](super::index). The dirty marks that gave the family its name are kept in
+    /// memory, see [`super::marks`].
     Marks,
     /// Hints: the rows that unresponsive replicas have missed.
     Hints,
@@ -208,6 +209,17 @@ pub struct Space {
 /// The callback for each row of a scan. Returns whether to continue.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Where [`Engine::seek_keys`] continues.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Seek {
+    /// At the next key.
+    Next,
+    /// At the first key that is not less than this one, which must be greater than the current key.
+    To(Vec<u8>),
+    /// Nowhere.
+    Stop,
+}
+
 /// [`Family::Rows`] at one point in time, for a read that consists of several scans.
 pub trait RowSnapshot {
     /// The [`Engine::sequence`] at that time.
@@ -273,6 +285,15 @@ pub trait Engine: Send + Sync + 'static {
     ) -> Result<(), EngineError> {
         self.scan_in(Tier::Disk, family, range, order, visit)
     }
+
+    /// Passes keys of `range` to `visit` in ascending order, beginning with the first. Like a scan,
+    /// it reads one snapshot, and `visit` must not call the engine.
+    fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError>;
 
     /// Takes a snapshot of the rows. The caller must not call the engine until it has dropped the
     /// snapshot, which may hold a lock.

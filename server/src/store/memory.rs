@@ -25,7 +25,7 @@ use schema::{KeyRange, Order};
 use super::directory::Directory;
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Space, StoreOp, Tier, Visitor,
+    RowSnapshot, Seek, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use record::{decode, encode};
@@ -288,6 +288,25 @@ impl Engine for MemoryEngine {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         self.for_read()?.scan_in(tier, family, range, order, visit)
+    }
+
+    fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError> {
+        let state = self.for_read()?;
+        let stored = &state.visible[family.index()];
+        let mut keys = stored.range(range.start().clone()..);
+        while let Some((key, _)) = keys.next().filter(|(key, _)| range.contains(key)) {
+            match visit(key) {
+                Seek::Next => {}
+                Seek::To(key) => keys = stored.range(Bytes::from(key)..),
+                Seek::Stop => break,
+            }
+        }
+        Ok(())
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {

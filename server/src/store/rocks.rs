@@ -40,7 +40,7 @@ use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Space, StoreOp, Tier, Visitor,
+    RowSnapshot, Seek, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
@@ -319,17 +319,13 @@ impl RocksEngine {
         family: Family,
         range: &KeyRange,
         order: Order,
-        mut options: ReadOptions,
+        options: ReadOptions,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         if range.is_empty() {
             return Ok(());
         }
-        options.set_iterate_lower_bound(range.start().to_vec());
-        if let Some(end) = range.end() {
-            options.set_iterate_upper_bound(end.to_vec());
-        }
-        let mut rows = self.db.raw_iterator_cf_opt(self.family(family), options);
+        let mut rows = self.iterator(family, range, options);
         match order {
             Order::Forward => rows.seek_to_first(),
             Order::Reverse => rows.seek_to_last(),
@@ -346,6 +342,19 @@ impl RocksEngine {
         }
         // Only the status shows whether the iterator reached the end or an unreadable row.
         rows.status().map_err(|error| self.noted(read_error(error)))
+    }
+
+    fn iterator(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        mut options: ReadOptions,
+    ) -> rocksdb::DBRawIterator<'_> {
+        options.set_iterate_lower_bound(range.start().to_vec());
+        if let Some(end) = range.end() {
+            options.set_iterate_upper_bound(end.to_vec());
+        }
+        self.db.raw_iterator_cf_opt(self.family(family), options)
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
@@ -373,6 +382,27 @@ impl Engine for RocksEngine {
         let scan =
             |visit: &mut Visitor<'_>| self.show(family, range, order, options_for(tier), visit);
         self.read_time.measure_scan(tier, family, visit, scan)
+    }
+
+    fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        let mut keys = self.iterator(family, range, ReadOptions::default());
+        keys.seek_to_first();
+        while let Some(key) = keys.key() {
+            match visit(key) {
+                Seek::Next => keys.next(),
+                Seek::To(key) => keys.seek(key),
+                Seek::Stop => return Ok(()),
+            }
+        }
+        keys.status().map_err(|error| self.noted(read_error(error)))
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {

@@ -26,8 +26,8 @@ use schema::{KeyRange, Order};
 use tokio::sync::watch;
 
 use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, Space,
-    StoreOp, Tier, Visitor,
+    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, Seek,
+    Space, StoreOp, Tier, Visitor,
 };
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
@@ -295,6 +295,15 @@ impl Engine for RowCache {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         self.engine.scan_in(tier, family, range, order, visit)
+    }
+
+    fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError> {
+        self.engine.seek_keys(family, range, visit)
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {

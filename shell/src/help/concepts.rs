@@ -38,6 +38,19 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          Anti-entropy repairs whatever hints do not deliver; see HELP REPAIR.",
     ),
     topic(
+        &["INDEXES", "INDEX", "ANN", "LIKE"],
+        "CREATE INDEX ON table (column) USING 'sai';  SELECT … ORDER BY column ANN OF vector LIMIT \
+         n;  SELECT * FROM system_views.cluster_indexes",
+        "A secondary index finds rows by a column other than the partition key. The query returns \
+         what ALLOW FILTERING returns at the same consistency level. It works at once, and scans \
+         the table until the nodes have built the index.\n\
+         USING 'sai' serves =, IN, CONTAINS, and ranges except on text. On a vector column it \
+         serves ANN OF, which returns the most similar rows. LIKE 'prefix%' needs USING \
+         'org.apache.cassandra.index.sasi.SASIIndex'.\n\
+         A query without a partition key searches the whole ring. For a very frequent lookup, use \
+         a second table, and write both tables in one BATCH.",
+    ),
+    topic(
         &["MERGE", "MERGE TABLE", "MERGE TABLES"],
         "… WITH conflict = 'merge';  SELECT conflicts(column) …;  SHOW CONFLICTS [table [key]]",
         "A merge table returns one row for each key, and needs no contexts. A write replaces the \

@@ -81,7 +81,9 @@ impl Supervised {
         let has_exited = timeout(grace, self.child.wait()).await.is_ok();
         signal_children(Signal::KILL);
         if !self.has_own_group && !has_exited {
-            descendants(self.pid).iter().for_each(|it| _ = pidfd_send_signal(it, Signal::KILL));
+            for late in descendants(self.pid) {
+                _ = pidfd_send_signal(late, Signal::KILL);
+            }
         }
         if self.has_own_group || !has_exited {
             self.signal(Signal::KILL);

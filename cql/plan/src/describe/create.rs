@@ -1,4 +1,4 @@
-//! Generates the CREATE statements for keyspaces, tables and types.
+//! Generates the CREATE statements for keyspaces, tables, indexes and types.
 
 use std::fmt::Write;
 
@@ -8,7 +8,7 @@ use sql::{Literal, Name};
 use types::{CqlType, UserType};
 
 use crate::kept;
-use crate::system::DescribedTable;
+use crate::system::{DescribedIndex, DescribedTable, INDEX_CLASS_OPTION};
 
 /// Formats CREATE KEYSPACE. For a system keyspace, the statement is wrapped in a comment.
 pub(super) fn keyspace_text(name: &str, keyspace: Option<&Keyspace>, members: &[Member]) -> String {
@@ -54,6 +54,21 @@ pub(super) fn table_text(table: &DescribedTable<'_>) -> String {
     let name = format!("{}.{}", Name::new(table.keyspace), Name::new(table.name));
     let create = format!("CREATE TABLE {name} (\n{}\n) WITH {};", columns(table), options(table));
     if table.handling.is_none() { within_comment("Table", &name, &create) } else { create }
+}
+
+/// Formats CREATE INDEX with its class and options.
+pub(super) fn index_text(index: &DescribedIndex<'_>) -> String {
+    let [name, keyspace, table] = [index.name, index.keyspace, index.table].map(Name::new);
+    let definition = format!("INDEX {name} ON {keyspace}.{table} ({})", index.target);
+    let Some(class) = index.class().map(literal) else { return format!("CREATE {definition};") };
+    let options = index.options.iter().filter(|(name, _)| *name != INDEX_CLASS_OPTION);
+    let options = options.map(|(name, value)| format!("{}: {}", literal(name), literal(value)));
+    let options = options.collect::<Vec<_>>().join(", ");
+    if options.is_empty() {
+        format!("CREATE CUSTOM {definition} USING {class};")
+    } else {
+        format!("CREATE CUSTOM {definition} USING {class} WITH OPTIONS = {{{options}}};")
+    }
 }
 
 /// Formats CREATE TYPE with the first `fields` fields.

@@ -162,7 +162,7 @@ fn the_servers_own_tables_are_shown_within_a_comment() {
     for table in crate::system::keyspaces(&fixture.snapshot).into_iter().flat_map(|keyspace| {
         crate::system::described(&fixture.snapshot, keyspace)
             .into_iter()
-            .map(|table| format!("{}.{}", table.keyspace, table.name))
+            .map(|table| format!("{}.{}", table.keyspace, Name::new(table.name)))
             .collect::<Vec<_>>()
     }) {
         let create = create_of(&fixture, &format!("DESCRIBE TABLE {table}"));

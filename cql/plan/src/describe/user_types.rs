@@ -1,8 +1,8 @@
 //! Arranges the statements that recreate the user-defined types of a keyspace.
 //!
-//! A type in a clustering key, a set or a map key must have an order. ALTER TYPE can later add a
-//! field without one, such as a `duration`. Such a type is created without that field and those
-//! after it. They are added once everything that uses the type exists.
+//! A type in a clustering key, a set, a map key or an indexed column must have an order. ALTER TYPE
+//! can later add a field without one, such as a `duration`. Such a type is created without that
+//! field and those after it. They are added once everything that uses the type exists.
 
 use schema::Keyspace;
 use types::{CqlType, UserType};
@@ -17,8 +17,11 @@ pub(super) struct Creation<'a> {
 /// fields must be added in the reverse order.
 pub(super) fn creations(keyspace: &Keyspace) -> Vec<Creation<'_>> {
     let mut sorted = Vec::new();
-    for column in keyspace.tables.values().flat_map(|table| &table.columns) {
-        collect_sorted(&column.ty, column.kind.is_key(), &mut sorted);
+    for table in keyspace.tables.values() {
+        for column in &table.columns {
+            let is_indexed = table.indexes.iter().any(|index| index.column == column.id);
+            collect_sorted(&column.ty, column.kind.is_key() || is_indexed, &mut sorted);
+        }
     }
     for kind in keyspace.types.values().flat_map(|user| &user.kinds) {
         collect_sorted(kind, false, &mut sorted);

@@ -11,6 +11,21 @@ pub enum FilterError {
          unpredictability, use ALLOW FILTERING"
     )]
     Needed,
+    /// Like [`Self::Needed`], for a filter that new indexes would serve.
+    #[error("{}. To use an index instead: {statements}", Self::Needed)]
+    NeedsIndex {
+        /// The statements that create the indexes.
+        statements: String,
+    },
+    /// A relation on a column with a vector index.
+    #[error("Vector indexes only support ANN queries")]
+    VectorIndex,
+    /// A LIKE pattern that is empty, or has a `%` before its end.
+    #[error("LIKE on {column} supports only 'text' and 'prefix%', which must not be empty")]
+    LikePattern {
+        /// The column.
+        column: String,
+    },
     /// A relation that is not supported on any column.
     #[error("Unsupported restriction: {relation}")]
     Restriction {

@@ -8,6 +8,7 @@
 //!
 //! Lists of numbers are also accepted, because vector literals use list syntax.
 
+use schema::Similarity;
 use sql::FunctionId;
 use types::{CqlType, Value};
 
@@ -36,16 +37,14 @@ pub(super) fn similarity(
             if lengths == 0.0 {
                 return Err(refused("only non-zero vectors"));
             }
-            f64::midpoint(1.0, dot(&left, &right) / lengths)
+            Similarity::Cosine.scale(dot(&left, &right) / lengths)
         }
-        FunctionId::SimilarityDotProduct => f64::midpoint(1.0, dot(&left, &right)),
+        FunctionId::SimilarityDotProduct => Similarity::DotProduct.scale(dot(&left, &right)),
         _ => {
             let squares = left.iter().zip(&right).map(|(a, b)| (a - b) * (a - b));
-            1.0 / (1.0 + squares.sum::<f64>())
+            Similarity::Euclidean.scale(squares.sum())
         }
     };
-    #[expect(clippy::cast_possible_truncation, reason = "a similarity is a float")]
-    let similarity = similarity as f32;
     Ok(Some(similarity.to_be_bytes().to_vec()))
 }
 

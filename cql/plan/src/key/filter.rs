@@ -5,15 +5,18 @@
 //! c = 2 AND v = 'x'                         keys: all; filter: both relations
 //! ```
 //!
-//! A SELECT that needs a filter but lacks ALLOW FILTERING is rejected with Cassandra's message.
+//! A SELECT that needs a filter but lacks ALLOW FILTERING is rejected with Cassandra's message,
+//! unless indexes serve the filter (see `index`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use schema::{Column, ColumnKind, Table};
-use sql::{Comparison, Name, Relation, Select, Subject, Test};
+use schema::{Analyzer, Column, ColumnKind, IndexId, Table};
+use sql::{Comparison, Name, OrderBy, Relation, Select, Subject, Test};
 use types::CqlType;
+use types::key::TERMINATOR_BYTES;
 
+use super::index::{is_served, refusal};
 use super::relations::{Kind, Reader, columns_of_tuple};
 use super::{Choice, Limit};
 use crate::bind::{BoundValues, Expression, Markers};
@@ -35,6 +38,9 @@ pub(crate) struct FilterPlan {
 struct TestPlan {
     of: Vec<ResolvedSelector>,
     wanted: PredicatePlan,
+    /// The index that can find the rows that pass, and its text options.
+    index: Option<IndexId>,
+    analyzer: Analyzer,
 }
 
 #[derive(Debug, Clone)]
@@ -51,13 +57,15 @@ enum PredicatePlan {
     Key(Expression),
     /// A map with this key and value.
     Entry(Expression, Expression),
+    /// A LIKE pattern.
+    Like(Expression),
 }
 
 /// A relation and the columns that it restricts. A `token()` relation has no columns. A UDT field
 /// is treated as a separate column.
-struct ResolvedRelation<'r> {
-    relation: &'r Relation,
-    columns: Vec<Column>,
+pub(super) struct ResolvedRelation<'r> {
+    pub(super) relation: &'r Relation,
+    pub(super) columns: Vec<Column>,
     /// The selectors that read those columns from a row.
     of: Vec<ResolvedSelector>,
     way: RelationKind,
@@ -71,7 +79,7 @@ enum RelationKind {
     /// A lower bound, which can be combined with one upper bound.
     Lower,
     Upper,
-    /// CONTAINS or a map entry. Any number of these can be combined.
+    /// CONTAINS, LIKE or a map entry. Any number of these can be combined.
     Part,
 }
 
@@ -82,7 +90,8 @@ impl KeyPlan {
     /// Plans the key restrictions and the filter of a SELECT.
     ///
     /// # Errors
-    /// Returns [`FilterError::Needed`] if a filter is required without ALLOW FILTERING.
+    /// Returns [`FilterError::Needed`] or [`FilterError::NeedsIndex`] if there is no ALLOW
+    /// FILTERING, and indexes do not serve the filter.
     pub(crate) fn of_select(
         table: &Arc<Table>,
         select: &Select,
@@ -91,26 +100,50 @@ impl KeyPlan {
         let restricted =
             select.relations.iter().map(|relation| ResolvedRelation::new(table, relation, markers));
         let restricted = restricted.collect::<Result<Vec<_>, _>>()?;
-        let names_key = if select.allow_filtering {
+        restricted.iter().try_for_each(|relation| relation.check_indexes(table))?;
+        let names_key = keys_among(table, &restricted);
+        let is_ordered = select.order_by.iter().any(|it| matches!(it, OrderBy::Column { .. }));
+        if select.allow_filtering || is_served(table, &restricted, &names_key) {
+            if is_ordered && !select.allow_filtering {
+                return Err(PlanError::OrderByOfIndex);
+            }
             check_contradictions(&restricted)?;
-            keys_among(table, &restricted)
-        } else {
-            // `of_relations` rejects invalid restrictions on key columns.
-            restricted.iter().map(ResolvedRelation::is_of_key).collect()
-        };
-        let part = |wanted: bool| {
-            let all = restricted.iter().zip(&names_key);
-            all.filter(move |(_, is_named)| **is_named == wanted).map(|(restricted, _)| restricted)
-        };
-        let key =
-            Self::of_relations(table, part(true).map(|it| it.relation), Verb::Select, markers)?;
-        let filter = FilterPlan::new(table, part(false), markers)?;
-        if filter.is_empty() || select.allow_filtering {
-            Ok((key, filter))
-        } else {
-            Err(FilterError::Needed.into())
+            return Self::with_filter(table, &restricted, &names_key, markers);
+        }
+        // `of_relations` rejects invalid restrictions on key columns.
+        let is_of_key: Vec<_> = restricted.iter().map(ResolvedRelation::is_of_key).collect();
+        match Self::with_filter(table, &restricted, &is_of_key, markers) {
+            Ok((key, filter)) if filter.is_empty() => Ok((key, filter)),
+            Ok(_) | Err(PlanError::Filter(FilterError::Needed)) if is_ordered => {
+                Err(FilterError::Needed.into())
+            }
+            Ok(_) | Err(PlanError::Filter(FilterError::Needed)) => {
+                Err(refusal(table, marked(&restricted, &names_key, false)).into())
+            }
+            Err(error) => Err(error),
         }
     }
+
+    /// Plans the relations that `names_key` marks as key restrictions, and the rest as a filter.
+    fn with_filter(
+        table: &Arc<Table>,
+        restricted: &[ResolvedRelation<'_>],
+        names_key: &[bool],
+        markers: &mut Markers,
+    ) -> Result<(Self, FilterPlan), PlanError> {
+        let of_key = marked(restricted, names_key, true).map(|it| it.relation);
+        let key = Self::of_relations(table, of_key, Verb::Select, markers)?;
+        Ok((key, FilterPlan::new(table, marked(restricted, names_key, false), markers)?))
+    }
+}
+
+/// Returns the relations whose mark is `wanted`.
+fn marked<'a, 'r>(
+    restricted: &'a [ResolvedRelation<'r>],
+    marks: &'a [bool],
+    wanted: bool,
+) -> impl Iterator<Item = &'a ResolvedRelation<'r>> {
+    restricted.iter().zip(marks).filter(move |(_, mark)| **mark == wanted).map(|(it, _)| it)
 }
 
 impl<'r> ResolvedRelation<'r> {
@@ -147,7 +180,7 @@ impl<'r> ResolvedRelation<'r> {
     }
 
     /// Returns the first column's position in the clustering key, if it is a clustering column.
-    fn clustering(&self) -> Option<usize> {
+    pub(super) fn clustering(&self) -> Option<usize> {
         match self.columns.first()?.kind {
             ColumnKind::Clustering(at, _) => Some(at.into()),
             _ => None,
@@ -163,10 +196,9 @@ impl RelationKind {
             Test::Compare(Comparison::NotEqual, _) => {
                 return Err(FilterError::NotEqual { relation: text() }.into());
             }
-            Test::Like(_) => return Err(FilterError::Like { relation: text() }.into()),
             Test::IsNotNull => return Err(FilterError::Restriction { relation: text() }.into()),
             _ if matches!(relation.subject, Subject::Element { .. }) => Self::Part,
-            Test::Contains(_) | Test::ContainsKey(_) => Self::Part,
+            Test::Contains(_) | Test::ContainsKey(_) | Test::Like(_) => Self::Part,
             Test::Compare(Comparison::Greater | Comparison::GreaterOrEqual, _) => Self::Lower,
             Test::Compare(Comparison::Less | Comparison::LessOrEqual, _) => Self::Upper,
             Test::Compare(Comparison::Equal, _) | Test::In(_) => Self::Choice,
@@ -205,13 +237,15 @@ fn keys_among(table: &Table, restricted: &[ResolvedRelation<'_>]) -> Vec<bool> {
     };
     let chosen = restricted.iter().filter(|it| chooses_partition(it)).count();
     let is_whole = chosen == table.partition_key().count();
-    let mut names_key: Vec<bool> = restricted
-        .iter()
-        .map(|it| it.columns.is_empty() || (is_whole && chooses_partition(it)))
-        .collect();
-    if !is_whole {
-        return names_key;
-    }
+    let names_key = |(it, is_prefix): (&ResolvedRelation<'_>, bool)| {
+        it.columns.is_empty() || (is_whole && (is_prefix || chooses_partition(it)))
+    };
+    restricted.iter().zip(clustering_prefix(restricted)).map(names_key).collect()
+}
+
+/// Marks the `=` and IN relations on a prefix of the clustering key, and one slice after them.
+pub(super) fn clustering_prefix(restricted: &[ResolvedRelation<'_>]) -> Vec<bool> {
+    let mut is_prefix = vec![false; restricted.len()];
     let mut clustering: Vec<(usize, usize)> = restricted
         .iter()
         .enumerate()
@@ -227,9 +261,9 @@ fn keys_among(table: &Table, restricted: &[ResolvedRelation<'_>]) -> Vec<bool> {
             RelationKind::Lower | RelationKind::Upper if first == next => has_slice = true,
             _ => continue,
         }
-        names_key[number] = true;
+        is_prefix[number] = true;
     }
-    names_key
+    is_prefix
 }
 
 impl FilterPlan {
@@ -304,6 +338,9 @@ impl TestPlan {
                     key,
                 )?)
             }
+            ([column], _, Test::Like(term)) => {
+                PredicatePlan::Like(markers.expression(term, &column.name, &column.ty)?)
+            }
             (columns, _, test) => {
                 columns.iter().try_for_each(|column| check_comparison(column, test))?;
                 match Reader::new(table, Verb::Select, markers).kind(columns, relation)? {
@@ -315,13 +352,15 @@ impl TestPlan {
                 }
             }
         };
-        Ok(Self { of: of.clone(), wanted })
+        let index = restricted.index(table);
+        let analyzer = index.map(|index| index.analyzer).unwrap_or_default();
+        Ok(Self { of: of.clone(), wanted, index: index.map(|index| index.id), analyzer })
     }
 
     fn bind(&self, values: &BoundValues<'_>) -> Result<RowTest, PlanError> {
         let part = |kind: &CqlType, value: &Expression| {
             let mut out = Vec::new();
-            comparable(kind, &value.bind_value(values)?, &mut out)?;
+            self.encode(kind, &value.bind_value(values)?, &mut out)?;
             values.spend(out.len())?;
             Ok::<_, PlanError>(out)
         };
@@ -342,8 +381,30 @@ impl TestPlan {
             PredicatePlan::Entry(key, value) => {
                 Predicate::Entry(part(key.kind(), key)?, part(value.kind(), value)?)
             }
+            PredicatePlan::Like(pattern) => self.like(pattern, values)?,
         };
-        Ok(RowTest { of: self.of.clone(), passes })
+        Ok(RowTest { of: self.of.clone(), passes, index: self.index, analyzer: self.analyzer })
+    }
+
+    /// Binds `LIKE 'text'` or `LIKE 'prefix%'`. As in Cassandra, `_` is an ordinary character.
+    fn like(&self, pattern: &Expression, values: &BoundValues<'_>) -> Result<Predicate, PlanError> {
+        let bound = pattern.bind_value(values)?;
+        let prefix = bound.strip_suffix(b"%");
+        let text = prefix.unwrap_or(&bound);
+        if text.is_empty() || text.contains(&b'%') {
+            return Err(FilterError::LikePattern { column: pattern.name().to_owned() }.into());
+        }
+        let mut encoded = self.joined(&[text], values)?;
+        if prefix.is_none() {
+            return Ok(Predicate::Among([encoded].into()));
+        }
+        encoded.truncate(encoded.len() - TERMINATOR_BYTES);
+        Ok(Predicate::Prefix(encoded))
+    }
+
+    /// Appends the order-preserving encoding of an operand, which is folded but not split.
+    fn encode(&self, kind: &CqlType, operand: &[u8], out: &mut Vec<u8>) -> Result<(), PlanError> {
+        comparable(kind, &self.analyzer.for_type(kind).fold(operand), out)
     }
 
     fn bound(&self, limit: &Limit, values: &BoundValues<'_>) -> Result<Vec<u8>, PlanError> {
@@ -358,7 +419,7 @@ impl TestPlan {
     ) -> Result<Vec<u8>, PlanError> {
         let mut joined = Vec::new();
         for (shown, value) in self.of.iter().zip(parts) {
-            comparable(&shown.kind, value.as_ref(), &mut joined)?;
+            self.encode(&shown.kind, value.as_ref(), &mut joined)?;
         }
         values.spend(joined.len())?;
         Ok(joined)

@@ -1,4 +1,5 @@
-//! Collects the result rows of a page, and sorts them for an ORDER BY across CQL partitions.
+//! Collects the result rows of a page, and sorts them for an ORDER BY across CQL partitions or by
+//! similarity.
 //!
 //! Only an unpaged result is sorted. Rows with equal values in the ORDER BY columns stay in read
 //! order. With a LIMIT, only that many rows are kept in memory.
@@ -20,6 +21,8 @@ pub(super) struct Output {
     /// All cells, or only those of the current result row if the rows are sorted.
     cells: wire::Cells,
     sorted: Option<SortedRows>,
+    /// The order of sorted rows, unless the caller provides their sort keys.
+    sort: Option<Sort>,
 }
 
 /// How the rows of several CQL partitions are sorted.
@@ -30,15 +33,15 @@ pub(crate) struct Sort {
     pub(crate) key_columns: usize,
     /// The direction, relative to the table's clustering order.
     pub(crate) order: Order,
-    /// The number of columns in a result row.
-    pub(crate) result_columns: usize,
     /// LIMIT.
     pub(crate) limit: Option<usize>,
 }
 
 #[derive(Debug, Clone)]
 struct SortedRows {
-    sort: Sort,
+    /// The number of columns in a result row.
+    result_columns: usize,
+    limit: Option<usize>,
     /// The result rows by sort key and arrival.
     rows: BTreeMap<(Vec<u8>, usize), wire::Cells>,
     /// The estimated memory of `rows`.
@@ -49,15 +52,14 @@ struct SortedRows {
 }
 
 impl Output {
-    pub(super) fn new(sort: Option<Sort>) -> Self {
-        let sorted = sort.map(|sort| SortedRows {
-            sort,
-            rows: BTreeMap::new(),
-            bytes: 0,
-            key: Vec::new(),
-            cells_written: 0,
-        });
-        Self { cells: wire::Cells::default(), sorted }
+    pub(super) fn new(sort: Option<Sort>, result_columns: usize) -> Self {
+        let sorted = sort.as_ref().map(|sort| SortedRows::new(result_columns, sort.limit));
+        Self { cells: wire::Cells::default(), sorted, sort }
+    }
+
+    /// Creates an output that keeps the `limit` rows with the lowest sort keys.
+    pub(super) fn keeping(limit: usize, result_columns: usize) -> Self {
+        Self { sorted: Some(SortedRows::new(result_columns, Some(limit))), ..Self::default() }
     }
 
     pub(super) fn is_sorted(&self) -> bool {
@@ -66,10 +68,26 @@ impl Output {
 
     /// Sets the stored row whose key determines the position of the following result rows.
     pub(super) fn begin_row(&mut self, key: &Bytes) -> Result<(), DamagedKey> {
-        if let Some(sorted) = &mut self.sorted {
-            sorted.key = sorted.sort.key_of(key).ok_or(DamagedKey { len: key.len() })?;
+        if let Some(sort) = &self.sort {
+            self.begin_row_at(sort.key_of(key).ok_or(DamagedKey { len: key.len() })?);
         }
         Ok(())
+    }
+
+    /// Sets the sort key of the following result rows. Returns whether the next one would be kept.
+    pub(super) fn begin_row_at(&mut self, key: Vec<u8>) -> bool {
+        let is_kept = self.last_key_if_full().is_none_or(|last| key.as_slice() < last);
+        if let Some(sorted) = &mut self.sorted {
+            sorted.key = key;
+        }
+        is_kept
+    }
+
+    /// Returns the greatest sort key, if as many rows are kept as the limit allows.
+    pub(super) fn last_key_if_full(&self) -> Option<&[u8]> {
+        let sorted =
+            self.sorted.as_ref().filter(|sorted| Some(sorted.rows.len()) == sorted.limit)?;
+        sorted.rows.last_key_value().map(|((key, _), _)| key.as_slice())
     }
 
     /// The memory of the rows, in bytes.
@@ -91,18 +109,23 @@ impl wire::CellWriter for Output {
         self.cells.cell(value);
         let Some(sorted) = &mut self.sorted else { return };
         sorted.cells_written += 1;
-        if sorted.cells_written.is_multiple_of(sorted.sort.result_columns) {
+        if sorted.cells_written.is_multiple_of(sorted.result_columns) {
             sorted.insert(std::mem::take(&mut self.cells));
         }
     }
 }
 
 impl SortedRows {
+    fn new(result_columns: usize, limit: Option<usize>) -> Self {
+        let (rows, key) = Default::default();
+        Self { result_columns, limit, rows, bytes: 0, key, cells_written: 0 }
+    }
+
     fn insert(&mut self, row: wire::Cells) {
         let size = |key: &[u8], row: &wire::Cells| 2 * ITEM_BYTES + key.len() + row.bytes();
         self.bytes += size(&self.key, &row);
         self.rows.insert((self.key.clone(), self.cells_written), row);
-        if self.sort.limit.is_some_and(|limit| self.rows.len() > limit)
+        if self.limit.is_some_and(|limit| self.rows.len() > limit)
             && let Some(((key, _), row)) = self.rows.pop_last()
         {
             self.bytes -= size(&key, &row);

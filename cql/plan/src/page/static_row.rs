@@ -5,6 +5,8 @@
 //! - For a scan or a forward read of a whole partition, it is the partition's first row anyway.
 //! - For a slice, a reverse read, or a page that starts inside a partition, a separate round reads
 //!   it (`unread`).
+//! - An index search may enter a partition in one round and find its first row in a later one. The
+//!   rows of that round are `deferred` until a separate round has read the static row.
 //!
 //! If a statement reads whole partitions, the static row is itself a result row when the partition
 //! has no live regular rows. That is known only at the end of the partition, so until then the
@@ -17,6 +19,9 @@ use schema::{Order, PartitionPrefix, RowCopy, RowKey};
 use super::{PageOp, Round, RowOutcome, State, row_key};
 use crate::error::PlanError;
 use crate::key::RowRange;
+
+/// The rows of a round, and the key after which the next round starts.
+type RoundResult = (Vec<(Bytes, RowCopy)>, Option<Bytes>);
 
 /// How a statement handles static rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,11 +48,17 @@ pub(super) struct StaticRows {
     waiting: Option<Bytes>,
     /// The partition in which the previous page ended.
     resumed: Option<PartitionPrefix>,
+    /// The round that waits for the static row of `unread`.
+    deferred: Option<RoundResult>,
 }
 
 impl StaticRows {
     pub(super) fn new(read: StaticRead) -> Self {
-        Self { read, partition: None, unread: None, waiting: None, resumed: None }
+        Self { read, partition: None, unread: None, waiting: None, resumed: None, deferred: None }
+    }
+
+    pub(super) fn take_deferred(&mut self) -> Option<RoundResult> {
+        self.deferred.take()
     }
 
     pub(super) fn is_distinct(&self) -> bool {
@@ -80,11 +91,61 @@ impl StaticRows {
     }
 }
 
+impl Round {
+    /// Whether the round reads only the static row of one CQL partition. An index search cannot
+    /// answer such a round, because the rows that need the static row lie outside its range.
+    pub fn is_static(&self) -> bool {
+        let start = RowKey::read(self.range.start().clone());
+        start.is_ok_and(|key| key.is_static() && key.partition().static_range() == self.range)
+    }
+}
+
 impl PageOp {
     /// Returns the separate round that reads a static row, if one is needed.
     pub(super) fn static_round(&self) -> Option<Round> {
         let (token, partition) = self.statics.unread.as_ref()?;
         Some(Round { tokens: *token..=*token, range: partition.static_range(), rows_max: 1 })
+    }
+
+    /// Provides the static row for a round that starts inside a partition. Returns the rest of the
+    /// round, or `None` if it is deferred.
+    ///
+    /// Such a static row is never a result row by itself. If it could pass the filter alone, an
+    /// earlier round would have returned it.
+    pub(super) fn with_static_row(
+        &mut self,
+        (mut rows, resume_after): RoundResult,
+    ) -> Result<Option<RoundResult>, PlanError> {
+        let is_read = self.statics.read != StaticRead::Ignore;
+        match rows.first() {
+            Some((key, _)) if key < self.rest.start() && RowKey::is_of_static_row(key) => {
+                let (key, row) = rows.remove(0);
+                if is_read {
+                    self.enter(row_key(key)?.partition());
+                    self.answer.set_static_row(Some(row));
+                }
+            }
+            Some((key, _)) if is_read && !self.statics.is_of(key) => {
+                let key = row_key(key.clone())?;
+                if key.partition().static_row().as_bytes() < self.rest.start() {
+                    self.statics.unread = Some((key.token(), key.partition()));
+                    self.statics.deferred = Some((rows, resume_after));
+                    return Ok(None);
+                }
+            }
+            _ => {}
+        }
+        Ok(Some((rows, resume_after)))
+    }
+
+    /// Emits the pending static row once the unread keys lie outside its partition. Otherwise it
+    /// would hold back the resume position until an index search finds another row.
+    pub(super) fn leave_static_row(&mut self) -> Result<(), PlanError> {
+        let is_left = |partition: &PartitionPrefix| self.rest.within(&partition.range()).is_empty();
+        if self.statics.is_waiting() && self.statics.partition.as_ref().is_some_and(is_left) {
+            self.show_waiting()?;
+        }
+        Ok(())
     }
 
     /// Accepts the result of [`Self::static_round`]. Returns `false` if no such round was pending.
@@ -170,8 +231,10 @@ impl PageOp {
         let mut row = row.clone();
         self.answer.fold(&mut row);
         let living = self.answer.living_static(&row);
+        // A pending row holds back the resume position, so it must be able to pass the filter.
+        let is_pending = self.statics.stands_alone(&partition) && self.answer.count(key, &row)? > 0;
         self.answer.set_static_row(Some(row));
-        if living > 0 && self.statics.stands_alone(&partition) {
+        if is_pending {
             self.statics.waiting = Some(partition.as_bytes().clone());
         }
         if self.statics.is_distinct() {
@@ -194,6 +257,9 @@ impl PageOp {
         }
         if self.totals.is_some() {
             return self.add_to_totals(key.as_bytes(), &row);
+        }
+        if self.ranking.is_some() {
+            return self.rank(key.as_bytes(), &row);
         }
         let mut versions = self.answer.count(key.as_bytes(), &row)?;
         if let Some(limit) = &mut self.of_partition {

@@ -60,6 +60,7 @@ pub(super) fn as_stored(system: &SystemTable) -> Arc<Table> {
         sloppy_quorum: false,
         speculative_retry: SpeculativeRetry::default(),
         next_column: u32::try_from(columns.len()).unwrap_or(u32::MAX),
+        indexes: Vec::new(),
         columns,
         comment: String::new(),
         default_ttl: 0,

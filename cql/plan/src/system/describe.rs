@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use schema::{ColumnKind, Conflict, Snapshot, SpeculativeRetry, Table};
+use schema::{ColumnKind, Conflict, IndexTarget, Snapshot, SpeculativeRetry, Table};
+use sql::Name;
 use types::Order;
 use uuid::Uuid;
 
 use super::table::{Part, SystemTable, View};
 use crate::kept;
+
+/// The index option that holds the class of a custom index.
+pub(crate) const INDEX_CLASS_OPTION: &str = "class_name";
 
 /// The description of a table.
 pub(crate) struct Described<'a> {
@@ -42,6 +46,42 @@ pub(crate) struct DescribedColumn<'a> {
     pub(crate) order: &'static str,
     /// The type in CQL syntax.
     pub(crate) ty: String,
+}
+
+/// The description of a secondary index.
+pub(crate) struct DescribedIndex<'a> {
+    pub(crate) keyspace: &'a str,
+    pub(crate) table: &'a str,
+    pub(crate) name: &'a str,
+    /// The indexed column in CQL syntax, such as `v` or `keys(m)`.
+    pub(crate) target: String,
+    /// The stored options, including [`INDEX_CLASS_OPTION`].
+    pub(crate) options: &'a BTreeMap<String, String>,
+}
+
+impl<'a> DescribedIndex<'a> {
+    /// Returns the indexes of a table, sorted by name.
+    pub(crate) fn all(table: &'a Table) -> impl Iterator<Item = Self> {
+        table.indexes.iter().filter_map(|index| {
+            let column = Name::new(table.indexed_column(index)?.name.as_str());
+            let target = match index.target {
+                IndexTarget::Whole if index.ty.thawed().is_unfrozen_collection() => {
+                    format!("full({column})")
+                }
+                IndexTarget::Whole => column.to_string(),
+                IndexTarget::Values => format!("values({column})"),
+                IndexTarget::Keys => format!("keys({column})"),
+                IndexTarget::Entries => format!("entries({column})"),
+            };
+            let (name, options) = (&index.name, &index.options);
+            Some(Self { keyspace: &table.keyspace, table: &table.name, name, target, options })
+        })
+    }
+
+    /// The class name of a custom index, as its CREATE statement gave it.
+    pub(crate) fn class(&self) -> Option<&'a str> {
+        self.options.get(INDEX_CLASS_OPTION).map(String::as_str)
+    }
 }
 
 /// Returns the tables of all non-virtual keyspaces, sorted by keyspace and name.

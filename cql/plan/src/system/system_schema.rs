@@ -1,13 +1,15 @@
-//! The `system_schema` keyspace: keyspaces, tables, types and columns.
+//! The `system_schema` keyspace: keyspaces, tables, types, columns and indexes.
 //!
 //! Cassandra's storage options show their stored values, or else Cassandra's defaults. Views,
-//! functions, aggregates, indexes and triggers are not supported yet. Their tables are empty, but
-//! exist because drivers query them.
+//! functions, aggregates and triggers are not supported. Their tables are empty, but exist because
+//! drivers query them.
+
+use std::collections::BTreeMap;
 
 use ring::Strategy;
 use types::Value;
 
-use super::describe::{Described, DescribedColumn, stored};
+use super::describe::{Described, DescribedColumn, DescribedIndex, stored};
 use super::table::{
     Record, Rows, SystemTable, View, clustering, none, partition, regular, text, text_map,
 };
@@ -120,7 +122,7 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("kind", "text"),
             regular("options", "frozen<map<text, text>>"),
         ],
-        rows: Rows::Of(none),
+        rows: Rows::Of(indexes),
     },
     SystemTable {
         keyspace: "system_schema",
@@ -219,6 +221,22 @@ fn user_types(view: &View<'_>) -> Vec<Record> {
         ]
     };
     types.map(record).collect()
+}
+
+fn indexes(view: &View<'_>) -> Vec<Record> {
+    let record = |index: DescribedIndex<'_>| {
+        let options = index.options.iter().map(|(name, value)| (name.as_str(), value.clone()));
+        let options: BTreeMap<_, _> = options.chain([("target", index.target.clone())]).collect();
+        vec![
+            ("keyspace_name", text(index.keyspace)),
+            ("table_name", text(index.table)),
+            ("index_name", text(index.name)),
+            ("kind", text(if index.class().is_some() { "CUSTOM" } else { "COMPOSITES" })),
+            ("options", text_map(options)),
+        ]
+    };
+    let tables = view.snapshot.keyspaces.values().flat_map(|entry| entry.keyspace.tables.values());
+    tables.flat_map(DescribedIndex::all).map(record).collect()
 }
 
 /// Formats a replication map. For `NetworkTopologyStrategy`, drivers treat every key except `class`

@@ -84,6 +84,8 @@ pub enum NodeTable {
     SizeEstimates,
     /// `system.table_estimates`.
     TableEstimates,
+    /// `system."IndexInfo"`.
+    BuiltIndexes,
     /// `system_traces.sessions`.
     TraceSessions,
     /// `system_traces.events`.
@@ -94,6 +96,8 @@ pub enum NodeTable {
     Nodes,
     /// `system_views.hints`.
     Hints,
+    /// `system_views.indexes`.
+    Indexes,
     /// `system_views.repair`.
     Repair,
     /// `system_views.repair_pairs`.

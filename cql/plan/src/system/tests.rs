@@ -111,7 +111,7 @@ fn every_table_has_valid_types_and_matching_rows() {
     let fixture = Fixture::new();
     for table in tables() {
         let all =
-            ask(&fixture, &format!("SELECT * FROM {}.{}", table.keyspace, table.name)).unwrap();
+            ask(&fixture, &format!("SELECT * FROM {}.\"{}\"", table.keyspace, table.name)).unwrap();
         let (mut names, mut regular) = (Vec::new(), Vec::new());
         for column in table.columns {
             let is_key = column.part != Part::Regular;

@@ -546,7 +546,12 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "RETURNING needs the whole primary key",
     ),
-    ("CREATE INDEX ON t (v)", ErrorCode::Invalid, "CREATE INDEX is not supported yet"),
+    (
+        "CREATE MATERIALIZED VIEW w AS SELECT * FROM t PRIMARY KEY (v, k)",
+        ErrorCode::Invalid,
+        "CREATE INDEX on the column, or CREATE TABLE with the other primary key and write both \
+         tables in one logged BATCH",
+    ),
     (
         "ALTER TABLE t ALTER v TYPE blob",
         ErrorCode::Invalid,

@@ -97,7 +97,10 @@ impl Replica {
     fn plan(&self, text: &str, values: &[Sent<'_>]) -> Result<Plan, PlanError> {
         let (now_us, write_time_us) = (self.now_us, self.clock_us);
         let request = self.fixture.request();
-        let request = BindContext { now_us, wall_us: now_us, write_time_us, ..request };
+        // The coordinator's clock is an hour slow, which must not shorten any TTL.
+        let wall_us = now_us - 3_600_000_000;
+        let request =
+            BindContext { now_us, wall_us, own_wall_us: now_us, write_time_us, ..request };
         self.fixture.plan_of(text, values, &request)
     }
 

@@ -50,6 +50,8 @@ impl MetadataChange {
             Self::CreateType { user, .. } => (Create, tables_in(&user.keyspace)),
             Self::AlterType { keyspace, .. } => (Alter, tables_in(keyspace)),
             Self::DropType { keyspace, .. } => (Drop, tables_in(keyspace)),
+            Self::CreateIndex { spec, .. } => (Alter, Resource::table(&spec.keyspace, &spec.table)),
+            Self::DropIndex { keyspace, table, .. } => (Alter, Resource::table(keyspace, table)),
             Self::Role(_)
             | Self::Join(_)
             | Self::JoinInOrder(_)

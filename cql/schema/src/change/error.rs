@@ -297,6 +297,65 @@ pub enum ChangeError {
         /// The table, with its keyspace.
         table: String,
     },
+    /// The keyspace already has an index with this name.
+    #[error("Index '{index}' already exists")]
+    IndexExists {
+        /// The index name.
+        index: String,
+    },
+    /// There is no such index.
+    #[error("Index '{index}' doesn't exist")]
+    NoIndex {
+        /// The index, as `keyspace.index`.
+        index: String,
+    },
+    /// An equivalent index exists under another name.
+    #[error("Index {index} is a duplicate of existing index {existing}")]
+    DuplicateIndex {
+        /// The name of the new index.
+        index: String,
+        /// The name of the existing index.
+        existing: String,
+    },
+    /// An index of the same class covers the same values with other options.
+    #[error(
+        "Cannot create more than one index of a class on column {column}: drop index {existing} \
+         first, which has other options"
+    )]
+    ConflictingIndex {
+        /// The column.
+        column: String,
+        /// The name of the existing index.
+        existing: String,
+    },
+    /// The table would exceed the limit on indexes.
+    #[error("table {table} has reached the limit of {max} indexes: drop one first")]
+    TooManyIndexes {
+        /// The table, as `keyspace.table`.
+        table: String,
+        /// The limit.
+        max: usize,
+    },
+    /// An indexed column cannot be dropped or renamed.
+    #[error(
+        "Cannot {action} column {column} because it has dependent secondary indexes ({indexes})"
+    )]
+    ColumnIndexed {
+        /// `drop` or `rename`.
+        action: String,
+        /// The column.
+        column: String,
+        /// The index names, separated by commas.
+        indexes: String,
+    },
+    /// The column to index was replaced after the statement was planned.
+    #[error("column {column} of table {table} has changed: run the statement again")]
+    ColumnChanged {
+        /// The column.
+        column: String,
+        /// The table, as `keyspace.table`.
+        table: String,
+    },
 }
 
 impl ChangeError {

@@ -1,5 +1,6 @@
 //! Completion rules: what the grammar allows after the tokens typed so far.
 
+mod index;
 mod role;
 
 use super::Token;
@@ -178,7 +179,7 @@ fn relations(rest: &[Token<'_>], then: &[&'static str]) -> Vec<Wanted> {
         [.., last] if last.is("AND") => vec![Columns, Sign("token(")],
         [.., last] if last.is("CONTAINS") => words(&["KEY"]),
         [.., Token::Sign('=' | '<' | '>')] => Vec::new(),
-        [.., last] if last.is("IN") => Vec::new(),
+        [.., last] if last.is("IN") || last.is("LIKE") => Vec::new(),
         [one] if one.is_name() => words(&["IN", "CONTAINS"]),
         [.., before, one] if before.is("AND") && one.is_name() => words(&["IN", "CONTAINS"]),
         _ => [&["AND"], then].concat().into_iter().map(Word).collect(),
@@ -231,6 +232,12 @@ fn select(line: &[Token<'_>]) -> Vec<Wanted> {
         "GROUP" | "ORDER" => match rest {
             [] => words(&["BY"]),
             [.., last] if last.is("BY") || *last == Token::Sign(',') => vec![Columns],
+            [.., last] if last.is("ANN") && rest.len() > 2 => words(&["OF"]),
+            [.., before, last] if before.is("ANN") && last.is("OF") => Vec::new(),
+            _ if rest.iter().any(|token| token.is("OF")) => words(&["LIMIT"]),
+            [_, _] if keyword == "ORDER" => {
+                words(&["ASC", "DESC", "ANN OF", "LIMIT", "ALLOW FILTERING", "USING"])
+            }
             _ if keyword == "ORDER" => words(&["ASC", "DESC", "LIMIT", "ALLOW FILTERING", "USING"]),
             _ => words(&TAIL[2..]),
         },
@@ -317,7 +324,10 @@ fn begin(rest: &[Token<'_>]) -> Vec<Wanted> {
 
 fn create(rest: &[Token<'_>]) -> Vec<Wanted> {
     match rest {
-        [] => words(&["KEYSPACE", "TABLE", "ROLE", "USER"]),
+        [] => words(&["KEYSPACE", "TABLE", "INDEX", "CUSTOM INDEX", "ROLE", "USER"]),
+        [first] if first.is("CUSTOM") => words(&["INDEX"]),
+        [first, _, rest @ ..] if first.is("CUSTOM") => index::create(rest),
+        [first, rest @ ..] if first.is("INDEX") => index::create(rest),
         [first, ..] if first.is("KEYSPACE") => properties(&rest[1..], KEYSPACE_PROPERTIES),
         [first, ..] if first.is("TABLE") => create_table(&rest[1..]),
         _ => Vec::new(),
@@ -410,7 +420,9 @@ fn drop(rest: &[Token<'_>]) -> Vec<Wanted> {
         _ => Vec::new(),
     };
     match rest {
-        [] => words(&["KEYSPACE", "TABLE", "ROLE", "USER"]),
+        [] => words(&["KEYSPACE", "TABLE", "INDEX", "ROLE", "USER"]),
+        [first] if first.is("INDEX") => words(&["IF EXISTS"]),
+        [first, last] if first.is("INDEX") && last.is("IF") => words(&["EXISTS"]),
         [first, rest @ ..] if first.is("KEYSPACE") => if_exists(rest, Keyspaces),
         [first, rest @ ..] if first.is("TABLE") => if_exists(rest, Tables(None)),
         _ => Vec::new(),

@@ -50,6 +50,11 @@ impl Parser {
         if self.takes_word("TYPE") {
             return self.create_type().map(Statement::CreateType);
         }
+        let is_custom = self.takes_word("CUSTOM");
+        if is_custom || self.is_word(0, "INDEX") {
+            self.expect_words(&["INDEX"])?;
+            return self.create_index(is_custom).map(Statement::CreateIndex);
+        }
         self.refuse(
             "KEYSPACE, TABLE, INDEX, TYPE, MATERIALIZED VIEW, FUNCTION, AGGREGATE, TRIGGER, ROLE or USER",
         )
@@ -68,6 +73,9 @@ impl Parser {
         }
         if self.takes_word("TYPE") {
             return self.drop_type().map(Statement::DropType);
+        }
+        if self.takes_word("INDEX") {
+            return self.drop_index().map(Statement::DropIndex);
         }
         self.refuse(
             "KEYSPACE, TABLE, INDEX, TYPE, MATERIALIZED VIEW, FUNCTION, AGGREGATE, TRIGGER, ROLE or USER",

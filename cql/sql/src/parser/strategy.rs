@@ -10,17 +10,18 @@ use uuid::Uuid;
 
 use crate::{
     AlterKeyspace, AlterTable, AlterType, Alteration, Assignment, At, Attribute, Batch, BatchKind,
-    BatchStatement, Change, ColumnDefinition, Comparison, Condition, CreateKeyspace, CreateTable,
-    CreateType, Delete, Describe, DescribeKind, DescribeSubject, DropKeyspace, DropTable, DropType,
-    InList, Insert, Literal, Marker, Missing, Name, Operator, OrderBy, PrimaryKey, Properties,
-    Property, PropertyValue, Qualified, Relation, Select, Selection, Selector, Statement, Subject,
-    Target, Term, TermKind, Test, TypeAlteration, TypeName, Update, Using,
+    BatchStatement, Change, CollectionPart, ColumnDefinition, Comparison, Condition, CreateIndex,
+    CreateKeyspace, CreateTable, CreateType, Delete, Describe, DescribeKind, DescribeSubject,
+    DropIndex, DropKeyspace, DropTable, DropType, InList, IndexedColumn, Insert, Literal, Marker,
+    Missing, Name, Operator, OrderBy, PrimaryKey, Properties, Property, PropertyValue, Qualified,
+    Relation, Select, Selection, Selector, Statement, Subject, Target, Term, TermKind, Test,
+    TypeAlteration, TypeName, Update, Using,
 };
 
 /// Any statement except those that are recognized only by their leading keywords.
 pub(crate) fn statement() -> impl Strategy<Value = Statement> {
     prop_oneof![
-        1 => definition(),
+        1 => definition().boxed(),
         2 => select_from().prop_map(Statement::Select),
         1 => insert().prop_map(Statement::Insert),
         1 => update().prop_map(Statement::Update),
@@ -86,6 +87,7 @@ fn definition() -> impl Strategy<Value = Statement> {
             Statement::AlterTable(AlterTable { if_exists, table, alteration })
         }),
         user_type(),
+        index().boxed(),
         qualified().prop_map(Statement::Truncate),
         name().prop_map(Statement::Use),
     ]
@@ -113,6 +115,21 @@ fn user_type() -> impl Strategy<Value = Statement> {
         (any::<bool>(), qualified())
             .prop_map(|(if_exists, name)| Statement::DropType(DropType { if_exists, name })),
     ]
+}
+
+fn index() -> impl Strategy<Value = Statement> {
+    let column = (name(), option::of(select(CollectionPart::ALL.to_vec())))
+        .prop_map(|(name, part)| IndexedColumn { name, part });
+    let class = option::of("[a-zA-Z.'é ]{0,8}");
+    let options = vec((literal(), literal()), 0..3);
+    let create =
+        (any::<(bool, bool)>(), option::of(name()), qualified(), vec(column, 1..3), class, options)
+            .prop_map(|((is_custom, if_not_exists), name, table, columns, class, options)| {
+                CreateIndex { is_custom, if_not_exists, name, table, columns, class, options }
+            });
+    let drop =
+        (any::<bool>(), qualified()).prop_map(|(if_exists, name)| DropIndex { if_exists, name });
+    prop_oneof![create.prop_map(Statement::CreateIndex), drop.prop_map(Statement::DropIndex)]
 }
 
 fn alteration() -> impl Strategy<Value = Alteration> {

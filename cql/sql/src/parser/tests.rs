@@ -295,11 +295,6 @@ const BATCHES: &[(&str, &str)] = &[
 /// Statements that are recognized only by their leading keywords.
 const UNSUPPORTED_ONES: &[(&str, &str)] = &[
     (
-        "CREATE CUSTOM INDEX IF NOT EXISTS i ON t (v) USING 'sai' WITH OPTIONS = {'a': 'b'}",
-        "CREATE INDEX",
-    ),
-    ("CREATE INDEX ON t (keys(m))", "CREATE INDEX"),
-    (
         "CREATE TABLE t (k int PRIMARY KEY, v text MASKED WITH mask_inner(1, null))",
         "a masked column",
     ),

@@ -14,9 +14,10 @@ use super::in_flight::row_list;
 use super::page_codec::{PageForm, page_request, parse_page};
 use super::range::{PieceRead, RangeRequestKind};
 use super::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
+use super::search_codec::SearchRequest;
 use crate::coord::page::PageResponse;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
-use crate::replica::{Reader, Replica};
+use crate::replica::{Candidates, Reader, Replica};
 use crate::trace::Component;
 
 /// Keys and rows in their stored encoding.
@@ -161,8 +162,12 @@ impl ReplicaClient<'_> {
         if let Some(replica) = self.here() {
             let query =
                 form.query(conflict, piece_read.piece.range.clone(), order, piece_read.rows_max);
+            let selected = piece_read.selected.clone();
             let read = move |reader: &Reader<'_>| {
-                let page = reader.page(&query)?;
+                let page = match &selected {
+                    Some(ranges) => Arc::new(reader.select(conflict, ranges, query.rows_max)?),
+                    None => reader.page(&query)?,
+                };
                 let found = match wanted {
                     RangeRequestKind::Digest => PageResponse::Digest(page.digest()),
                     _ => PageResponse::Page(reader.decode(&query, &page)?, Arc::clone(&page)),
@@ -201,6 +206,34 @@ impl ReplicaClient<'_> {
             {
                 self.check_epoch(plan_epoch, &reply).await?;
                 Ok(PageResponse::Digest(ReadDigest(digest)))
+            }
+            other => Err(self.newer(other)),
+        }
+    }
+
+    /// Searches one of the node's indexes. Returns `None` if the rows must be scanned instead.
+    ///
+    /// # Errors
+    /// As [`ReplicaClient::row`].
+    pub(super) async fn search(
+        &self,
+        request: SearchRequest,
+    ) -> Result<Option<Candidates>, NewerEpoch> {
+        let snapshot = &self.plan.snapshot;
+        let tokens = request.tokens().reduce(|first, last| *first.start()..=*last.end());
+        let partitions =
+            Span::of(snapshot.ring.partitions(), &tokens.ok_or_else(NewerEpoch::default)?);
+        let plan_epoch = PlanEpoch { snapshot, partitions };
+        if let Some(replica) = self.here() {
+            let found = replica.search(request.into_local()).await;
+            self.coordinator.check_local_epoch(plan_epoch)?;
+            return found.map_err(|_| NewerEpoch::default());
+        }
+        let body = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
+        match self.ask(PeerRequest::Search, Body::from_iter([body.into()])).await {
+            Ok(reply) if reply.answer == PeerAnswer::Candidates => {
+                self.check_epoch(plan_epoch, &reply).await?;
+                postcard::from_bytes(&reply.body).map_err(|_| NewerEpoch::default())
             }
             other => Err(self.newer(other)),
         }

@@ -53,7 +53,7 @@ pub(super) fn page_request(
     wanted: RangeRequestKind,
     form: PageForm,
 ) -> (PeerRequest, Body) {
-    let PieceRead { read, piece, rows_max } = piece_read;
+    let PieceRead { read, piece, rows_max, selected } = piece_read;
     let tokens = &piece.tokens;
     let TableEpoch { table, epoch } = table_epoch(read);
     let start = piece.range.start().clone();
@@ -68,12 +68,29 @@ pub(super) fn page_request(
         as_stand_in: wanted == RangeRequestKind::HeldPage,
         digest: wanted == RangeRequestKind::Digest,
     };
+    if let Some(selected) = selected {
+        let mut list = RowList::default();
+        for range in selected.iter() {
+            let end = range.end().filter(|_| !range.is_single_key());
+            list.push(range.start(), end.map_or(&[], |end| end));
+        }
+        let request = PeerRequest::ReadSelected(RangeRequest { start_len: 0, ..range });
+        return (request, Body::from_iter([list.into_body()]));
+    }
     let request = match form {
         PageForm::Stored => PeerRequest::ReadRange(range),
         PageForm::Unshadowed { may_abridge } => PeerRequest::SeekRange { range, may_abridge },
     };
     let end = piece.range.end().cloned().unwrap_or_default();
     (request, Body::from_iter([start, end]))
+}
+
+/// Decodes the body of [`PeerRequest::ReadSelected`]. Returns `None` if it is malformed.
+pub fn selected_ranges(body: Bytes) -> Option<Vec<KeyRange>> {
+    let range = |(start, end): (Bytes, Bytes)| {
+        if end.is_empty() { KeyRange::single(&start) } else { KeyRange::between(start, end) }
+    };
+    Some(RowList::read(body)?.into_iter().map(range).collect())
 }
 
 /// Encodes a page, or its digest, as a response.

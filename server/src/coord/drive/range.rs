@@ -4,13 +4,14 @@
 //! are merged (`page`), and stale replicas are repaired (`range_repair`).
 
 use std::iter;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
-use ring::{HostId, stand_ins};
-use schema::{Conflict, RangeRead, Snapshot, TableEpoch};
+use ring::{HostId, Token, stand_ins};
+use schema::{Conflict, KeyRange, RangeRead, Snapshot, Table, TableEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::Coordinator;
@@ -37,6 +38,8 @@ pub(super) struct PieceRead<'a> {
     pub(super) read: &'a RangeRead,
     pub(super) piece: Piece,
     pub(super) rows_max: u32,
+    /// If set, only these parts of the piece are read.
+    pub(super) selected: Option<Arc<[KeyRange]>>,
 }
 
 /// What a range request asks a node for.
@@ -94,7 +97,7 @@ impl Coordinator {
     ) -> Result<MergedPage, ReadError> {
         let snapshot = self.metadata();
         let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
-        let piece_read = PieceRead { read, piece, rows_max: read.rows_max };
+        let piece_read = PieceRead { read, piece, rows_max: read.rows_max, selected: None };
         let plan = self.place_piece(&snapshot, &piece_read)?;
         self.read_replicas(&plan, &piece_read, deadline, newer).await
     }
@@ -115,8 +118,12 @@ impl Coordinator {
             for step in steps {
                 match step {
                     ScanStep::Ask { piece: number, rows_max } => {
-                        let piece_read =
-                            PieceRead { read, piece: op.piece(number).clone(), rows_max };
+                        let piece_read = PieceRead {
+                            read,
+                            piece: op.piece(number).clone(),
+                            rows_max,
+                            selected: None,
+                        };
                         asked.push(self.read_piece(&snapshot, number, piece_read, deadline));
                     }
                     ScanStep::Answer(outcome) => return outcome,
@@ -135,7 +142,7 @@ impl Coordinator {
         }
     }
 
-    async fn read_piece(
+    pub(super) async fn read_piece(
         &self,
         snapshot: &Arc<Snapshot>,
         number: usize,
@@ -177,7 +184,7 @@ impl Coordinator {
         let (retry, nearest) = (self.retry_of(plan, &piece_read.read.table), self.nearest(plan));
         let mut speculation = self.speculation(retry, &nearest, Kind::Range, deadline);
         let at_last = speculation.at_last();
-        let helpers = self.helpers(plan, piece_read);
+        let helpers = self.helpers(plan, &piece_read.read.table, &piece_read.piece.tokens);
         let form = self.page_form(piece_read, &nearest, &helpers);
         let ask = async |of| {
             self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage, form).await
@@ -295,7 +302,10 @@ impl Coordinator {
         let can_seek =
             |host: &HostId| self.cluster.supports(*host, Feature::SeekRange) == Some(true);
         let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
-        if has_ranges && replicas.iter().chain(helpers).all(can_seek) {
+        if has_ranges
+            && piece_read.selected.is_none()
+            && replicas.iter().chain(helpers).all(can_seek)
+        {
             // The rows of stand-ins are merged with the replicas' range tombstones.
             PageForm::Unshadowed { may_abridge: helpers.is_empty() }
         } else {
@@ -305,13 +315,17 @@ impl Coordinator {
 
     /// Returns the current stand-ins for the down replicas of a range, if the table has a sloppy
     /// quorum.
-    fn helpers(&self, plan: &ReplicaPlan, piece_read: &PieceRead<'_>) -> Hosts {
+    pub(super) fn helpers(
+        &self,
+        plan: &ReplicaPlan,
+        table: &Table,
+        tokens: &RangeInclusive<Token>,
+    ) -> Hosts {
         let mut helpers = Hosts::new();
-        if plan.targets.down.is_empty() || !piece_read.read.table.sloppy_quorum {
+        if plan.targets.down.is_empty() || !table.sloppy_quorum {
             return helpers;
         }
         let (ring, alive) = (&plan.snapshot.goal, self.cluster.alive());
-        let tokens = &piece_read.piece.tokens;
         let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
         for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
             let replicas = &plan.targets.replicas;

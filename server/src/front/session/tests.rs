@@ -71,6 +71,10 @@ impl NodeViews for NoViews {
     fn table_sizes(&self) -> Vec<TableSize> {
         Vec::new()
     }
+
+    fn indexes(&self) -> Vec<plan::IndexStats> {
+        Vec::new()
+    }
 }
 
 struct Local(HostId);

@@ -9,10 +9,11 @@ use serde::Serialize;
 use serde_json::{Map, Value as Json};
 use sql::Name;
 use types::{Consistency, CqlType, Value};
-use wire::{ErrorKind, ErrorReply, QueryParams, Values};
+use wire::{ErrorKind, ErrorReply, QueryParams};
 
 use super::gathered::{Coverage, MissingNode};
 use crate::front::Front;
+use crate::front::bind::default_params;
 use crate::front::statement::parse;
 
 /// The time limit of [`Front::view`].
@@ -111,16 +112,7 @@ impl Front {
         select: &sql::Statement,
         paging_state: Option<Bytes>,
     ) -> Result<(LocalRows, Coverage), ErrorReply> {
-        let params = QueryParams {
-            consistency: Consistency::One,
-            values: Values::default(),
-            skip_metadata: false,
-            page_size: None,
-            paging_state,
-            serial_consistency: None,
-            timestamp_us: None,
-            overrides: None,
-        };
+        let params = QueryParams { paging_state, ..default_params(Consistency::One) };
         let snapshot = self.snapshot()?;
         let prepared = plan::prepare(select, None, &snapshot)?;
         let peer_metadata = self.parts.cluster.peer_metadata();

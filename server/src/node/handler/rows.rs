@@ -17,7 +17,7 @@ use crate::peer::{Body, PeerAnswer, RangeRequest, ReceivedRequest, Refusal, RowL
 use crate::replica::{FetchFailure, Missed, Reader};
 use crate::trace::Trace;
 
-type ReadAnswer = Result<(PeerAnswer, Body), FetchFailure>;
+pub(super) type ReadAnswer = Result<(PeerAnswer, Body), FetchFailure>;
 
 impl PeerHandler {
     /// Merges rows into the local store. `respond` gets the response after the fsync, or a refusal
@@ -89,7 +89,7 @@ impl PeerHandler {
     }
 
     /// Runs a read. If the disk pool has no thread for it within `wait`, the read is dropped.
-    async fn answer_read(
+    pub(super) async fn answer_read(
         &self,
         to: HostId,
         wait: Duration,

@@ -90,6 +90,8 @@ fn requests_keep_their_bytes() {
         (R::Conditional, ""),
         (R::Paxos, ""),
         (R::PaxosGroups, ""),
+        (R::Search, ""),
+        (R::ReadSelected(range), "01 02 01 06 04 05 01 00 00"),
     ]);
 }
 
@@ -120,6 +122,7 @@ fn responses_keep_their_bytes() {
         (A::Security, ""),
         (A::Report, ""),
         (A::Paxos, ""),
+        (A::Candidates, ""),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),

@@ -69,6 +69,19 @@ async fn only_an_old_proposal_delays_purges_and_an_obsolete_group_leaves_no_reco
     assert_eq!(replica.groups().await, Some(Vec::new()));
 }
 
+#[tokio::test]
+async fn a_term_is_current_until_a_higher_promise_or_the_end_of_its_group() {
+    let replica = replica();
+    for counter in [1, 2] {
+        replica.vote(GROUP, Vote::Prepare(ballot(counter)), |_| true).await.unwrap();
+        assert_eq!(replica.current_term(GROUP), None);
+        replica.vote(GROUP, Vote::Establish(ballot(counter)), |_| true).await.unwrap();
+        assert_eq!(replica.current_term(GROUP), Some(ballot(counter)));
+    }
+    replica.forget_groups(vec![GROUP], |_| true).await.unwrap();
+    assert_eq!(replica.current_term(GROUP), None);
+}
+
 #[test]
 fn the_record_format_is_stable_and_damage_is_detected() {
     assert_eq!(GROUP.key(), b"serial/\0\0\0\x01\0\0\0\x02\0\x03");

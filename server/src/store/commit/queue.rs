@@ -26,6 +26,7 @@ use crate::faults::Faults;
 use crate::store::OpenStore;
 use crate::store::engine::EngineError;
 use crate::store::identity::StoreIdentity;
+use crate::store::index::Indexes;
 use crate::store::marks::Marks;
 
 /// Limits on the queue and on each group.
@@ -104,6 +105,7 @@ pub struct CommitHandle {
     queue_bytes_max: usize,
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
+    indexes: Arc<Indexes>,
     store_identity: watch::Receiver<StoreIdentity>,
 }
 
@@ -208,6 +210,11 @@ impl CommitHandle {
         &self.marks
     }
 
+    /// The secondary indexes that the loop maintains.
+    pub fn indexes(&self) -> &Indexes {
+        &self.indexes
+    }
+
     /// The number of queued mutations.
     pub fn queued(&self) -> usize {
         self.requests.max_capacity() - self.requests.capacity()
@@ -255,6 +262,7 @@ pub fn queue(
         queue_bytes_max: limits.queue_bytes_max,
         counters: Arc::clone(committer.counters()),
         marks: Arc::clone(committer.marks()),
+        indexes: Arc::clone(&committer.indexes),
         store_identity,
     };
     let commit_loop =

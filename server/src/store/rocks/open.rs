@@ -191,7 +191,7 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
         Family::Rows => rows_in_memory(options),
         _ => (options.memtable_bytes / 8).max(1 << 20),
     });
-    if family == Family::Rows {
+    if matches!(family, Family::Rows | Family::Marks) {
         // A compaction needs free space for all its output. Small SSTables and a small level 1
         // limit that.
         own.set_level_zero_file_num_compaction_trigger(NEW_TABLES);

@@ -43,10 +43,15 @@ type Ends = (Vec<u8>, Vec<u8>);
 const WORTH_BYTES: u64 = 1 << 20;
 
 impl RocksEngine {
-    /// The most that the next compaction may write before it deletes its input: all of level 0 and
-    /// level 1. Compactions of lower levels involve fewer `SSTables`.
+    /// The most that the next compactions of rows and of index entries may write before they delete
+    /// their input: all of level 0 and level 1. Compactions of lower levels involve fewer `SSTables`.
     pub(super) fn compaction_bytes(&self) -> u64 {
-        let rows = self.family(Family::Rows);
+        self.compaction_bytes_of(Family::Rows)
+            .saturating_add(self.compaction_bytes_of(Family::Marks))
+    }
+
+    fn compaction_bytes_of(&self, family: Family) -> u64 {
+        let rows = self.family(family);
         let tables = self.db.property_int_value_cf(rows, properties::TOTAL_SST_FILES_SIZE);
         let new = self.db.property_value_cf(rows, properties::num_files_at_level(0));
         let new = new.ok().flatten().and_then(|count| count.parse::<u64>().ok()).unwrap_or(0);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use proptest::sample::select;
 use ring::Strategy as Replication;
-use schema::{ColumnId, Keyspace, Snapshot, TableId};
+use schema::{ColumnId, IndexId, Keyspace, Snapshot, TableId};
 use sql::{Literal, Name};
 
 use super::ask_in;
@@ -44,6 +44,15 @@ const KEYSPACE_OPTIONS: [&str; 6] = [
     "conflict = 'lww'",
     "sloppy_quorum = false",
     "durable_writes = false",
+];
+
+const INDEX_TARGETS: [(&str, &str); 3] = [("", ""), ("values(", ")"), ("full(", ")")];
+
+const INDEX_CLASSES: [&str; 4] = [
+    "",
+    "USING 'legacy_local_table'",
+    "USING 'SAI' WITH OPTIONS = {'source_model': 'it''s'}",
+    "USING 'org.apache.cassandra.index.sasi.SASIIndex'",
 ];
 
 fn name(names: &'static [&'static str]) -> impl Strategy<Value = String> + Clone {
@@ -106,6 +115,11 @@ fn change() -> impl Strategy<Value = String> {
         2 => (table(), select(&OPTIONS[..]), comment).prop_map(|(table, option, comment)| {
             format!("ALTER TABLE {table} WITH {option} AND comment = {comment}")
         }),
+        8 => (table(), column(), select(&INDEX_TARGETS[..]), select(&INDEX_CLASSES[..])).prop_map(
+            |(table, column, (open, close), class)| {
+                format!("CREATE INDEX ON {table} ({open}{column}{close}) {class}")
+            }
+        ),
         1 => select(&KEYSPACE_OPTIONS[..])
             .prop_map(|it| format!("ALTER KEYSPACE \"Old\" WITH {it}")),
     ]
@@ -127,6 +141,12 @@ fn definition(fixture: &Fixture) -> Keyspace {
     }
     for table in keyspace.tables.values_mut() {
         (table.id, table.next_column) = (TableId(0), 0);
+        // An index is identified by the position of its column, and has the column's current type.
+        for index in &mut table.indexes {
+            let mut columns = (0..).zip(&table.columns);
+            let (at, column) = columns.find(|(_, column)| column.id == index.column).unwrap();
+            (index.id, index.column, index.ty) = (IndexId(0), ColumnId(at), column.ty.clone());
+        }
         table.columns.iter_mut().for_each(|column| column.id = ColumnId(0));
     }
     keyspace
@@ -193,6 +213,18 @@ fn a_field_without_an_order_is_added_after_the_keys_that_use_its_type() {
         "ALTER TYPE \"Old\".u ADD d duration",
     ]);
     assert!(script(&fixture).ends_with(";\nALTER TYPE \"Old\".u ADD d duration;"));
+    replay(fixture).unwrap();
+}
+
+#[test]
+fn a_field_without_an_order_is_added_after_the_indexes_that_use_its_type() {
+    let fixture = with_history(&[
+        "CREATE TYPE \"Old\".u (a int)",
+        "CREATE TABLE \"Old\".t (k int PRIMARY KEY, v list<frozen<u>>)",
+        "CREATE INDEX ON \"Old\".t (v)",
+        "ALTER TYPE \"Old\".u ADD d duration",
+    ]);
+    assert!(script(&fixture).ends_with("(values(v));\nALTER TYPE \"Old\".u ADD d duration;"));
     replay(fixture).unwrap();
 }
 

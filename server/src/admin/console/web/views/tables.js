@@ -57,6 +57,7 @@ export function tablesView() {
     elements: [
       html("section", { class: "card" }, heading, missing, table.element, note),
       systemView("Keys with conflicts", "cluster_conflicts"),
+      systemView("Secondary indexes and their builds", "cluster_indexes"),
     ],
     async update(cluster) {
       const response = await get("console/tables");

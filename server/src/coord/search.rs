@@ -1,0 +1,168 @@
+//! The rules of an index search across replicas. It performs no I/O.
+//!
+//! ```text
+//! search   as many replicas of each piece as the level needs; one request per node
+//! merge    all their keys, up to the lowest frontier
+//! read     these rows at the same level, like any range
+//! ```
+//!
+//! A value in a merged row is stored on at least one of the replicas, and that replica offers the
+//! row. The read then finds newer values and tombstones on the others (see CASSANDRA-8272). A search
+//! has only one predicate, because two values may match together only in the merged row (see
+//! CASSANDRA-19018). The planner tests all predicates on the merged rows.
+//!
+//! Invariant: nothing beyond the lowest frontier is used, because one replica has not searched there.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ring::{HostId, Tally};
+use schema::{KeyRange, RowKey, Table};
+
+use super::error::ReadError;
+use super::gather::{Hosts, ReplicaSelector};
+use crate::replica::{CANDIDATE_BYTES_MAX, Candidates};
+
+/// The pieces that each node must search, by their numbers.
+pub(super) type Requests = BTreeMap<HostId, Vec<usize>>;
+
+/// The request state of each replica of each piece.
+#[derive(Debug)]
+pub(super) struct SearchOp(Vec<ReplicaSelector>);
+
+/// The rows to read after a search.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Selection {
+    /// Sorted and disjoint ranges, each within one CQL partition.
+    pub(super) ranges: Vec<KeyRange>,
+    /// The key after which the next search starts, or `None` at the end of the range.
+    pub(super) resume_after: Option<Bytes>,
+}
+
+impl SearchOp {
+    /// Starts a search. Each piece is given by its replicas, best first, and its tally.
+    pub(super) fn begin(pieces: impl Iterator<Item = (Hosts, Tally)>) -> (Self, Requests) {
+        let (selectors, first): (_, Vec<_>) =
+            pieces.map(|(replicas, tally)| ReplicaSelector::begin(&replicas, tally)).unzip();
+        (Self(selectors), by_node(first.into_iter().enumerate()))
+    }
+
+    /// Records that a node has searched `pieces`.
+    pub(super) fn on_answer(&mut self, from: HostId, pieces: &[usize]) {
+        for piece in pieces {
+            self.0[*piece].on_answer(from);
+        }
+    }
+
+    /// Records that a node has failed to search `pieces`. Returns its replacements.
+    pub(super) fn on_failed(&mut self, from: HostId, pieces: &[usize]) -> Requests {
+        by_node(pieces.iter().map(|piece| (*piece, self.0[*piece].on_failed(from))))
+    }
+
+    /// Returns the requests of a speculative retry.
+    pub(super) fn on_slow(&mut self) -> Requests {
+        let open = self.0.iter_mut().enumerate().filter(|(_, selector)| !selector.is_met());
+        by_node(open.map(|(piece, selector)| (piece, selector.on_slow())))
+    }
+
+    /// Returns the timeout of the first piece whose level is not met, or `None` if all are met.
+    pub(super) fn unmet(&self) -> Option<ReadError> {
+        self.0.iter().find(|selector| !selector.is_met()).map(ReplicaSelector::timeout)
+    }
+}
+
+/// Adds the result of one node to those of the others.
+pub(super) fn merge(all: &mut Candidates, more: Candidates) {
+    all.keys.extend(more.keys);
+    all.frontier = all.frontier.take().into_iter().chain(more.frontier).min();
+    all.next_score = all.next_score.into_iter().chain(more.next_score).reduce(f32::max);
+}
+
+/// Returns the range that a search must cover to find the rows of `range`. A static value that
+/// precedes the range also selects the rest of its CQL partition.
+pub(super) fn with_static_row(range: &KeyRange) -> KeyRange {
+    // A range that starts after a key starts with that key and a zero byte.
+    let start = range.start();
+    let previous = || RowKey::read(start.slice(..start.len().saturating_sub(1)));
+    let Ok(first) = RowKey::read(start.clone()).or_else(|_| previous()) else {
+        return range.clone();
+    };
+    let start = first.partition().static_row();
+    range.end().map_or_else(
+        || KeyRange::from(start.clone()),
+        |end| KeyRange::between(start.clone(), end.clone()),
+    )
+}
+
+impl Selection {
+    /// Selects the first `keys_max` candidates within `range`, with their static rows.
+    pub(super) fn new(
+        table: &Table,
+        range: &KeyRange,
+        found: &Candidates,
+        keys_max: usize,
+    ) -> Self {
+        let frontier = found.frontier.as_ref();
+        // The frontier is read too. The page may continue inside its CQL partition, and then needs
+        // the static row.
+        let keys = found.keys.iter().chain(frontier);
+        let mut keys: Vec<_> =
+            keys.filter(|key| frontier.is_none_or(|last| *key <= last)).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let has_statics = table.statics().next().is_some();
+        let (mut ranges, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let (mut resume_after, mut last) = (frontier.cloned(), None);
+        for key in keys.into_iter().filter_map(|key| RowKey::read(key.clone()).ok()) {
+            if count >= keys_max.max(1) || bytes >= CANDIDATE_BYTES_MAX {
+                resume_after.clone_from(&last);
+                break;
+            }
+            let partition = key.partition();
+            let (rows, end) = if key.is_static() {
+                (partition.range_with_static(), partition.range().end().cloned())
+            } else {
+                (KeyRange::single(key.as_bytes()), Some(key.as_bytes().clone()))
+            };
+            if frontier == Some(key.as_bytes()) {
+                resume_after.clone_from(&end);
+            }
+            let rows = rows.within(range);
+            if has_statics && !key.is_static() && !rows.is_empty() {
+                push(
+                    &mut ranges,
+                    KeyRange::single(partition.static_row().as_bytes()).within(range),
+                );
+            }
+            if push(&mut ranges, rows) {
+                (count, bytes, last) = (count + 1, bytes + key.as_bytes().len(), end);
+            }
+        }
+        // The last range may be a whole CQL partition that extends beyond the frontier.
+        let resume_after = resume_after.and_then(|key| last.max(Some(key)));
+        let resume_after = resume_after.filter(|key| !range.after(key).is_empty());
+        Self { ranges, resume_after }
+    }
+}
+
+/// Appends a range unless it is empty or precedes the end of the last one, which then contains it.
+/// Returns whether it did.
+fn push(ranges: &mut Vec<KeyRange>, range: KeyRange) -> bool {
+    let is_new =
+        !range.is_empty() && ranges.last().is_none_or(|last| last.end() <= Some(range.start()));
+    ranges.extend(is_new.then_some(range));
+    is_new
+}
+
+fn by_node(pieces: impl Iterator<Item = (usize, Hosts)>) -> Requests {
+    let mut requests = Requests::new();
+    for (piece, hosts) in pieces {
+        for host in hosts {
+            requests.entry(host).or_default().push(piece);
+        }
+    }
+    requests
+}
+
+#[cfg(test)]
+mod tests;

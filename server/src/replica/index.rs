@@ -1,0 +1,219 @@
+//! Searches of the local secondary indexes, and the steps of their upkeep.
+//!
+//! | file | purpose |
+//! | --- | --- |
+//! | `walk` | finds the lowest row keys among the entries of some terms |
+//! | `nearest` | finds the rows with the most similar vectors |
+//! | `build` | follows the schema, and indexes the existing rows |
+//! | `sweep` | deletes stale entries |
+//! | `vectors` | loads the graph of a vector index, and keeps it current |
+//!
+//! A search returns only keys. The coordinator then reads these rows from all replicas that its
+//! level needs, because a replica that did not offer a row may have a newer version of it.
+//!
+//! Invariant: a search returns every row up to its frontier that has a term of the search.
+
+mod build;
+mod nearest;
+mod sweep;
+mod vectors;
+mod walk;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use schema::{IndexId, IndexSearch, KeyRange, NearestSearch, TableEpoch};
+use serde::{Deserialize, Serialize};
+
+pub use self::build::IndexError;
+pub use self::sweep::Sweep;
+use self::walk::Walk;
+use super::{FetchFailure, Replica, ReplicaCounters};
+use crate::faults::Fault;
+use crate::store::engine::Family;
+use crate::store::index::entry::{self, Entry};
+use crate::store::index::{LocalIndex, RowCheck};
+
+/// The maximum size of the keys that one search returns.
+pub const CANDIDATE_BYTES_MAX: usize = 1 << 20;
+
+/// A search examines this many rows for each key that it may return, because entries may be stale.
+const EXAMINED_PER_KEY: usize = 2;
+const EXAMINED_MIN: usize = 64;
+
+/// What a search looks for. Nodes exchange it, so variants may only be appended.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum SearchQuery {
+    /// The first rows that have one of some terms.
+    Terms(IndexSearch),
+    /// The rows with the most similar vectors.
+    Nearest(NearestSearch),
+}
+
+/// A search of one replica.
+#[derive(Debug, Clone)]
+pub struct LocalSearch {
+    /// The table.
+    pub table_epoch: TableEpoch,
+    /// The keys to search. The ranges are sorted and disjoint.
+    pub ranges: Vec<KeyRange>,
+    /// What to look for.
+    pub query: Arc<SearchQuery>,
+    /// The maximum number of keys to return.
+    pub keys_max: u32,
+}
+
+/// The rows that a search has found.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Candidates {
+    /// The keys. That of a static row stands for its whole CQL partition.
+    pub keys: Vec<Bytes>,
+    /// The last key that a search for terms has examined, unless it has reached the end.
+    pub frontier: Option<Bytes>,
+    /// The best score among the vectors that are left out, if any are.
+    pub next_score: Option<f32>,
+}
+
+/// The state of a local index, for operators.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct IndexState {
+    /// Whether searches use it.
+    pub is_built: bool,
+    /// The share of the token ring that the build has covered.
+    pub progress: f64,
+    /// The approximate number of entries, or the number of vectors in memory.
+    pub entries: u64,
+    /// The approximate size in SSTables, or of the vectors in memory.
+    pub bytes: u64,
+    /// The stale entries that were deleted since the node started.
+    pub removed: u64,
+}
+
+impl SearchQuery {
+    /// The index that is searched.
+    pub fn index(&self) -> IndexId {
+        match self {
+            Self::Terms(search) => search.index,
+            Self::Nearest(search) => search.index,
+        }
+    }
+}
+
+impl Replica {
+    /// Returns the local indexes.
+    pub fn indexes(&self) -> Vec<Arc<LocalIndex>> {
+        self.commits.indexes().all()
+    }
+
+    /// Returns an index if it covers all rows of this store.
+    fn built_index(&self, table_epoch: TableEpoch, id: IndexId) -> Option<Arc<LocalIndex>> {
+        let index = self.commits.indexes().get(table_epoch, id)?;
+        let is_built = index.unbuilt().is_none() || self.faults.on(Fault::SearchHalfBuilt);
+        (is_built && self.is_of_this_store(&index)).then_some(index)
+    }
+
+    /// Searches an index. Returns `None` if the rows must be scanned instead, because the index is
+    /// not built or has too many entries to sort.
+    ///
+    /// # Errors
+    /// The index is unreadable, or the replica is fenced.
+    pub async fn search(
+        self: &Arc<Self>,
+        search: LocalSearch,
+    ) -> Result<Option<Candidates>, FetchFailure> {
+        let replica = Arc::clone(self);
+        let run = move || replica.search_now(&search);
+        // A search can take many milliseconds, so it does not run on a thread that serves requests.
+        let found = match &self.disk_pool {
+            Some(pool) => pool.run(run).await.ok_or(FetchFailure)?,
+            None => run(),
+        }?;
+        ReplicaCounters::count(&self.counters.index_searches, 1);
+        ReplicaCounters::count(&self.counters.index_searches_declined, found.is_none().into());
+        Ok(found)
+    }
+
+    fn search_now(&self, search: &LocalSearch) -> Result<Option<Candidates>, FetchFailure> {
+        if self.is_fenced() {
+            return Err(FetchFailure);
+        }
+        let Some(index) = self.built_index(search.table_epoch, search.query.index()) else {
+            return Ok(None);
+        };
+        let keys_max = (search.keys_max as usize).max(1);
+        let found = match &*search.query {
+            SearchQuery::Terms(terms) => {
+                self.find_terms(&index, terms, &search.ranges, keys_max)?
+            }
+            SearchQuery::Nearest(it) => self.find_nearest(&index, it, &search.ranges, keys_max)?,
+        };
+        Ok(found.filter(|_| !index.is_retired()))
+    }
+
+    fn find_terms(
+        &self,
+        index: &LocalIndex,
+        search: &IndexSearch,
+        ranges: &[KeyRange],
+        keys_max: usize,
+    ) -> Result<Option<Candidates>, FetchFailure> {
+        let examined_max = keys_max.saturating_mul(EXAMINED_PER_KEY).max(EXAMINED_MIN);
+        let mut walk = Walk::new(index, search, ranges, examined_max);
+        let range = walk.entry_range();
+        // All seeks see one snapshot, or a row that changes from one term to another could escape.
+        let walked = self.engine.seek_keys(Family::Marks, &range, &mut |key| walk.visit(key));
+        walked.map_err(|error| self.counters.damaged(range.start(), &error))?;
+        let Some((entries, mut frontier)) = walk.finish() else { return Ok(None) };
+        let mut check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
+        let mut keys: Vec<Bytes> = Vec::new();
+        for (key, entry) in entries {
+            if keys.len() == keys_max {
+                frontier = keys.last().cloned();
+                break;
+            }
+            // The read of an unreadable row fails here, and turns to another replica.
+            let has_term = check.value(&key).map_or(true, |value| {
+                let mut has_term = false;
+                let visit = &mut |term: &[u8]| has_term |= search.contains(term);
+                value.is_some_and(|it| index.indexer.terms(&key, &it, visit).is_err()) || has_term
+            });
+            if has_term {
+                keys.push(key);
+            } else if Entry::read(&entry).is_some_and(|it| !it.is_for_any_term()) {
+                index.suspect(entry);
+            }
+        }
+        Ok(Some(Candidates { keys, frontier, next_score: None }))
+    }
+
+    /// Returns the state of an index. It is the initial one if the node has not begun the build.
+    pub fn index_state(&self, table_epoch: TableEpoch, id: IndexId) -> IndexState {
+        let index = self.commits.indexes().get(table_epoch, id);
+        let Some(index) = index.filter(|index| self.is_of_this_store(index)) else {
+            return IndexState::default();
+        };
+        let graph = index.graph.load_full();
+        let (vectors, in_memory) = graph.map_or((0, 0), |graph| (graph.vectors(), graph.bytes()));
+        let unbuilt = index.unbuilt();
+        // Rows are spread evenly over the tokens, and the build takes them in order.
+        let share = |rest: KeyRange| {
+            let tail = rest.start().get(entry::TABLE_EPOCH_LEN..).and_then(<[u8]>::first_chunk);
+            tail.map_or(0.0, |it| f64::from(u16::from_be_bytes(*it)) / 65_536.0)
+        };
+        IndexState {
+            is_built: unbuilt.is_none(),
+            progress: unbuilt.map_or(1.0, share),
+            entries: index.entries.load(Ordering::Relaxed) + vectors as u64,
+            bytes: self.engine.bytes_of(Family::Marks, &entry::range(id)) + in_memory as u64,
+            removed: index.removed.load(Ordering::Relaxed),
+        }
+    }
+
+    fn is_of_this_store(&self, index: &LocalIndex) -> bool {
+        index.definition.store == self.store_identity().store
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,138 @@
+//! Makes the local indexes follow the schema, and indexes the rows that existed before them.
+//!
+//! Invariant: the commit loop knows an index before its build reads the first row. Each row is
+//! therefore indexed by its write, by the build, or by both.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use schema::{Index, IndexId, KeyRange, Order, Snapshot, Table};
+
+use crate::faults::Fault;
+use crate::replica::{Replica, yield_between_rows};
+use crate::store::commit::{BuildIndex, CommitError, CreateIndex, DropIndex};
+use crate::store::engine::{EngineError, Family};
+use crate::store::index::{Definition, GraphError, LocalIndex, Progress, entry, stored_ids};
+
+/// The approximate time that the commit loop needs to store one entry.
+const ENTRY_COST: Duration = Duration::from_micros(1);
+
+/// A piece of a build ends when its rows and entries have this size.
+const PIECE_BYTES_MAX: usize = 1 << 20;
+
+/// Why a step of an index's upkeep failed. It can be tried again.
+#[derive(Debug, thiserror::Error)]
+pub enum IndexError {
+    /// Rows or entries cannot be read.
+    #[error(transparent)]
+    Read(#[from] EngineError),
+    /// A change was not committed.
+    #[error(transparent)]
+    Commit(#[from] CommitError),
+    /// A vector was not added to the graph.
+    #[error(transparent)]
+    Graph(#[from] GraphError),
+}
+
+impl Replica {
+    /// Drops the local indexes that `snapshot` does not have, and creates those that are missing. An
+    /// index of an ended table epoch or of another store id is created anew.
+    pub async fn follow_indexes(&self, snapshot: &Snapshot) -> Result<(), IndexError> {
+        let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
+        let mut missing: BTreeMap<IndexId, (&Table, &Index)> = tables
+            .flat_map(|table| table.indexes.iter().map(move |it| (it.id, (table.as_ref(), it))))
+            .collect();
+        let mut obsolete: BTreeSet<_> = stored_ids(self.engine.as_ref())?.into_iter().collect();
+        // These references keep the commit loop from freeing the graph of a dropped index.
+        let locals = self.indexes();
+        for local in &locals {
+            let Definition { table: built, index: known, .. } = &local.definition;
+            let is_current = missing.get(&local.id()).is_some_and(|(table, index)| {
+                (table.id, table.epoch, *index) == (built.id, built.epoch, known)
+            });
+            if is_current && !local.is_retired() && self.is_of_this_store(local) {
+                missing.remove(&local.id());
+                obsolete.remove(&local.id());
+            } else {
+                obsolete.insert(local.id());
+            }
+        }
+        for id in obsolete {
+            self.commits.commit(DropIndex(id)).await?;
+            self.engine.reclaim_range(Family::Marks, &entry::range(id))?;
+        }
+        for (table, index) in missing.into_values() {
+            self.create_index(table, index).await?;
+        }
+        Ok(())
+    }
+
+    /// Indexes the next rows. Returns `false` if the index was already built.
+    pub async fn build_piece(&self, index: &Arc<LocalIndex>) -> Result<bool, IndexError> {
+        let Some(rest) = index.unbuilt().filter(|_| !index.is_retired()) else { return Ok(false) };
+        self.store_piece(self.read_piece(index, &rest)?).await?;
+        Ok(true)
+    }
+
+    async fn create_index(&self, table: &Table, index: &Index) -> Result<(), IndexError> {
+        let store = self.store_identity().store;
+        let definition = Definition { store, table: table.clone(), index: index.clone() };
+        // A vector index has no entries to build.
+        let progress = Progress { cursor: index.similarity.is_none().then(Bytes::new), entries: 0 };
+        let Some(index) = LocalIndex::new(definition, progress.clone()).map(Arc::new) else {
+            return Ok(());
+        };
+        let early = index.unbuilt().filter(|_| self.faults.on(Fault::BuildFirst));
+        let early = early.map(|rest| self.read_piece(&index, &rest)).transpose()?;
+        if early.is_some() {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        self.commits.commit(CreateIndex(index, progress)).await?;
+        match early {
+            Some(piece) => self.store_piece(piece).await,
+            None => Ok(()),
+        }
+    }
+
+    fn read_piece(
+        &self,
+        index: &Arc<LocalIndex>,
+        rest: &KeyRange,
+    ) -> Result<BuildIndex, EngineError> {
+        let (mut left, mut bytes) = (self.piece_rows(ENTRY_COST).max(1), 0);
+        let (mut entries, mut cursor) = (Vec::new(), None);
+        self.engine.scan_once(Family::Rows, rest, Order::Forward, &mut |key, value| {
+            let key = Bytes::copy_from_slice(key);
+            if left == 0 || bytes >= PIECE_BYTES_MAX {
+                cursor = Some(key);
+                return ControlFlow::Break(());
+            }
+            let before = entries.len();
+            // A damaged row gets the entry that every search finds.
+            _ = index.add_entries(&key, &Bytes::copy_from_slice(value), &mut entries);
+            left = left.saturating_sub((entries.len() - before).max(1));
+            bytes += value.len() + entries[before..].iter().map(Bytes::len).sum::<usize>();
+            yield_between_rows();
+            ControlFlow::Continue(())
+        })?;
+        let count = index.entries.load(Ordering::Relaxed) + entries.len() as u64;
+        Ok(BuildIndex {
+            index: Arc::clone(index),
+            entries,
+            progress: Progress { cursor, entries: count },
+        })
+    }
+
+    async fn store_piece(&self, piece: BuildIndex) -> Result<(), IndexError> {
+        let (index, progress) = (Arc::clone(&piece.index), piece.progress.clone());
+        let count = piece.entries.len() as u64;
+        self.commits.commit(piece).await?;
+        index.entries.fetch_add(count, Ordering::Relaxed);
+        index.set_progress(progress);
+        Ok(())
+    }
+}

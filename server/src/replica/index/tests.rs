@@ -1,0 +1,269 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+
+use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use ring::{StoreId, Strategy, Token};
+use schema::testing::{after, formed, keyspace};
+use schema::{
+    Analyzer, ColumnKind, Conflict, Index, IndexClass, IndexTarget, MetadataChange, Order, RowKey,
+    Snapshot, TermRange,
+};
+use types::CqlType;
+
+use super::*;
+use crate::clock::Random;
+use crate::faults::Faults;
+use crate::replica::StandInQuota;
+use crate::store::commit::{CleanIndex, QueueLimits, queue};
+use crate::store::memory::MemoryDisk;
+use crate::store::open_in_memory;
+
+const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
+const INDEX: IndexId = IndexId(1);
+
+/// A replica with the LWW table `(k int, c int, v set<int>)`, and an index on the elements of `v`.
+struct Lab {
+    replica: Arc<Replica>,
+    snapshot: Snapshot,
+    timestamp: i64,
+}
+
+impl Lab {
+    #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
+    fn open(disk: &MemoryDisk) -> Self {
+        let opened = open_in_memory(disk, &mut || 7).unwrap();
+        let engine = Arc::clone(&opened.engine);
+        let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+        tokio::spawn(commit_loop.run());
+        let replica = Replica::new(engine, handle, StandInQuota::up_to(0)).in_pieces_of(Some(3));
+        Self { replica: Arc::new(replica), snapshot: snapshot(true), timestamp: 0 }
+    }
+
+    async fn with_index() -> Self {
+        let lab = Self::open(&MemoryDisk::new());
+        lab.build().await;
+        lab
+    }
+
+    fn index(&self) -> Arc<LocalIndex> {
+        self.replica.indexes().remove(0)
+    }
+
+    async fn build(&self) {
+        self.replica.follow_indexes(&self.snapshot).await.unwrap();
+        while self.replica.build_piece(&self.index()).await.unwrap() {}
+    }
+
+    async fn sweep(&self) {
+        let mut sweep = Sweep::new(self.index(), false);
+        while self.replica.sweep_piece(&mut sweep).await.unwrap() {}
+    }
+
+    /// Returns the operand that replaces the set.
+    fn operand(&mut self, elements: impl IntoIterator<Item = i32>) -> Bytes {
+        self.timestamp += 2;
+        let (stamp, mut row) =
+            (WriteStamp { timestamp: self.timestamp, operation: 0 }, Row::default());
+        let column = self.snapshot.table("app", "t").unwrap().indexes[0].column.0;
+        row.delete(self.timestamp - 1);
+        for element in elements {
+            let path = Bytes::copy_from_slice(&element.to_be_bytes());
+            row.set_element(column, path, stamp, Expiry::Never, Some(Bytes::new()));
+        }
+        row.encode().into()
+    }
+
+    async fn write(&mut self, row: u32, elements: impl IntoIterator<Item = i32>) {
+        let operand = self.operand(elements);
+        self.replica.apply(vec![(key(row), operand)], &[]).await.unwrap();
+    }
+
+    /// Returns the search for the elements from `low` to `high`, inclusive.
+    fn query(&mut self, low: i32, high: i32) -> Arc<SearchQuery> {
+        let mut term = |element| {
+            let (operand, mut term) = (self.operand([element]), Vec::new());
+            self.index().indexer.terms(&key(0), &operand, &mut |it| term = it.to_vec()).unwrap();
+            TermRange::of_term(&term)
+        };
+        let terms = vec![TermRange { start: term(low).start, end: term(high).end }];
+        Arc::new(SearchQuery::Terms(IndexSearch { index: INDEX, terms }))
+    }
+
+    /// Returns the keys of all pages, or `None` if the index declines.
+    async fn find(&mut self, (low, high): (i32, i32), keys_max: u32) -> Option<Vec<Bytes>> {
+        let (query, mut range, mut keys) = (self.query(low, high), TABLE_EPOCH.range(), Vec::new());
+        loop {
+            let (ranges, query) = (vec![range.clone()], Arc::clone(&query));
+            let search = LocalSearch { table_epoch: TABLE_EPOCH, ranges, query, keys_max };
+            let found = self.replica.search(search).await.unwrap()?;
+            assert!(found.keys.len() <= keys_max as usize);
+            keys.extend(found.keys);
+            let Some(frontier) = found.frontier else { return Some(keys) };
+            range = range.after(&frontier);
+        }
+    }
+
+    fn entries(&self) -> Vec<Bytes> {
+        let all = self.replica.engine.rows(
+            Family::Marks,
+            &entry::range(INDEX),
+            Order::Forward,
+            usize::MAX,
+        );
+        all.unwrap().into_iter().map(|(key, _)| key).collect()
+    }
+}
+
+fn snapshot(has_index: bool) -> Snapshot {
+    let MetadataChange::CreateTable { mut spec, .. } = schema::testing::create_table(false) else {
+        unreachable!()
+    };
+    let ty = CqlType::Set(Box::new(CqlType::Int));
+    spec.columns[1].2 = ty.clone();
+    spec.columns.insert(
+        1,
+        ("c".to_owned(), ColumnKind::Clustering(0, types::Order::Ascending), CqlType::Int),
+    );
+    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
+    let changes = [
+        MetadataChange::CreateKeyspace { keyspace, if_not_exists: false },
+        MetadataChange::CreateTable { spec, default_conflict: Conflict::Lww, if_not_exists: false },
+    ];
+    let mut value = after(formed(), &changes);
+    let keyspace = Arc::make_mut(&mut value.schema).keyspaces.get_mut("app").unwrap();
+    let table = keyspace.tables.get_mut("t").unwrap();
+    let index = Index {
+        id: INDEX,
+        name: "by_v".to_owned(),
+        column: table.column("v").unwrap().id,
+        ty,
+        target: IndexTarget::Values,
+        class: IndexClass::Sai,
+        analyzer: Analyzer::default(),
+        similarity: None,
+        options: BTreeMap::new(),
+    };
+    table.indexes.extend(has_index.then_some(index));
+    Snapshot::new(value).unwrap()
+}
+
+/// Four rows share a CQL partition, and the partitions are spread over the ring.
+fn key(row: u32) -> Bytes {
+    let token = Token::new(u64::from(row / 4).wrapping_mul(0x9E37_79B9_7F4A_7C15).cast_signed());
+    RowKey::new(TABLE_EPOCH, token, &(row / 4).to_be_bytes(), &(row % 4).to_be_bytes()).into()
+}
+
+#[tokio::test]
+async fn searches_find_exactly_the_matching_rows_and_a_sweep_leaves_exactly_their_entries() {
+    let (mut lab, random) = (Lab::open(&MemoryDisk::new()), Random::seeded(45));
+    let below = |end| u16::try_from(random.below(end)).unwrap();
+    let mut rows: BTreeMap<Bytes, BTreeSet<i32>> = BTreeMap::new();
+    for step in 0..3_000 {
+        let row = below(900).into();
+        let elements: BTreeSet<i32> = (0..below(4)).map(|_| below(12).into()).collect();
+        lab.write(row, elements.clone()).await;
+        rows.insert(key(row), elements);
+        match step {
+            ..500 => {}
+            500 => lab.replica.follow_indexes(&lab.snapshot).await.unwrap(),
+            _ if lab.replica.build_piece(&lab.index()).await.unwrap() => {}
+            _ if step % 40 == 0 => {
+                let low = i32::from(below(12));
+                let high = low + i32::from(below(3));
+                let matching = rows.iter().filter(|(_, it)| it.range(low..=high).next().is_some());
+                let expected = matching.map(|(key, _)| key.clone()).collect();
+                assert_eq!(lab.find((low, high), 1 + u32::from(below(50))).await, Some(expected));
+            }
+            _ => {}
+        }
+    }
+    assert!(Sweep::is_due(&lab.index()) && !lab.index().take_suspects().is_empty());
+    lab.sweep().await;
+    let terms: usize = rows.values().map(BTreeSet::len).sum();
+    assert_eq!(lab.entries().len(), terms);
+    assert_eq!(lab.index().entries.load(Ordering::Relaxed), terms as u64);
+}
+
+#[tokio::test]
+async fn a_build_resumes_after_a_crash_and_starts_again_under_a_new_store_id() {
+    let disk = MemoryDisk::new();
+    let mut lab = Lab::open(&disk);
+    for row in 0..9 {
+        lab.write(row, [1]).await;
+    }
+    lab.replica.follow_indexes(&lab.snapshot).await.unwrap();
+    lab.replica.build_piece(&lab.index()).await.unwrap();
+    let rest = lab.index().unbuilt();
+    assert_eq!(lab.find((1, 1), 99).await, None);
+    disk.crash(0);
+
+    let mut lab = Lab { timestamp: lab.timestamp, ..Lab::open(&disk) };
+    assert_eq!(lab.index().unbuilt(), rest);
+    for row in 0..9 {
+        lab.write(row, [2]).await;
+    }
+    lab.build().await;
+    assert_eq!(lab.find((2, 2), 99).await.unwrap().len(), 9);
+
+    lab.replica.commits.renew(StoreId(8)).await.unwrap();
+    assert_eq!(lab.find((2, 2), 99).await, None);
+    lab.build().await;
+    assert_eq!(lab.entries().len(), 9);
+    lab.replica.follow_indexes(&snapshot(false)).await.unwrap();
+    assert_eq!(
+        lab.replica.engine.rows(Family::Marks, &KeyRange::all(), Order::Forward, 1),
+        Ok(Vec::new())
+    );
+}
+
+#[tokio::test]
+async fn an_entry_stays_if_its_value_has_returned_and_goes_under_a_range_tombstone() {
+    let mut lab = Lab::with_index().await;
+    lab.write(1, [1]).await;
+    let entries = lab.entries();
+    lab.write(1, [2]).await;
+    lab.write(1, [1]).await;
+    assert_eq!(lab.replica.commits.commit(CleanIndex { index: lab.index(), entries }).await, Ok(0));
+
+    let mut ranges = Ranges::default();
+    ranges.cover(Bytes::new(), None, lab.timestamp);
+    let prefix = RowKey::read(key(1)).unwrap().partition().as_bytes().clone();
+    lab.replica.apply(vec![(prefix, ranges.encode().into())], &[]).await.unwrap();
+    assert_eq!(lab.find((1, 1), 9).await, Some(Vec::new()));
+    lab.sweep().await;
+    assert_eq!(lab.entries(), [] as [Bytes; 0]);
+}
+
+#[tokio::test]
+async fn a_row_with_too_many_terms_has_one_entry_until_it_shrinks() {
+    let mut lab = Lab::with_index().await;
+    lab.write(1, 0..50_000).await;
+    assert_eq!(lab.entries().len(), 1);
+    assert_eq!(lab.find((77, 77), 9).await, Some(vec![key(1)]));
+    assert_eq!(lab.find((-1, -1), 9).await, Some(Vec::new()));
+
+    // Tombstones remove all elements but one, whose entry the cleanup must then write.
+    let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 99, operation: 0 });
+    let column = lab.index().definition.index.column.0;
+    for element in (0..50_000_i32).filter(|it| *it != 77) {
+        let path = Bytes::copy_from_slice(&element.to_be_bytes());
+        row.set_element(column, path, stamp, Expiry::Never, None);
+    }
+    lab.replica.apply(vec![(key(1), row.encode().into())], &[]).await.unwrap();
+    lab.sweep().await;
+    let entries = lab.entries();
+    assert!(entries.len() == 1 && !Entry::read(&entries[0]).unwrap().is_for_any_term());
+    assert_eq!(lab.find((77, 77), 9).await, Some(vec![key(1)]));
+}
+
+#[tokio::test]
+async fn a_range_with_very_many_entries_is_searched_by_buckets() {
+    let mut lab = Lab::with_index().await;
+    for row in 0..400 {
+        lab.write(row, 0..1_000).await;
+    }
+    let mut expected: Vec<_> = (0..400).map(key).collect();
+    expected.sort();
+    assert_eq!(lab.find((0, 499), 1_000).await, Some(expected));
+    assert_eq!(lab.find((0, 999), 1).await, None, "a scan finds one such row faster");
+}

@@ -1,0 +1,138 @@
+//! The mutations that create, build, clean up and drop a local index.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use schema::{IndexId, KeyRange};
+
+use super::{Mutation, View};
+use crate::faults::Fault;
+use crate::store::engine::Family;
+use crate::store::index::{Definition, LocalIndex, Progress, RowCheck, entry};
+
+/// The approximate size of an index's record.
+const RECORD_BYTES: usize = 512;
+
+/// Stores the record of a new index. All later rows get entries.
+#[derive(Debug)]
+pub struct CreateIndex(pub Arc<LocalIndex>, pub Progress);
+
+/// Deletes the record and the entries of an index.
+#[derive(Debug)]
+pub struct DropIndex(pub IndexId);
+
+/// Stores entries of existing rows, together with the progress that they complete.
+#[derive(Debug)]
+pub struct BuildIndex {
+    /// The index.
+    pub index: Arc<LocalIndex>,
+    /// The keys of the entries.
+    pub entries: Vec<Bytes>,
+    /// The progress after them.
+    pub progress: Progress,
+}
+
+/// Deletes those of some entries that are still stale (compare-and-delete). A value may have
+/// returned to its row since the caller has checked it.
+#[derive(Debug)]
+pub struct CleanIndex {
+    /// The index.
+    pub index: Arc<LocalIndex>,
+    /// The keys of the entries.
+    pub entries: Vec<Bytes>,
+}
+
+impl Mutation for CreateIndex {
+    type Answer = ();
+
+    fn size(&self) -> usize {
+        RECORD_BYTES
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, view: &mut View<'_>) {
+        let Self(index, progress) = self;
+        view.put(Family::Marks, Definition::key(index.id()), index.definition.encode(&progress));
+        view.indexes.add(index);
+    }
+}
+
+impl Mutation for DropIndex {
+    type Answer = ();
+
+    fn size(&self) -> usize {
+        RECORD_BYTES
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, view: &mut View<'_>) {
+        // A batch of only range deletions is accepted on a full disk.
+        view.batch.remove_range(Family::Marks, KeyRange::single(&Definition::key(self.0)));
+        view.batch.remove_range(Family::Marks, entry::range(self.0));
+        view.indexes.retire(self.0);
+    }
+}
+
+impl Mutation for BuildIndex {
+    type Answer = ();
+
+    fn size(&self) -> usize {
+        RECORD_BYTES + self.entries.iter().map(Bytes::len).sum::<usize>()
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    fn run(self, view: &mut View<'_>) {
+        let Self { index, entries, progress } = self;
+        if index.is_retired() {
+            return;
+        }
+        view.put(Family::Marks, Definition::key(index.id()), index.definition.encode(&progress));
+        for entry in entries {
+            view.put(Family::Marks, entry, Bytes::new());
+        }
+    }
+}
+
+impl Mutation for CleanIndex {
+    /// The number of entries that were deleted.
+    type Answer = u64;
+
+    fn size(&self) -> usize {
+        self.entries.iter().map(Bytes::len).sum()
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, view: &mut View<'_>) -> u64 {
+        if self.index.is_retired() {
+            return 0;
+        }
+        let is_unchecked = view.faults.on(Fault::CleanUnchecked);
+        let mut check = RowCheck::new(&self.index, |key| view.get_stored(Family::Rows, key));
+        let with_replacements = |entry: Bytes| {
+            let replacements =
+                if is_unchecked { Vec::new() } else { check.replacements(&entry)? };
+            Some((entry, replacements))
+        };
+        let stale: Vec<_> = self.entries.into_iter().filter_map(with_replacements).collect();
+        let count = stale.len() as u64;
+        for (entry, replacements) in stale {
+            view.delete(Family::Marks, entry);
+            for entry in replacements {
+                view.put(Family::Marks, entry, Bytes::new());
+            }
+        }
+        count
+    }
+}

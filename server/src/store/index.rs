@@ -1,0 +1,270 @@
+//! The secondary indexes of one store. Each node indexes its own rows, and entries are never
+//! replicated.
+//!
+//! | file | purpose |
+//! | --- | --- |
+//! | `entry` | the keys of entries |
+//! | `record` | the stored definition of an index, and the progress of its build |
+//! | `check` | compares entries with the rows that are stored now |
+//! | `graph` | the vectors of a vector index in memory. Such an index has no entries |
+//!
+//! Invariant: every term of a stored row has an entry, once the build has passed that row. The
+//! commit loop derives the entries from each batch, so no kind of write can bypass them. Extra
+//! entries are allowed, so a write never reads the row that it replaces.
+
+mod check;
+pub mod entry;
+mod graph;
+mod record;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use bytes::Bytes;
+use schema::{CopyError, IndexId, Indexer, KeyRange, TableEpoch};
+
+pub use self::check::{RowCheck, UnreadableRow};
+pub use self::graph::{GraphError, VectorGraph};
+pub use self::record::{Definition, Progress, stored_ids};
+use super::engine::{Batch, Engine, EngineError, Family, StoreOp};
+use crate::faults::{Fault, Faults};
+
+/// A row whose entries would exceed either limit gets one entry that every search finds.
+const ROW_ENTRIES_MAX: usize = 4_096;
+const ROW_ENTRY_BYTES_MAX: usize = 1 << 20;
+
+/// The size of the stale entries that searches may queue for cleanup, per index.
+const SUSPECT_BYTES_MAX: usize = 1 << 20;
+
+type ByTable = BTreeMap<(TableEpoch, IndexId), Arc<LocalIndex>>;
+
+/// The indexes that the commit loop maintains. Only mutations change the set.
+#[derive(Debug, Default)]
+pub struct Indexes(ArcSwap<ByTable>);
+
+/// One index of one table epoch in one store.
+#[derive(Debug)]
+pub struct LocalIndex {
+    /// What is indexed.
+    pub definition: Definition,
+    /// Derives terms and vectors from rows.
+    pub indexer: Indexer,
+    /// The number of entries at the last count, plus those written since.
+    pub entries: AtomicU64,
+    /// The number of changes to the table's rows since the last sweep began. A change counts once
+    /// for each of its entries.
+    pub changes: AtomicU64,
+    /// The stale entries that were deleted since the node started.
+    pub removed: AtomicU64,
+    /// Whether a search has scanned so many vectors that they should be kept in memory.
+    pub wants_graph: AtomicBool,
+    /// The vectors in memory.
+    pub graph: ArcSwapOption<VectorGraph>,
+    progress: Mutex<Progress>,
+    /// Entries that searches have found stale, and their total size.
+    suspects: Mutex<(BTreeSet<Bytes>, usize)>,
+    is_retired: AtomicBool,
+}
+
+impl Indexes {
+    /// Loads the stored definitions, so that the first write after a start is already indexed.
+    pub(super) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
+        let indexes = Self::default();
+        for (definition, progress) in record::load(engine)? {
+            if let Some(index) = LocalIndex::new(definition, progress) {
+                // The changes before the start are unknown, so a sweep is due.
+                index.changes.store(index.entries.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+                indexes.add(Arc::new(index));
+            }
+        }
+        Ok(indexes)
+    }
+
+    /// Looks up an index of a table epoch.
+    pub fn get(&self, table_epoch: TableEpoch, id: IndexId) -> Option<Arc<LocalIndex>> {
+        self.0.load().get(&(table_epoch, id)).cloned()
+    }
+
+    /// Returns all indexes.
+    pub fn all(&self) -> Vec<Arc<LocalIndex>> {
+        self.0.load().values().cloned().collect()
+    }
+
+    /// Adds an index. Its rows get entries from the pending batch on.
+    pub(super) fn add(&self, index: Arc<LocalIndex>) {
+        let mut all = ByTable::clone(&self.0.load());
+        all.insert((index.table_epoch(), index.id()), index);
+        self.0.store(Arc::new(all));
+    }
+
+    /// Ends the searches of an index that the pending batch drops. Its rows still get entries if that
+    /// batch fails, because the record would then claim a complete index after a restart.
+    pub(super) fn retire(&self, id: IndexId) {
+        for index in self.0.load().values().filter(|index| index.id() == id) {
+            index.is_retired.store(true, Ordering::Release);
+        }
+    }
+
+    /// Forgets the indexes that a committed batch has dropped.
+    pub(super) fn forget_dropped(&self, batch: &Batch) {
+        if self.0.load().values().any(|index| index.is_dropped_by(batch)) {
+            let mut all = ByTable::clone(&self.0.load());
+            all.retain(|_, index| !index.is_dropped_by(batch));
+            self.0.store(Arc::new(all));
+        }
+    }
+
+    /// Adds the entries of a batch's rows to that batch.
+    pub(super) fn stage(&self, batch: &mut Batch, faults: Faults) {
+        let mut entries = Vec::new();
+        self.for_each_change(batch, |index, key, change| {
+            index.changes.fetch_add(1, Ordering::Relaxed);
+            let value = match change {
+                StoreOp::Merge(_) if faults.on(Fault::OperandsUnindexed) => return,
+                StoreOp::Put(value) | StoreOp::Merge(value) => value,
+                StoreOp::Delete => return,
+            };
+            let before = entries.len();
+            // A damaged value gets the entry that every search finds.
+            _ = index.add_entries(key, value, &mut entries);
+            let added = (entries.len() - before) as u64;
+            index.entries.fetch_add(added, Ordering::Relaxed);
+            index.changes.fetch_add(added.saturating_sub(1), Ordering::Relaxed);
+        });
+        for entry in entries {
+            batch.put(Family::Marks, entry, Bytes::new());
+        }
+    }
+
+    /// Tells the indexes about a batch that is now visible, and not yet acknowledged.
+    pub(super) fn committed(&self, batch: &Batch) {
+        self.for_each_change(batch, |index, key, _| {
+            if let Some(graph) = &*index.graph.load() {
+                graph.note_change(key);
+            }
+        });
+        for (_, removed) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
+            let mut touched = self.all();
+            touched.retain(|index| !index.table_epoch().range().within(removed).is_empty());
+            for index in touched {
+                // The number of removed rows is unknown, so the next sweep is due at once.
+                index.changes.fetch_add(index.entries.load(Ordering::Relaxed), Ordering::Relaxed);
+                if let Some(graph) = &*index.graph.load() {
+                    graph.note_removal(removed);
+                }
+            }
+        }
+    }
+
+    fn for_each_change(&self, batch: &Batch, mut visit: impl FnMut(&LocalIndex, &Bytes, &StoreOp)) {
+        let all = self.0.load();
+        if all.is_empty() {
+            return;
+        }
+        for (key, change) in batch.changes(Family::Rows) {
+            let Some(table) = TableEpoch::of_key(key) else { continue };
+            for (_, index) in all.range((table, IndexId(0))..=(table, IndexId(u32::MAX))) {
+                if !index.is_dropped_by(batch) {
+                    visit(index, key, change);
+                }
+            }
+        }
+    }
+}
+
+impl LocalIndex {
+    /// Returns `None` if the definition is inconsistent.
+    pub fn new(definition: Definition, progress: Progress) -> Option<Self> {
+        Some(Self {
+            indexer: Indexer::new(&definition.table, &definition.index)?,
+            definition,
+            entries: AtomicU64::new(progress.entries),
+            changes: AtomicU64::new(0),
+            removed: AtomicU64::new(0),
+            wants_graph: AtomicBool::new(false),
+            graph: ArcSwapOption::empty(),
+            progress: Mutex::new(progress),
+            suspects: Mutex::default(),
+            is_retired: AtomicBool::new(false),
+        })
+    }
+
+    /// The index id.
+    pub fn id(&self) -> IndexId {
+        self.definition.index.id
+    }
+
+    /// The table epoch whose rows are indexed.
+    pub fn table_epoch(&self) -> TableEpoch {
+        TableEpoch { table: self.definition.table.id.0, epoch: self.definition.table.epoch }
+    }
+
+    /// Whether the index is being dropped. Its entries may then be incomplete.
+    pub fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Acquire)
+    }
+
+    fn is_dropped_by(&self, batch: &Batch) -> bool {
+        self.is_retired()
+            && batch.get(Family::Marks, &Definition::key(self.id())) == Some(&StoreOp::Delete)
+    }
+
+    /// The keys of the rows that the build has not indexed yet, or `None` if it has ended.
+    pub fn unbuilt(&self) -> Option<KeyRange> {
+        let cursor = lock(&self.progress).cursor.clone()?;
+        Some(self.table_epoch().range().within(&KeyRange::from(cursor)))
+    }
+
+    /// Records progress that is committed.
+    pub fn set_progress(&self, progress: Progress) {
+        *lock(&self.progress) = progress;
+    }
+
+    /// Appends the keys of the entries that a stored value or a merge operand needs.
+    ///
+    /// # Errors
+    /// The value is damaged. The entry that every search finds is appended nevertheless.
+    pub fn add_entries(
+        &self,
+        key: &Bytes,
+        value: &Bytes,
+        entries: &mut Vec<Bytes>,
+    ) -> Result<(), CopyError> {
+        if self.definition.index.similarity.is_some() {
+            return Ok(());
+        }
+        let (first, mut count, mut bytes) = (entries.len(), 0, 0);
+        let fits = |count, bytes| count <= ROW_ENTRIES_MAX && bytes <= ROW_ENTRY_BYTES_MAX;
+        let read = self.indexer.terms(key, value, &mut |term| {
+            (count, bytes) = (count + 1, bytes + key.len() + term.len());
+            if fits(count, bytes) {
+                entries.push(entry::key(self.id(), Some(term), key));
+            }
+        });
+        if read.is_err() || !fits(count, bytes) {
+            entries.truncate(first);
+            entries.push(entry::key(self.id(), None, key));
+        }
+        read
+    }
+
+    /// Queues a stale entry for cleanup, unless the queue is full. A sweep finds it in any case.
+    pub fn suspect(&self, entry: Bytes) {
+        let (entries, bytes) = &mut *lock(&self.suspects);
+        let len = entry.len();
+        if *bytes < SUSPECT_BYTES_MAX && entries.insert(entry) {
+            *bytes += len;
+        }
+    }
+
+    /// Empties the queue of stale entries.
+    pub fn take_suspects(&self) -> Vec<Bytes> {
+        std::mem::take(&mut *lock(&self.suspects)).0.into_iter().collect()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

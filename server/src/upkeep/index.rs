@@ -1,0 +1,209 @@
+//! The background work on secondary indexes.
+//!
+//! | loop | work | pace |
+//! | --- | --- | --- |
+//! | build | follows the schema, and indexes existing rows | without pauses |
+//! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of a core |
+//! | graphs | loads the vectors of the indexes that searches use, and applies changed rows | without pauses |
+//!
+//! Queries are correct whatever these loops have done. They only become faster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use schema::{IndexId, KeyRange};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep};
+use types::CqlType;
+
+use super::duty_cycle::DutyCycle;
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::replica::{IndexError, Replica, Sweep};
+use crate::store::index::{LocalIndex, VectorGraph};
+
+/// The pause of a loop that has found no work.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The pause after an error, such as a full disk.
+const ERROR_PAUSE: Duration = Duration::from_secs(5);
+
+/// The cleanup works for one part in this many of the time.
+const CLEANUP_PART: u32 = 10;
+
+/// After a graph has exceeded the memory limit, it is not loaded again for this time.
+const GRAPH_RETRY: Duration = Duration::from_hours(6);
+
+/// Maintains the indexes of one node.
+pub struct IndexWorker {
+    /// The source of the schema.
+    pub cluster: Arc<Cluster>,
+    /// The local replica.
+    pub replica: Arc<Replica>,
+    /// The clock.
+    pub clock: Arc<dyn Clock>,
+    /// Every entry is checked at least this often.
+    pub sweep_interval: Duration,
+    /// The memory limit of all graphs together.
+    pub graph_bytes_max: usize,
+}
+
+/// What the graph loop remembers of an index.
+#[derive(Default)]
+struct GraphLoad {
+    /// The rows that are not loaded yet.
+    rest: Option<KeyRange>,
+    not_before: Option<Instant>,
+}
+
+impl IndexWorker {
+    /// Runs until the task is dropped.
+    pub async fn run(self) {
+        tokio::join!(biased; self.keep_building(), self.keep_cleaning(), self.keep_graphs());
+    }
+
+    async fn keep_building(&self) {
+        let mut followed = None;
+        loop {
+            pause_after("build an index", self.build(&mut followed).await).await;
+        }
+    }
+
+    /// Builds a piece of each index. Returns whether there was any work.
+    async fn build(&self, followed: &mut Option<(u64, ring::StoreId)>) -> Result<bool, IndexError> {
+        let Some(snapshot) = self.cluster.snapshot() else { return Ok(false) };
+        let state = Some((snapshot.epoch(), self.replica.store_identity().store));
+        if *followed != state {
+            self.replica.follow_indexes(&snapshot).await?;
+            *followed = state;
+        }
+        let mut has_worked = false;
+        for index in self.replica.indexes() {
+            if self.replica.build_piece(&index).await? {
+                has_worked = true;
+                if index.unbuilt().is_none() {
+                    tracing::info!(index = index.definition.index.name, "the index is built");
+                }
+            }
+        }
+        Ok(has_worked)
+    }
+
+    async fn keep_cleaning(&self) {
+        let mut cycle = DutyCycle::one_in(CLEANUP_PART);
+        let mut thorough_at = self.clock.now() + self.sweep_interval;
+        loop {
+            let is_thorough = self.clock.now() >= thorough_at;
+            let cleaned = self.clean(is_thorough, &mut cycle).await;
+            if is_thorough && cleaned.is_ok() {
+                thorough_at = self.clock.now() + self.sweep_interval;
+            }
+            pause_after("delete stale index entries", cleaned.map(|()| false)).await;
+        }
+    }
+
+    async fn clean(&self, is_thorough: bool, cycle: &mut DutyCycle) -> Result<(), IndexError> {
+        let has_entries = |index: &Arc<LocalIndex>| {
+            index.unbuilt().is_none() && index.definition.index.similarity.is_none()
+        };
+        for index in self.replica.indexes().into_iter().filter(has_entries) {
+            let mut begun = self.clock.now();
+            self.replica.clean_entries(&index, index.take_suspects()).await?;
+            let mut sweep =
+                (is_thorough || Sweep::is_due(&index)).then(|| Sweep::new(index, is_thorough));
+            loop {
+                cycle.rest(begun, self.clock.now()).await;
+                begun = self.clock.now();
+                let Some(running) = &mut sweep else { break };
+                if !self.replica.sweep_piece(running).await? {
+                    sweep = None;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn keep_graphs(&self) {
+        let mut loads: BTreeMap<IndexId, GraphLoad> = BTreeMap::new();
+        loop {
+            let mut indexes = self.replica.indexes();
+            indexes.retain(|index| index.definition.index.similarity.is_some());
+            loads.retain(|id, _| indexes.iter().any(|index| index.id() == *id));
+            let graphs = indexes.iter().filter_map(|index| index.graph.load_full());
+            let mut bytes: usize = graphs.map(|graph| graph.bytes()).sum();
+            let mut worked = Ok(false);
+            // The newest index loses its graph first.
+            indexes.sort_by_key(|index| std::cmp::Reverse(index.id()));
+            for index in indexes {
+                let load = loads.entry(index.id()).or_default();
+                if bytes > self.graph_bytes_max {
+                    bytes = bytes.saturating_sub(self.give_up_graph(&index, load));
+                }
+                let step = self.feed_graph(&index, load).inspect_err(|_| index.graph.store(None));
+                worked = worked.and_then(|has_worked| Ok(step? || has_worked));
+            }
+            pause_after("keep the vectors of an index in memory", worked).await;
+        }
+    }
+
+    /// Adds some rows to the graph of an index. Returns whether there was any work.
+    fn feed_graph(&self, index: &LocalIndex, load: &mut GraphLoad) -> Result<bool, IndexError> {
+        let Some(graph) = index.graph.load_full() else { return self.start_graph(index, load) };
+        if let Some(rest) = &load.rest {
+            load.rest = self.replica.load_vectors(index, &graph, rest)?;
+            if load.rest.is_none() {
+                graph.set_loaded();
+                let (index, bytes) = (&index.definition.index.name, graph.bytes());
+                tracing::info!(index, bytes, "the vectors of the index are in memory");
+            }
+            return Ok(true);
+        }
+        let updated = self.replica.update_vectors(index, &graph)?;
+        if updated.is_none() {
+            index.graph.store(None);
+        }
+        Ok(updated > Some(0))
+    }
+
+    fn start_graph(&self, index: &LocalIndex, load: &mut GraphLoad) -> Result<bool, IndexError> {
+        let definition = &index.definition.index;
+        let (Some(similarity), CqlType::Vector(_, dimensions)) =
+            (definition.similarity, &definition.ty)
+        else {
+            return Ok(false);
+        };
+        let is_wanted = index.wants_graph.swap(false, Ordering::Relaxed);
+        if !is_wanted || load.not_before > Some(self.clock.now()) {
+            return Ok(false);
+        }
+        // From here on the commit loop notes the changed rows, so the load may begin.
+        index.graph.store(Some(Arc::new(VectorGraph::new(similarity, usize::from(*dimensions))?)));
+        load.rest = Some(index.table_epoch().range());
+        Ok(true)
+    }
+
+    /// Discards the graph of an index, and returns the memory that this frees.
+    fn give_up_graph(&self, index: &LocalIndex, load: &mut GraphLoad) -> usize {
+        let Some(graph) = index.graph.swap(None) else { return 0 };
+        load.not_before = Some(self.clock.now() + GRAPH_RETRY);
+        tracing::warn!(
+            index = index.definition.index.name,
+            "the vectors exceed indexes.vector_bytes_max: searches of this index scan the rows"
+        );
+        graph.bytes()
+    }
+}
+
+/// Waits before a loop's next step. `worked` says whether the last one had any work.
+async fn pause_after(task: &str, worked: Result<bool, IndexError>) {
+    match worked {
+        Ok(true) => yield_now().await,
+        Ok(false) => sleep(PAUSE).await,
+        Err(error) => {
+            tracing::warn!(%error, "could not {task}, will retry");
+            sleep(ERROR_PAUSE).await;
+        }
+    }
+}
