@@ -6,7 +6,7 @@
 #   make cluster          the tests with real processes; ONLY='test(name)' selects some
 #   make reference        rewrites the generated parts of docs/reference, and checks the others
 #   SEED=7 make sim       one simulated run with its logs and its trace; SEEDS=1000 runs that many
-#   make prove            20 000 simulated runs, every planted bug and the long tests; resumable
+#   make prove            30 000 simulated runs, every planted bug and the long tests; resumable
 #   make prove-repair     anti-entropy on three nodes with a million rows each
 #   make prove-network    ten minutes of saturated cores, and of faults on five real nodes
 #   make prove-copy       COPY of a million rows out and in, with siblings, compared with cqlsh
@@ -17,6 +17,7 @@
 #   make prove-console    load time and CPU cost of the web console, with 20 nodes and 1 000 tables
 #   make prove-scale      simulates clusters of 100 and 500 nodes: balance, gossip, metadata, joins
 #   make bench            three nodes, compared with raw RocksDB, a raw connection and a secured cluster
+#   make bench-indexes    indexed writes, builds, searches and vector searches on three nodes
 #   make bench-parts      microbenchmarks of merges, plans, frames and commits
 #   make fuzz             every fuzz target for FUZZ_S seconds
 #   make image            the image starling:latest, for docker/compose.yaml
@@ -36,7 +37,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-image prove-kubernetes bench bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -95,8 +96,8 @@ endif
 # Each proof is a file with its figures. It is kept until the program changes.
 PROVED := $(TARGET)/prove
 SIM := $(PROVED)/sim
-# The seeds from 1000001 test conditional statements.
-SIM_FIRST := $(shell seq 1 500 9501; seq 1000001 500 1009501)
+# The seeds from 1000001 test conditional statements, and those from 2000001 secondary indexes.
+SIM_FIRST := $(shell seq 1 500 9501; seq 1000001 500 1009501; seq 2000001 500 2009501)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
 NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(PROVED)/copy.txt $(PROVED)/growth.txt \
     $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt
@@ -204,6 +205,9 @@ prove-power: deps build
 # CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3 adds a running Cassandra, which is warmed up first.
 bench: shipped
 	STARLING=$(abspath $(SHIPPED)) cargo bench --profile release --locked --workspace --bench beside
+
+bench-indexes: deps build
+	cargo bench --profile release --locked --workspace --bench indexes
 
 bench-parts: build-deps
 	cargo bench --profile release --locked --workspace --bench parts

@@ -64,17 +64,12 @@ impl Client {
 
     /// Executes a statement. An error means that the outcome is unknown.
     pub(crate) async fn query(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
-        Ok(self.request(statement, level).await?.reply)
+        Ok(self.request(statement, &Ask::at(level)).await?.reply)
     }
 
     /// Like [`Self::query`], but returns the whole response.
-    pub(crate) async fn request(
-        &mut self,
-        statement: &str,
-        level: Consistency,
-    ) -> Result<Response> {
-        let ask = Ask::at(level);
-        self.exchange(opcode::QUERY, &cql::query_body(statement, &ask)).await
+    pub(crate) async fn request(&mut self, statement: &str, ask: &Ask<'_>) -> Result<Response> {
+        self.exchange(opcode::QUERY, &cql::query_body(statement, ask)).await
     }
 
     async fn dial(network: &impl Network, node: IpAddr) -> Result<Self> {

@@ -18,7 +18,6 @@ mod contender;
 mod key;
 mod layout;
 mod outcome;
-mod session;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -30,10 +29,10 @@ use starling_sim::history::{self, WriteId};
 
 use self::key::Key;
 use self::layout::Layout;
-use self::session::Session;
 use crate::ledger::Stage;
 use crate::plan::Plan;
 use crate::scenarios::{ConditionalScenario, Testbed};
+use crate::session::Session;
 use crate::tables::{Table, keyspace_definition};
 use crate::writer::WRITERS;
 

@@ -7,6 +7,8 @@
 //!      │          host      : server::node::run_on over store::memory
 //!      │          writer    : a client, through the CQL port
 //!      │          conditional : the clients of the runs with conditional statements
+//!      │          indexed   : the clients of the runs with secondary indexes
+//!      │          session   : the connections of such clients
 //!      │          tables    : the tables and their guarantees
 //!      │          form      : regular or static columns
 //!      │          plan      : the focus of a seed
@@ -35,6 +37,7 @@ mod fabric;
 mod figures;
 mod form;
 mod host;
+mod indexed;
 mod ledger;
 mod many;
 mod members;
@@ -43,6 +46,7 @@ mod record;
 mod run;
 mod scale;
 mod scenarios;
+mod session;
 mod staleness;
 mod tables;
 mod tls;

@@ -45,6 +45,7 @@
 //! half of all seeds.
 //!
 //! The seeds from 1 000 001 test conditional statements instead; see [`crate::conditional`].
+//! Those from 2 000 001 test secondary indexes; see [`crate::indexed`].
 
 use std::time::Duration;
 
@@ -52,6 +53,7 @@ use server::clock::Random;
 
 use crate::conditional::Focus;
 use crate::host::NODES;
+use crate::indexed::IndexFocus;
 use crate::scenarios::{ConditionalScenario, PURGE_AGE, Scenario};
 use crate::tables::Table;
 
@@ -78,6 +80,8 @@ pub(crate) enum Plan {
     Scenario(Scenario),
     /// Conditional statements on a few keys.
     Conditional(Focus),
+    /// Queries with secondary indexes.
+    Indexed(IndexFocus),
 }
 
 /// The cause of a ring partition move.
@@ -96,6 +100,9 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = IndexFocus::of(seed) {
+            return Self::Indexed(focus);
+        }
         if let Some(focus) = Focus::of(seed) {
             return Self::Conditional(focus);
         }
@@ -150,7 +157,7 @@ impl Plan {
             Self::Scenario(scenario) => {
                 !matches!(scenario, Scenario::LeftFirst | Scenario::Securing)
             }
-            Self::Conditional(_) => self.is_scenario() || seed % 5 < 2,
+            Self::Conditional(_) | Self::Indexed(_) => self.is_scenario() || seed % 5 < 2,
             _ => matches!(self, Self::Unhinted | Self::Moves),
         }
     }
@@ -192,6 +199,7 @@ impl Plan {
             Self::Definitions
             | Self::LastCopies
             | Self::StandIns
+            | Self::Indexed(IndexFocus::Stable | IndexFocus::Purges)
             | Self::Scenario(
                 Scenario::SpareRepair
                 | Scenario::DeadCells
@@ -205,7 +213,8 @@ impl Plan {
                 | Scenario::UnseenWrites,
             ) => 0,
             Self::Moves => 60,
-            Self::Conditional(Focus::Factors | Focus::Weights | Focus::Members) => 6,
+            Self::Conditional(Focus::Factors | Focus::Weights | Focus::Members)
+            | Self::Indexed(IndexFocus::Moves) => 6,
             Self::Conditional(focus) => {
                 u32::from(focus == Focus::Scenario(ConditionalScenario::MovedProposal))
             }
@@ -248,6 +257,7 @@ impl Plan {
                 | Scenario::ExpiredWinner
                 | Scenario::ReusedCounter,
             )
+            | Self::Indexed(IndexFocus::Purges)
             | Self::Conditional(Focus::Purges) => Some(PURGE_AGE),
             _ => None,
         }

@@ -19,6 +19,7 @@ use crate::copies;
 use crate::fabric::Fabric;
 use crate::figures::RunStats;
 use crate::host::{Host, NODES, address};
+use crate::indexed;
 use crate::ledger::{Ledger, Stage};
 use crate::plan::Plan;
 use crate::record::Tracer;
@@ -111,10 +112,17 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         random: Random::seeded(seed.rotate_left(48)),
         is_merging: Plan::merges(seed),
     };
-    if let plan @ Plan::Conditional(_) = Plan::of(seed) {
-        sim.client(writer::ADDRESS, conditional::lead(plan, testbed));
-    } else {
-        sim.client(writer::ADDRESS, writer(0).lead((1..WRITERS).map(writer).collect(), testbed));
+    match Plan::of(seed) {
+        plan @ Plan::Conditional(_) => {
+            sim.client(writer::ADDRESS, conditional::lead(plan, testbed));
+        }
+        Plan::Indexed(_) => sim.client(writer::ADDRESS, indexed::lead(seed, testbed)),
+        _ => {
+            sim.client(
+                writer::ADDRESS,
+                writer(0).lead((1..WRITERS).map(writer).collect(), testbed),
+            );
+        }
     }
     let mut chaos =
         Chaos::new(seed, hosts.clone(), fabric.clone(), Rc::clone(&ledger), record.clone());

@@ -19,8 +19,12 @@ const SEEDS: u64 = 300;
 const FIRST_CONDITIONAL: u64 = 1_000_001;
 const CONDITIONAL_SEEDS: u64 = 72;
 
+/// The same for the runs with secondary indexes.
+const FIRST_INDEXED: u64 = 2_000_001;
+const INDEXED_SEEDS: u64 = 60;
+
 /// Seeds that are run twice.
-const TWICE: [u64; 5] = [3, 11, 29, 42, FIRST_CONDITIONAL];
+const TWICE: [u64; 6] = [3, 11, 29, 42, FIRST_CONDITIONAL, FIRST_INDEXED];
 
 /// A planted bug must be found by one of this many seeds.
 const SEARCHED: u64 = 1_000;
@@ -71,6 +75,11 @@ fn guarantees_hold_under_all_faults() -> Result<()> {
 #[test]
 fn conditional_statements_are_linearizable_under_all_faults() -> Result<()> {
     check_seeds(FIRST_CONDITIONAL, seeds_wanted(CONDITIONAL_SEEDS)?)
+}
+
+#[test]
+fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
+    check_seeds(FIRST_INDEXED, seeds_wanted(INDEXED_SEEDS)?)
 }
 
 fn check_seeds(first: u64, count: u64) -> Result<()> {
@@ -134,9 +143,9 @@ fn planted_bugs_are_found() -> Result<()> {
 fn find(bug: &str) -> Result<Option<String>> {
     let mut first = 1;
     if let Some(seed) = recorded(bug)? {
-        if seed.parse::<u64>()? >= FIRST_CONDITIONAL {
-            first = FIRST_CONDITIONAL;
-        }
+        let number: u64 = seed.parse()?;
+        first =
+            [FIRST_INDEXED, FIRST_CONDITIONAL].into_iter().find(|it| *it <= number).unwrap_or(1);
         let outcome = sim(&["--seed", seed, "--planted", bug])?;
         if !outcome.is_good && outcome.last().contains("promises broken") {
             return Ok(Some(outcome.last().to_owned()));

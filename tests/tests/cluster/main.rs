@@ -24,6 +24,7 @@ mod growth;
 mod guarantees;
 mod handover;
 mod idle;
+mod indexes;
 mod install;
 mod logged;
 mod lww;

@@ -61,6 +61,16 @@ const SETTINGS: &[&str] = &[
 const KEYSPACE: &str =
     "CREATE KEYSPACE soak WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
+/// These columns get new values all the time, so disk use grows unless stale entries are deleted.
+const INDEXES: &[&str] = &[
+    "CREATE INDEX ON soak.series (value)",
+    "CREATE INDEX ON soak.users (KEYS(sessions))",
+    "CREATE INDEX ON soak.members (sessions)",
+    "CREATE INDEX ON soak.jobs (job)",
+    "CREATE INDEX ON soak.hot (a)",
+    "CREATE INDEX ON soak.cells (items)",
+];
+
 /// The kinds of workload, and what each measures besides its latency.
 const WORKLOADS: [(&str, &[Size]); 10] = [
     ("series", &[]),
@@ -98,7 +108,7 @@ fn disk_memory_contexts_and_latency_stay_flat() -> Result<()> {
     let builder = Cluster::builder("soak").nodes(3).listed(log::PEER_LOSS);
     let mut cluster = SETTINGS.iter().fold(builder, |builder, it| builder.set(it)).start()?;
     let tables = [KEYSPACE, queue::TABLE, siblings::TABLE, cells::TABLE, counters::TABLE];
-    cluster.define(&[&tables, expiring::SETUP, deleted::TABLES].concat())?;
+    cluster.define(&[&tables, expiring::SETUP, deleted::TABLES, INDEXES].concat())?;
     let samples = WORKLOADS.map(|(name, sizes)| Samples::new(name, sizes));
     let mut clients = clients(&samples);
     let (addresses, stop) = (cluster.addresses(), AtomicBool::new(false));

@@ -11,12 +11,12 @@ use tokio::time::sleep;
 
 use super::key::Key;
 use super::layout::Layout;
-use super::session::Session;
 use super::{Workload, outcome};
 use crate::client::Response;
 use crate::ledger::Ledger;
 use crate::record::Tracer;
 use crate::scenarios::Testbed;
+use crate::session::Session;
 use crate::writer::{TRIES_MAX, TRY_AGAIN};
 
 /// How long the clients work during random faults.

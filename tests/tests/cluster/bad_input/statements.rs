@@ -106,8 +106,8 @@ const CASES: &[(&str, i32, &str)] = &[
     // Conditions.
     ("UPDATE app.notes SET body = 'x' WHERE note_id = 1 IF nosuch = 'y'", INVALID, "nosuch"),
     ("UPDATE app.notes SET body = 'x' WHERE note_id IN (1, 2) IF body = 'y'", INVALID, "IN"),
+    ("CREATE INDEX ON app.notes (note_id)", INVALID, "only partition key column"),
     // Cassandra features that Starling does not support yet.
-    ("CREATE INDEX ON app.notes (body)", INVALID, "INDEX"),
     (
         "CREATE MATERIALIZED VIEW app.w AS SELECT * FROM app.notes PRIMARY KEY (body)",
         INVALID,

@@ -60,6 +60,42 @@ async fn every_coordinator_executes_conditions_on_every_kind_of_table() -> Resul
     cluster.finish()
 }
 
+/// Each batch moves the only row to the other end of a run of tombstones, and sets the static column
+/// to the row's value. Every read therefore takes several rounds.
+#[tokio::test]
+async fn a_page_at_serial_never_shows_half_of_a_batch() -> Result<()> {
+    let table = "t (k int, c int, s int static, v int, PRIMARY KEY (k, c))";
+    let cluster = start(Cluster::builder("serial-pages").nodes(3), &["lww"], &[table])?;
+    let session = &session_with(cluster.addresses()[0]).await?;
+    for c in 1..9 {
+        session.execute(format!("DELETE FROM lww.t WHERE k = 1 AND c = {c}")).await?;
+    }
+    session.execute("INSERT INTO lww.t (k, c, s, v) VALUES (1, 0, 0, 0) IF NOT EXISTS").await?;
+    let write = async {
+        for v in 1..300 {
+            let (from, to) = if v % 2 == 0 { (9, 0) } else { (0, 9) };
+            let batch = format!(
+                "BEGIN BATCH UPDATE lww.t SET s = {v} WHERE k = 1 IF s < {v}; \
+                 UPDATE lww.t SET v = {v} WHERE k = 1 AND c = {to}; \
+                 DELETE FROM lww.t WHERE k = 1 AND c = {from}; APPLY BATCH"
+            );
+            ensure!(session.execute(batch).await?.applied()?);
+        }
+        Ok(())
+    };
+    let read = |rest: &'static str| async move {
+        let select = format!("SELECT s, v FROM lww.t USING CONSISTENCY SERIAL WHERE k = 1 {rest}");
+        for _ in 0..200 {
+            let shown = result(session, &select).await?;
+            ensure!(shown.split_once(' ').is_some_and(|(s, v)| s == v), "{select}: {shown:?}");
+        }
+        Ok(())
+    };
+    let reads = ["AND c >= 0", "LIMIT 1", "ORDER BY c DESC LIMIT 1", "AND c IN (0, 5, 9)"];
+    tokio::try_join!(write, try_join_all(reads.map(read)))?;
+    cluster.finish()
+}
+
 /// Of 40 concurrent inserts one is applied, and all others are shown the winner's row.
 async fn race_for_a_row(sessions: &[Session], mode: &str) -> Result<()> {
     let insert = format!("INSERT INTO {mode}.users (k, age) VALUES (100, ?) IF NOT EXISTS");

@@ -1,4 +1,4 @@
-//! Conditional statements are refused until every node can take part in them.
+//! Conditional statements and indexes are refused until every node can take part in them.
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
@@ -7,10 +7,12 @@ use starling_tests::{Cluster, Consistency, log, place};
 use super::{SECOND, UPGRADE_FIRST, released, wait_all_up};
 
 const OVERLOADED: i32 = 0x1001;
+const INDEX: &str = "CREATE INDEX ON app.t (v)";
 const INSERT: &str = "INSERT INTO app.t (k) VALUES (1) IF NOT EXISTS";
 
 #[test]
-fn a_cluster_with_an_outdated_node_refuses_conditions_and_names_the_node() -> Result<()> {
+fn a_cluster_with_an_outdated_node_refuses_conditions_and_indexes_and_names_the_node() -> Result<()>
+{
     let (released, _directory) = released(SECOND)?;
     let builder = Cluster::builder("upgrade-conditional").program(&released);
     let builder = builder.listed(log::PEER_LOSS).listed(&[UPGRADE_FIRST]);
@@ -24,7 +26,7 @@ fn a_cluster_with_an_outdated_node_refuses_conditions_and_names_the_node() -> Re
     cluster.define(&[
         "CREATE KEYSPACE app WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY)",
+        "CREATE TABLE app.t (k int PRIMARY KEY, v int)",
     ])?;
 
     let named = format!("{UPGRADE_FIRST} {}:{}", cluster.addresses()[2], place::INTERNODE_PORT);
@@ -36,6 +38,8 @@ fn a_cluster_with_an_outdated_node_refuses_conditions_and_names_the_node() -> Re
             let is_named = refusal.code == OVERLOADED && refusal.message.contains(&named);
             ensure!(is_named, "{statement}: {refusal:?}");
         }
+        let refusal = client.refusal(INDEX)?;
+        ensure!(refusal.message.contains(&named), "{refusal:?}");
     }
 
     cluster.node(2).stop()?;
@@ -45,5 +49,6 @@ fn a_cluster_with_an_outdated_node_refuses_conditions_and_names_the_node() -> Re
     wait_all_up(&cluster)?;
     let mut client = cluster.node(0).client()?;
     assert_eq!(settle("the first condition", || client.rows(INSERT))?.shown()?, ["true"]);
+    settle("the first index", || client.run(INDEX))?;
     cluster.finish()
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use server::clock::Random;
+use tests::cql::Ask;
 use tests::{Consistency, Reply};
 use tokio::time::{sleep, timeout};
 
@@ -21,19 +22,19 @@ use crate::writer::{self, TRIES_MAX, TRY_AGAIN};
 const RESPONSE_MAX: Duration = Duration::from_millis(2_500);
 
 /// The connections of one client.
-pub(super) struct Session {
+pub(crate) struct Session {
     number: u8,
     network: HostNetwork,
     connections: [Option<Client>; NODES as usize],
     /// The only coordinator that the client uses, if it is pinned.
-    pub(super) pinned: Option<u8>,
+    pub(crate) pinned: Option<u8>,
     random: Random,
     ledger: Rc<Ledger>,
     record: Tracer,
 }
 
 impl Session {
-    pub(super) fn new(number: u8, testbed: &Testbed) -> Self {
+    pub(crate) fn new(number: u8, testbed: &Testbed) -> Self {
         Self {
             number,
             network: testbed.fabric.of(writer::ADDRESS),
@@ -46,7 +47,7 @@ impl Session {
     }
 
     /// Retries a schema change until it succeeds.
-    pub(super) async fn define(&mut self, statement: &str) -> Result<()> {
+    pub(crate) async fn define(&mut self, statement: &str) -> Result<()> {
         for _ in 0..TRIES_MAX {
             if let Some(node) = self.connect().await
                 && let Some(response) = self.query(node, statement, Consistency::Quorum).await
@@ -60,7 +61,7 @@ impl Session {
     }
 
     /// Picks a coordinator and connects to it, if necessary. Returns `None` if it is unreachable.
-    pub(super) async fn connect(&mut self) -> Option<u8> {
+    pub(crate) async fn connect(&mut self) -> Option<u8> {
         let any = u8::try_from(self.random.below(NODES.into())).expect("a node index fits in u8");
         let node = self.pinned.unwrap_or(any);
         let connection = &mut self.connections[usize::from(node)];
@@ -72,17 +73,27 @@ impl Session {
     }
 
     /// Executes a statement on a connected node. Returns `None` if no response arrives.
-    pub(super) async fn query(
+    pub(crate) async fn query(
         &mut self,
         node: u8,
         statement: &str,
         level: Consistency,
     ) -> Option<Response> {
-        let number = self.number;
+        self.request(node, statement, &Ask::at(level)).await
+    }
+
+    /// Like [`Self::query`], with paging.
+    pub(crate) async fn request(
+        &mut self,
+        node: u8,
+        statement: &str,
+        ask: &Ask<'_>,
+    ) -> Option<Response> {
+        let (number, level) = (self.number, ask.level);
         let mut client = self.connections[usize::from(node)].take()?;
         self.record.note(format_args!("client {number} asks node {node} {statement} at {level}"));
         self.ledger.statements.set(self.ledger.statements.get() + 1);
-        let response = timeout(RESPONSE_MAX, client.request(statement, level)).await;
+        let response = timeout(RESPONSE_MAX, client.request(statement, ask)).await;
         match response.context("request timed out").flatten() {
             Ok(response) => {
                 self.record.note(format_args!("client {number} hears {response:?}"));

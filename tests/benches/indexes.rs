@@ -1,0 +1,298 @@
+//! Measures secondary indexes and vector search: `make bench-indexes`.
+//!
+//! It starts three nodes, and uses replication factor 3 and QUORUM. If `CASSANDRA` names a node of a
+//! running Cassandra 5 cluster, the same steps then run there. `INDEX_ROWS` and `INDEX_VECTORS`
+//! change the sizes.
+
+#![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use scylla::client::session::Session;
+use scylla::client::session_builder::SessionBuilder;
+use scylla::serialize::row::SerializeRow;
+use scylla::statement::Consistency;
+use scylla::statement::prepared::PreparedStatement;
+use starling_tests::{Cluster, TestRng, wait};
+use tokio::time::sleep;
+
+/// The number of rows with each value.
+const MATCHES: usize = 10;
+
+/// The writes of one round, and the number of rounds that alternate between two tables.
+const ROUND_WRITES: usize = 50_000;
+const ROUNDS: usize = 5;
+
+const DIMENSIONS: usize = 768;
+
+/// Like real embeddings, the vectors lie near a space of few dimensions.
+const TOPICS: usize = 24;
+
+/// The number of vectors that is still searched exactly.
+const EXACT_VECTORS: usize = 20_000;
+
+/// The number of vector searches, and their LIMIT.
+const SEARCHES: usize = 50;
+const NEAREST: usize = 10;
+
+/// The time limit for a build, and for a graph to catch up.
+const WAIT_MAX: Duration = Duration::from_mins(30);
+
+/// A cluster that is being measured.
+struct Target {
+    name: &'static str,
+    session: Session,
+    /// The options that make a table last-write-wins.
+    lww: &'static str,
+    /// Cassandra searches vectors only at ONE.
+    vector_level: Consistency,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let (rows, vectors) =
+        (wait::count_of("INDEX_ROWS", 1_000_000)?, wait::count_of("INDEX_VECTORS", 200_000)?);
+    let cluster = Cluster::builder("bench-indexes").nodes(3).start()?;
+    let session = connect(&cluster.addresses()[0].to_string()).await?;
+    let lww = "WITH conflict = 'lww'";
+    let starling = Target { name: "Starling", session, lww, vector_level: Consistency::Quorum };
+    starling.measure(rows, vectors).await?;
+    drop(cluster);
+    #[expect(clippy::disallowed_methods, reason = "the user names the other cluster")]
+    if let Ok(host) = std::env::var("CASSANDRA") {
+        let session = connect(&host).await?;
+        let cassandra =
+            Target { name: "Cassandra", session, lww: "", vector_level: Consistency::One };
+        cassandra.measure(rows, vectors).await?;
+    }
+    Ok(())
+}
+
+async fn connect(host: &str) -> Result<Session> {
+    Ok(SessionBuilder::new().known_node(host).build().await?)
+}
+
+impl Target {
+    async fn measure(&self, rows: usize, vectors: usize) -> Result<()> {
+        self.run("DROP KEYSPACE IF EXISTS bench_indexes").await?;
+        self.run("CREATE KEYSPACE bench_indexes WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}").await?;
+        self.session.use_keyspace("bench_indexes", false).await?;
+        if rows > 0 {
+            self.measure_writes().await?;
+            self.measure_build_and_search(rows).await?;
+        }
+        if vectors > 0 {
+            self.measure_vectors(vectors).await?;
+        }
+        Ok(())
+    }
+
+    async fn measure_writes(&self) -> Result<()> {
+        let (plain, indexed) =
+            (self.create_table("plain").await?, self.create_table("indexed").await?);
+        self.create_index("indexed", "v").await?;
+        let mut ratios = Vec::new();
+        for round in 0..ROUNDS {
+            let rows = || (round * ROUND_WRITES..(round + 1) * ROUND_WRITES).map(row);
+            let without = self.write(&plain, rows(), 256).await?;
+            ratios.push(without.div_duration_f64(self.write(&indexed, rows(), 256).await?));
+        }
+        ratios.sort_by(f64::total_cmp);
+        println!("{}: writes with one index, as a share of those without: {ratios:.2?}", self.name);
+        Ok(())
+    }
+
+    async fn measure_build_and_search(&self, rows: usize) -> Result<()> {
+        let insert = self.create_table("large").await?;
+        self.write(&insert, (0..rows).map(row), 256).await?;
+        let took = self.create_index("large", "v").await?;
+        println!("{}: an index of {rows} rows is built in {took:.1?}", self.name);
+        let select = self.prepare("SELECT * FROM large WHERE v = ?", Consistency::Quorum).await?;
+        let (mut rng, mut times) = (TestRng::new("the values"), Vec::new());
+        for _ in 0..5_000 {
+            let (value, begun) = (i64::try_from(rng.below(rows / MATCHES))?, wait::now());
+            let found =
+                self.session.execute_unpaged(&select, (value,)).await?.into_rows_result()?;
+            times.push(wait::now() - begun);
+            ensure!(found.rows_num() == MATCHES, "{} rows have {value}", found.rows_num());
+        }
+        // The first half warms the caches, and the JVM.
+        println!("{}: {MATCHES} matches take {}", self.name, quantiles(times.split_off(2_500)));
+        Ok(())
+    }
+
+    async fn measure_vectors(&self, count: usize) -> Result<()> {
+        let columns = format!("k int PRIMARY KEY, e vector<float, {DIMENSIONS}>");
+        self.run(&format!("CREATE TABLE vectors ({columns}) {}", self.lww)).await?;
+        self.create_index("vectors", "e").await?;
+        let insert =
+            self.prepare("INSERT INTO vectors (k, e) VALUES (?, ?)", Consistency::All).await?;
+        let mut vectors = made_up_vectors(count + SEARCHES);
+        let (queries, mut written) = (vectors.split_off(count), 0);
+        for size in [EXACT_VECTORS.min(count), count] {
+            self.write(&insert, (0_i32..).zip(&vectors[..size]).skip(written), 16).await?;
+            written = size;
+            self.measure_nearest(&vectors[..size], &queries).await?;
+        }
+        Ok(())
+    }
+
+    /// Measures at once, and again when the latency has settled and all graphs are current.
+    async fn measure_nearest(&self, vectors: &[Vec<f32>], queries: &[Vec<f32>]) -> Result<()> {
+        let text = format!("SELECT k FROM vectors ORDER BY e ANN OF ? LIMIT {NEAREST}");
+        let select = self.prepare(&text, self.vector_level).await?;
+        let search = async |query: &Vec<f32>| {
+            let begun = wait::now();
+            let found =
+                self.session.execute_unpaged(&select, (query,)).await?.into_rows_result()?;
+            let keys = found.rows::<(i32,)>()?.map(|row| Ok(usize::try_from(row?.0)?));
+            anyhow::Ok((wait::now() - begun, keys.collect::<Result<Vec<_>>>()?))
+        };
+        let (name, count, begun) = (self.name, vectors.len(), wait::now());
+        let mut cold = Vec::new();
+        // Each node is searched, so each loads its graph.
+        for query in &queries[..6] {
+            cold.extend(search(query).await.ok().map(|(took, _)| took));
+        }
+        println!("{name}: the first searches of {count} vectors take {cold:.0?}");
+        self.wait_for_graphs(count).await?;
+        println!("{name}: the index is current {:.0?} after the last write", wait::now() - begun);
+        let (mut times, mut hits) = (Vec::new(), 0);
+        for query in queries.iter().cycle().take(5 * SEARCHES) {
+            search(query).await?;
+        }
+        for query in queries {
+            let (took, keys) = search(query).await?;
+            let exact = nearest(vectors, query);
+            hits += keys.iter().filter(|key| exact.contains(key)).count();
+            times.push(took);
+        }
+        let wanted = SEARCHES * NEAREST;
+        println!("{name}: a search takes {}, and finds {hits} of {wanted}", quantiles(times));
+        Ok(())
+    }
+
+    /// Waits until each of Starling's nodes has `count` vectors in memory.
+    async fn wait_for_graphs(&self, count: usize) -> Result<()> {
+        let view = "SELECT index_name, entries FROM system_views.cluster_indexes";
+        let begun = wait::now();
+        while !self.lww.is_empty() {
+            let rows = self.session.query_unpaged(view, ()).await?.into_rows_result()?;
+            let rows = rows.rows::<(String, i64)>()?.collect::<Result<Vec<_>, _>>()?;
+            let is_loaded =
+                |it: &&(String, i64)| it.0 == "vectors" && usize::try_from(it.1) == Ok(count);
+            if rows.iter().filter(is_loaded).count() == 3 {
+                break;
+            }
+            ensure!(wait::now() - begun < WAIT_MAX, "the graphs are not loaded: {rows:?}");
+            sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
+    /// Creates a table, and returns its INSERT.
+    async fn create_table(&self, name: &str) -> Result<PreparedStatement> {
+        self.run(&format!(
+            "CREATE TABLE {name} (k bigint PRIMARY KEY, v bigint, rest blob) {}",
+            self.lww
+        ))
+        .await?;
+        self.prepare(
+            &format!("INSERT INTO {name} (k, v, rest) VALUES (?, ?, ?)"),
+            Consistency::Quorum,
+        )
+        .await
+    }
+
+    /// Creates an index with the name of its table, and returns how long its build took.
+    async fn create_index(&self, table: &str, column: &str) -> Result<Duration> {
+        let begun = wait::now();
+        self.run(&format!("CREATE INDEX {table} ON {table} ({column}) USING 'sai'")).await?;
+        // The driver sends these queries to the nodes at random.
+        let mut confirmations = 0;
+        while confirmations < 20 {
+            let built = self
+                .session
+                .query_unpaged("SELECT index_name FROM system.\"IndexInfo\"", ())
+                .await?;
+            if built
+                .into_rows_result()?
+                .rows::<(&str,)>()?
+                .any(|it| it.is_ok_and(|it| it.0 == table))
+            {
+                confirmations += 1;
+            } else {
+                ensure!(wait::now() - begun < WAIT_MAX, "the index {table} is not built");
+                confirmations = 0;
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+        Ok(wait::now() - begun)
+    }
+
+    async fn write(
+        &self,
+        insert: &PreparedStatement,
+        rows: impl Iterator<Item = impl SerializeRow>,
+        in_flight: usize,
+    ) -> Result<Duration> {
+        let begun = wait::now();
+        let writes = stream::iter(rows).map(|row| self.session.execute_unpaged(insert, row));
+        writes.buffer_unordered(in_flight).try_for_each(async |_| Ok(())).await?;
+        Ok(wait::now() - begun)
+    }
+
+    async fn prepare(&self, text: &str, level: Consistency) -> Result<PreparedStatement> {
+        let mut statement = self.session.prepare(text).await?;
+        statement.set_consistency(level);
+        statement.set_is_idempotent(true);
+        Ok(statement)
+    }
+
+    async fn run(&self, statement: &str) -> Result<()> {
+        Ok(self.session.query_unpaged(statement, ()).await.map(drop)?)
+    }
+}
+
+/// A row of about 200 bytes.
+fn row(number: usize) -> (i64, i64, Vec<u8>) {
+    let [key, value] = [number, number / MATCHES].map(|it| i64::try_from(it).unwrap_or(i64::MAX));
+    (key, value, key.wrapping_mul(0x2545_F491_4F6C_DD1D).to_be_bytes().repeat(25))
+}
+
+/// Returns vectors of length 1. Each mixes the same topics with random weights, and adds noise.
+fn made_up_vectors(count: usize) -> Vec<Vec<f32>> {
+    let mut rng = TestRng::new("the vectors");
+    let mut draw =
+        move || f32::from(u16::try_from(rng.below(2_001)).unwrap_or_default()) / 1_000.0 - 1.0;
+    let topics: Vec<Vec<f32>> =
+        (0..TOPICS).map(|_| (0..DIMENSIONS).map(|_| draw()).collect()).collect();
+    let vector = |_| {
+        let mut vector: Vec<f32> = (0..DIMENSIONS).map(|_| draw()).collect();
+        for topic in &topics {
+            let weight = draw();
+            vector.iter_mut().zip(topic).for_each(|(sum, part)| *sum += weight * part);
+        }
+        let length = dot(&vector, &vector).sqrt();
+        vector.into_iter().map(|it| it / length).collect()
+    };
+    (0..count).map(vector).collect()
+}
+
+/// Returns the numbers of the vectors that are most similar to `query`.
+fn nearest(vectors: &[Vec<f32>], query: &[f32]) -> Vec<usize> {
+    let mut scores: Vec<_> = vectors.iter().map(|it| dot(it, query)).zip(0..).collect();
+    scores.sort_unstable_by(|one, other| other.0.total_cmp(&one.0));
+    scores.into_iter().take(NEAREST).map(|(_, number)| number).collect()
+}
+
+fn dot(one: &[f32], other: &[f32]) -> f32 {
+    one.iter().zip(other).map(|(one, other)| one * other).sum()
+}
+
+fn quantiles(mut times: Vec<Duration>) -> String {
+    times.sort();
+    format!("{:.1?} at p50, {:.1?} at p99", times[times.len() / 2], times[times.len() * 99 / 100])
+}

@@ -1,0 +1,52 @@
+"""LangChain's unmodified Cassandra vector store, with made-up vectors.
+
+usage: vector_store.py NODE KEYSPACE
+
+Prints the texts that each search has found.
+"""
+
+import json
+import math
+import sys
+
+from cassandra.cluster import Cluster
+from langchain_community.vectorstores import Cassandra
+from langchain_core.embeddings import Embeddings
+
+
+class Angles(Embeddings):
+    """Embeds a text that ends in a number as a direction."""
+
+    def embed_query(self, text: str) -> list[float]:
+        angle = float(text.split()[-1]) / 20
+        return [math.cos(angle), math.sin(angle), 0.0]
+
+    def embed_documents(self, texts: list[str]) -> list[list[float]]:
+        return [self.embed_query(text) for text in texts]
+
+
+def main(node: str, keyspace: str) -> None:
+    cluster = Cluster([node], connect_timeout=30)
+    try:
+        session = cluster.connect()
+        store = Cassandra(Angles(), session=session, keyspace=keyspace, table_name="texts")
+
+        def search(**options: object) -> list[str]:
+            return [it.page_content for it in store.similarity_search("10.25", k=3, **options)]
+
+        texts = [str(number) for number in range(40)]
+        parities = [{"parity": "odd" if number % 2 else "even"} for number in range(40)]
+        store.add_texts(texts, metadatas=parities, ids=texts)
+        found = {"nearest": search(), "filtered": search(filter={"parity": "odd"})}
+        store.add_texts(["changed 10"], ids=["10"])
+        store.delete(["11"])
+        found["after_changes"] = search()
+        store.clear()
+        found["after_clear"] = search()
+    finally:
+        cluster.shutdown()
+    print(json.dumps(found))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], sys.argv[2])

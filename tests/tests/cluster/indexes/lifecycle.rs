@@ -1,0 +1,96 @@
+//! An index through its build, a crash, overwrites, a lost disk, TRUNCATE, a restore and DROP.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use starling_tests::cluster::settle;
+use starling_tests::{Client, Cluster, Consistency, log, place};
+
+use super::{KEYSPACE, searches, wait_built};
+use crate::merge::wait_alive;
+
+const TABLE: &str =
+    "CREATE TABLE app.t (p int, c int, v int, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
+
+/// The table has this many CQL partitions, with as many rows each.
+const SIDE: i32 = 200;
+
+#[test]
+fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
+    let builder = Cluster::builder("index-lifecycle").nodes(3).listed(log::PEER_LOSS);
+    let mut cluster = builder.listed(&["store"]).start()?;
+    cluster.define(&[KEYSPACE, TABLE])?;
+    wait_alive(&cluster)?;
+    let mut client = cluster.node(0).client()?;
+    fill(&mut client, 0)?;
+    let refusal = client.refusal("SELECT p FROM app.t WHERE v = 7")?;
+    ensure!(refusal.message.contains("CREATE INDEX"), "{refusal:?}");
+    let mut listener = cluster.node(1).client()?;
+    listener.register(&["SCHEMA_CHANGE"])?;
+    client.run("CREATE INDEX ON app.t (v)")?;
+    assert_eq!(listener.next_event(Duration::from_mins(1))?, "SCHEMA_CHANGE UPDATED TABLE app t");
+    assert_eq!(matches(&mut client, 7)?, SIDE);
+
+    // The first node is killed around the start of its build, and the second one loses its disk.
+    settle("the build to begin", || {
+        ensure!(cluster.nodes()[2].client()?.rows(&view("entries"))?.integer_at(0, 0)? > 0);
+        Ok(())
+    })?;
+    cluster.node(2).kill()?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    cluster.node(1).kill()?;
+    cluster.node(1).empty()?;
+    cluster.node(1).start()?;
+    cluster.wait_ready()?;
+    wait_alive(&cluster)?;
+    wait_built(&cluster, 1)?;
+    for node in cluster.nodes() {
+        assert_eq!(settle("a search", || matches(&mut node.client()?, 7))?, SIDE);
+    }
+    ensure!(searches(&cluster)? >= 3, "the index was not used");
+
+    fill(&mut client, SIDE)?;
+    assert_eq!((matches(&mut client, 7)?, matches(&mut client, SIDE + 7)?), (0, SIDE));
+    settle("the stale entries to be deleted", || {
+        let removed = client.rows(&view("stale_entries_removed"))?.integer_at(0, 0)?;
+        ensure!(removed > i64::from(SIDE * SIDE / 2), "{removed} entries were deleted");
+        Ok(())
+    })?;
+
+    let home = place::scratch("index-backup")?;
+    let folder = home.path().join("backup");
+    let folder = folder.to_str().context("the path is not UTF-8")?;
+    cluster.command(0, &["backup", folder])?;
+    client.run("TRUNCATE app.t")?;
+    assert_eq!(matches(&mut client, SIDE + 7)?, 0);
+    client.run("DROP TABLE app.t")?;
+    cluster.command(0, &["restore", folder])?;
+    wait_built(&cluster, 1)?;
+    assert_eq!(matches(&mut client, SIDE + 7)?, SIDE);
+    client.run("DROP INDEX app.t_v_idx")?;
+    wait_built(&cluster, 0)?;
+    client.refusal("SELECT p FROM app.t WHERE v = 7")?;
+    cluster.finish()
+}
+
+/// Gives row `c` of each CQL partition the value `first + c`.
+fn fill(client: &mut Client, first: i32) -> Result<()> {
+    for p in 0..SIDE {
+        let insert = |c| format!("INSERT INTO app.t (p, c, v) VALUES ({p}, {c}, {});", first + c);
+        let rows: String = (0..SIDE).map(insert).collect();
+        client.run_at(&format!("BEGIN BATCH {rows} APPLY BATCH"), Consistency::All)?;
+    }
+    Ok(())
+}
+
+/// Counts the rows with a value on the client's own node.
+fn matches(client: &mut Client, value: i32) -> Result<i32> {
+    let rows =
+        client.rows_at(&format!("SELECT p FROM app.t WHERE v = {value}"), Consistency::One)?;
+    Ok(rows.count().try_into()?)
+}
+
+fn view(column: &str) -> String {
+    format!("SELECT {column} FROM system_views.indexes")
+}

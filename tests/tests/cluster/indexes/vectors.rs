@@ -1,0 +1,78 @@
+//! `ORDER BY … ANN OF` before and after the vectors are in memory, and through LangChain.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use starling_tests::cluster::settle;
+use starling_tests::python::{self, Python};
+use starling_tests::{Client, Cluster, Consistency};
+
+use super::{KEYSPACE, wait_built};
+use crate::merge::wait_alive;
+
+const ROWS: i32 = 3_000;
+
+#[test]
+fn the_nearest_rows_are_current_with_and_without_a_graph() -> Result<()> {
+    let cluster = Cluster::builder("index-vectors").nodes(3).start()?;
+    cluster.define(&[
+        KEYSPACE,
+        "CREATE TABLE app.t (p int, k int, rare boolean, e vector<float, 2>, PRIMARY KEY (p, k)) \
+         WITH conflict = 'lww'",
+        "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
+        "CREATE INDEX ON app.t (rare) USING 'sai'",
+    ])?;
+    wait_alive(&cluster)?;
+    wait_built(&cluster, 2)?;
+    let mut client = cluster.nodes()[0].client()?;
+    for p in 0..ROWS / 100 {
+        let insert = |k| {
+            format!(
+                "INSERT INTO app.t (p, k, rare, e) VALUES ({p}, {k}, {}, [{k}, 0]);",
+                k % 1_000 == 0
+            )
+        };
+        let rows: String = (100 * p..100 * (p + 1)).map(insert).collect();
+        client.run_at(&format!("BEGIN BATCH {rows} APPLY BATCH"), Consistency::All)?;
+    }
+    assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);
+    settle("the vectors to be loaded", || {
+        ensure!(cluster.nodes()[0].log()?.contains("are in memory"));
+        Ok(())
+    })?;
+    assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);
+    assert_eq!(nearest(&mut client, "WHERE rare = true")?, ["1000", "2000", "0"]);
+    assert_eq!(nearest(&mut client, "WHERE rare = false")?, ["1001", "999", "1002"]);
+    assert_eq!(nearest(&mut client, "WHERE p = 5")?, ["599", "598", "597"]);
+
+    // The graph still has these rows, or their old vectors.
+    client.run_at("DELETE FROM app.t WHERE p = 10", Consistency::Quorum)?;
+    client.run_at("UPDATE app.t SET e = [1000, 0] WHERE p = 0 AND k = 7", Consistency::Quorum)?;
+    client.run_at("UPDATE app.t SET e = [0, 0] WHERE p = 9 AND k = 999", Consistency::Quorum)?;
+    assert_eq!(nearest(&mut client, "")?, ["7", "998", "997"]);
+    cluster.finish()
+}
+
+fn nearest(client: &mut Client, filter: &str) -> Result<Vec<String>> {
+    let select = format!("SELECT k FROM app.t {filter} ORDER BY e ANN OF [1000.25, 0] LIMIT 3");
+    client.rows_at(&select, Consistency::Quorum)?.shown()
+}
+
+#[test]
+fn the_vector_store_of_langchain_works_unmodified() -> Result<()> {
+    let langchain = Python::with(python::LANGCHAIN)?;
+    let cluster = Cluster::builder("index-langchain").nodes(3).start()?;
+    cluster.define(&[&format!("{KEYSPACE} AND conflict = 'lww'")])?;
+    wait_alive(&cluster)?;
+    let arguments = [cluster.addresses()[0].to_string(), "app".to_owned()];
+    let found = langchain.run("vector_store.py", &arguments, Duration::from_mins(3))?;
+    let expected = json!({
+        "nearest": ["10", "11", "9"],
+        "filtered": ["11", "9", "13"],
+        "after_changes": ["changed 10", "9", "12"],
+        "after_clear": [],
+    });
+    assert_eq!(found, expected);
+    cluster.finish()
+}
