@@ -18,7 +18,8 @@ class Angles(Embeddings):
     """Embeds a text that ends in a number as a direction."""
 
     def embed_query(self, text: str) -> list[float]:
-        angle = float(text.split()[-1]) / 20
+        # LangChain finds the dimensions by embedding a sentence of its own.
+        angle = float(text.split()[-1]) / 20 if text[-1].isdigit() else 0.0
         return [math.cos(angle), math.sin(angle), 0.0]
 
     def embed_documents(self, texts: list[str]) -> list[list[float]]:

@@ -92,5 +92,5 @@ fn matches(client: &mut Client, value: i32) -> Result<i32> {
 }
 
 fn view(column: &str) -> String {
-    format!("SELECT {column} FROM system_views.indexes")
+    format!("SELECT \"{column}\" FROM system_views.indexes")
 }
