@@ -59,8 +59,13 @@ pub(super) fn drop(
     drop: &DropIndex,
     session: PrepareContext<'_>,
 ) -> Result<Option<SchemaPlan>, PlanError> {
-    let keyspace = own_keyspace(session.keyspace_of(&drop.name)?)?;
     let (name, if_exists) = (drop.name.name.text.clone(), drop.if_exists);
+    let keyspace = match session.keyspace_of(&drop.name).and_then(own_keyspace) {
+        Ok(keyspace) => keyspace,
+        // Released versions accept this without a keyspace, and in a system keyspace.
+        Err(_) if if_exists => return Ok(None),
+        Err(error) => return Err(error),
+    };
     let entry = session.snapshot.keyspaces.get(&keyspace);
     let table = match entry.and_then(|entry| entry.keyspace.index(&name)) {
         Some((table, _)) => table.name.clone(),

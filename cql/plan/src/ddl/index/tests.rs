@@ -203,8 +203,9 @@ fn creating_and_dropping_an_index_updates_its_table() {
         fixture.change(&plan.change);
     }
     assert_refused(&fixture, "DROP INDEX i", &ErrorKind::Invalid, "Index 'app.i' doesn't exist");
-    for text in ["DROP INDEX IF EXISTS i", "DROP INDEX IF EXISTS gone.i"] {
-        assert!(matches!(fixture.plan(text), Ok(Plan::Nothing)), "{text}");
+    for name in ["i", "gone.i", "system.i"] {
+        let text = format!("DROP INDEX IF EXISTS {name}");
+        assert!(matches!(fixture.plan(&text), Ok(Plan::Nothing)), "{text}");
     }
 }
 
