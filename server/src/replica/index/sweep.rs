@@ -54,9 +54,10 @@ impl Sweep {
         Self { rest: entry::range(index.id()), index, stride, estimated, seen: 0, stale: 0 }
     }
 
-    /// Whether half of the index's entries may have become stale since the last sweep.
+    /// Whether a third of the entries may be stale. The entries include those of the changes, so
+    /// that is half of the entries that the last sweep has left.
     pub fn is_due(index: &LocalIndex) -> bool {
-        2 * index.changes.load(Ordering::Relaxed) > index.entries.load(Ordering::Relaxed)
+        3 * index.changes.load(Ordering::Relaxed) > index.entries.load(Ordering::Relaxed)
     }
 }
 
