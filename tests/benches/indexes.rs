@@ -176,7 +176,7 @@ impl Target {
 
     /// Waits until each of Starling's nodes has `count` vectors in memory.
     async fn wait_for_graphs(&self, count: usize) -> Result<()> {
-        let view = "SELECT index_name, \"entries\" FROM system_views.cluster_indexes";
+        let view = "SELECT index_name, entry_count FROM system_views.cluster_indexes";
         let begun = wait::now();
         while !self.lww.is_empty() {
             let rows = self.session.query_unpaged(view, ()).await?.into_rows_result()?;

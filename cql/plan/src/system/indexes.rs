@@ -26,7 +26,7 @@ pub(super) const VIEWS: &[SystemTable] = &[SystemTable {
         partition("keyspace_name", "text"),
         clustering("index_name", "text"),
         regular("column_name", "text"),
-        regular("entries", "bigint"),
+        regular("entry_count", "bigint"),
         regular("is_building", "boolean"),
         regular("progress", "double"),
         regular("size_bytes", "bigint"),
@@ -51,7 +51,7 @@ pub struct IndexStats {
     pub is_building: bool,
     /// The completed fraction of the build, from 0 to 1.
     pub progress: f64,
-    /// The number of entries, including stale ones.
+    /// The number of entries, including stale ones, or of the vectors in memory.
     pub entries: u64,
     /// The size of the entries.
     pub size_bytes: u64,
@@ -66,7 +66,7 @@ pub fn indexes(stats: &[IndexStats]) -> Vec<Record> {
             ("keyspace_name", text(&index.keyspace)),
             ("index_name", text(&index.index)),
             ("column_name", text(&index.column)),
-            ("entries", many(index.entries)),
+            ("entry_count", many(index.entries)),
             ("is_building", Value::Boolean(index.is_building)),
             ("progress", Value::Double(index.progress)),
             ("size_bytes", many(index.size_bytes)),

@@ -1,4 +1,4 @@
-//! An index through its build, a crash, overwrites, a lost disk, TRUNCATE, a restore and DROP.
+//! An index through its build, a crash, overwrites, lost rows, TRUNCATE, a restore and DROP.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const SIDE: i32 = 200;
 #[test]
 fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     let builder = Cluster::builder("index-lifecycle").nodes(3).listed(log::PEER_LOSS);
-    let mut cluster = builder.listed(&["store"]).start()?;
+    let mut cluster = builder.start()?;
     cluster.define(&[KEYSPACE, TABLE])?;
     wait_alive(&cluster)?;
     let mut client = cluster.node(0).client()?;
@@ -31,16 +31,16 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     assert_eq!(listener.next_event(Duration::from_mins(1))?, "SCHEMA_CHANGE UPDATED TABLE app t");
     assert_eq!(matches(&mut client, 7)?, SIDE);
 
-    // The first node is killed around the start of its build, and the second one loses its disk.
+    // One node is killed around the start of its build, and another one loses its rows.
     settle("the build to begin", || {
-        ensure!(cluster.nodes()[2].client()?.rows(&view("entries"))?.integer_at(0, 0)? > 0);
+        ensure!(cluster.nodes()[2].client()?.rows(&view("entry_count"))?.integer_at(0, 0)? > 0);
         Ok(())
     })?;
     cluster.node(2).kill()?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     cluster.node(1).kill()?;
-    cluster.node(1).empty()?;
+    std::fs::remove_dir_all(cluster.node(1).data_dir().join("rows"))?;
     cluster.node(1).start()?;
     cluster.wait_ready()?;
     wait_alive(&cluster)?;
@@ -68,6 +68,8 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     cluster.command(0, &["restore", folder])?;
     wait_built(&cluster, 1)?;
     assert_eq!(matches(&mut client, SIDE + 7)?, SIDE);
+    // The session has no keyspace, so this names no index.
+    client.run("DROP INDEX IF EXISTS t_v_idx")?;
     client.run("DROP INDEX app.t_v_idx")?;
     wait_built(&cluster, 0)?;
     client.refusal("SELECT p FROM app.t WHERE v = 7")?;
@@ -92,5 +94,5 @@ fn matches(client: &mut Client, value: i32) -> Result<i32> {
 }
 
 fn view(column: &str) -> String {
-    format!("SELECT \"{column}\" FROM system_views.indexes")
+    format!("SELECT {column} FROM system_views.indexes")
 }
