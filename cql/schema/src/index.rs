@@ -3,7 +3,7 @@
 //! A *term* is a byte string that stands for an indexed value. `term` derives the terms of a stored
 //! row, and `search` the term ranges of a predicate. `analyzer` folds text for both.
 //!
-//! Invariant: if a row passes a predicate, then one of its terms lies in the predicate's ranges. The
+//! Invariant: if a row passes a predicate, then one of its terms is in the predicate's ranges. The
 //! reverse does not hold, so the planner still filters every row that a search finds.
 
 mod analyzer;
@@ -124,19 +124,14 @@ impl TermRange {
         Self { start: end.slice(..term.len()), end: Some(end) }
     }
 
-    /// Whether the range contains exactly one term.
-    pub fn is_single(&self) -> bool {
-        self.end.as_ref().is_some_and(|end| end.strip_suffix(&[0]) == Some(&self.start))
-    }
-
-    /// Whether `term` lies in the range.
+    /// Whether `term` is in the range.
     pub fn contains(&self, term: &[u8]) -> bool {
         self.start.as_ref() <= term && self.end.as_ref().is_none_or(|end| term < end.as_ref())
     }
 }
 
 impl IndexSearch {
-    /// Whether `term` lies in one of the ranges.
+    /// Whether `term` is in one of the ranges.
     pub fn contains(&self, term: &[u8]) -> bool {
         let after = self.terms.partition_point(|range| range.start.as_ref() <= term);
         after.checked_sub(1).is_some_and(|last| self.terms[last].contains(term))

@@ -139,7 +139,7 @@ impl Front {
             deadline = coordinator.read_deadline();
         }
         while let Some(round) = plan.page.next_round() {
-            let may_search = !round.is_static() && !plan.searches.is_empty();
+            let may_search = !plan.searches.is_empty() && !round.is_static();
             let read = plan.range_read(round);
             let ReadPartitionPlan { table, page, serial_key, searches, .. } = &mut *plan;
             if let Some(key) = serial_key {

@@ -197,7 +197,7 @@ impl Indexer {
 
 impl Source {
     pub(super) fn new(table: &Table, index: &Index) -> Option<Self> {
-        let column = table.columns.iter().find(|column| column.id == index.column)?;
+        let column = table.indexed_column(index)?;
         Some(match column.kind {
             ColumnKind::Regular | ColumnKind::Static => Self::Column(column.id.0),
             ColumnKind::Partition(at) => {

@@ -203,9 +203,8 @@ impl Coordinator {
     ) -> Result<(PlacedSearch<'a>, Option<Bytes>), ReadError> {
         let table = &read.table;
         let keyspace = keyspace_of(snapshot, table)?;
-        let column = table.index(query.index()).map(|index| index.column);
-        let is_static =
-            table.columns.iter().any(|it| Some(it.id) == column && it.kind == ColumnKind::Static);
+        let column = table.index(query.index()).and_then(|index| table.indexed_column(index));
+        let is_static = column.is_some_and(|column| column.kind == ColumnKind::Static);
         let range = if is_static { with_static_row(&read.range) } else { read.range.clone() };
         let level =
             if self.faults.on(Fault::SearchOneReplica) { Consistency::One } else { read.level };

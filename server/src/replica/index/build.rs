@@ -40,7 +40,7 @@ pub enum IndexError {
 
 impl Replica {
     /// Drops the local indexes that `snapshot` does not have, and creates those that are missing. An
-    /// index of an ended table epoch or of another store id is created anew.
+    /// index of an ended table epoch or of another store id is created again.
     pub async fn follow_indexes(&self, snapshot: &Snapshot) -> Result<(), IndexError> {
         let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
         let mut missing: BTreeMap<IndexId, (&Table, &Index)> = tables

@@ -196,10 +196,12 @@ impl VectorGraph {
             nodes.graph.search(&query, count)
         };
         let found = found.map_err(failed)?;
-        let score = |distance: f32| match self.similarity {
-            Similarity::Euclidean => 1.0 / (1.0 + distance),
-            // The library's distance is one minus the dot product.
-            Similarity::Cosine | Similarity::DotProduct => 1.0 - distance / 2.0,
+        let score = |distance: f32| {
+            self.similarity.scale(match self.similarity {
+                Similarity::Euclidean => f64::from(distance),
+                // The library's distance is one minus the dot product.
+                Similarity::Cosine | Similarity::DotProduct => 1.0 - f64::from(distance),
+            })
         };
         let row = |(label, distance)| Some((score(distance), nodes.keys.get(&label)?.clone()));
         Ok(found.keys.into_iter().zip(found.distances).filter_map(row).collect())
@@ -248,6 +250,27 @@ mod tests {
                 assert!((score - exact).abs() < 1e-5, "{similarity:?}: {score}, {exact}");
             }
         }
+    }
+
+    #[test]
+    fn a_graph_too_large_for_exact_search_finds_nearly_all_neighbours() {
+        let random = crate::clock::Random::seeded(45);
+        let element = |_| f32::from(u16::try_from(random.below(2_001)).unwrap()) / 1_000.0 - 1.0;
+        let vector = |_| (0..8).map(element).collect::<Vec<_>>();
+        let vectors: Vec<_> = (0..=EXACT_MAX).map(vector).collect();
+        let graph = VectorGraph::new(Similarity::Cosine, 8).unwrap();
+        for (number, vector) in vectors.iter().enumerate() {
+            graph.set(&number.to_be_bytes(), std::slice::from_ref(vector)).unwrap();
+        }
+        let mut hits = 0;
+        for query in (0..20).map(vector) {
+            let score = |vector: &Vec<f32>| Similarity::Cosine.score(&query, vector).unwrap();
+            let mut exact: Vec<_> = vectors.iter().map(score).zip(0_usize..).collect();
+            exact.sort_unstable_by(|one, other| other.0.total_cmp(&one.0));
+            let is_exact = |key: &[u8]| exact[..10].iter().any(|it| it.1.to_be_bytes() == key);
+            hits += graph.search(&query, 10).unwrap().iter().filter(|it| is_exact(&it.1)).count();
+        }
+        assert!(hits >= 190, "{hits} of 200 neighbours were found");
     }
 
     #[test]
