@@ -193,6 +193,8 @@ planted_bugs! {
     BuildFirst = "build_first",
     /// An index is searched before its build has ended.
     SearchHalfBuilt = "search_half_built",
+    /// A vector search ignores the vectors that are in memory but not in the graph.
+    SkipUnlinked = "skip_unlinked",
 }
 
 /// The set of faults that a node has.

@@ -152,9 +152,8 @@ impl Target {
         };
         let (name, count, begun) = (self.name, vectors.len(), wait::now());
         let mut cold = Vec::new();
-        // Each node is searched, so each loads its graph.
         for query in &queries[..6] {
-            cold.extend(search(query).await.ok().map(|(took, _)| took));
+            cold.push(search(query).await.ok().map(|(took, _)| took));
         }
         println!("{name}: the first searches of {count} vectors take {cold:.0?}");
         self.wait_for_graphs(count).await?;
@@ -174,15 +173,16 @@ impl Target {
         Ok(())
     }
 
-    /// Waits until each of Starling's nodes has `count` vectors in memory.
+    /// Waits until each of Starling's nodes has `count` vectors in memory, and has linked them.
     async fn wait_for_graphs(&self, count: usize) -> Result<()> {
-        let view = "SELECT index_name, entry_count FROM system_views.cluster_indexes";
+        let view = "SELECT index_name, entry_count, progress FROM system_views.cluster_indexes";
         let begun = wait::now();
         while !self.lww.is_empty() {
             let rows = self.session.query_unpaged(view, ()).await?.into_rows_result()?;
-            let rows = rows.rows::<(String, i64)>()?.collect::<Result<Vec<_>, _>>()?;
-            let is_loaded =
-                |it: &&(String, i64)| it.0 == "vectors" && usize::try_from(it.1) == Ok(count);
+            let rows = rows.rows::<(String, i64, f64)>()?.collect::<Result<Vec<_>, _>>()?;
+            let is_loaded = |(name, vectors, progress): &&(String, i64, f64)| {
+                name == "vectors" && usize::try_from(*vectors) == Ok(count) && *progress >= 1.0
+            };
             if rows.iter().filter(is_loaded).count() == 3 {
                 break;
             }

@@ -340,7 +340,7 @@ impl Parts {
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
             sweep_interval: self.config.repair.scrub_interval,
-            graph_bytes_max: self.config.indexes.vector_bytes_max.as_len(),
+            vector_bytes_max: self.config.indexes.vector_bytes_max.as_len(),
         }
     }
 

@@ -6,7 +6,7 @@
 //! | `nearest` | finds the rows with the most similar vectors |
 //! | `build` | follows the schema, and indexes the existing rows |
 //! | `sweep` | deletes stale entries |
-//! | `vectors` | loads the graph of a vector index, and keeps it current |
+//! | `vectors` | loads the vectors of a vector index, and keeps them current |
 //!
 //! A search returns only keys. The coordinator then reads these rows from all replicas that its
 //! level needs, because a replica that did not offer a row may have a newer version of it.
@@ -80,7 +80,7 @@ pub struct Candidates {
 pub struct IndexState {
     /// Whether searches use it.
     pub is_built: bool,
-    /// The share of the token ring that the build has covered.
+    /// The share of the token ring that the build has covered, or of the vectors that are linked.
     pub progress: f64,
     /// The approximate number of entries, or the number of vectors in memory.
     pub entries: u64,
@@ -193,8 +193,9 @@ impl Replica {
         let Some(index) = index.filter(|index| self.is_of_this_store(index)) else {
             return IndexState::default();
         };
-        let graph = index.graph.load_full();
-        let (vectors, in_memory) = graph.map_or((0, 0), |graph| (graph.vectors(), graph.bytes()));
+        if index.definition.index.similarity.is_some() {
+            return self.vector_index_state(&index);
+        }
         let unbuilt = index.unbuilt();
         // Rows are spread evenly over the tokens, and the build takes them in order.
         let share = |rest: KeyRange| {
@@ -204,8 +205,8 @@ impl Replica {
         IndexState {
             is_built: unbuilt.is_none(),
             progress: unbuilt.map_or(1.0, share),
-            entries: index.entries.load(Ordering::Relaxed) + vectors as u64,
-            bytes: self.engine.bytes_of(Family::Marks, &entry::range(id)) + in_memory as u64,
+            entries: index.entries.load(Ordering::Relaxed),
+            bytes: self.engine.bytes_of(Family::Marks, &entry::range(id)),
             removed: index.removed.load(Ordering::Relaxed),
         }
     }

@@ -6,16 +6,18 @@
 //! | `entry` | the keys of entries |
 //! | `record` | the stored definition of an index, and the progress of its build |
 //! | `check` | compares entries with the rows that are stored now |
-//! | `graph` | the vectors of a vector index in memory. Such an index has no entries |
+//! | `vector_cache`, `changed_rows`, `graph` | the vectors of a vector index in memory |
 //!
 //! Invariant: every term of a stored row has an entry, once the build has passed that row. The
 //! commit loop derives the entries from each batch, so no kind of write can bypass them. Extra
 //! entries are allowed, so a write never reads the row that it replaces.
 
+mod changed_rows;
 mod check;
 pub mod entry;
 mod graph;
 mod record;
+mod vector_cache;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,9 +27,11 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use schema::{CopyError, IndexId, Indexer, KeyRange, TableEpoch};
 
+pub use self::changed_rows::ChangedRows;
 pub use self::check::{RowCheck, UnreadableRow};
-pub use self::graph::{GraphError, VectorGraph};
+pub use self::graph::{EXACT_VECTORS_MAX, GraphError};
 pub use self::record::{Definition, Progress, stored_ids};
+pub use self::vector_cache::VectorCache;
 use super::engine::{Batch, Engine, EngineError, Family, StoreOp};
 use crate::faults::{Fault, Faults};
 
@@ -58,10 +62,8 @@ pub struct LocalIndex {
     pub changes: AtomicU64,
     /// The stale entries that were deleted since the node started.
     pub removed: AtomicU64,
-    /// Whether a search has scanned so many vectors that they should be kept in memory.
-    pub wants_graph: AtomicBool,
-    /// The vectors in memory.
-    pub graph: ArcSwapOption<VectorGraph>,
+    /// The vectors of a vector index. Such an index has no entries.
+    pub vectors: ArcSwapOption<VectorCache>,
     progress: Mutex<Progress>,
     /// Entries that searches have found stale, and their total size.
     suspects: Mutex<(BTreeSet<Bytes>, usize)>,
@@ -141,8 +143,8 @@ impl Indexes {
     /// Tells the indexes about a batch that is now visible, and not yet acknowledged.
     pub(super) fn committed(&self, batch: &Batch) {
         self.for_each_change(batch, |index, key, _| {
-            if let Some(graph) = &*index.graph.load() {
-                graph.note_change(key);
+            if let Some(cache) = &*index.vectors.load() {
+                cache.changed().note(key);
             }
         });
         for (_, removed) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
@@ -151,8 +153,8 @@ impl Indexes {
             for index in touched {
                 // The number of removed rows is unknown, so the next sweep is due at once.
                 index.changes.fetch_add(index.entries.load(Ordering::Relaxed), Ordering::Relaxed);
-                if let Some(graph) = &*index.graph.load() {
-                    graph.note_removal(removed);
+                if let Some(cache) = &*index.vectors.load() {
+                    cache.note_removal(removed);
                 }
             }
         }
@@ -183,8 +185,7 @@ impl LocalIndex {
             entries: AtomicU64::new(progress.entries),
             changes: AtomicU64::new(0),
             removed: AtomicU64::new(0),
-            wants_graph: AtomicBool::new(false),
-            graph: ArcSwapOption::empty(),
+            vectors: ArcSwapOption::empty(),
             progress: Mutex::new(progress),
             suspects: Mutex::default(),
             is_retired: AtomicBool::new(false),

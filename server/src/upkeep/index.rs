@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | build | follows the schema, and indexes existing rows | without pauses |
 //! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of a core |
-//! | graphs | loads the vectors of the indexes that searches use, and applies changed rows | without pauses |
+//! | vectors | loads the vectors, applies changed rows, and builds the graphs | without pauses |
 //!
 //! Queries are correct whatever these loops have done. They only become faster.
 
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use schema::{IndexId, KeyRange};
+use schema::KeyRange;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use types::CqlType;
@@ -22,7 +22,7 @@ use super::duty_cycle::DutyCycle;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::replica::{IndexError, Replica, Sweep};
-use crate::store::index::{LocalIndex, VectorGraph};
+use crate::store::index::{LocalIndex, VectorCache};
 
 /// The pause of a loop that has found no work.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -33,8 +33,8 @@ const ERROR_PAUSE: Duration = Duration::from_secs(5);
 /// The cleanup works for one part in this many of the time.
 const CLEANUP_PART: u32 = 10;
 
-/// After a graph has exceeded the memory limit, it is not loaded again for this time.
-const GRAPH_RETRY: Duration = Duration::from_hours(6);
+/// After a vector cache has exceeded the memory limit, it is not loaded again for this time.
+const LOAD_RETRY: Duration = Duration::from_hours(6);
 
 /// Maintains the indexes of one node.
 pub struct IndexWorker {
@@ -46,13 +46,13 @@ pub struct IndexWorker {
     pub clock: Arc<dyn Clock>,
     /// Every entry is checked at least this often.
     pub sweep_interval: Duration,
-    /// The memory limit of all graphs together.
-    pub graph_bytes_max: usize,
+    /// The memory limit of all vector caches together.
+    pub vector_bytes_max: usize,
 }
 
-/// What the graph loop remembers of an index.
+/// What the vector loop remembers of an index.
 #[derive(Default)]
-struct GraphLoad {
+struct VectorLoad {
     /// The rows that are not loaded yet.
     rest: Option<KeyRange>,
     not_before: Option<Instant>,
@@ -61,7 +61,7 @@ struct GraphLoad {
 impl IndexWorker {
     /// Runs until the task is dropped.
     pub async fn run(self) {
-        tokio::join!(biased; self.keep_building(), self.keep_cleaning(), self.keep_graphs());
+        tokio::join!(biased; self.keep_building(), self.keep_cleaning(), self.keep_vectors());
     }
 
     async fn keep_building(&self) {
@@ -125,74 +125,75 @@ impl IndexWorker {
         Ok(())
     }
 
-    async fn keep_graphs(&self) {
-        let mut loads: BTreeMap<IndexId, GraphLoad> = BTreeMap::new();
+    async fn keep_vectors(&self) {
+        let mut loads: BTreeMap<_, VectorLoad> = BTreeMap::new();
+        let name = |index: &LocalIndex| (index.table_epoch(), index.id());
         loop {
             let mut indexes = self.replica.indexes();
             indexes.retain(|index| index.definition.index.similarity.is_some());
-            loads.retain(|id, _| indexes.iter().any(|index| index.id() == *id));
-            let graphs = indexes.iter().filter_map(|index| index.graph.load_full());
-            let mut bytes: usize = graphs.map(|graph| graph.bytes()).sum();
-            let mut worked = Ok(false);
-            // The newest index loses its graph first.
+            let caches = indexes.iter().filter_map(|index| index.vectors.load_full());
+            let mut bytes: usize = caches.map(|cache| cache.bytes()).sum();
+            let (mut earlier, mut worked) = (std::mem::take(&mut loads), Ok(false));
+            // The newest index is unloaded first.
             indexes.sort_by_key(|index| std::cmp::Reverse(index.id()));
             for index in indexes {
-                let load = loads.entry(index.id()).or_default();
-                if bytes > self.graph_bytes_max {
-                    bytes = bytes.saturating_sub(self.give_up_graph(&index, load));
+                let mut load = earlier.remove(&name(&index)).unwrap_or_default();
+                if bytes > self.vector_bytes_max {
+                    bytes = bytes.saturating_sub(self.unload(&index, &mut load));
                 }
-                let step = self.feed_graph(&index, load).inspect_err(|_| index.graph.store(None));
+                let step = self.feed(&index, &mut load).inspect_err(|_| index.vectors.store(None));
                 worked = worked.and_then(|has_worked| Ok(step? || has_worked));
+                loads.insert(name(&index), load);
             }
             pause_after("keep the vectors of an index in memory", worked).await;
         }
     }
 
-    /// Adds some rows to the graph of an index. Returns whether there was any work.
-    fn feed_graph(&self, index: &LocalIndex, load: &mut GraphLoad) -> Result<bool, IndexError> {
-        let Some(graph) = index.graph.load_full() else { return self.start_graph(index, load) };
+    /// Adds some rows to the vector cache of an index. Returns whether there was any work.
+    fn feed(&self, index: &LocalIndex, load: &mut VectorLoad) -> Result<bool, IndexError> {
+        let Some(cache) = index.vectors.load_full() else { return self.start_load(index, load) };
         if let Some(rest) = &load.rest {
-            load.rest = self.replica.load_vectors(index, &graph, rest)?;
+            load.rest = self.replica.load_vectors(index, &cache, rest)?;
             if load.rest.is_none() {
-                graph.set_loaded();
-                let (index, bytes) = (&index.definition.index.name, graph.bytes());
+                cache.set_loaded();
+                let (index, bytes) = (&index.definition.index.name, cache.bytes());
                 tracing::info!(index, bytes, "the vectors of the index are in memory");
             }
             return Ok(true);
         }
-        let updated = self.replica.update_vectors(index, &graph)?;
-        if updated.is_none() {
-            index.graph.store(None);
+        let has_worked = self.replica.update_vectors(index, &cache)?;
+        if has_worked.is_none() {
+            index.vectors.store(None);
         }
-        Ok(updated > Some(0))
+        Ok(has_worked == Some(true))
     }
 
-    fn start_graph(&self, index: &LocalIndex, load: &mut GraphLoad) -> Result<bool, IndexError> {
+    fn start_load(&self, index: &LocalIndex, load: &mut VectorLoad) -> Result<bool, IndexError> {
         let definition = &index.definition.index;
         let (Some(similarity), CqlType::Vector(_, dimensions)) =
-            (definition.similarity, &definition.ty)
+            (definition.similarity, definition.ty.thawed())
         else {
             return Ok(false);
         };
-        let is_wanted = index.wants_graph.swap(false, Ordering::Relaxed);
-        if !is_wanted || load.not_before > Some(self.clock.now()) {
+        if load.not_before > Some(self.clock.now()) {
             return Ok(false);
         }
         // From here on the commit loop notes the changed rows, so the load may begin.
-        index.graph.store(Some(Arc::new(VectorGraph::new(similarity, usize::from(*dimensions))?)));
+        let cache = VectorCache::new(similarity, usize::from(*dimensions))?;
+        index.vectors.store(Some(Arc::new(cache)));
         load.rest = Some(index.table_epoch().range());
         Ok(true)
     }
 
-    /// Discards the graph of an index, and returns the memory that this frees.
-    fn give_up_graph(&self, index: &LocalIndex, load: &mut GraphLoad) -> usize {
-        let Some(graph) = index.graph.swap(None) else { return 0 };
-        load.not_before = Some(self.clock.now() + GRAPH_RETRY);
+    /// Discards the vector cache of an index, and returns the memory that this frees.
+    fn unload(&self, index: &LocalIndex, load: &mut VectorLoad) -> usize {
+        let Some(cache) = index.vectors.swap(None) else { return 0 };
+        load.not_before = Some(self.clock.now() + LOAD_RETRY);
         tracing::warn!(
             index = index.definition.index.name,
             "the vectors exceed indexes.vector_bytes_max: searches of this index scan the rows"
         );
-        graph.bytes()
+        cache.bytes()
     }
 }
 

@@ -1,13 +1,13 @@
 //! Finds the local rows whose vectors are most similar to a query.
 //!
-//! Without a graph, the search scans the rows. With one, it scores only the rows that have changed
-//! since they were added. The graph covers the whole table, so it may return rows outside the
-//! searched ranges, which the coordinator ignores.
+//! Without a loaded vector cache, the search scans the rows. With one, it reads only the rows that
+//! have changed since they were cached. The cache covers the whole table, so it may return rows
+//! outside the searched ranges, which the coordinator ignores.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
-use std::sync::atomic;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,14 +15,12 @@ use schema::{CopyError, KeyRange, NearestSearch, Order, Similarity};
 
 use super::{CANDIDATE_BYTES_MAX, Candidates};
 use crate::clock::Stopwatch;
+use crate::faults::Fault;
 use crate::replica::{FetchFailure, Replica};
 use crate::store::engine::Family;
 use crate::store::index::LocalIndex;
 
-/// A scan of this many vectors causes a graph to be loaded. The simulation has only a few rows.
-const GRAPH_MIN: usize = 2_000;
-
-/// If more rows than this wait to be added to the graph, a scan is about as fast.
+/// If more rows than this wait to be cached, a scan is about as fast.
 const CHANGES_MAX: usize = 50_000;
 
 /// A scan cannot be cancelled, so it gives up after this time. The coordinator then reads the rows
@@ -38,8 +36,6 @@ struct Ranking<'a> {
     best: BinaryHeap<Reverse<ScoredRow>>,
     bytes: usize,
     next_score: Option<f32>,
-    /// The number of vectors that were scored.
-    scored: usize,
 }
 
 struct ScoredRow(f32, Bytes);
@@ -62,36 +58,31 @@ impl Replica {
             best: BinaryHeap::new(),
             bytes: 0,
             next_score: None,
-            scored: 0,
         };
-        if !self.rank_by_graph(&mut ranking)? {
-            let is_whole = self.rank_by_scan(ranges, &mut ranking)?;
-            if !is_whole || ranking.scored >= self.piece_rows.unwrap_or(GRAPH_MIN) {
-                index.wants_graph.store(true, atomic::Ordering::Relaxed);
-            }
-            if !is_whole {
-                return Ok(None);
-            }
+        if !self.rank_by_cache(&mut ranking)? && !self.rank_by_scan(ranges, &mut ranking)? {
+            return Ok(None);
         }
         let keys = ranking.best.into_iter().map(|Reverse(ScoredRow(_, key))| key).collect();
         Ok(Some(Candidates { keys, frontier: None, next_score: ranking.next_score }))
     }
 
-    /// Returns `false` if no graph can answer.
-    fn rank_by_graph(&self, ranking: &mut Ranking<'_>) -> Result<bool, FetchFailure> {
-        let graph = ranking.index.graph.load_full().filter(|graph| graph.is_loaded());
-        let Some(graph) = graph else { return Ok(false) };
-        let changes = graph.changes(CHANGES_MAX).filter(|changes| changes.len() < CHANGES_MAX);
-        let Some(changes) = changes else { return Ok(false) };
+    /// Returns `false` if the cache cannot serve the search. Any rows that it has offered by then
+    /// are only extra candidates.
+    fn rank_by_cache(&self, ranking: &mut Ranking<'_>) -> Result<bool, FetchFailure> {
+        let Ranking { index, query, keys_max, .. } = *ranking;
+        let cache = index.vectors.load_full().filter(|cache| cache.is_loaded());
+        let Some(cache) = cache else { return Ok(false) };
+        let changes = cache.changed().first(CHANGES_MAX).filter(|it| it.len() < CHANGES_MAX);
+        // The commit loop does not report changes to a cache that was discarded meanwhile.
+        let is_current = index.vectors.load().as_ref().is_some_and(|it| Arc::ptr_eq(it, &cache));
+        let Some(changes) = changes.filter(|_| is_current) else { return Ok(false) };
+        if !self.faults.on(Fault::SkipUnlinked) {
+            cache.search_unlinked(query, |score, key| ranking.offer(score, key));
+        }
         // One more vector than is kept gives the next score.
-        let Ok(found) = graph.search(ranking.query, ranking.keys_max + 1) else { return Ok(false) };
-        // The commit loop does not report changes to a graph that was discarded meanwhile.
-        if !ranking.index.graph.load().as_ref().is_some_and(|it| std::sync::Arc::ptr_eq(it, &graph))
+        if cache.search_graph(query, keys_max + 1, |score, key| ranking.offer(score, key)).is_err()
         {
             return Ok(false);
-        }
-        for (score, key) in found {
-            ranking.offer(score, &key);
         }
         for (key, _) in changes {
             let value = self.engine.get_stored(Family::Rows, &key);
@@ -135,7 +126,6 @@ impl Ranking<'_> {
     fn score(&mut self, key: &Bytes, value: &Bytes) -> Result<(), CopyError> {
         let mut best = None;
         self.index.indexer.vectors(key, value, &mut |vector| {
-            self.scored += 1;
             best =
                 best.into_iter().chain(self.similarity.score(self.query, vector)).reduce(f32::max);
         })?;
@@ -146,6 +136,9 @@ impl Ranking<'_> {
     }
 
     fn offer(&mut self, score: f32, key: &Bytes) {
+        if Some(score) < self.next_score {
+            return;
+        }
         self.bytes += key.len();
         self.best.push(Reverse(ScoredRow(score, key.clone())));
         while (self.best.len() > self.keys_max || self.bytes > CANDIDATE_BYTES_MAX)

@@ -1,55 +1,90 @@
-//! Copies the vectors of rows into the graph of their index.
+//! Copies the vectors of rows into the cache of their index, and links them into its graph.
+
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use schema::{KeyRange, Order};
 
-use super::IndexError;
-use crate::replica::Replica;
+use super::{IndexError, IndexState};
+use crate::replica::{Replica, yield_between_rows};
 use crate::store::engine::Family;
-use crate::store::index::{LocalIndex, VectorGraph};
+use crate::store::index::{EXACT_VECTORS_MAX, GraphError, LocalIndex, VectorCache};
 
-/// The number of rows in one piece. Adding a vector takes up to a millisecond.
-const PIECE_ROWS: usize = 16;
+/// The number of rows that one piece copies.
+const COPIED_ROWS: usize = 128;
+
+/// The number of rows that one piece links. Each takes about a millisecond.
+const LINKED_ROWS: usize = 2;
 
 impl Replica {
-    /// Adds the first rows of `range` to the graph. Returns the rest of the range, if there is one.
+    /// Adds the first rows of `range` to the cache. Returns the rest of the range, if there is one.
     pub fn load_vectors(
         &self,
         index: &LocalIndex,
-        graph: &VectorGraph,
+        cache: &VectorCache,
         range: &KeyRange,
     ) -> Result<Option<KeyRange>, IndexError> {
-        let rows = self.engine.rows(Family::Rows, range, Order::Forward, PIECE_ROWS)?;
-        for (key, value) in &rows {
-            self.set_vectors(index, graph, key, Some(value))?;
-        }
-        Ok(rows.get(PIECE_ROWS - 1).map(|(last, _)| range.after(last)))
+        let (mut left, mut rest) = (self.piece_rows.unwrap_or(COPIED_ROWS), Ok(None));
+        self.engine.scan_once(Family::Rows, range, Order::Forward, &mut |key, value| {
+            let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            left = left.saturating_sub(1);
+            let copied = self.set_vectors(index, cache, &key, Some(&value));
+            rest = copied.map(|()| (left == 0).then(|| range.after(&key)));
+            if rest == Ok(None) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        Ok(rest?)
     }
 
-    /// Applies some of the changed rows to the graph, and returns their number. Returns `None` if
-    /// the graph has lost track of the changes.
+    /// Applies some of the changed rows to the cache, and links some vectors. Returns whether there
+    /// was any work, or `None` if the cache has lost track of the changes.
     pub fn update_vectors(
         &self,
         index: &LocalIndex,
-        graph: &VectorGraph,
-    ) -> Result<Option<usize>, IndexError> {
-        graph.expand_removal();
-        let Some(changes) = graph.changes(PIECE_ROWS) else { return Ok(None) };
+        cache: &VectorCache,
+    ) -> Result<Option<bool>, IndexError> {
+        let Some(changes) = cache.changed().first(COPIED_ROWS) else { return Ok(None) };
         for (key, number) in &changes {
             let value = self.engine.get_stored(Family::Rows, key)?;
-            self.set_vectors(index, graph, key, value.as_ref())?;
-            graph.finish_change(key, *number);
+            self.set_vectors(index, cache, key, value.as_ref())?;
+            cache.changed().finish(key, *number);
         }
-        Ok(Some(changes.len()))
+        if changes.len() == COPIED_ROWS || cache.expand_removal() {
+            return Ok(Some(true));
+        }
+        let linked = self.rows_to_link(cache).min(LINKED_ROWS);
+        for _ in 0..linked {
+            cache.link_row()?;
+        }
+        Ok(Some(linked + changes.len() > 0))
+    }
+
+    /// Returns the state of a vector index. Its progress is the share of the vectors that need no
+    /// more linking.
+    pub(super) fn vector_index_state(&self, index: &LocalIndex) -> IndexState {
+        let mut state = IndexState { is_built: true, ..IndexState::default() };
+        if let Some(cache) = index.vectors.load_full() {
+            (state.entries, state.bytes) = (cache.vectors() as u64, cache.bytes() as u64);
+            let [left, all] = [self.rows_to_link(&cache), cache.vectors().max(1)]
+                .map(|count| f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
+            state.progress = if cache.is_loaded() { (1.0 - left / all).max(0.0) } else { 0.0 };
+        }
+        state
+    }
+
+    /// An index that is searched exactly needs no graph. The simulation has only a few rows, so it
+    /// lowers that limit.
+    fn rows_to_link(&self, cache: &VectorCache) -> usize {
+        let needs_graph = cache.vectors() > self.piece_rows.unwrap_or(EXACT_VECTORS_MAX);
+        if needs_graph { cache.unlinked_rows() } else { 0 }
     }
 
     fn set_vectors(
         &self,
         index: &LocalIndex,
-        graph: &VectorGraph,
+        cache: &VectorCache,
         key: &Bytes,
         value: Option<&Bytes>,
-    ) -> Result<(), IndexError> {
+    ) -> Result<(), GraphError> {
         let mut vectors = Vec::new();
         let read =
             value.map(|it| index.indexer.vectors(key, it, &mut |it| vectors.push(it.to_vec())));
@@ -57,6 +92,7 @@ impl Replica {
             // The row's repair is a change, which adds its vectors.
             self.counters.damaged(key, &error);
         }
-        Ok(graph.set(key, &vectors)?)
+        yield_between_rows();
+        cache.set(key, &vectors)
     }
 }

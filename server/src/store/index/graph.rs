@@ -1,23 +1,16 @@
-//! The vectors of one index in memory, in an HNSW graph (Malkov and Yashunin, 2016).
+//! An HNSW graph of the vectors of rows (Malkov and Yashunin, 2016), on the `usearch` crate.
 //!
-//! The graph is a cache of the rows. The commit loop only notes which rows have changed, and
-//! `upkeep/index` applies these changes later.
-//!
-//! Invariant: once the graph is loaded, every acknowledged row is either current in the graph or
-//! listed as changed. A search that reads that list first therefore sees every row.
+//! The vectors of one row are passed as one slice, which holds them one after the other.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::ops::Range;
 
 use bytes::Bytes;
 use schema::{KeyRange, Similarity};
 use usearch::{IndexOptions, MetricKind, ScalarKind};
 
-use super::lock;
-
 /// Up to this many vectors, a search compares all of them.
-const EXACT_MAX: usize = 20_000;
+pub const EXACT_VECTORS_MAX: usize = 20_000;
 
 /// HNSW's `M`, `efConstruction` and `ef`.
 const NEIGHBOURS: usize = 16;
@@ -27,55 +20,29 @@ const SEARCH_WIDTH: usize = 200;
 /// The number of searches that can run at once. Further ones fail.
 const SEARCHES_MAX: usize = 64;
 
-/// The graph is given up if the keys of the changed rows exceed this size.
-const CHANGED_BYTES_MAX: usize = 32 << 20;
-
-/// The approximate memory of one vector's links and map entries.
-const VECTOR_OVERHEAD_BYTES: usize = 320;
-
 /// The graph library has failed, normally for lack of memory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the vector graph failed: {0}")]
 pub struct GraphError(String);
 
-/// The vectors of one table epoch.
-pub struct VectorGraph {
+/// A graph, and the row of each of its nodes.
+pub(super) struct VectorGraph {
     similarity: Similarity,
-    nodes: RwLock<Nodes>,
-    changed: Mutex<ChangedRows>,
-    is_loaded: AtomicBool,
-}
-
-struct Nodes {
-    graph: usearch::Index,
-    /// A hash of each row's vectors, and their labels in the graph.
-    rows: BTreeMap<Bytes, (blake3::Hash, std::ops::Range<u64>)>,
+    nodes: usearch::Index,
+    /// A hash of each row's vectors, and the labels of their nodes.
+    rows: BTreeMap<Bytes, (blake3::Hash, Range<u64>)>,
     keys: BTreeMap<u64, Bytes>,
     next_label: u64,
-    bytes: usize,
-}
-
-#[derive(Default)]
-struct ChangedRows {
-    /// The number of each row's last change.
-    keys: BTreeMap<Bytes, u64>,
-    /// Ranges of rows that were removed. Their vectors are only extra candidates.
-    removed: Vec<KeyRange>,
-    count: u64,
-    bytes: usize,
-    has_overflowed: bool,
 }
 
 impl VectorGraph {
-    /// Creates an empty graph that is not loaded.
-    pub fn new(similarity: Similarity, dimensions: usize) -> Result<Self, GraphError> {
+    /// Creates an empty graph. For the cosine, all vectors must have the length 1.
+    pub(super) fn new(similarity: Similarity, dimensions: usize) -> Result<Self, GraphError> {
         let options = IndexOptions {
             dimensions,
-            // Vectors are normalized for the cosine, which then is their dot product.
-            metric: if similarity == Similarity::Euclidean {
-                MetricKind::L2sq
-            } else {
-                MetricKind::IP
+            metric: match similarity {
+                Similarity::Euclidean => MetricKind::L2sq,
+                Similarity::Cosine | Similarity::DotProduct => MetricKind::IP,
             },
             quantization: ScalarKind::F32,
             connectivity: NEIGHBOURS,
@@ -83,205 +50,81 @@ impl VectorGraph {
             expansion_search: SEARCH_WIDTH,
             multi: false,
         };
-        let graph = usearch::Index::new(&options).map_err(failed)?;
-        let (rows, keys) = (BTreeMap::new(), BTreeMap::new());
-        let nodes = RwLock::new(Nodes { graph, rows, keys, next_label: 0, bytes: 0 });
-        Ok(Self { similarity, nodes, changed: Mutex::default(), is_loaded: AtomicBool::new(false) })
+        let nodes = usearch::Index::new(&options).map_err(failed)?;
+        Ok(Self { similarity, nodes, rows: BTreeMap::new(), keys: BTreeMap::new(), next_label: 0 })
     }
 
-    /// Records that all rows were added that existed when changes began to be noted.
-    pub fn set_loaded(&self) {
-        self.is_loaded.store(true, Ordering::Release);
+    /// Whether a row has exactly these vectors. Returns `None` if the graph lacks the row.
+    pub(super) fn has_vectors(&self, key: &[u8], vectors: &[f32]) -> Option<bool> {
+        self.rows.get(key).map(|(known, _)| *known == hash(vectors))
     }
 
-    /// Whether [`Self::set_loaded`] was called.
-    pub fn is_loaded(&self) -> bool {
-        self.is_loaded.load(Ordering::Acquire)
+    /// Returns the keys of the rows within `range`.
+    pub(super) fn rows(&self, range: &KeyRange) -> impl Iterator<Item = &Bytes> {
+        let keys = self.rows.range(range.start().clone()..).map(|(key, _)| key);
+        keys.take_while(|key| range.contains(key))
     }
 
-    /// The approximate memory of the graph.
-    pub fn bytes(&self) -> usize {
-        self.nodes.read().unwrap_or_else(PoisonError::into_inner).bytes
-    }
-
-    /// The number of vectors in the graph.
-    pub fn vectors(&self) -> usize {
-        self.nodes.read().unwrap_or_else(PoisonError::into_inner).keys.len()
-    }
-
-    pub(super) fn note_change(&self, key: &[u8]) {
-        let mut changed = lock(&self.changed);
-        changed.has_overflowed |= changed.bytes > CHANGED_BYTES_MAX;
-        if !changed.has_overflowed {
-            changed.count += 1;
-            let number = changed.count;
-            // A copy does not keep the buffer of the whole request alive.
-            if changed.keys.insert(Bytes::copy_from_slice(key), number).is_none() {
-                changed.bytes += key.len();
-            }
+    /// Adds a row that the graph does not have.
+    pub(super) fn add(&mut self, key: Bytes, vectors: &[f32]) -> Result<(), GraphError> {
+        let each = vectors.chunks(self.nodes.dimensions());
+        let (needed, first) = (self.keys.len() + each.len(), self.next_label);
+        if needed > self.nodes.capacity() {
+            self.nodes.reserve_capacity_and_threads(2 * needed, SEARCHES_MAX).map_err(failed)?;
         }
-    }
-
-    pub(super) fn note_removal(&self, range: &KeyRange) {
-        lock(&self.changed).removed.push(range.clone());
-    }
-
-    /// Lists the rows of one removed range as changed, if there is such a range.
-    pub fn expand_removal(&self) {
-        let Some(range) = lock(&self.changed).removed.pop() else { return };
-        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
-        let keys = nodes.rows.range(range.start().clone()..).map(|(key, _)| key);
-        keys.take_while(|key| range.contains(key)).for_each(|key| self.note_change(key));
-    }
-
-    /// Returns up to `most` changed rows, each with the number of its change. Returns `None` if too
-    /// many have changed, which makes the graph useless.
-    pub fn changes(&self, most: usize) -> Option<Vec<(Bytes, u64)>> {
-        let changed = lock(&self.changed);
-        let keys = changed.keys.iter().take(most).map(|(key, number)| (key.clone(), *number));
-        (!changed.has_overflowed).then(|| keys.collect())
-    }
-
-    /// Removes a row from the changed ones, unless it has changed again after change `number`.
-    pub fn finish_change(&self, key: &[u8], number: u64) {
-        let mut changed = lock(&self.changed);
-        if changed.keys.get(key) == Some(&number) {
-            changed.keys.remove(key);
-            changed.bytes -= key.len();
+        for vector in each {
+            self.nodes.add(self.next_label, vector).map_err(failed)?;
+            self.keys.insert(self.next_label, key.clone());
+            self.next_label += 1;
         }
-    }
-
-    /// Replaces the vectors of a row.
-    pub fn set(&self, key: &[u8], vectors: &[Vec<f32>]) -> Result<(), GraphError> {
-        let vectors: Vec<_> = vectors.iter().filter_map(|it| self.prepare(it)).collect();
-        let numbers: Vec<u8> = vectors.iter().flatten().flat_map(|it| it.to_le_bytes()).collect();
-        let hash = blake3::hash(&numbers);
-        let nodes = &mut *self.nodes.write().unwrap_or_else(PoisonError::into_inner);
-        if nodes.rows.get(key).is_some_and(|(known, _)| *known == hash) {
-            return Ok(());
-        }
-        let each_bytes = key.len() + 4 * nodes.graph.dimensions() + VECTOR_OVERHEAD_BYTES;
-        for label in nodes.rows.remove(key).into_iter().flat_map(|(_, labels)| labels) {
-            nodes.graph.remove(label).map_err(failed)?;
-            nodes.keys.remove(&label);
-            nodes.bytes -= each_bytes;
-        }
-        if vectors.is_empty() {
-            return Ok(());
-        }
-        let needed = nodes.keys.len() + vectors.len();
-        if needed > nodes.graph.capacity() {
-            nodes.graph.reserve_capacity_and_threads(2 * needed, SEARCHES_MAX).map_err(failed)?;
-        }
-        let (key, first) = (Bytes::copy_from_slice(key), nodes.next_label);
-        for vector in &vectors {
-            nodes.graph.add(nodes.next_label, vector).map_err(failed)?;
-            nodes.keys.insert(nodes.next_label, key.clone());
-            nodes.next_label += 1;
-            nodes.bytes += each_bytes;
-        }
-        nodes.rows.insert(key, (hash, first..nodes.next_label));
+        self.rows.insert(key, (hash(vectors), first..self.next_label));
         Ok(())
     }
 
-    /// Returns the scores and the rows of about the `count` most similar vectors, best first.
-    pub fn search(&self, query: &[f32], count: usize) -> Result<Vec<(f32, Bytes)>, GraphError> {
-        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(query) = self.prepare(query).filter(|_| !nodes.keys.is_empty()) else {
-            return Ok(Vec::new());
-        };
-        let found = if nodes.keys.len() <= EXACT_MAX {
-            nodes.graph.exact_search(&query, count)
-        } else {
-            nodes.graph.search(&query, count)
+    /// Removes a row, and returns the number of its vectors. Later rows reuse their memory.
+    pub(super) fn remove(&mut self, key: &[u8]) -> Result<usize, GraphError> {
+        let before = self.keys.len();
+        for label in self.rows.remove(key).into_iter().flat_map(|(_, labels)| labels) {
+            self.nodes.remove(label).map_err(failed)?;
+            self.keys.remove(&label);
+        }
+        if self.keys.is_empty() {
+            *self = Self::new(self.similarity, self.nodes.dimensions())?;
+        }
+        Ok(before - self.keys.len())
+    }
+
+    /// Visits the scores and the rows of about the `count` most similar vectors.
+    pub(super) fn search(
+        &self,
+        query: &[f32],
+        count: usize,
+        mut visit: impl FnMut(f32, &Bytes),
+    ) -> Result<(), GraphError> {
+        let found = match self.keys.len() {
+            0 => return Ok(()),
+            1..=EXACT_VECTORS_MAX => self.nodes.exact_search(query, count),
+            _ => self.nodes.search(query, count),
         };
         let found = found.map_err(failed)?;
-        let score = |distance: f32| {
-            self.similarity.scale(match self.similarity {
+        for (label, distance) in found.keys.iter().zip(found.distances) {
+            let score = self.similarity.scale(match self.similarity {
                 Similarity::Euclidean => f64::from(distance),
                 // The library's distance is one minus the dot product.
                 Similarity::Cosine | Similarity::DotProduct => 1.0 - f64::from(distance),
-            })
-        };
-        let row = |(label, distance)| Some((score(distance), nodes.keys.get(&label)?.clone()));
-        Ok(found.keys.into_iter().zip(found.distances).filter_map(row).collect())
-    }
-
-    /// Returns the vector as the graph stores it, or `None` if it has no score.
-    fn prepare(&self, vector: &[f32]) -> Option<Vec<f32>> {
-        let length = vector.iter().map(|it| f64::from(*it).powi(2)).sum::<f64>().sqrt();
-        let divisor = if self.similarity == Similarity::Cosine { length } else { 1.0 };
-        #[expect(clippy::cast_possible_truncation, reason = "the quotient is at most the element")]
-        let scaled = vector.iter().map(|it| (f64::from(*it) / divisor) as f32);
-        (length.is_finite() && divisor > 0.0).then(|| scaled.collect())
+            });
+            if let Some(key) = self.keys.get(label) {
+                visit(score, key);
+            }
+        }
+        Ok(())
     }
 }
 
-impl std::fmt::Debug for VectorGraph {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("VectorGraph").field("bytes", &self.bytes()).finish_non_exhaustive()
-    }
+fn hash(vectors: &[f32]) -> blake3::Hash {
+    blake3::hash(&vectors.iter().flat_map(|it| it.to_le_bytes()).collect::<Vec<_>>())
 }
 
 fn failed(error: impl std::fmt::Display) -> GraphError {
     GraphError(error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_scores_are_those_of_an_exact_comparison_and_replaced_vectors_are_gone() {
-        let vector = |number: u8| vec![f32::from(number) / 40.0, 0.3, -f32::from(number % 7) / 9.0];
-        let query = [0.5, -0.1, -0.3];
-        for similarity in [Similarity::Cosine, Similarity::DotProduct, Similarity::Euclidean] {
-            let graph = VectorGraph::new(similarity, 3).unwrap();
-            for number in 0..30 {
-                graph.set(&[number], &[query.to_vec(), vec![f32::NAN; 3]]).unwrap();
-                graph.set(&[number], &[vector(number)]).unwrap();
-            }
-            graph.set(&[29], &[]).unwrap();
-            let found = graph.search(&query, 99).unwrap();
-            assert_eq!(found.len(), 29);
-            assert!(found.is_sorted_by(|one, other| one.0 >= other.0));
-            for (score, key) in found {
-                let exact = similarity.score(&query, &vector(key[0])).unwrap();
-                assert!((score - exact).abs() < 1e-5, "{similarity:?}: {score}, {exact}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_graph_too_large_for_exact_search_finds_nearly_all_neighbours() {
-        let random = crate::clock::Random::seeded(45);
-        let element = |_| f32::from(u16::try_from(random.below(2_001)).unwrap()) / 1_000.0 - 1.0;
-        let vector = |_| (0..8).map(element).collect::<Vec<_>>();
-        let vectors: Vec<_> = (0..=EXACT_MAX).map(vector).collect();
-        let graph = VectorGraph::new(Similarity::Cosine, 8).unwrap();
-        for (number, vector) in vectors.iter().enumerate() {
-            graph.set(&number.to_be_bytes(), std::slice::from_ref(vector)).unwrap();
-        }
-        let mut hits = 0;
-        for query in (0..20).map(vector) {
-            let score = |vector: &Vec<f32>| Similarity::Cosine.score(&query, vector).unwrap();
-            let mut exact: Vec<_> = vectors.iter().map(score).zip(0_usize..).collect();
-            exact.sort_unstable_by(|one, other| other.0.total_cmp(&one.0));
-            let is_exact = |key: &[u8]| exact[..10].iter().any(|it| it.1.to_be_bytes() == key);
-            hits += graph.search(&query, 10).unwrap().iter().filter(|it| is_exact(&it.1)).count();
-        }
-        assert!(hits >= 190, "{hits} of 200 neighbours were found");
-    }
-
-    #[test]
-    fn a_row_that_changes_while_it_is_applied_stays_listed() {
-        let graph = VectorGraph::new(Similarity::Cosine, 3).unwrap();
-        graph.note_change(b"row");
-        let (key, number) = graph.changes(9).unwrap().remove(0);
-        graph.note_change(b"row");
-        graph.finish_change(&key, number);
-        let (key, number) = graph.changes(9).unwrap().remove(0);
-        graph.finish_change(&key, number);
-        assert_eq!(graph.changes(9), Some(Vec::new()));
-    }
 }

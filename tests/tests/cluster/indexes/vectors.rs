@@ -14,7 +14,7 @@ use crate::merge::wait_alive;
 const ROWS: i32 = 3_000;
 
 #[test]
-fn the_nearest_rows_are_current_with_and_without_a_graph() -> Result<()> {
+fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()> {
     let cluster = Cluster::builder("index-vectors").nodes(3).start()?;
     cluster.define(&[
         KEYSPACE,
@@ -38,7 +38,10 @@ fn the_nearest_rows_are_current_with_and_without_a_graph() -> Result<()> {
     }
     assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);
     settle("the vectors to be loaded", || {
-        ensure!(cluster.nodes()[0].log()?.contains("are in memory"));
+        let view = "SELECT index_name, entry_count FROM system_views.indexes";
+        let shown = client.rows(view)?.shown()?;
+        let is_loaded = |row: &String| row.contains("t_e_idx") && row.ends_with(&ROWS.to_string());
+        ensure!(shown.iter().any(is_loaded), "{shown:?}");
         Ok(())
     })?;
     assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);
@@ -46,7 +49,7 @@ fn the_nearest_rows_are_current_with_and_without_a_graph() -> Result<()> {
     assert_eq!(nearest(&mut client, "WHERE rare = false")?, ["1001", "999", "1002"]);
     assert_eq!(nearest(&mut client, "WHERE p = 5")?, ["599", "598", "597"]);
 
-    // The graph still has these rows, or their old vectors.
+    // The cache still has these rows, or their old vectors.
     client.run_at("DELETE FROM app.t WHERE p = 10", Consistency::Quorum)?;
     client.run_at("UPDATE app.t SET e = [1000, 0] WHERE p = 0 AND k = 7", Consistency::Quorum)?;
     client.run_at("UPDATE app.t SET e = [0, 0] WHERE p = 9 AND k = 999", Consistency::Quorum)?;
